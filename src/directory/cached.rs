@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use lru::LruCache;
+use mqbridge_backoff::Exponential;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
@@ -94,9 +95,8 @@ const ABSENT: Duration = Duration::from_secs(30);
 const FRESH_AGE: Duration = Duration::from_secs(1);
 /// Minimum interval between refreshes of a result that has already caused a refusal.
 const BETWEEN_REFUSALS: Duration = Duration::from_secs(30);
-/// Initial back-off after a failed lookup; doubles with each further failure.
-const FIRST_BACKOFF: Duration = Duration::from_secs(2);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// Back-off after a failed lookup; doubles with each further failure.
+const BACKOFF: Exponential = Exponential { first: Duration::from_secs(2), longest: Duration::from_secs(30) };
 /// Timeout for one lookup in the underlying directory.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of cached entries per kind of lookup.
@@ -439,7 +439,7 @@ impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
                 places.others.put(key, LookupState::Absent { until: asked_at + ABSENT, age });
             }
             Err(why) => {
-                let rest = MAX_BACKOFF.min(FIRST_BACKOFF.saturating_mul(1 << failures.min(10)));
+                let rest = BACKOFF.delay(failures.saturating_add(1));
                 let (until, failures) = (self.clock.now() + rest, failures.saturating_add(1));
                 places.others.put(key, LookupState::Failed { until, failures, why: why.clone() });
             }

@@ -14,6 +14,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use mqbridge_backoff::Exponential;
 use redb::{Durability, ReadTransaction, ReadableDatabase, ReadableTable, TableError, TableHandle, WriteTransaction};
 
 use super::batch::{self, Epochs, OrdinalCounter, RequestOutcome, WriterState};
@@ -34,9 +35,8 @@ use super::{Shared, StoreError, StoreOptions};
 
 /// Interval at which the writer drains its queue during a back-off.
 const TICK: Duration = Duration::from_millis(25);
-/// First and longest back-off, in ticks: 50 ms and 3.2 s.
-const FIRST_BACK_OFF: u32 = 2;
-const LONGEST_BACK_OFF: u32 = 128;
+/// The pause after a failed write.
+const BACK_OFF: Exponential = Exponential { first: Duration::from_millis(50), longest: Duration::from_millis(3200) };
 /// Capacity of the scratch buffer that is kept between batches.
 const SCRATCH_BYTES: usize = 1 << 20;
 
@@ -403,7 +403,7 @@ impl Writer<'_> {
 
     /// Waits out the back-off, failing all queued requests. Returns false if the store is closing.
     fn back_off(&self, failures: u32, error: &StoreError) -> bool {
-        let ticks = FIRST_BACK_OFF.saturating_mul(1 << (failures - 1).min(16)).min(LONGEST_BACK_OFF);
+        let ticks = BACK_OFF.delay(failures).as_millis() / TICK.as_millis();
         for _ in 0..ticks {
             self.shared.beat.turn();
             let (batch, closed) = self.shared.line.drain();

@@ -66,7 +66,7 @@ impl BrokerConnection {
             Some(own) => own,
             None => limit,
         };
-        let tls = if uri.is_tls() { Some(tls::connector(&settings.broker.tls).await?) } else { None };
+        let tls = if uri.is_tls() { Some(tls::connector(settings.broker.tls.clone()).await?) } else { None };
         let (line, cork) = (SocketGuard::default(), WriteCork::default());
         let connecting = connect(uri, settings, purpose, tls, Arc::clone(&line.0), cork.clone(), limit);
         let connection = match timeout(limit, connecting).await {

@@ -1,5 +1,4 @@
 use std::io;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use connector_api::BrokerUri;
@@ -37,12 +36,10 @@ pub(crate) enum ConnectError {
     #[error("{peer}: no answer to {stage} within {} s; the broker may be overloaded, or another service may be \
          listening on this port", limit.as_secs_f32())]
     Silent { peer: String, stage: ConnectStage, limit: Duration },
-    #[error("{path} can't be read: {source}", path = path.display())]
-    File { path: PathBuf, source: io::Error },
-    #[error("{path} contains no usable {what}: {reason}", path = path.display())]
-    Pem { path: PathBuf, what: &'static str, reason: String },
-    #[error("the certificates can't be used: {0}")]
-    Certificates(io::Error),
+    #[error(transparent)]
+    Certificates(#[from] mqbridge_tls::TlsError),
+    #[error("the certificates can't be loaded: {0}")]
+    LoadAborted(#[from] tokio::task::JoinError),
     #[error("{peer}: TLS failed: {reason}; {remedy}")]
     Tls { peer: String, reason: String, remedy: &'static str },
     #[error(

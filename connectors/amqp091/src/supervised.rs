@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use connector_api::Status;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::channels::ChannelLimit;
 use crate::connection::BrokerConnection;
@@ -41,8 +42,8 @@ impl ConnectionPurpose {
 /// The lifecycle state of a supervised connection.
 enum Lifecycle {
     New,
-    /// Dropping the sender stops the supervisor.
-    Running(#[expect(dead_code, reason = "held for being dropped")] watch::Sender<()>),
+    /// Dropping the guard stops the supervisor.
+    Running(#[expect(dead_code, reason = "held for being dropped")] DropGuard),
     Closed,
 }
 
@@ -82,8 +83,8 @@ impl SupervisedConnection {
     pub(crate) fn start(&self) {
         let mut course = self.course();
         if matches!(*course, Lifecycle::New) {
-            let (sender, stop) = watch::channel(());
-            *course = Lifecycle::Running(sender);
+            let stop = CancellationToken::new();
+            *course = Lifecycle::Running(stop.clone().drop_guard());
             let (settings, board) = (Arc::clone(&self.settings), Arc::clone(&self.board));
             tokio::spawn(Supervisor { purpose: self.purpose, settings, board, stop }.run());
         }

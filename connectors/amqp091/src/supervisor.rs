@@ -9,6 +9,7 @@ use futures_util::StreamExt;
 use lapin::Event;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::backlog;
 use crate::channels::{ChannelLimit, ChannelLimiter};
@@ -53,8 +54,7 @@ pub(crate) struct Supervisor {
     pub(crate) purpose: ConnectionPurpose,
     pub(crate) settings: Arc<Settings>,
     pub(crate) board: Arc<SharedStatus>,
-    /// The supervisor stops when the sender is dropped.
-    pub(crate) stop: watch::Receiver<()>,
+    pub(crate) stop: CancellationToken,
 }
 
 /// The reason why the supervisor stopped monitoring a connection.
@@ -64,7 +64,7 @@ enum ConnectionEnd {
 }
 
 impl Supervisor {
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(self) {
         let mut reason = None;
         let mut failures = 0;
         while let Some(mut link) = self.connect(reason.take(), &mut failures).await {
@@ -111,16 +111,15 @@ impl Supervisor {
         let open = |uri, _| async move {
             BrokerConnection::open(&uri, settings, self.purpose, settings.connect_timeout).await
         };
-        let mut stop = self.stop.clone();
         tokio::select! {
             link = settings.broker.uris.connect(failures, open, tell) => Some(link),
-            _ = stop.changed() => None,
+            () = self.stop.cancelled() => None,
         }
     }
 
     /// Monitors the connection until it ends. A connection lost within `reconnect::STEADY` counts as a failed attempt,
     /// so that the backoff also applies to a broker that accepts connections and then drops them.
-    async fn watch(&mut self, link: &BrokerConnection, failures: &mut u32) -> ConnectionEnd {
+    async fn watch(&self, link: &BrokerConnection, failures: &mut u32) -> ConnectionEnd {
         let connection = &link.connection;
         let mut events = Box::pin(connection.events_listener());
         let mut state_poll = interval(STATE_POLL_INTERVAL);
@@ -131,7 +130,7 @@ impl Supervisor {
         *failures = failures.saturating_add(1);
         loop {
             tokio::select! {
-                _ = self.stop.changed() => return ConnectionEnd::Stop,
+                () = self.stop.cancelled() => return ConnectionEnd::Stop,
                 event = events.next() => match event {
                     Some(Event::ConnectionBlocked(why)) => self.show_blocked(link, why),
                     Some(Event::ConnectionUnblocked) => self.show_unblocked(link),

@@ -1,4 +1,4 @@
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::BrokerUri;
@@ -32,6 +32,13 @@ pub struct TlsFiles {
     pub ca_file: Option<PathBuf>,
     /// The client certificate and key, for brokers that require one.
     pub client: Option<ClientCertificate>,
+}
+
+impl TlsFiles {
+    /// Returns the files of the client certificate and of its key.
+    pub fn identity(&self) -> Option<(&Path, &Path)> {
+        self.client.as_ref().map(|client| (client.cert_file.as_path(), client.key_file.as_path()))
+    }
 }
 
 /// A client certificate and its private key.

@@ -392,17 +392,18 @@ pub async fn probes_once_with_a_sentence<R: TestBroker>(rig: &R) {
     assert_no_secrets(rig, &sentence);
     rig.reconnect().await;
     rig.freeze().await;
-    let (mut shortest, allowed) = (TIMEOUT, Duration::from_secs(1));
-    // Take the best of three, because the machine may stall during an attempt.
-    for _ in 0..3 {
-        let started = Instant::now();
-        connector.probe(allowed).await.expect_err("the broker does not answer");
-        shortest = shortest.min(started.elapsed());
-        if shortest < allowed * 3 {
-            break;
+    let allowed = Duration::from_secs(1);
+    // The limit is a count of short sleeps, so that a stall of the machine, however long, uses up only one of them.
+    let twice_as_long = async {
+        for _ in 0..20 {
+            sleep(allowed / 10).await;
         }
+    };
+    tokio::select! {
+        biased;
+        result = connector.probe(allowed) => assert!(result.is_err(), "the broker does not answer"),
+        () = twice_as_long => panic!("the probe took more than twice its timeout"),
     }
-    assert!(shortest < allowed * 3, "the fastest probe took {shortest:?}");
     rig.reconnect().await;
 }
 

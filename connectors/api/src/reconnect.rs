@@ -3,25 +3,21 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use mqbridge_backoff::Exponential;
 use tokio::time::sleep;
 
 #[doc(hidden)]
 pub use crate::compat::reconnect::*;
 
-const FIRST: Duration = Duration::from_millis(100);
-const LONGEST: Duration = Duration::from_secs(10);
-
 /// A connection that lasts this long counts as successful and resets the backoff.
-pub const STEADY: Duration = LONGEST;
+pub const STEADY: Duration = Exponential::BROKER.longest;
 
 /// Returns the delay after this many consecutive failures. It doubles from 100 ms to 10 s, minus random jitter of up to
 /// half, so that the clients of a restarted broker do not all reconnect at once.
 pub fn delay(failures: u32) -> Duration {
-    let doublings = failures.saturating_sub(1).min(7);
-    let whole = (FIRST * 2_u32.pow(doublings)).min(LONGEST);
     // Each `RandomState` has different keys, so the hash is random.
     let random = RandomState::new().hash_one(failures) as u32;
-    whole.mul_f64(1.0 - f64::from(random) / f64::from(u32::MAX) / 2.0)
+    Exponential::BROKER.jittered(failures, f64::from(random) / f64::from(u32::MAX))
 }
 
 /// A failed connection attempt.
@@ -81,7 +77,7 @@ mod tests {
     #[test]
     fn delays_grow_to_a_bound_and_differ() {
         for failures in 1..40 {
-            let whole = (FIRST * 2_u32.pow((failures - 1).min(7))).min(LONGEST);
+            let whole = Exponential::BROKER.delay(failures);
             let drawn: Vec<_> = (0..50).map(|_| delay(failures)).collect();
             assert!(drawn.iter().all(|delay| (whole / 2..=whole).contains(delay)), "{failures}: {drawn:?}");
             assert!(drawn.iter().any(|delay| *delay != drawn[0]), "{failures}: {drawn:?}");

@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use mqbridge_backoff::Exponential;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -323,7 +324,7 @@ impl PeerLocation {
 impl RetrySchedule {
     /// Returns the delay after this many consecutive failures.
     fn wait(&self, attempt: u32) -> Duration {
-        self.first.saturating_mul(1 << attempt.saturating_sub(1).min(16)).min(self.longest)
+        Exponential { first: self.first, longest: self.longest }.delay(attempt)
     }
 }
 

@@ -1,28 +1,26 @@
 use std::time::Duration;
 
-/// Exponential back-off with jitter, so that routes do not retry in lockstep.
+use mqbridge_backoff::Exponential;
+
+/// Counts a route's consecutive failures, and returns the delay before each retry.
 #[derive(Debug)]
 pub(crate) struct Backoff {
-    next: Duration,
+    failures: u32,
 }
 
 impl Backoff {
-    const FIRST: Duration = Duration::from_millis(100);
-    const LONGEST: Duration = Duration::from_secs(10);
-
     pub(crate) const fn new() -> Self {
-        Self { next: Self::FIRST }
+        Self { failures: 0 }
     }
 
     /// Returns the next delay, between half the current step and all of it. `chance` is a random number from 0 to 1.
     pub(crate) fn step(&mut self, chance: f64) -> Duration {
-        let step = self.next;
-        self.next = (step * 2).min(Self::LONGEST);
-        step.mul_f64(0.5 + chance.clamp(0.0, 1.0) / 2.0)
+        self.failures = self.failures.saturating_add(1);
+        Exponential::BROKER.jittered(self.failures, chance)
     }
 
     pub(crate) const fn reset(&mut self) {
-        self.next = Self::FIRST;
+        self.failures = 0;
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use ldap3::controls::{Control, MakeCritical as _, PagedResults, RawControl};
 use ldap3::{
     DerefAliases, Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Mod, SearchOptions, StdStream,
 };
+use mqbridge_tls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
@@ -19,7 +21,7 @@ pub(super) use ldap3::Scope;
 
 use super::entry::Entry;
 use super::guard::{ResponseValidator, check_elements};
-use super::tls;
+use crate::config::files::read_bytes;
 use crate::config::problem::Escaped;
 use crate::config::{LdapConfig, LdapSecurity, LdapUri};
 use crate::net;
@@ -261,7 +263,7 @@ impl<T> Drop for AbortOnDrop<T> {
 async fn establish(server: LdapUri, config: Arc<LdapConfig>) -> Result<Connection, LdapFailure> {
     let broken = |reason: String| LdapFailure { kind: LdapFailureKind::Lost, reason };
     let files = Arc::clone(&config);
-    let read = move || Ok((files.password.read()?, tls::client(files.ca_file.as_deref())?));
+    let read = move || Ok((files.password.read()?, tls_config(files.ca_file.as_deref())?));
     let read = tokio::task::spawn_blocking(read).await.map_err(|error| broken(error.to_string()))?;
     let (password, tls) = read.map_err(broken)?;
     let addresses = net::resolve(&server.host, server.port).await.map_err(broken)?;
@@ -270,7 +272,8 @@ async fn establish(server: LdapUri, config: Arc<LdapConfig>) -> Result<Connectio
     if server.security == LdapSecurity::StartTls {
         start_tls(&mut stream).await.map_err(broken)?;
     }
-    let stream = tls::begin(stream, &server.host, tls).await.map_err(|why| broken(format!("TLS: {why}")))?;
+    let stream =
+        mqbridge_tls::handshake(stream, &server.host, tls).await.map_err(|why| broken(format!("TLS: {why}")))?;
     let (guard, stream) = ResponseValidator::new(stream).map_err(|error| broken(error.to_string()))?;
     // ldap3 requires an `ldapi` URL for a Unix stream; the URL itself is not used.
     let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(stream));
@@ -287,6 +290,19 @@ async fn establish(server: LdapUri, config: Arc<LdapConfig>) -> Result<Connectio
     }
     let (base_dn, request_timeout) = (config.base_dn.clone(), config.timeout);
     Ok(Connection { ldap, guard, server, base_dn, request_timeout, has_answered: AtomicBool::new(false) })
+}
+
+/// Builds the TLS configuration, which trusts the CAs of the file or of the system. Blocks on file I/O.
+pub(super) fn tls_config(ca_file: Option<&Path>) -> Result<Arc<ClientConfig>, String> {
+    const MAX_FILE_SIZE: u64 = 1 << 20;
+    let config = match ca_file {
+        Some(file) => {
+            let pem = read_bytes(file, MAX_FILE_SIZE).map_err(|why| format!("{} {why}", file.display()))?;
+            mqbridge_tls::client_config_from_pem(file, &pem)
+        }
+        None => mqbridge_tls::client_config(None, None),
+    };
+    config.map_err(|error| error.to_string())
 }
 
 /// Sends `StartTLS`, the only unencrypted exchange. Only the response's result code is used (RFC 4511, 4.14).

@@ -23,7 +23,6 @@ mod queues;
 mod registering;
 mod servers;
 mod survey;
-mod tls;
 mod users;
 
 use std::fmt;
@@ -135,7 +134,7 @@ impl Directory for LdapDirectory {
 /// I/O.
 pub fn inspect(config: &LdapConfig) -> Vec<(&'static str, String)> {
     let password = config.password.read().err().map(|why| ("bind_password_file", why));
-    let authorities = tls::client(config.ca_file.as_deref()).err().map(|why| ("tls.ca_file", why));
+    let authorities = connection::tls_config(config.ca_file.as_deref()).err().map(|why| ("tls.ca_file", why));
     password.into_iter().chain(authorities).collect()
 }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use mqbridge_backoff::Exponential;
 use tokio::sync::Mutex;
 
 use super::super::{Reachability, Unavailable};
@@ -80,9 +81,8 @@ enum ConnectError {
 
 /// How long a failed server is skipped in favor of the others.
 const PASSED_OVER: Duration = Duration::from_secs(60);
-/// Initial back-off after a failed attempt; doubles with each further failure.
-const FIRST_BACKOFF: Duration = Duration::from_secs(2);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// Back-off after a failed attempt; doubles with each further failure.
+const BACKOFF: Exponential = Exponential { first: Duration::from_secs(2), longest: Duration::from_secs(30) };
 /// Back-off after a refused login. Domains lock an account after several failures, which would affect all of its users.
 const REFUSED_LOGIN_BACKOFF: Duration = Duration::from_mins(5);
 
@@ -240,7 +240,7 @@ impl ServerPool {
         let wait = if is_refused {
             REFUSED_LOGIN_BACKOFF
         } else {
-            let wait = MAX_BACKOFF.min(FIRST_BACKOFF.saturating_mul(1 << state.failures.min(10)));
+            let wait = BACKOFF.delay(state.failures.saturating_add(1));
             state.rest = Some(ReconnectDelay { until: self.clock.now() + wait, reason: reasons.clone() });
             state.failures = state.failures.saturating_add(1);
             wait

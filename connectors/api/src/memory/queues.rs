@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use mqbridge_backoff::Exponential;
 use tokio::sync::watch;
 
 use super::{MemoryBroker, PEER, SharedBroker};
@@ -175,8 +176,7 @@ impl Queues {
     /// Returns the delay before the route's next inlet opens. It doubles with each failure, from 100 ms to 10 s.
     pub(super) fn pause(&self, line: u64, route: &str) -> Option<Duration> {
         let failures = self.failures.get(&(line, route.to_owned()))?;
-        let doublings = failures.saturating_sub(1).min(7);
-        Some(Duration::from_millis(100 * 2_u64.pow(doublings)).min(Duration::from_secs(10)))
+        Some(Exponential::BROKER.delay(*failures))
     }
 
     fn count_failure(&mut self, line: u64, route: &str) {
