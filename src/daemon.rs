@@ -303,7 +303,7 @@ fn connectors(
 ) -> Result<BTreeMap<String, Arc<dyn Connector>>, DaemonError> {
     let made = config.all_connectors().into_iter().map(|(name, definition)| {
         let connector = connectors::make(&name, definition, make_connector);
-        let connector = connector.map_err(|why| DaemonError::Connector { name: name.clone(), why })?;
+        let connector = connector.map_err(|why| DaemonError::Connector { name: name.clone(), why: why.to_string() })?;
         Ok((name, connector))
     });
     made.collect()

@@ -134,7 +134,7 @@ pub async fn run(args: &CheckArgs, make_connector: MakeConnector, surroundings: 
 fn connector_errors(config: &Config, make_connector: MakeConnector) -> Option<Problems> {
     let file = config.source_files.first().cloned().unwrap_or_default();
     let fault = |(name, definition): (String, _)| {
-        let text = connectors::make(&name, definition, make_connector).err()?;
+        let text = connectors::make(&name, definition, make_connector).err()?.to_string();
         let key = Some(format!("connectors.{name}"));
         Some(Problem { severity: Severity::Error, file: file.clone(), line: None, key, text })
     };
@@ -156,7 +156,7 @@ async fn check_online(
     for (name, connector) in connectors {
         let looked = match connector {
             Ok(connector) => broker_problems(connector.as_ref(), config, name, TIMEOUT).await,
-            Err(why) => Err(why),
+            Err(why) => Err(why.to_string()),
         };
         let broker_problems = match looked {
             Ok(missing) => {

@@ -1,38 +1,49 @@
 //! Reads files that are named on the command line.
 
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
-use crate::directory::file::material;
-use crate::security::{Certificate, PrivateKey, PublicKey};
+use crate::config::file_error::PathError;
+use crate::directory::file::material::{self, MaterialError};
+use crate::security::{Certificate, CertificateError, KeyError, PrivateKey, PublicKey};
+
+/// Why a file that is named on the command line is unusable.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InputFileError {
+    #[error("{} can't be read: {source}", path.display())]
+    Read { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Format(#[from] PathError<MaterialError>),
+    #[error("{} is not usable: {source}", path.display())]
+    PrivateKey { path: PathBuf, source: KeyError },
+    #[error("{} is not usable: {source}", path.display())]
+    Certificate { path: PathBuf, source: CertificateError },
+}
 
 /// Reads a file, or standard input for `-`.
-///
-/// # Errors
-/// A message for the user, as in all functions of this module.
-pub(super) fn read(path: &Path) -> Result<Bytes, String> {
+pub(super) fn read(path: &Path) -> Result<Bytes, InputFileError> {
     let mut bytes = Vec::new();
     let read = if path == Path::new("-") {
         io::stdin().read_to_end(&mut bytes).map(drop)
     } else {
         std::fs::read(path).map(|read| bytes = read)
     };
-    read.map(|()| bytes.into()).map_err(|error| format!("{} can't be read: {error}", path.display()))
+    read.map(|()| bytes.into()).map_err(|source| InputFileError::Read { path: path.to_owned(), source })
 }
 
 /// Reads a private key in PEM format.
-pub(super) fn private_key(path: &Path) -> Result<PrivateKey, String> {
+pub(super) fn private_key(path: &Path) -> Result<PrivateKey, InputFileError> {
     let bytes = Zeroizing::new(read(path)?.to_vec());
-    PrivateKey::from_file(&bytes).map_err(|why| format!("{} is not usable: {why}", path.display()))
+    PrivateKey::from_file(&bytes).map_err(|source| InputFileError::PrivateKey { path: path.to_owned(), source })
 }
 
 /// Reads a certificate in DER or PEM format.
-pub(super) fn certificate(path: &Path) -> Result<Certificate, String> {
-    let der = material::certificate(&read(path)?).map_err(|why| format!("{} {why}", path.display()))?;
-    Certificate::from_der(der).map_err(|why| format!("{} is not usable: {why}", path.display()))
+pub(super) fn certificate(path: &Path) -> Result<Certificate, InputFileError> {
+    let der = material::certificate(&read(path)?).map_err(|error| PathError::new(path, error))?;
+    Certificate::from_der(der).map_err(|source| InputFileError::Certificate { path: path.to_owned(), source })
 }
 
 /// Decodes UTF-8 or UTF-16 text, as saved by PowerShell and Notepad, and strips the byte order mark.
@@ -49,6 +60,6 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
 }
 
 /// Reads a public key in PEM or PUBLICKEYBLOB format.
-pub(super) fn public_key(path: &Path) -> Result<PublicKey, String> {
-    material::public_key(&read(path)?).map_err(|why| format!("{} {why}", path.display()))
+pub(super) fn public_key(path: &Path) -> Result<PublicKey, InputFileError> {
+    Ok(material::public_key(&read(path)?).map_err(|error| PathError::new(path, error))?)
 }

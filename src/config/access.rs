@@ -2,7 +2,19 @@
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// Why a file must not hold a secret. The messages are worded to follow the file's name.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InsecureFile {
+    #[error(
+        "holds a secret and belongs to user {owner}, who can change it; give it to this user or to root: chown {user} {}",
+        path.display()
+    )]
+    Owner { owner: u32, user: u32, path: PathBuf },
+    #[error("holds a secret and has mode {mode:04o}; {remedy}")]
+    Mode { mode: u32, remedy: String },
+}
 
 const ROOT: u32 = 0;
 
@@ -21,14 +33,11 @@ impl FileAccess {
 
     /// Checks that `user` may trust the file with a secret. Root may use the files of any user, as when it rotates the
     /// bridge's keys.
-    pub(super) fn check(self, user: u32, in_state_dir: bool, path: &Path) -> Result<(), String> {
-        let (Self { owner, mode, .. }, path) = (self, path.display());
+    pub(super) fn check(self, user: u32, in_state_dir: bool, path: &Path) -> Result<(), InsecureFile> {
+        let Self { owner, mode, .. } = self;
         let is_own = owner == user || user == ROOT;
         if !is_own && owner != ROOT {
-            return Err(format!(
-                "holds a secret and belongs to user {owner}, who can change it; give it to this user or to \
-                 root: chown {user} {path}"
-            ));
+            return Err(InsecureFile::Owner { owner, user, path: path.to_owned() });
         }
         let forbidden = match owner {
             // `fsGroup` grants group access, and the next start removes it. Commands that only read must work until then.
@@ -39,6 +48,7 @@ impl FileAccess {
         if mode & forbidden == 0 {
             return Ok(());
         }
+        let path = path.display();
         let remedy = if is_own {
             format!("let only its owner read it: chmod 600 {path}")
         } else if in_state_dir {
@@ -49,7 +59,7 @@ impl FileAccess {
                  the volume and fsGroup on the pod"
             )
         };
-        Err(format!("holds a secret and has mode {mode:04o}; {remedy}"))
+        Err(InsecureFile::Mode { mode, remedy })
     }
 
     /// Explains why `user` could not open the file, and how to fix that.

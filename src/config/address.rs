@@ -4,28 +4,36 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 
 use super::problem::Quoted;
 use super::route::AmqpTarget;
-use super::routing_key::RoutingKeyTemplate;
+use super::routing_key::{BadRoutingKey, RoutingKeyTemplate};
 
 const QUEUES: &str = "/queues/";
 const EXCHANGES: &str = "/exchanges/";
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-pub(super) fn parse(text: &str) -> Result<RoutingKeyTemplate, String> {
+/// Why `to.address` is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AddressError {
+    #[error("an address has 1 to 255 bytes, without spaces around it")]
+    Length,
+    #[error("{} is not /queues/NAME or /exchanges/NAME/KEY; in names and keys write %2F for / and %25 for %", Quoted(.0))]
+    Path(String),
+    #[error(transparent)]
+    Template(#[from] BadRoutingKey),
+}
+
+pub(super) fn parse(text: &str) -> Result<RoutingKeyTemplate, AddressError> {
     if text.is_empty() || text.len() > RoutingKeyTemplate::MAX_LENGTH || text.trim() != text {
-        return Err("an address has 1 to 255 bytes, without spaces around it".to_owned());
+        return Err(AddressError::Length);
     }
     for (prefix, most_parts) in [(QUEUES, 1), (EXCHANGES, 2)] {
         let Some(path) = text.strip_prefix(prefix) else { continue };
         let is_escape = |after: &str| after.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
         let has_name = !path.is_empty() && !path.starts_with('/');
         if !has_name || path.split('/').count() > most_parts || !path.split('%').skip(1).all(is_escape) {
-            return Err(format!(
-                "{} is not /queues/NAME or /exchanges/NAME/KEY; in names and keys write %2F for / and %25 for %",
-                Quoted(text)
-            ));
+            return Err(AddressError::Path(text.to_owned()));
         }
     }
-    text.parse::<RoutingKeyTemplate>().map_err(|why| why.to_string())
+    Ok(text.parse()?)
 }
 
 impl AmqpTarget {

@@ -125,7 +125,7 @@ impl fmt::Display for AmqpUri {
 
 /// Reads the URIs of a file, with their line numbers.
 fn read_file(path: &Path) -> Result<Vec<(usize, AmqpUri)>, String> {
-    let text = files::read_secret(path)?;
+    let text = files::read_secret(path).map_err(|error| error.to_string())?;
     let lines = text.lines().enumerate().map(|(index, line)| (index + 1, line.trim()));
     let uris = lines
         .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))

@@ -59,7 +59,7 @@ impl PasswordSource {
         match self {
             Self::Given(password) => Ok(password.clone()),
             Self::File(path) => {
-                let text = files::read_secret(path)?;
+                let text = files::read_secret(path).map_err(|error| error.to_string())?;
                 let line = text.strip_suffix('\n').unwrap_or(&text);
                 let line = line.strip_suffix('\r').unwrap_or(line);
                 // Notepad and PowerShell write a byte order mark.

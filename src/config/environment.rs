@@ -2,9 +2,25 @@ use std::fmt::Write as _;
 
 const LITERALLY: &str = "write \"$${\" for a literal \"${\"";
 
+/// Why `${NAME}` could not be replaced.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SubstitutionError {
+    #[error("\"${{\" without \"}}\"; {LITERALLY}")]
+    Unclosed,
+    #[error("\"${{\" is not followed by the name of an environment variable; {LITERALLY}")]
+    InvalidName,
+    #[error("the environment variable {0} is not set")]
+    NotSet(String),
+    #[error("the environment variable named after \"${{\" is not set; {LITERALLY}")]
+    UnusualNameNotSet,
+}
+
 /// Replaces each `${NAME}` with the environment variable; `$${` is a literal `${`. Also returns whether anything was
 /// replaced.
-pub(super) fn substitute(text: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<(String, bool), String> {
+pub(super) fn substitute(
+    text: &str,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<(String, bool), SubstitutionError> {
     let mut result = String::with_capacity(text.len());
     let mut substituted = false;
     let mut rest = text;
@@ -16,19 +32,19 @@ pub(super) fn substitute(text: &str, environment: &dyn Fn(&str) -> Option<String
             continue;
         }
         let Some((name, after)) = variable.split_once('}') else {
-            return Err(format!("\"${{\" without \"}}\"; {LITERALLY}"));
+            return Err(SubstitutionError::Unclosed);
         };
         let is_name = !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
         // Do not quote an invalid or unusual name: it may be part of a password.
         if !is_name {
-            return Err(format!("\"${{\" is not followed by the name of an environment variable; {LITERALLY}"));
+            return Err(SubstitutionError::InvalidName);
         }
         let Some(value) = environment(name) else {
             let is_usual = !name.contains(|letter: char| letter.is_ascii_lowercase());
             return Err(if is_usual {
-                format!("the environment variable {name} is not set")
+                SubstitutionError::NotSet(name.to_owned())
             } else {
-                format!("the environment variable named after \"${{\" is not set; {LITERALLY}")
+                SubstitutionError::UnusualNameNotSet
             });
         };
         result.push_str(before);
@@ -51,7 +67,7 @@ mod tests {
             "NESTED" => Some("${HOST}".to_owned()),
             _ => None,
         };
-        let put_in = |text: &str| substitute(text, &environment);
+        let put_in = |text: &str| substitute(text, &environment).map_err(|error| error.to_string());
         assert_eq!(put_in("amqp://${HOST}:5672"), Ok(("amqp://rabbit1:5672".to_owned(), true)));
         assert_eq!(put_in(r"private$\orders"), Ok((r"private$\orders".to_owned(), false)));
         assert_eq!(put_in("${NESTED}"), Ok(("${HOST}".to_owned(), true)));

@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 
 use super::access::FileAccess;
 use super::connector;
+use super::file_error::{FileError, PathError, PrivateKeyError};
 use super::problem::{Problem, Severity};
 use crate::security::{Keyring, PrivateKey, Trust};
 
@@ -68,7 +69,9 @@ impl NamedFile {
             FileUse::Public => about(&self.path, OpenedFile::file(&self.path)),
             FileUse::Secret => about(&self.path, OpenedFile::secret(&self.path, None)),
             FileUse::Authorities => add_authorities(&mut Trust::default(), &self.path).err(),
-            FileUse::PrivateKey { min_bits } => private_key_with(&self.path, min_bits, state_dir).err(),
+            FileUse::PrivateKey { min_bits } => {
+                private_key_with(&self.path, min_bits, state_dir).err().map(|error| error.to_string())
+            }
             FileUse::Uris => {
                 let found = connector::inspect_file(&self.path);
                 return found.map(|(severity, text)| Problem { severity, ..self.problem(text) });
@@ -130,7 +133,7 @@ pub(super) fn fingerprint(path: &Path) -> Option<Fingerprint> {
 }
 
 /// Returns the error message for a file that could not be opened.
-fn about(path: &Path, opened: Result<OpenedFile, String>) -> Option<String> {
+fn about(path: &Path, opened: Result<OpenedFile, FileError>) -> Option<String> {
     opened.err().map(|why| format!("{} {why}", path.display()))
 }
 
@@ -143,7 +146,7 @@ fn fault_of_public_key(path: &Path) -> Option<String> {
                 .to_owned()
         }
         Ok(_) => return None,
-        Err(why) => why,
+        Err(why) => why.to_string(),
     };
     Some(format!("{} {why}", path.display()))
 }
@@ -158,29 +161,28 @@ fn add_authorities(trust: &mut Trust, path: &Path) -> Result<(), String> {
 /// # Errors
 /// The file is unreadable or insecure, or the key is invalid or has an unsupported size.
 pub fn private_key(path: &Path, min_bits: usize) -> Result<PrivateKey, String> {
-    private_key_with(path, min_bits, None)
+    private_key_with(path, min_bits, None).map_err(|error| error.to_string())
 }
 
 /// Like [`private_key`]; a key in `state_dir` counts as the bridge's own.
-pub(crate) fn private_key_with(path: &Path, min_bits: usize, state_dir: Option<&Path>) -> Result<PrivateKey, String> {
-    let shown = path.display();
+pub(crate) fn private_key_with(
+    path: &Path,
+    min_bits: usize,
+    state_dir: Option<&Path>,
+) -> Result<PrivateKey, PrivateKeyError> {
     let bytes = OpenedFile::secret(path, state_dir).and_then(|opened| opened.bytes(MAX_FILE_SIZE));
-    let bytes = bytes.map_err(|why| format!("{shown} {why}"))?;
-    let key = PrivateKey::from_file(&bytes).map_err(|why| format!("{shown} is not usable: {why}"))?;
+    let bytes = bytes.map_err(|error| PathError::new(path, error))?;
+    let key =
+        PrivateKey::from_file(&bytes).map_err(|source| PrivateKeyError::Invalid { path: path.to_owned(), source })?;
     match key.public().bits() {
-        bits if bits < min_bits => Err(format!("the key in {shown} has {bits} bits; at least {min_bits} are required")),
-        bits if bits > Keyring::MAX_BITS => {
-            Err(format!("the key in {shown} has {bits} bits; at most {} are supported", Keyring::MAX_BITS))
-        }
+        bits if bits < min_bits => Err(PrivateKeyError::TooShort { path: path.to_owned(), bits, min_bits }),
+        bits if bits > Keyring::MAX_BITS => Err(PrivateKeyError::TooLong { path: path.to_owned(), bits }),
         _ => Ok(key),
     }
 }
 
 /// Reads a UTF-8 text file of limited size.
-///
-/// # Errors
-/// What is wrong, worded to follow the file's name.
-pub(crate) fn read(path: &Path) -> Result<String, String> {
+pub(crate) fn read(path: &Path) -> Result<String, FileError> {
     let bytes = read_bytes(path, MAX_FILE_SIZE)?;
     match String::from_utf8(bytes) {
         // ASCII text in UTF-16 is valid UTF-8, but contains NUL bytes.
@@ -191,18 +193,12 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
 }
 
 /// Reads a file of at most `most` bytes.
-///
-/// # Errors
-/// What is wrong, worded to follow the file's name.
-pub(crate) fn read_bytes(path: &Path, most: u64) -> Result<Vec<u8>, String> {
+pub(crate) fn read_bytes(path: &Path, most: u64) -> Result<Vec<u8>, FileError> {
     OpenedFile::file(path)?.bytes(most).map(|mut bytes| mem::take(&mut *bytes))
 }
 
 /// Reads a secret text file, leaving no other copy in memory.
-///
-/// # Errors
-/// What is wrong with the file, with the command that fixes it.
-pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>, String> {
+pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>, PathError<FileError>> {
     let read = || {
         let mut bytes = OpenedFile::secret(path, None)?.bytes(MAX_FILE_SIZE)?;
         match String::from_utf8(mem::take(&mut *bytes)) {
@@ -210,21 +206,21 @@ pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>, String> {
             Err(error) => Err(why_no_text(&Zeroizing::new(error.into_bytes()))),
         }
     };
-    read().map_err(|why| format!("{} {why}", path.display()))
+    read().map_err(|error| PathError::new(path, error))
 }
 
-/// Describes the encoding of a file that is not UTF-8, worded to follow the file's name.
-fn why_no_text(bytes: &[u8]) -> String {
+/// Describes the encoding of a file that is not UTF-8.
+fn why_no_text(bytes: &[u8]) -> FileError {
     if bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]) || bytes.contains(&0) {
-        return "is in UTF-16, which Notepad and PowerShell call Unicode; save it as UTF-8".to_owned();
+        return FileError::Utf16;
     }
     let valid = str::from_utf8(bytes).err().map_or(0, |error| error.valid_up_to());
     let line = 1 + bytes.iter().take(valid).filter(|byte| **byte == b'\n').count();
-    format!("is not UTF-8 text: line {line} has a character in another encoding; save it as UTF-8")
+    FileError::NotUtf8 { line }
 }
 
 /// An open file with its metadata, so that replacing the path after the checks has no effect. All referenced files are
-/// read through it. Errors are worded to follow the file's name.
+/// read through it.
 struct OpenedFile {
     file: File,
     metadata: Metadata,
@@ -232,27 +228,27 @@ struct OpenedFile {
 
 impl OpenedFile {
     /// Opens a regular file.
-    fn file(path: &Path) -> Result<Self, String> {
-        Self::regular(open(path).map_err(|error| why(&error))?)
+    fn file(path: &Path) -> Result<Self, FileError> {
+        Self::regular(open(path)?)
     }
 
-    fn regular(file: File) -> Result<Self, String> {
-        let metadata = file.metadata().map_err(|error| why(&error))?;
+    fn regular(file: File) -> Result<Self, FileError> {
+        let metadata = file.metadata()?;
         match metadata.file_type() {
             kind if kind.is_file() => Ok(Self { file, metadata }),
-            kind if kind.is_dir() => Err("is a directory".to_owned()),
-            _ => Err("is a pipe or a device, not a regular file".to_owned()),
+            kind if kind.is_dir() => Err(FileError::Directory),
+            _ => Err(FileError::NotRegular),
         }
     }
 
     /// Opens a secret, if its owner and mode are safe. `state_dir` is given for private keys, which may be the bridge's own.
-    fn secret(path: &Path, state_dir: Option<&Path>) -> Result<Self, String> {
+    fn secret(path: &Path, state_dir: Option<&Path>) -> Result<Self, FileError> {
         let user = rustix::process::geteuid().as_raw();
         let file = open(path).map_err(|error| match fs::metadata(path) {
             Ok(metadata) if error.kind() == io::ErrorKind::PermissionDenied => {
-                format!("{}; {}", why(&error), FileAccess::of(&metadata).explain_denial(user, path))
+                FileError::SecretDenied { source: error, remedy: FileAccess::of(&metadata).explain_denial(user, path) }
             }
-            _ => why(&error),
+            _ => error.into(),
         })?;
         let opened = Self::regular(file)?;
         let in_state_dir = state_dir.is_some_and(|state_dir| resolve_within(state_dir, path).is_some());
@@ -261,10 +257,9 @@ impl OpenedFile {
     }
 
     /// Reads the whole file if it has at most `most` bytes. Uses a single buffer, so that wiping it leaves no copy.
-    fn bytes(mut self, most: u64) -> Result<Zeroizing<Vec<u8>>, String> {
+    fn bytes(mut self, most: u64) -> Result<Zeroizing<Vec<u8>>, FileError> {
         if self.metadata.len() > most {
-            let most = if most < 1 << 20 { format!("{} KiB", most >> 10) } else { format!("{} MiB", most >> 20) };
-            return Err(format!("is larger than the limit of {most}"));
+            return Err(FileError::TooLarge { limit: most });
         }
         // The extra byte detects a file that has grown.
         let mut bytes = Zeroizing::new(vec![0; self.metadata.len() as usize + 1]);
@@ -277,10 +272,10 @@ impl OpenedFile {
                 }
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(why(&error)),
+                Err(error) => return Err(error.into()),
             }
         }
-        Err("grew while it was read; try again".to_owned())
+        Err(FileError::Grew)
     }
 }
 
@@ -356,15 +351,4 @@ pub(crate) fn route_files(directory: &Path) -> io::Result<RouteFiles> {
     files.misnamed.sort();
     files.strays.sort();
     Ok(files)
-}
-
-/// Describes an I/O error, worded to follow the file's name.
-pub(crate) fn why(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::NotFound => "does not exist".to_owned(),
-        io::ErrorKind::PermissionDenied => "can't be read: permission denied".to_owned(),
-        io::ErrorKind::IsADirectory => "is a directory".to_owned(),
-        io::ErrorKind::NotADirectory => "is not a directory".to_owned(),
-        _ => format!("can't be read: {error}"),
-    }
 }

@@ -16,6 +16,7 @@ mod changes;
 mod connector;
 mod directory;
 mod environment;
+pub(crate) mod file_error;
 pub(crate) mod files;
 mod foreign;
 mod framework;
@@ -24,6 +25,7 @@ pub(crate) mod own_names;
 pub(crate) mod problem;
 mod process;
 pub(crate) mod queue_name;
+pub(crate) mod queue_name_error;
 pub(crate) mod raw;
 mod return_route;
 mod route;
@@ -174,7 +176,8 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
     let mut source_files = vec![path.to_owned()];
     let text = match files::read(path) {
         Ok(text) => text,
-        Err(mut why) => {
+        Err(error) => {
+            let mut why = error.to_string();
             if matches!(path.try_exists(), Ok(false)) {
                 why = match files::misnamed(path) {
                     Some(other) => format!("{why}; there is {}: rename it", other.display()),
@@ -325,7 +328,7 @@ fn read_routes(
             // A new installation may have no routes directory yet, but an unreadable one is an error.
             let is_allowed = given.is_none() && error.kind() == ErrorKind::NotFound;
             let severity = if is_allowed { Severity::Warning } else { Severity::Error };
-            let text = format!("{} {}", directory.display(), files::why(&error));
+            let text = format!("{} {}", directory.display(), file_error::why(&error));
             let line = given.map(|directory| directory.line);
             context.report(severity, path, line, Some("routes_dir".to_owned()), text);
             return Default::default();
@@ -391,7 +394,7 @@ fn read_route(path: &Path, surroundings: RouteContext<'_>, context: &Context<'_>
     let text = match files::read(path) {
         Ok(text) => text,
         Err(why) => {
-            context.report(Severity::Error, path, None, None, why);
+            context.report(Severity::Error, path, None, None, why.to_string());
             return None;
         }
     };

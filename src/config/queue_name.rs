@@ -1,46 +1,51 @@
 //! Parses `from.queue`, in any notation that MSMQ has for a local queue.
 
+use std::fmt::Display;
+
 use crate::mqqb::wire::{FormatName, Protocol, QueuePath};
 
 use super::problem::{Escaped, Quoted, breaks_lines, with_backslash};
 use super::process::QueueManagerConfig;
+use super::queue_name_error::{Misspelling, QueueNameError};
 use super::raw::{Located, Section};
 
 /// Parses the name of a queue that this machine receives for. If `machine` is `None`, any machine name is accepted.
 ///
 /// # Errors
 /// The text is not the name of a local queue that can be sent to.
-pub(crate) fn parse_local(text: &str, machine: Option<&QueueManagerConfig>) -> Result<QueuePath, String> {
+pub(crate) fn parse_local(text: &str, machine: Option<&QueueManagerConfig>) -> Result<QueuePath, QueueNameError> {
     parse_exactly(text, machine).map_err(|why| match stray_characters(text) {
-        Some(hint) if parse_exactly(&tidied(text), machine).is_ok() => hint,
-        _ => local_misspelling(text, machine).unwrap_or(why),
+        Some(hint) if parse_exactly(&tidied(text), machine).is_ok() => hint.into(),
+        _ => local_misspelling(text, machine).map_or(why, Into::into),
     })
 }
 
 /// Returns a warning if a valid name is probably not what was meant.
 pub(super) fn doubt(text: &str, machine: Option<&QueueManagerConfig>) -> Option<String> {
     let Some(meant) = endpoint_meant(text) else {
-        return local_misspelling(text, machine).or_else(|| stray_characters(text));
+        return local_misspelling(text, machine).or_else(|| stray_characters(text)).map(|hint| hint.to_string());
     };
     let (text, meant) = (Quoted(text), Escaped(&meant));
     Some(format!("{text} is treated as a public queue; for this address of NServiceBus or Rebus write '{meant}'"))
 }
 
-fn local_misspelling(text: &str, machine: Option<&QueueManagerConfig>) -> Option<String> {
+fn local_misspelling(text: &str, machine: Option<&QueueManagerConfig>) -> Option<Misspelling> {
     // A machine may be called "private", and a public queue "orders@shop".
     let is_intended = machine.is_some_and(|machine| machine.is_called("private")) || endpoint_meant(text).is_some();
     check_spelling(text).err().filter(|_| !is_intended)
 }
 
 /// Parses a name. A spelling `hint` is a warning if the name is valid, and replaces the error otherwise.
-pub(crate) fn parse_with_hint<T>(
+pub(crate) fn parse_with_hint<T, E: Display>(
     section: &Section<'_>,
     key: &'static str,
     text: &Located<String>,
-    hint: Option<String>,
-    parse: impl FnOnce(&str) -> Result<T, String>,
+    hint: Option<Misspelling>,
+    parse: impl FnOnce(&str) -> Result<T, E>,
 ) -> Option<Located<T>> {
-    let name = section.parsed(key, text, |text| parse(text).map_err(|why| hint.clone().unwrap_or(why)))?;
+    let hint = hint.map(|hint| hint.to_string());
+    let name =
+        section.parsed(key, text, |text| parse(text).map_err(|why| hint.clone().unwrap_or_else(|| why.to_string())))?;
     if let Some(hint) = hint {
         section.warning(key, text.line, hint);
     }
@@ -48,7 +53,7 @@ pub(crate) fn parse_with_hint<T>(
 }
 
 /// Returns a hint about a doubled backslash, or a space around a part of the name.
-fn stray_characters(text: &str) -> Option<String> {
+fn stray_characters(text: &str) -> Option<Misspelling> {
     let what = if text.contains(r"\\") {
         "two backslashes in a row"
     } else if text.split('\\').any(|part| part != part.trim_matches(is_space)) {
@@ -56,7 +61,7 @@ fn stray_characters(text: &str) -> Option<String> {
     } else {
         return None;
     };
-    Some(format!("{} has {what}; did you mean '{}'?", Quoted(text), Escaped(&tidied(text))))
+    Some(Misspelling::StrayCharacters { text: text.to_owned(), what, meant: tidied(text) })
 }
 
 fn tidied(text: &str) -> String {
@@ -69,46 +74,38 @@ fn is_space(character: char) -> bool {
     character.is_whitespace() && !breaks_lines(character)
 }
 
-fn parse_exactly(text: &str, machine: Option<&QueueManagerConfig>) -> Result<QueuePath, String> {
+fn parse_exactly(text: &str, machine: Option<&QueueManagerConfig>) -> Result<QueuePath, QueueNameError> {
     let (address, queue) = split(text)?;
     if let (Some(address), Some(machine)) = (address, machine)
         && !machine.is_called(&address)
         && !is_with_domain(&address, &machine.name)
     {
-        return Err(format!(
-            "{} is a queue of {}, not of this machine; add that name to queue_manager.accept_as if it means this one",
-            Quoted(text),
-            Quoted(&address)
-        ));
+        return Err(QueueNameError::OtherMachine { text: text.to_owned(), machine: address });
     }
     let (name, suffix) = match &queue {
-        QueuePath::System(_) => return Err(format!("{} is a system queue, which can't be sent to", Quoted(text))),
+        QueuePath::System(_) => return Err(QueueNameError::SystemQueue(text.to_owned())),
         QueuePath::Private { name, suffix } | QueuePath::Public { name, suffix } => (name, suffix),
     };
     if suffix.is_some() {
-        return Err(format!("{} is a journal or sub-queue, which can't be sent to", Quoted(text)));
+        return Err(QueueNameError::SubQueue(text.to_owned()));
     }
-    check_name(name).map_err(|why| format!("{} is not the name of a queue: {why}", Quoted(text)))?;
+    check_name(name).map_err(|why| QueueNameError::Invalid { text: text.to_owned(), why })?;
     if matches!(queue, QueuePath::Private { .. }) && name.eq_ignore_ascii_case(ORDER_QUEUE) {
-        return Err(format!("{} is reserved for the queue manager's order acknowledgments", Quoted(text)));
+        return Err(QueueNameError::OrderQueue(text.to_owned()));
     }
     Ok(queue)
 }
 
 /// Detects misspellings that turn the name of a private queue into another name.
-///
-/// # Errors
-/// A message with the name that was probably meant.
-pub(crate) fn check_spelling(text: &str) -> Result<(), String> {
+pub(crate) fn check_spelling(text: &str) -> Result<(), Misspelling> {
     if let Some(why) = with_backslash(text) {
-        return Err(why);
+        return Err(Misspelling::Escape(why));
     }
     if let Some((framework, meant)) = framework_meant(text) {
-        let (text, meant) = (Quoted(text), Escaped(&meant));
-        return Err(format!("{text} is how {framework} writes the name of a queue; write '{meant}'"));
+        return Err(Misspelling::Framework { text: text.to_owned(), framework, meant });
     }
     match private_queue_meant(text) {
-        Some(meant) => Err(format!("{} is not a private queue; did you mean '{}'?", Quoted(text), Escaped(&meant))),
+        Some(meant) => Err(Misspelling::NotPrivate { text: text.to_owned(), meant }),
         None => Ok(()),
     }
 }
@@ -216,23 +213,17 @@ pub(super) fn machine_of(text: &str) -> Option<String> {
 }
 
 /// Splits a name into its machine, if any, and its queue path.
-fn split(text: &str) -> Result<(Option<String>, QueuePath), String> {
+fn split(text: &str) -> Result<(Option<String>, QueuePath), QueueNameError> {
     let is_format_name = text.find('=').is_some_and(|equals| !text[..equals].contains(['\\', ';']));
     if is_format_name {
         return match text.parse::<FormatName>() {
             Ok(FormatName::Direct(name)) if matches!(name.protocol, Protocol::Os | Protocol::Tcp) => {
                 Ok((Some(name.address), name.queue))
             }
-            Ok(FormatName::Direct(_)) => Err(format!(
-                "{} names a queue by a protocol that this bridge does not support; write DIRECT=OS:",
-                Quoted(text)
-            )),
-            Ok(FormatName::Public { .. } | FormatName::Private { .. }) => Err(format!(
-                "{} is a number, not a name; write the queue's name here and its number as guid or private_id",
-                Quoted(text)
-            )),
-            Ok(_) => Err(format!("{} does not name one queue", Quoted(text))),
-            Err(error) => Err(error.to_string()),
+            Ok(FormatName::Direct(_)) => Err(QueueNameError::Protocol(text.to_owned())),
+            Ok(FormatName::Public { .. } | FormatName::Private { .. }) => Err(QueueNameError::Number(text.to_owned())),
+            Ok(_) => Err(QueueNameError::NotOneQueue(text.to_owned())),
+            Err(error) => Err(error.into()),
         };
     }
     // `machine\queue`, unless the part before the backslash is `private$`.
@@ -241,10 +232,9 @@ fn split(text: &str) -> Result<(Option<String>, QueuePath), String> {
         _ => (None, text),
     };
     if machine.as_deref() == Some("") {
-        return Err(format!("{} begins with a backslash; write private$\\NAME or .\\private$\\NAME", Quoted(text)));
+        return Err(QueueNameError::LeadingBackslash(text.to_owned()));
     }
-    let queue = path
-        .parse::<QueuePath>()
-        .map_err(|error| format!("{} is not the name of a queue: {}", Quoted(text), error.why))?;
+    let queue =
+        path.parse::<QueuePath>().map_err(|error| QueueNameError::Invalid { text: text.to_owned(), why: error.why })?;
     Ok((machine, queue))
 }

@@ -475,7 +475,7 @@ impl<'a> Section<'a> {
         match substitute(text, self.document.context.environment) {
             Ok((value, from_environment)) => Some(Located { value, line, from_environment }),
             Err(why) => {
-                self.error(key, line, why);
+                self.error(key, line, why.to_string());
                 None
             }
         }

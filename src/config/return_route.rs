@@ -320,7 +320,7 @@ fn destination(text: &str, machine: Option<&QueueManagerConfig>) -> Result<Desti
         && let QueuePath::Public { name: queue, .. } | QueuePath::Private { name: queue, .. } = &direct.queue
         && check_name(queue).is_err()
     {
-        check_spelling(text)?;
+        check_spelling(text).map_err(|error| error.to_string())?;
     }
     check_sendable(&name)?;
     if let (FormatName::Direct(direct), Some(machine)) = (&name, machine)

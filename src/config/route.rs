@@ -420,7 +420,7 @@ fn read_queue(
                     Escaped(&host)
                 )
             }
-            _ => why,
+            _ => why.to_string(),
         })
     })?;
     if let Some(hint) = queue_name::doubt(&text.value, machine) {

@@ -2,17 +2,36 @@
 
 use std::sync::Arc;
 
-use connector_amqp10::{Amqp10Connector, Login, Settings};
+use connector_amqp10::{Amqp10Connector, ConfigError, Login, Settings};
 use connector_api::{Connector, CredentialSource, Credentials, Secret};
 
 use super::MakeConnector;
 use crate::config::{Amqp10Config, AnyConnector, ConnectorConfig, PasswordSource, UriSource};
 
+/// Why a connector could not be built. The texts come from public functions that report their errors as text.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MakeConnectorError {
+    #[error("{0}")]
+    Uris(String),
+    #[error("{0}")]
+    Password(String),
+    #[error("{0}")]
+    Amqp091(String),
+    #[error(transparent)]
+    Amqp10(#[from] ConfigError),
+}
+
 /// Builds a connector. AMQP 0-9-1 connectors come from the factory that the binary supplies.
-pub(crate) fn make(name: &str, config: AnyConnector, amqp091: MakeConnector) -> Result<Arc<dyn Connector>, String> {
+pub(crate) fn make(
+    name: &str,
+    config: AnyConnector,
+    amqp091: MakeConnector,
+) -> Result<Arc<dyn Connector>, MakeConnectorError> {
     let source = credential_source(&config);
     let connector = match config {
-        AnyConnector::Amqp091(config) => amqp091(name, &ConnectorConfig::Amqp091(config))?,
+        AnyConnector::Amqp091(config) => {
+            amqp091(name, &ConnectorConfig::Amqp091(config)).map_err(MakeConnectorError::Amqp091)?
+        }
         AnyConnector::Amqp10(config) => amqp10(name, config)?,
     };
     if let Some(source) = source {
@@ -21,15 +40,17 @@ pub(crate) fn make(name: &str, config: AnyConnector, amqp091: MakeConnector) -> 
     Ok(connector)
 }
 
-fn amqp10(name: &str, Amqp10Config { broker, login }: Amqp10Config) -> Result<Arc<dyn Connector>, String> {
+fn amqp10(name: &str, Amqp10Config { broker, login }: Amqp10Config) -> Result<Arc<dyn Connector>, MakeConnectorError> {
     let login = match login {
-        Some((user, password)) => Some(Login { user, password: read_password(&password)? }),
+        Some((user, password)) => {
+            Some(Login { user, password: read_password(&password).map_err(MakeConnectorError::Password)? })
+        }
         None => None,
     };
-    let broker = broker.with_uris(UriSource::brokers)?;
+    let broker = broker.with_uris(UriSource::brokers).map_err(MakeConnectorError::Uris)?;
     let clock = || jiff::Timestamp::now().as_millisecond();
     let connector = Amqp10Connector::new(Settings { name: name.to_owned(), broker, login, clock });
-    Ok(Arc::new(connector.map_err(|error| error.to_string())?))
+    Ok(Arc::new(connector?))
 }
 
 /// Returns a callback that rereads `uri_file` and `password_file`; `None` if the connector has neither.

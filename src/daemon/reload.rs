@@ -248,7 +248,7 @@ impl LoadedConfig {
                 Ok(connector) => {
                     connectors.insert(name.to_owned(), connector);
                 }
-                Err(why) => found.push(fault(&next.config, &format!("connectors.{name}"), why)),
+                Err(why) => found.push(fault(&next.config, &format!("connectors.{name}"), why.to_string())),
             }
         }
         // Skip connector errors that the configuration check has already reported with a line number.

@@ -158,5 +158,5 @@ pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
 }
 
 pub(super) fn read(state_dir: &Path, path: &Path, min_bits: usize) -> Result<PrivateKey, IdentityError> {
-    private_key_with(path, min_bits, Some(state_dir)).map_err(IdentityError::PrivateKey)
+    private_key_with(path, min_bits, Some(state_dir)).map_err(|error| IdentityError::PrivateKey(error.to_string()))
 }

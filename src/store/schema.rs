@@ -74,16 +74,18 @@ pub(super) const VERSION: u64 = 3;
 /// The oldest format that this program reads.
 const FIRST_VERSION: u64 = 1;
 
+/// The store has a format version that this program does not read.
+#[derive(Debug, thiserror::Error)]
+#[error("the file was written by a later version of mqbridge, in format {0}; this version reads format {VERSION}")]
+pub(super) struct UnsupportedFormat(u64);
+
 /// Checks that this program can read a format. Tables missing from an older format are created when the store is
 /// opened.
-pub(super) fn check_format(version: u64) -> Result<(), String> {
+pub(super) fn check_format(version: u64) -> Result<(), UnsupportedFormat> {
     if (FIRST_VERSION..=VERSION).contains(&version) {
         return Ok(());
     }
-    Err(format!(
-        "the file was written by a later version of mqbridge, in format {version}; this version reads format \
-         {VERSION}"
-    ))
+    Err(UnsupportedFormat(version))
 }
 
 pub(super) const META: TableDefinition<'_, &str, u64> = TableDefinition::new("meta");

@@ -79,7 +79,7 @@ fn prepare_or_refuse(
         let mut meta = transaction.open_table(schema::META)?;
         let number = |value: Option<redb::AccessGuard<'_, u64>>| value.map(|value| value.value());
         let version = number(meta.get(schema::META_VERSION)?);
-        version.map_or(Ok(()), schema::check_format).map_err(DatabaseFailure::new)?;
+        version.map_or(Ok(()), schema::check_format).map_err(|error| DatabaseFailure::new(error.to_string()))?;
         ledger = read_ledger(&transaction.open_table(schema::QUEUES)?)?;
         if let Some(from) = version.filter(|version| *version < schema::VERSION) {
             tracing::warn!(

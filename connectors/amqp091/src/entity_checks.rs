@@ -13,7 +13,7 @@ use crate::error::describe;
 use crate::pool::OpenError;
 
 /// Returns a description of each missing exchange or queue, or an error if the connection fails.
-pub(crate) async fn missing(link: Arc<BrokerConnection>, wanted: &[BrokerEntity]) -> Result<Vec<String>, String> {
+pub(crate) async fn missing(link: Arc<BrokerConnection>, wanted: &[BrokerEntity]) -> Result<Vec<String>, OpenError> {
     let mut missing = Vec::new();
     let mut channel: Option<Channel> = None;
     for place in wanted {
@@ -27,7 +27,7 @@ pub(crate) async fn missing(link: Arc<BrokerConnection>, wanted: &[BrokerEntity]
         }
         let open = match channel.take() {
             Some(open) => open,
-            None => link.connection.create_channel().await.map_err(|error| describe(&error))?,
+            None => link.connection.create_channel().await?,
         };
         match look(&open, place, short).await {
             Ok(()) => channel = Some(open),
@@ -36,7 +36,7 @@ pub(crate) async fn missing(link: Arc<BrokerConnection>, wanted: &[BrokerEntity]
                 let hint = if refuses_access(&error) { NO_PERMISSION_HINT } else { "" };
                 missing.push(format!("{place}: {}{hint}", describe(&error)));
             }
-            Err(error) => return Err(describe(&error)),
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(missing)
@@ -71,12 +71,12 @@ pub(crate) async fn inspect(channel: &Channel, queue: &ShortString) -> lapin::Re
 }
 
 /// Returns a description of each queue that is a stream, or an error if the connection fails.
-pub(crate) async fn streams(link: Arc<BrokerConnection>, queues: &[String]) -> Result<Vec<String>, String> {
+pub(crate) async fn streams(link: Arc<BrokerConnection>, queues: &[String]) -> Result<Vec<String>, OpenError> {
     let mut streams = Vec::new();
     for name in queues {
         // A name that is too long is reported as missing instead.
         let Ok(queue) = ShortString::try_new(name.as_str()) else { continue };
-        if is_stream(&link, &queue).await.map_err(|error| error.to_string())? {
+        if is_stream(&link, &queue).await? {
             streams.push(stream(name));
         }
     }

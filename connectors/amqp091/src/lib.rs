@@ -136,14 +136,15 @@ impl Amqp091Connector {
         question: impl FnOnce(Arc<BrokerConnection>) -> A,
     ) -> Result<T, String>
     where
-        A: Future<Output = Result<T, String>>,
+        A: Future<Output = Result<T, pool::OpenError>>,
     {
         let share = limit / 2;
         let link = Arc::new(self.visit(share).await?);
         let answer = timeout(share, question(Arc::clone(&link))).await;
         link.close(PROBE_CLOSE_LIMIT).await;
         let silent = || format!("no answer within {} s while checking {what}", share.as_secs_f32());
-        answer.unwrap_or_else(|_| Err(silent())).map_err(|reason| format!("{}: {reason}", link.peer))
+        let answer = answer.map_or_else(|_| Err(silent()), |answer| answer.map_err(|error| error.to_string()));
+        answer.map_err(|reason| format!("{}: {reason}", link.peer))
     }
 }
 

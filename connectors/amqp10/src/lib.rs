@@ -70,7 +70,8 @@ impl Amqp10Connector {
     }
 
     async fn ask(&self, questions: Vec<NodeCheck<'_>>, limit: Duration) -> Result<Vec<String>, String> {
-        node_checks::ask(&self.settings.with_credentials(&self.credentials.current()), questions, limit).await
+        let settings = self.settings.with_credentials(&self.credentials.current());
+        node_checks::ask(&settings, questions, limit).await.map_err(|error| error.text)
     }
 
     fn stop(&self) -> Stop {

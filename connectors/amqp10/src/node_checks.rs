@@ -34,17 +34,17 @@ pub(crate) async fn ask(
     settings: &Settings,
     questions: Vec<NodeCheck<'_>>,
     limit: Duration,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, BrokerError> {
     let uri = find_broker(settings, limit).await?;
     let mut sentences = Vec::new();
     for question in questions {
         let asking = async { answer(Connection::open(uri, settings, PURPOSE).await?, question).await };
-        sentences.extend(within(limit, Box::pin(asking)).await.map_err(|fault| fault.text)?);
+        sentences.extend(within(limit, Box::pin(asking)).await?);
     }
     Ok(sentences)
 }
 
-async fn find_broker(settings: &Settings, limit: Duration) -> Result<&BrokerUri, String> {
+async fn find_broker(settings: &Settings, limit: Duration) -> Result<&BrokerUri, BrokerError> {
     let (share, mut reasons) = (limit / settings.broker.uris.len() as u32, Vec::new());
     for uri in &settings.broker.uris {
         match timeout(share, Connection::open(uri, settings, PURPOSE)).await {
@@ -56,7 +56,7 @@ async fn find_broker(settings: &Settings, limit: Duration) -> Result<&BrokerUri,
             Err(_) => reasons.push(format!("{}: no answer within {} s", uri.endpoint(), share.as_secs_f32())),
         }
     }
-    Err(reasons.join("; "))
+    Err(BrokerError::new(reasons.join("; ")))
 }
 
 async fn answer(mut connection: Connection, question: NodeCheck<'_>) -> Result<Option<String>, BrokerError> {

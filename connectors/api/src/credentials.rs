@@ -40,6 +40,26 @@ impl Credentials {
 /// Reads the latest credentials. May block. The error is logged, so it must not contain a secret.
 pub type CredentialSource = Box<dyn Fn() -> Result<Credentials, String> + Send + Sync>;
 
+const KEPT: &str = "the previous credentials stay in use";
+
+/// Why the credentials could not be reloaded.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReloadError {
+    /// The [`CredentialSource`] reported this error.
+    #[error("{KEPT}: {0}")]
+    Source(String),
+    /// The source returned no URI.
+    #[error("{KEPT}: there is no URI")]
+    NoUri,
+    /// The source did not return in time.
+    #[error("{KEPT}: reading took more than {READ_TIMEOUT:?}")]
+    TimedOut,
+    /// The source panicked, or the runtime is shutting down.
+    #[error("{KEPT}: {0}")]
+    Aborted(#[from] tokio::task::JoinError),
+}
+
 /// The credentials that all connections of one connector share.
 pub struct SharedCredentials {
     current: watch::Sender<Arc<Credentials>>,
@@ -69,17 +89,14 @@ impl SharedCredentials {
     }
 
     /// Reads the source again. After an error the credentials are unchanged. Cancel safe.
-    pub async fn reload(&self) -> Result<(), String> {
+    pub async fn reload(&self) -> Result<(), ReloadError> {
         let Some(reloader) = self.reloader.get() else { return Ok(()) };
         let read = async {
             // The thread keeps the lock, so a blocked read occupies one thread however often it is retried.
             let (reloader, current) = (Arc::clone(reloader).lock_owned().await, self.current.clone());
-            spawn_blocking(move || reloader.update(&current)).await.map_err(|error| error.to_string())?
+            spawn_blocking(move || reloader.update(&current)).await?
         };
-        let result = timeout(READ_TIMEOUT, read).await;
-        result
-            .unwrap_or_else(|_| Err(format!("reading took more than {READ_TIMEOUT:?}")))
-            .map_err(|why| format!("the previous credentials stay in use: {why}"))
+        timeout(READ_TIMEOUT, read).await.unwrap_or(Err(ReloadError::TimedOut))
     }
 
     /// Waits until a reload has removed the node of `uri`.
@@ -106,12 +123,13 @@ impl SharedCredentials {
             if *failures > 0 {
                 sleep(reconnect::delay(*failures)).await;
             }
-            let mut reload_error = if number > 0 { self.reload().await.err() } else { None };
+            let mut reload_error =
+                if number > 0 { self.reload().await.err().map(|error| error.to_string()) } else { None };
             let credentials = self.current();
             reported.resize(credentials.uris.len(), None);
             for (index, (uri, reported)) in credentials.uris.iter().zip(&mut reported).enumerate() {
                 if index > 0 {
-                    reload_error = self.reload().await.err();
+                    reload_error = self.reload().await.err().map(|error| error.to_string());
                     // Don't try an outdated password on the remaining nodes.
                     if self.current() != credentials {
                         break;
@@ -135,10 +153,10 @@ impl SharedCredentials {
 }
 
 impl CredentialReloader {
-    fn update(&self, current: &watch::Sender<Arc<Credentials>>) -> Result<(), String> {
-        let latest = (self.source)()?;
+    fn update(&self, current: &watch::Sender<Arc<Credentials>>) -> Result<(), ReloadError> {
+        let latest = (self.source)().map_err(ReloadError::Source)?;
         if latest.uris.is_empty() {
-            return Err("there is no URI".to_owned());
+            return Err(ReloadError::NoUri);
         }
         if **current.borrow() != latest {
             (self.on_change)();

@@ -31,7 +31,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::watch;
 
 pub use broker::{BrokerConfig, ClientCertificate, TlsFiles};
-pub use credentials::{CredentialSource, Credentials, SharedCredentials};
+pub use credentials::{CredentialSource, Credentials, ReloadError, SharedCredentials};
 pub use incoming::{Delivery, Disposition, IncomingMessage, MAX_DEPTH, MAX_VALUES, Receipt};
 pub use message::{Address, Body, GROUP_ID, Headers, Message, Value};
 pub use secret::Secret;

@@ -23,6 +23,21 @@ struct RecordLine {
 /// again.
 const MAX_REASON_BYTES: usize = 64 * 1024;
 
+/// Why a record is invalid. The messages are worded to follow the line's number.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RecordError {
+    #[error("is not a valid record: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error("has a frame that is not base64")]
+    Base64,
+    #[error("has a frame that does not match its checksum")]
+    Checksum,
+    #[error("has a priority or marks out of range")]
+    OutOfRange,
+    #[error("has a reason of more than {MAX_REASON_BYTES} bytes")]
+    ReasonTooLong,
+}
+
 /// Encodes a record as JSON.
 pub(crate) fn write(record: &Record) -> serde_json::Value {
     let Record { priority, received_at, marks, reason, frame } = record;
@@ -39,21 +54,18 @@ pub(crate) fn write(record: &Record) -> serde_json::Value {
 }
 
 /// Decodes and validates a record.
-///
-/// # Errors
-/// Returns the defect as a sentence fragment that follows the line's number, such as "has a frame that is not base64".
-pub(crate) fn read(line: &[u8]) -> Result<Record, String> {
-    let line: RecordLine = serde_json::from_slice(line).map_err(|error| format!("is not a valid record: {error}"))?;
+pub(crate) fn read(line: &[u8]) -> Result<Record, RecordError> {
+    let line: RecordLine = serde_json::from_slice(line)?;
     let RecordLine { priority, received_at, marks, reason, crc32, frame } = line;
-    let frame = Base64::decode_vec(&frame).map_err(|_| "has a frame that is not base64".to_owned())?;
+    let frame = Base64::decode_vec(&frame).map_err(|_| RecordError::Base64)?;
     if format!("{:08x}", crc32fast::hash(&frame)) != crc32 {
-        return Err("has a frame that does not match its checksum".to_owned());
+        return Err(RecordError::Checksum);
     }
     if priority > 7 || marks > 0xF {
-        return Err("has a priority or marks out of range".to_owned());
+        return Err(RecordError::OutOfRange);
     }
     if reason.as_ref().is_some_and(|reason| reason.reason.len().max(reason.origin.len()) > MAX_REASON_BYTES) {
-        return Err(format!("has a reason of more than {MAX_REASON_BYTES} bytes"));
+        return Err(RecordError::ReasonTooLong);
     }
     Ok(Record { priority, received_at, marks, reason, frame: frame.into() })
 }
@@ -69,7 +81,10 @@ mod tests {
             |reason| Record { priority: 3, received_at: 9, marks: 0, reason: Some(reason), frame: vec![0].into() };
         assert!(read(write(&record(with(MAX_REASON_BYTES))).to_string().as_bytes()).is_ok());
         assert!(
-            read(write(&record(with(MAX_REASON_BYTES + 1))).to_string().as_bytes()).unwrap_err().contains("reason")
+            read(write(&record(with(MAX_REASON_BYTES + 1))).to_string().as_bytes())
+                .unwrap_err()
+                .to_string()
+                .contains("reason")
         );
     }
 
@@ -86,7 +101,7 @@ mod tests {
                 ("\"priority\":7", "\"priority\":8", "priority"),
                 ("\"marks\"", "\"mark\"", "is not a valid record"),
             ] {
-                let error = read(line.replace(was, is).as_bytes()).unwrap_err();
+                let error = read(line.replace(was, is).as_bytes()).unwrap_err().to_string();
                 assert!(error.contains(what), "{error}");
             }
         }

@@ -1,6 +1,8 @@
 //! Chooses or opens the session for a destination.
 
-use super::locator::{Locator, known_machine, unknown};
+use futures_util::TryFutureExt;
+
+use super::locator::{LocateError, Locator, known_machine};
 use super::order_queue::{acknowledging_computer, is_order_queue};
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::{Clock, PeerLocation, SessionChoice, SessionHandle, SessionPool, Unreachable};
@@ -24,9 +26,15 @@ impl Connections {
     pub(crate) async fn open(&self, key: &str, name: &FormatName) -> Result<SessionHandle, Unreachable> {
         match name {
             FormatName::Private { machine, .. } => {
-                self.lanes.open_as(self.local(name), key, *machine, || self.way(name)).await
+                self.lanes
+                    .open_as(self.local(name), key, *machine, || self.way(name).map_err(|error| error.to_string()))
+                    .await
             }
-            name => self.lanes.open(key, Guid::NULL, || self.locator.locate(name.clone())).await,
+            name => {
+                self.lanes
+                    .open(key, Guid::NULL, || self.locator.locate(name.clone()).map_err(|error| error.to_string()))
+                    .await
+            }
         }
     }
 
@@ -36,7 +44,7 @@ impl Connections {
     }
 
     /// Returns the best open session for the queue `name`, or else the addresses to connect to.
-    pub(crate) async fn way(&self, name: &FormatName) -> Result<SessionChoice, String> {
+    pub(crate) async fn way(&self, name: &FormatName) -> Result<SessionChoice, LocateError> {
         let (machine, is_answer) = (known_machine(name), is_order_queue(name));
         let sessions = self.lanes.sessions_between(self.local(name), machine);
         // Skip the directory when there is no choice, so that an unresponsive one does not delay acknowledgments.
@@ -69,7 +77,7 @@ impl Connections {
             located.addresses.insert(0, last);
         }
         if located.addresses.is_empty() {
-            return Err(reason.unwrap_or_else(|| unknown(machine)));
+            return Err(reason.unwrap_or(LocateError::UnknownMachine(machine)));
         }
         Ok(SessionChoice::Call(located))
     }

@@ -14,6 +14,23 @@ use crate::net::{PeerLocation, resolve};
 /// The port of every MSMQ machine (MS-MQQB 2.1.1).
 const PORT: u16 = 1801;
 
+/// Why a machine's addresses are unknown.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LocateError {
+    #[error(transparent)]
+    Directory(#[from] Unavailable),
+    #[error("cannot find the machine that hosts {0}: the queue is not in the directory")]
+    UnknownQueue(Box<FormatName>),
+    #[error("cannot find queue manager {0}: it has no session with this bridge and is not in the directory")]
+    UnknownMachine(Guid),
+    /// The machine's own name does not resolve. Holds the resolver's message.
+    #[error("{0}; add the machine to DNS, or to [addresses] in the main configuration file")]
+    MachineName(String),
+    /// No host name that is listed for the machine resolves. Holds the resolver's last message.
+    #[error("{0}")]
+    ListedHost(String),
+}
+
 /// Returns a key that identifies the machine of a format name.
 fn machine_key(name: &FormatName) -> String {
     match name {
@@ -117,7 +134,7 @@ impl Locator {
     }
 
     /// Resolves a machine of the directory: by `[addresses]`, else by its directory addresses, else by its name.
-    async fn addresses(&self, machine: &Machine) -> Result<Vec<SocketAddr>, String> {
+    async fn addresses(&self, machine: &Machine) -> Result<Vec<SocketAddr>, LocateError> {
         match self.entry_of(machine) {
             Some((_, addresses)) => resolve_all(&addresses).await,
             None if machine.addresses.is_empty() => resolve_machine(&machine.name).await,
@@ -134,13 +151,13 @@ impl Locator {
     ///
     /// # Errors
     /// Fails if the machine is unknown, or the directory or DNS lookup fails.
-    pub(crate) async fn locate(&self, name: FormatName) -> Result<PeerLocation, String> {
+    pub(crate) async fn locate(&self, name: FormatName) -> Result<PeerLocation, LocateError> {
         match name {
             FormatName::Direct(DirectName { protocol: Protocol::Os | Protocol::Tcp, address, .. }) => {
                 if let Some((_, addresses)) = self.entry(&address) {
                     return Ok(PeerLocation { addresses: resolve_all(&addresses).await?, server: Guid::NULL });
                 }
-                let machine = self.machine_by_name(&address).await.map_err(|error| error.to_string())?;
+                let machine = self.machine_by_name(&address).await?;
                 let addresses = match machine {
                     Some(machine) => self.addresses(&machine).await?,
                     None => resolve_machine(bare(&address)).await?,
@@ -150,15 +167,13 @@ impl Locator {
             FormatName::Private { machine: guid, .. } => {
                 let addresses = match self.addresses_of(guid).await? {
                     Some(addresses) => addresses,
-                    None => vec![self.last_address(guid).ok_or_else(|| unknown(guid))?],
+                    None => vec![self.last_address(guid).ok_or(LocateError::UnknownMachine(guid))?],
                 };
                 Ok(PeerLocation { addresses, server: guid })
             }
             other => {
-                let machine = self.machine_of(&other).await.map_err(|error| error.to_string())?;
-                let machine = machine.ok_or_else(|| {
-                    format!("cannot find the machine that hosts {other}: the queue is not in the directory")
-                })?;
+                let machine = self.machine_of(&other).await?;
+                let machine = machine.ok_or_else(|| LocateError::UnknownQueue(Box::new(other)))?;
                 Ok(PeerLocation { addresses: self.addresses(&machine).await?, server: machine.guid })
             }
         }
@@ -168,8 +183,8 @@ impl Locator {
     ///
     /// # Errors
     /// Fails if the directory or DNS lookup fails.
-    pub(crate) async fn addresses_of(&self, machine: Guid) -> Result<Option<Vec<SocketAddr>>, String> {
-        match self.machine_by_guid(machine).await.map_err(|error| error.to_string())? {
+    pub(crate) async fn addresses_of(&self, machine: Guid) -> Result<Option<Vec<SocketAddr>>, LocateError> {
+        match self.machine_by_guid(machine).await? {
             Some(machine) => self.addresses(&machine).await.map(Some),
             None => Ok(None),
         }
@@ -244,17 +259,12 @@ impl Locator {
     }
 }
 
-pub(crate) fn unknown(machine: Guid) -> String {
-    format!("cannot find queue manager {machine}: it has no session with this bridge and is not in the directory")
-}
-
-async fn resolve_machine(name: &str) -> Result<Vec<SocketAddr>, String> {
-    let remedy = |reason| format!("{reason}; add the machine to DNS, or to [addresses] in the main configuration file");
-    resolve(name, PORT).await.map_err(remedy)
+async fn resolve_machine(name: &str) -> Result<Vec<SocketAddr>, LocateError> {
+    resolve(name, PORT).await.map_err(LocateError::MachineName)
 }
 
 /// Resolves all addresses, preserving their order.
-async fn resolve_all(listed: &[MachineAddress]) -> Result<Vec<SocketAddr>, String> {
+async fn resolve_all(listed: &[MachineAddress]) -> Result<Vec<SocketAddr>, LocateError> {
     let mut addresses = Vec::new();
     let mut failure = None;
     for address in listed {
@@ -269,7 +279,7 @@ async fn resolve_all(listed: &[MachineAddress]) -> Result<Vec<SocketAddr>, Strin
         }
     }
     match failure {
-        Some(reason) if addresses.is_empty() => Err(reason),
+        Some(reason) if addresses.is_empty() => Err(LocateError::ListedHost(reason)),
         _ => Ok(addresses),
     }
 }

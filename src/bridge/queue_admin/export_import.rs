@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use super::move_checks::MoveRefusal;
 use super::naming::{QueueKind, ResolvedQueue};
 use super::{QueueAdmin, QueueError, QueueSnapshot, STEP, decode, read};
 use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
@@ -177,7 +178,7 @@ impl Import {
                 }
                 Err(why) => {
                     self.imported.unfit += 1;
-                    self.imported.unfit_reason.get_or_insert(why);
+                    self.imported.unfit_reason.get_or_insert_with(|| why.to_string());
                 }
             }
         }
@@ -197,7 +198,7 @@ impl Import {
     }
 
     /// Decodes a record and checks that it may be put into the queue that the operator chose.
-    fn fitting(&self, record: &Record) -> Result<Option<UserMessage>, String> {
+    fn fitting(&self, record: &Record) -> Result<Option<UserMessage>, MoveRefusal> {
         let message = read(&record.frame);
         self.queues.fits(None, message.as_ref(), None, &self.queue, &[])?;
         Ok(message)

@@ -11,6 +11,39 @@ use crate::store::SetAside;
 /// Placeholder for the local address that the sender connected to, which is not stored. It was checked at admission.
 const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
+/// Why a message may not be put into a queue.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MoveRefusal {
+    #[error("it can't be read")]
+    Unreadable,
+    #[error("it is readable, and {UNREADABLE} is only for unreadable packets")]
+    Readable,
+    #[error(
+        "it is transactional and may have arrived; to send it again, put it into {TRANSACTIONAL_DEAD_LETTERS} first"
+    )]
+    MayHaveArrived,
+    #[error("it is transactional, and only the machine that sent it can send it again")]
+    OtherSource,
+    #[error("it is transactional; use {TRANSACTIONAL_DEAD_LETTERS}")]
+    Transactional,
+    #[error("it is not transactional, and {TRANSACTIONAL_DEAD_LETTERS} is only for transactional messages")]
+    NotTransactional,
+    #[error("it is for a queue of another machine")]
+    OtherMachine,
+    #[error("it is for {queue}")]
+    OtherRoute { queue: String },
+    #[error("it comes from {origin}")]
+    OtherOrigin { origin: String },
+    #[error("it is for another queue")]
+    OtherDestination,
+    #[error("its signature covers the name of the original machine, so it would be refused")]
+    Signed,
+    #[error("it is encrypted for the original machine, and no other can decrypt it")]
+    Encrypted,
+    #[error(transparent)]
+    Target(#[from] QueueError),
+}
+
 impl QueueAdmin {
     /// Checks that messages may be moved from one queue to the other.
     pub(super) fn check_move(&self, from: &ResolvedQueue, to: &ResolvedQueue) -> Result<(), QueueError> {
@@ -52,7 +85,7 @@ impl QueueAdmin {
         }
     }
 
-    /// Checks that a message may be put into `to`, and returns the reason if not. `from` is `None` for an import.
+    /// Checks that a message may be put into `to`. `from` is `None` for an import.
     pub(super) fn fits(
         &self,
         reason: Option<&SetAside>,
@@ -60,32 +93,28 @@ impl QueueAdmin {
         from: Option<&ResolvedQueue>,
         to: &ResolvedQueue,
         conditions: &[Condition],
-    ) -> Result<(), String> {
+    ) -> Result<(), MoveRefusal> {
         let Some(message) = message else {
             let is_kept = to.kind == QueueKind::DeadLetter && to.name != TRANSACTIONAL_DEAD_LETTERS;
-            return if is_kept { Ok(()) } else { Err("it can't be read".to_owned()) };
+            return if is_kept { Ok(()) } else { Err(MoveRefusal::Unreadable) };
         };
         if to.name == UNREADABLE {
-            return Err(format!("it is readable, and {UNREADABLE} is only for unreadable packets"));
+            return Err(MoveRefusal::Readable);
         }
         let is_transactional = message.transaction().is_some();
         if is_transactional && to.kind == QueueKind::Outgoing {
             if from.is_none_or(|from| from.kind != QueueKind::DeadLetter) {
-                return Err(format!(
-                    "it is transactional and may have arrived; to send it again, put it into {TRANSACTIONAL_DEAD_LETTERS} first"
-                ));
+                return Err(MoveRefusal::MayHaveArrived);
             }
             // Acknowledgments go to the queue manager that a message names as its source.
             if message.id().source != self.admission.own_guid() {
-                return Err("it is transactional, and only the machine that sent it can send it again".to_owned());
+                return Err(MoveRefusal::OtherSource);
             }
         }
         match to.kind {
             QueueKind::DeadLetter => match (is_transactional, to.name == TRANSACTIONAL_DEAD_LETTERS) {
-                (true, false) => Err(format!("it is transactional; use {TRANSACTIONAL_DEAD_LETTERS}")),
-                (false, true) => {
-                    Err(format!("it is not transactional, and {} is only for transactional messages", to.name))
-                }
+                (true, false) => Err(MoveRefusal::Transactional),
+                (false, true) => Err(MoveRefusal::NotTransactional),
                 _ => Ok(()),
             },
             QueueKind::Route | QueueKind::SubQueue => {
@@ -93,36 +122,34 @@ impl QueueAdmin {
                 // arrived.
                 let was_admitted = from.is_some_and(|from| from.kind != QueueKind::DeadLetter);
                 if !was_admitted && !self.is_for_us(message) {
-                    return Err("it is for a queue of another machine".to_owned());
+                    return Err(MoveRefusal::OtherMachine);
                 }
                 if from.is_none()
                     && let Some(queue) = self.queue_of(message).filter(|queue| queue != to.whole())
                 {
-                    return Err(format!("it is for {queue}"));
+                    return Err(MoveRefusal::OtherRoute { queue });
                 }
                 let names_origin = conditions.iter().any(|condition| matches!(condition, Condition::Origin(_)));
                 match reason {
                     Some(why) if from.is_none_or(|from| from.kind == QueueKind::DeadLetter) && !names_origin => {
                         let origin = why.origin.to_lowercase();
-                        if origin == to.whole() { Ok(()) } else { Err(format!("it comes from {origin}")) }
+                        if origin == to.whole() { Ok(()) } else { Err(MoveRefusal::OtherOrigin { origin }) }
                     }
                     _ => Ok(()),
                 }
             }
             QueueKind::Outgoing => {
-                let destination = destination(&to.name).map_err(|error| error.to_string())?;
+                let destination = destination(&to.name)?;
                 let name = message.destination();
                 if !name.as_ref().is_some_and(|name| is_same_queue(name, &destination)) {
-                    return Err("it is for another queue".to_owned());
+                    return Err(MoveRefusal::OtherDestination);
                 }
                 let is_elsewhere = name.is_some_and(|name| !is_same_name(&name, &destination));
                 if is_elsewhere && message.is_signed() {
-                    return Err(
-                        "its signature covers the name of the original machine, so it would be refused".to_owned()
-                    );
+                    return Err(MoveRefusal::Signed);
                 }
                 if is_elsewhere && message.is_encrypted() {
-                    return Err("it is encrypted for the original machine, and no other can decrypt it".to_owned());
+                    return Err(MoveRefusal::Encrypted);
                 }
                 Ok(())
             }

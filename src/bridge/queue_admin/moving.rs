@@ -143,7 +143,7 @@ impl Move {
                 Ok(()) => candidates.push(MoveCandidate { stored, message }),
                 Err(why) => {
                     self.tally.unfit += 1;
-                    self.tally.unfit_reason.get_or_insert(why);
+                    self.tally.unfit_reason.get_or_insert_with(|| why.to_string());
                 }
             }
         }

@@ -4,13 +4,24 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Value};
-use msmq_bodies::{BodyFormat, OutputFormat, TargetFormat};
+use msmq_bodies::{BodyEncodeError, BodyFormat, OutputFormat, TargetFormat};
 
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::mqqb::wire::MAX_PACKET_SIZE;
 
 /// Up to this size a conversion takes about as long as handing it to another thread.
 const INLINE_BYTES: usize = 8 * 1024;
+
+/// Why a body could not be converted.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::bridge) enum ConversionError {
+    #[error("it has {0} bytes; MSMQ allows {MAX_PACKET_SIZE}")]
+    TooLarge(usize),
+    #[error(transparent)]
+    Encode(#[from] BodyEncodeError),
+    #[error("the conversion was aborted")]
+    Aborted,
+}
 
 /// The result of converting a body for AMQP.
 #[derive(Debug)]
@@ -60,18 +71,18 @@ impl ConversionResult {
     }
 }
 
-/// Returns the delivery with its body converted to the `target` format for Windows, or the reason why that failed.
+/// Returns the delivery with its body converted to the `target` format for Windows.
 pub(in crate::bridge) async fn for_windows(
     incoming: &IncomingMessage,
     target: TargetFormat,
     cpu_pool: &CpuPool,
-) -> Result<IncomingMessage, String> {
+) -> Result<IncomingMessage, ConversionError> {
     let (body, declared) = (incoming.body.clone(), incoming.content_type.clone().unwrap_or_default());
     if body.len() > MAX_PACKET_SIZE as usize {
-        return Err(format!("it has {} bytes; MSMQ allows {MAX_PACKET_SIZE}", body.len()));
+        return Err(ConversionError::TooLarge(body.len()));
     }
-    let written = by_size(body.len(), cpu_pool, move || msmq_bodies::write_declared(&body, &declared, target)).await?;
-    let written = written.map_err(|why| why.to_string())?;
+    let written =
+        by_size(body.len(), cpu_pool, move || msmq_bodies::write_declared(&body, &declared, target)).await??;
     let mut converted = IncomingMessage {
         body: written.body.into(),
         content_type: Some(written.content_type.to_owned()),
@@ -85,11 +96,11 @@ async fn by_size<T: Send + 'static>(
     size: usize,
     cpu_pool: &CpuPool,
     convert: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, &'static str> {
+) -> Result<T, ConversionError> {
     if size <= INLINE_BYTES {
         return Ok(convert());
     }
-    cpu_pool.run(convert).await.ok_or("the conversion was aborted")
+    cpu_pool.run(convert).await.ok_or(ConversionError::Aborted)
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@ use super::json::bytes as described_bytes;
 use crate::bridge::ReadableBody;
 use crate::mqqb::wire::UserMessage;
 use crate::security::{
-    Authenticity, Cipher, CipherPolicy, ClearBody, HashAlgorithm, Keyring, SignaturePolicy, SignatureVersion,
+    Authenticity, Cipher, CipherPolicy, ClearBody, DecryptError, HashAlgorithm, Keyring, SignaturePolicy,
+    SignatureVersion,
 };
 
 /// Options for displaying decoded packets.
@@ -46,7 +47,7 @@ impl DecodeOptions {
             fields.insert("readable_body".to_owned(), json!(readable));
         }
         if let Some(Err(why)) = &body {
-            fields.insert("not_opened".to_owned(), json!({ "why": why }));
+            fields.insert("not_opened".to_owned(), json!({ "why": why.to_string() }));
         }
         if !self.bodies
             && let Some(Value::Object(properties)) = fields.get_mut("properties")
@@ -56,13 +57,13 @@ impl DecodeOptions {
     }
 
     /// Returns the plaintext body, or `None` if it is encrypted and no key was given.
-    pub(in crate::commands) fn open(&self, message: &UserMessage) -> Option<Result<ClearBody, String>> {
+    pub(in crate::commands) fn open(&self, message: &UserMessage) -> Option<Result<ClearBody, DecryptError>> {
         if let Some(clear) = ClearBody::of(message) {
             return Some(Ok(clear));
         }
         let keys = self.keys.as_ref()?;
         let policy = CipherPolicy { ciphers: Cipher::ALL.to_vec(), min_key_bits: 0 };
-        Some(ClearBody::open(message, keys, &policy, &mut rand::rng()).map_err(|unopened| unopened.to_string()))
+        Some(ClearBody::open(message, keys, &policy, &mut rand::rng()))
     }
 }
 
@@ -70,7 +71,7 @@ impl DecodeOptions {
 /// signed one.
 pub(in crate::commands) fn check_signature(
     message: &UserMessage,
-    body: &mut Option<Result<ClearBody, String>>,
+    body: &mut Option<Result<ClearBody, DecryptError>>,
 ) -> Option<Value> {
     if !message.is_signed() {
         return None;

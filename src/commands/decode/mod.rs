@@ -56,7 +56,7 @@ const BEGINNING: usize = 4;
 
 /// Runs `mqbridge decode`.
 pub fn run(args: &DecodeArgs, surroundings: &mut CommandContext<'_>) -> Exit {
-    let looked = looking(args).and_then(|looking| Ok((looking, open(&args.file)?)));
+    let looked = looking(args).map_err(|error| error.to_string()).and_then(|looking| Ok((looking, open(&args.file)?)));
     let (looking, mut input) = match looked {
         Ok(looked) => looked,
         Err(why) => return report_failure(surroundings, &why),
@@ -198,7 +198,7 @@ fn merged(mut before: Value, behind: Value) -> Value {
     before
 }
 
-fn looking(args: &DecodeArgs) -> Result<DecodeOptions, String> {
+fn looking(args: &DecodeArgs) -> Result<DecodeOptions, files::InputFileError> {
     let key = args.key.as_deref().map(files::private_key).transpose()?;
     Ok(DecodeOptions { bodies: args.body, keys: key.as_ref().map(Keyring::new) })
 }

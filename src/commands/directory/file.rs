@@ -156,7 +156,7 @@ fn certificate_as_ldif(user_dn: &str, file: &Path) -> Result<String, String> {
              {user_dn}"
         ));
     }
-    let certificate = files::certificate(file)?;
+    let certificate = files::certificate(file).map_err(|error| error.to_string())?;
     let change = first_certificate(user_dn, certificate.der()).map_err(|error| error.to_string())?;
     let head = "# For an administrator: ldapmodify -H ldaps://DC -x -D ADMIN -W -f THIS_FILE\n\
                 # If the user already has certificates, the server refuses the change (attributeOrValueExists) and keeps them.\n";
@@ -192,13 +192,18 @@ fn refuse(error: &EditError, path: &Path, surroundings: &mut CommandContext<'_>)
     if matches!(error, EditError::Faulty(_)) { Exit::Configuration } else { Exit::Failed }
 }
 
+/// The value of `--key-file` names no file.
+#[derive(Debug, thiserror::Error)]
+#[error("expected a file name")]
+pub(super) struct NoFileName;
+
 /// Parses `FILE` or `PROVIDER=FILE`.
-pub(super) fn key_file(text: &str) -> Result<(Option<Provider>, PathBuf), String> {
+pub(super) fn key_file(text: &str) -> Result<(Option<Provider>, PathBuf), NoFileName> {
     let named = text.split_once('=').and_then(|(name, file)| {
         Some((Provider::ALL.into_iter().find(|provider| provider.to_string() == name)?, file))
     });
     let (provider, file) = named.map_or((None, text), |(provider, file)| (Some(provider), file));
-    if file.is_empty() { Err("expected a file name".to_owned()) } else { Ok((provider, file.into())) }
+    if file.is_empty() { Err(NoFileName) } else { Ok((provider, file.into())) }
 }
 
 /// Reads the directory file and prints its problems, or those of the configuration. Does not check other files that the

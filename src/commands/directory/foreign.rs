@@ -3,6 +3,7 @@
 //! Each is registered as an ordinary queue manager in the bridge's site, so that senders connect to it directly
 //! (MS-MQBR 3.1.5.1). `mSMQForeign` stays false, because otherwise senders would look for a connector server.
 
+use super::error::RegistrationError;
 use super::registration::{ObjectArgs, default_computer_dn};
 use crate::commands::files;
 use crate::config::{Config, ForeignComputer, Settings};
@@ -25,17 +26,21 @@ pub(super) struct ForeignRegistrationOptions<'a> {
 
 impl ForeignRegistrationOptions<'_> {
     /// Uses the container of `--computer-dn` if given, so that one delegation covers all computers.
-    fn default_dn(&self, config: &Config) -> Result<String, String> {
+    fn default_dn(&self, config: &Config) -> Result<String, RegistrationError> {
         match self.object.computer_dn.as_deref().and_then(crate::directory::ldap::parent_dn) {
             Some(container) => Ok(child(&config.queue_manager.name, container)),
             None => default_computer_dn(config, self.object.base_dn.as_deref()),
         }
     }
 
-    async fn find(&self, registrar: &Registrar, config: &Config) -> Result<(String, ExistingObjects), String> {
-        let named = registrar.computer_named(&config.queue_manager.name).await?;
+    async fn find(
+        &self,
+        registrar: &Registrar,
+        config: &Config,
+    ) -> Result<(String, ExistingObjects), RegistrationError> {
+        let named = registrar.computer_named(&config.queue_manager.name).await.map_err(RegistrationError::Ldap)?;
         let dn = named.map_or_else(|| self.default_dn(config), Ok)?;
-        let found = registrar.find(&dn).await?;
+        let found = registrar.find(&dn).await.map_err(RegistrationError::Ldap)?;
         Ok((dn, found))
     }
 
@@ -44,14 +49,12 @@ impl ForeignRegistrationOptions<'_> {
         computer: &ForeignComputer,
         config: &Config,
         computer_dn: String,
-    ) -> Result<Registration, String> {
+    ) -> Result<Registration, RegistrationError> {
         let name = &computer.name;
-        let file = computer.public_key_file.as_deref().ok_or_else(|| {
-            format!(
-                "foreign computer {name} has no key to register: set public_key_file in \
-                 [foreign_computers.{name}]"
-            )
-        })?;
+        let file = computer
+            .public_key_file
+            .as_deref()
+            .ok_or_else(|| RegistrationError::NoForeignKey { name: name.clone() })?;
         let key = Some(files::public_key(file)?);
         let keys = PublicKeys { base: key.clone(), enhanced: key.clone(), aes: key };
         let choices = RegistrationOptions {
@@ -64,13 +67,13 @@ impl ForeignRegistrationOptions<'_> {
     }
 
     /// Returns the changes for a directory in which none of the computers' queue managers is registered.
-    pub(super) fn initial_changes(&self, settings: &Settings) -> Result<Vec<Change>, String> {
+    pub(super) fn initial_changes(&self, settings: &Settings) -> Result<Vec<Change>, RegistrationError> {
         let mut all = Vec::new();
         for (computer, config) in settings.foreign_machines() {
             let dn = self.default_dn(&config)?;
             let found =
                 if self.create_computer { ExistingObjects::default() } else { ExistingObjects::computer_alone(&dn) };
-            all.extend(changes(&self.registration(computer, &config, dn)?, &found).map_err(|error| error.to_string())?);
+            all.extend(changes(&self.registration(computer, &config, dn)?, &found)?);
         }
         Ok(all)
     }
@@ -81,12 +84,12 @@ impl ForeignRegistrationOptions<'_> {
         settings: &Settings,
         registrar: &Registrar,
         (take_over, replace_sites): (bool, bool),
-    ) -> Result<Vec<Change>, String> {
+    ) -> Result<Vec<Change>, RegistrationError> {
         let mut all = Vec::new();
         for (computer, config) in settings.foreign_machines() {
             let (dn, found) = self.find(registrar, &config).await?;
             if found.computer.is_none() && !self.create_computer {
-                return Err(format!("there is no computer {dn}: create it, or add --create-computer"));
+                return Err(RegistrationError::NoForeignComputer { dn });
             }
             let has_site = found.manager.as_ref().is_some_and(|manager| !manager.values("mSMQSites").is_empty());
             let sites = if has_site && !replace_sites { &[] } else { self.sites };
@@ -94,18 +97,18 @@ impl ForeignRegistrationOptions<'_> {
                 ForeignRegistrationOptions { sites, ..*self }.registration(computer, &config, dn.clone())?;
             // It may be a Windows machine of that name, which must keep its key.
             if !take_over && found.manager.as_ref().is_some_and(|manager| has_other_keys(manager, &registration.keys)) {
-                return Err(format!(
-                    "{dn} has a queue manager whose key differs from public_key_file of foreign computer {}. If \
-                     it is not a machine in use, add --take-over to replace its key",
-                    computer.name
-                ));
+                return Err(RegistrationError::OtherForeignKey { dn, name: computer.name.clone() });
             }
-            all.extend(changes(&registration, &found).map_err(|error| error.to_string())?);
+            all.extend(changes(&registration, &found)?);
         }
         Ok(all)
     }
 
-    pub(super) async fn findings(&self, settings: &Settings, registrar: &Registrar) -> Result<Vec<Finding>, String> {
+    pub(super) async fn findings(
+        &self,
+        settings: &Settings,
+        registrar: &Registrar,
+    ) -> Result<Vec<Finding>, RegistrationError> {
         let mut all = Vec::new();
         for (computer, config) in settings.foreign_machines() {
             let (dn, found) = self.find(registrar, &config).await?;

@@ -1,6 +1,7 @@
 //! `mqbridge directory`.
 
 pub(crate) mod domain;
+mod error;
 pub(crate) mod file;
 mod foreign;
 pub(crate) mod register;

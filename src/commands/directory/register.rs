@@ -6,10 +6,11 @@ use bytes::Bytes;
 use clap::{ArgGroup, Args};
 use serde_json::Map;
 
+use super::error::RegistrationError;
 use super::foreign::ForeignRegistrationOptions;
 use super::registration::{
-    LoginArgs, ObjectArgs, PreparedRegistration, RegistrationFailure, choices, computer_dn, default_computer_dn, head,
-    open, permit, prepare, unread, warn,
+    LoginArgs, ObjectArgs, PreparedRegistration, choices, computer_dn, default_computer_dn, head, open, permit,
+    prepare, unread, warn,
 };
 use crate::commands::configuration::{ConfigArgs, load_without_directory};
 use crate::commands::context::{CommandContext, Exit, report_failure};
@@ -18,7 +19,7 @@ use crate::commands::output::said_as_json;
 use crate::config::{Config, DirectoryConfig, Settings};
 use crate::directory::ldap::Registrar;
 use crate::directory::published::read_public_keys;
-use crate::directory::registration::{Change, ExistingObjects, Finding, Object, as_foreign, changes, render, report};
+use crate::directory::registration::{Change, ExistingObjects, Finding, Object, changes, render, report};
 use crate::mqqb::wire::Guid;
 use crate::security::PublicKey;
 
@@ -65,31 +66,27 @@ pub fn print_ldif(config: &Config, args: &RegisterArgs, surroundings: &mut Comma
 }
 
 /// Parses the values of `--site` as GUIDs. Fails if there are none.
-fn site_guids(args: &RegisterArgs) -> Result<Vec<Guid>, String> {
+fn site_guids(args: &RegisterArgs) -> Result<Vec<Guid>, RegistrationError> {
     if args.sites.is_empty() {
-        return Err("no Active Directory is configured to look up the site".to_owned());
+        return Err(RegistrationError::NoSiteLookup);
     }
-    let guid = |text: &String| {
-        text.parse()
-            .map_err(|_| format!("without Active Directory in [directory] a site must be a GUID, not \"{text}\""))
-    };
+    let guid = |text: &String| text.parse().map_err(|_| RegistrationError::SiteNotAGuid(text.clone()));
     args.sites.iter().map(guid).collect()
 }
 
 /// Returns the sites for `--ldif`. Queries the directory only if `--site` does not give their GUIDs.
-async fn sites_for_ldif(config: &Config, args: &RegisterArgs) -> Result<Vec<Guid>, String> {
+async fn sites_for_ldif(config: &Config, args: &RegisterArgs) -> Result<Vec<Guid>, RegistrationError> {
     let given = site_guids(args);
     if given.is_ok() || !matches!(config.directory, Some(DirectoryConfig::Ldap(_))) {
         return given;
     }
-    let look_up = async { sites(&open(config, &args.object, &args.login).await?, &args.sites).await };
-    look_up.await.map_err(RegistrationFailure::into_reason)
+    sites(&open(config, &args.object, &args.login).await?, &args.sites).await
 }
 
 fn print_ldif_for(
     settings: &Settings,
     args: &RegisterArgs,
-    sites: Result<Vec<Guid>, String>,
+    sites: Result<Vec<Guid>, RegistrationError>,
     surroundings: &mut CommandContext<'_>,
 ) -> Exit {
     match ldif(settings, args, sites) {
@@ -106,8 +103,8 @@ fn print_ldif_for(
 fn ldif(
     settings: &Settings,
     args: &RegisterArgs,
-    sites: Result<Vec<Guid>, String>,
-) -> Result<(String, Vec<String>), String> {
+    sites: Result<Vec<Guid>, RegistrationError>,
+) -> Result<(String, Vec<String>), RegistrationError> {
     let config = &settings.own_machine();
     permit(config, &args.object)?;
     let computer_dn = match &args.object.computer_dn {
@@ -127,7 +124,7 @@ fn ldif(
     } else {
         ExistingObjects::computer_alone(&choices.computer_dn)
     };
-    let mut changes = changes(&registration, &there).map_err(|error| error.to_string())?;
+    let mut changes = changes(&registration, &there)?;
     changes.extend(placement(args, own, &choices.sites).initial_changes(settings)?);
     let mut text = format!(
         "{}# For a directory that has none of it yet. Later \"--ldif --missing\" prints only what is missing.\n",
@@ -162,7 +159,7 @@ pub async fn run(args: &RegisterArgs, surroundings: &mut CommandContext<'_>) -> 
     }
     let register = async |surroundings: &mut CommandContext<'_>| {
         let outcome = register(&config, args, surroundings).await;
-        outcome.unwrap_or_else(|failure| failure.tell(surroundings))
+        outcome.unwrap_or_else(|failure| failure.report(surroundings))
     };
     if args.json {
         said_as_json(Map::new(), surroundings, async |surroundings, _| register(surroundings).await).await
@@ -179,21 +176,18 @@ async fn register(
     settings: &Settings,
     args: &RegisterArgs,
     surroundings: &mut CommandContext<'_>,
-) -> Result<Exit, RegistrationFailure> {
+) -> Result<Exit, RegistrationError> {
     let config = &settings.own_machine();
     permit(config, &args.object)?;
     let registrar = open(config, &args.object, &args.login).await?;
     let computer_dn = computer_dn(&registrar, config, &args.object).await?;
-    let found = registrar.find(&computer_dn).await?;
+    let found = registrar.find(&computer_dn).await.map_err(RegistrationError::Ldap)?;
     if found.computer.is_none() && !args.create_computer {
-        let why = format!(
-            "there is no computer {computer_dn}: create it, name another with --computer-dn, or add --create-computer"
-        );
-        return Err(why.into());
+        return Err(RegistrationError::NoComputer { dn: computer_dn });
     }
     // Otherwise the foreign computer's keys and flags would silently be replaced with the bridge's.
     if !args.object.foreign && found.manager.as_ref().is_some_and(Object::is_foreign) {
-        return Err(as_foreign(&computer_dn).into());
+        return Err(RegistrationError::RegisteredAsForeign { dn: computer_dn });
     }
     let knows_sites = found.manager.as_ref().is_some_and(|manager| !manager.values("mSMQSites").is_empty());
     let sites = if knows_sites && args.sites.is_empty() { Vec::new() } else { sites(&registrar, &args.sites).await? };
@@ -202,9 +196,9 @@ async fn register(
         prepare(config, &args.object, &choices)?;
     warn(&notes, surroundings);
     if !args.take_over && found.manager.as_ref().is_some_and(|manager| is_of_another(manager, own, &own_keys)) {
-        return Err(as_another(&choices.computer_dn).into());
+        return Err(RegistrationError::OtherInstallation { dn: choices.computer_dn });
     }
-    let mut changes = changes(&registration, &found).map_err(|error| error.to_string())?;
+    let mut changes = changes(&registration, &found)?;
     let sites = if choices.sites.is_empty() { registered_sites(&found) } else { choices.sites.clone() };
     let overwrites = (args.take_over, !args.sites.is_empty());
     changes.extend(placement(args, own, &sites).missing_changes(settings, &registrar, overwrites).await?);
@@ -218,13 +212,16 @@ async fn register(
         return Ok(Exit::Done);
     }
     for change in &changes {
-        registrar.apply(change).await.map_err(|why| format!("{} could not be changed: {why}", subject(change)))?;
+        registrar
+            .apply(change)
+            .await
+            .map_err(|reason| RegistrationError::NotChanged { what: subject(change).to_owned(), reason })?;
         let _ = writeln!(surroundings.out, "{}", told(change));
     }
     if changes.is_empty() {
         let _ = writeln!(surroundings.out, "nothing to change in the directory");
     }
-    let after = registrar.find(&choices.computer_dn).await?;
+    let after = registrar.find(&choices.computer_dn).await.map_err(RegistrationError::Ldap)?;
     let adopted = follow(config, &after, own, surroundings)?;
     let own = after.manager.as_ref().and_then(Object::guid).filter(|_| adopted).unwrap_or(own);
     // Queue GUIDs are derived from the bridge's GUID, which may just have changed.
@@ -258,10 +255,10 @@ fn follow(
     found: &ExistingObjects,
     own: Guid,
     surroundings: &mut CommandContext<'_>,
-) -> Result<bool, RegistrationFailure> {
+) -> Result<bool, RegistrationError> {
     let guid = found.manager.as_ref().and_then(Object::guid);
     let Some(guid) = guid else {
-        return Err("the GUID that Active Directory has chosen can't be read".to_owned().into());
+        return Err(RegistrationError::UnreadableGuid);
     };
     match adopt(config, guid, surroundings.now) {
         Ok(true) => {
@@ -277,21 +274,21 @@ fn follow(
 }
 
 /// Resolves site names or GUIDs. If none is given, returns the only site of the forest.
-async fn sites(registrar: &Registrar, wanted: &[String]) -> Result<Vec<Guid>, RegistrationFailure> {
-    let all = registrar.sites().await?;
-    let names = || all.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
+async fn sites(registrar: &Registrar, wanted: &[String]) -> Result<Vec<Guid>, RegistrationError> {
+    let all = registrar.sites().await.map_err(RegistrationError::Ldap)?;
+    let names = || all.iter().map(|(name, _)| name.clone()).collect();
     if wanted.is_empty() {
         return match &all[..] {
             [(_, guid)] => Ok(vec![*guid]),
-            [] => Err("this login finds no site: add --site with the GUID of the bridge's site".to_owned().into()),
-            _ => Err(format!("there are several sites: {}; select the bridge's site with --site", names()).into()),
+            [] => Err(RegistrationError::NoSites),
+            _ => Err(RegistrationError::SeveralSites(names())),
         };
     }
     let site = |text: &String| {
         let named = all.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, guid)| *guid);
         named
             .or_else(|| text.parse().ok())
-            .ok_or_else(|| format!("there is no site {text}. The sites are: {}", names()).into())
+            .ok_or_else(|| RegistrationError::UnknownSite { site: text.clone(), sites: names() })
     };
     wanted.iter().map(site).collect()
 }
@@ -304,14 +301,6 @@ fn is_of_another(manager: &Object, own: Guid, own_keys: &[PublicKey]) -> bool {
         registered.named().any(|(_, key)| own_keys.contains(key))
     };
     manager.guid() != Some(own) && registered.is_some_and(|value| !value.is_empty() && !is_ours(value))
-}
-
-fn as_another(computer_dn: &str) -> String {
-    format!(
-        "{computer_dn} has the queue manager of another installation, with a different GUID and keys. If it is \
-         an earlier installation of the bridge, or its machine is gone, add --take-over: the bridge then \
-         replaces its keys and flags, and adopts its GUID"
-    )
 }
 
 fn subject(change: &Change) -> &str {

@@ -5,16 +5,17 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::error::RegistrationError;
 use crate::admin::socket::{ControlError, ask_process};
 use crate::bridge::PrivateKeyStatus;
-use crate::commands::context::{CommandContext, Exit, report_failure};
+use crate::commands::context::CommandContext;
 use crate::commands::files;
 use crate::commands::version::VERSION;
 use crate::config::{Config, DirectoryConfig, PasswordSource, ReturnRoute};
 use crate::directory::PublicKeys;
 use crate::directory::ldap::Registrar;
 use crate::directory::registration::{
-    Registration, RegistrationOptions, UnloadedKey, child, computer_name, has_too_long_a_name, too_long_a_name,
+    Registration, RegistrationOptions, UnloadedKey, child, computer_name, has_too_long_a_name,
 };
 use crate::identity::{Identity, PrivateKeys, PublishedKey};
 use crate::mqqb::wire::Guid;
@@ -60,10 +61,10 @@ pub(super) fn warn(notes: &[String], surroundings: &mut CommandContext<'_>) {
 ///
 /// # Errors
 /// The name is too long for a computer, or `--foreign` lacks `--key-file`.
-pub(super) fn permit(config: &Config, object: &ObjectArgs) -> Result<(), String> {
+pub(super) fn permit(config: &Config, object: &ObjectArgs) -> Result<(), RegistrationError> {
     let name = &config.queue_manager.name;
     if has_too_long_a_name(name) {
-        return Err(too_long_a_name(name));
+        return Err(RegistrationError::NameTooLong(name.clone()));
     }
     needs_reader(object)
 }
@@ -72,11 +73,9 @@ pub(super) fn permit(config: &Config, object: &ObjectArgs) -> Result<(), String>
 ///
 /// # Errors
 /// `--foreign` lacks `--key-file`.
-pub(super) fn needs_reader(object: &ObjectArgs) -> Result<(), String> {
+pub(super) fn needs_reader(object: &ObjectArgs) -> Result<(), RegistrationError> {
     if object.foreign && object.key_files.is_empty() {
-        return Err("a foreign computer is registered with the public key of the program that decrypts its messages, \
-             not with the bridge's: add --key-file FILE"
-            .to_owned());
+        return Err(RegistrationError::NoKeyFile);
     }
     Ok(())
 }
@@ -123,12 +122,11 @@ pub(super) fn prepare(
     config: &Config,
     object: &ObjectArgs,
     choices: &RegistrationOptions,
-) -> Result<PreparedRegistration, String> {
+) -> Result<PreparedRegistration, RegistrationError> {
     let state_dir = &config.queue_manager.state_dir;
-    let identity =
-        Identity::open(state_dir, config.keys.private_key_file.as_deref()).map_err(|error| error.to_string())?;
+    let identity = Identity::open(state_dir, config.keys.private_key_file.as_deref())?;
     let (keys, opened) = if object.key_files.is_empty() {
-        let opened = PrivateKeys::open(&identity, state_dir, &config.keys).map_err(|error| error.to_string())?;
+        let opened = PrivateKeys::open(&identity, state_dir, &config.keys)?;
         (published(&opened), opened)
     } else {
         (keys_of_files(&object.key_files)?, PrivateKeys { published: Vec::new(), former: Vec::new() })
@@ -137,7 +135,7 @@ pub(super) fn prepare(
     let own_keys =
         keys.named().map(|(_, key)| key.clone()).chain(former.iter().map(|former| former.key.public().clone()));
     let own_keys = own_keys.collect();
-    let certificate = identity.certificate(state_dir).map_err(|error| error.to_string())?;
+    let certificate = identity.certificate(state_dir)?;
     let mut notes = Vec::new();
     let signs = config.return_routes.iter().any(ReturnRoute::signs);
     if certificate.is_none() && signs {
@@ -159,12 +157,12 @@ pub(super) fn prepare(
 }
 
 /// Returns the default DN of the computer object, `CN=NAME,CN=Computers,BASE`.
-pub(super) fn default_computer_dn(config: &Config, base_dn: Option<&str>) -> Result<String, String> {
+pub(super) fn default_computer_dn(config: &Config, base_dn: Option<&str>) -> Result<String, RegistrationError> {
     let base = match (base_dn, &config.directory) {
         (Some(base), _) => base,
         (None, Some(DirectoryConfig::Ldap(ldap))) => &ldap.base_dn,
         (None, _) => {
-            return Err("the computer object in Active Directory is unknown: add --computer-dn or --base-dn".to_owned());
+            return Err(RegistrationError::UnknownComputerDn);
         }
     };
     Ok(child(computer_name(&config.queue_manager.name), &format!("CN=Computers,{base}")))
@@ -178,7 +176,7 @@ fn published(keys: &PrivateKeys) -> PublicKeys {
     PublicKeys { base: of(Provider::Base), enhanced: of(Provider::Enhanced), aes: of(Provider::Aes) }
 }
 
-fn keys_of_files(files: &[(Option<Provider>, PathBuf)]) -> Result<PublicKeys, String> {
+fn keys_of_files(files: &[(Option<Provider>, PathBuf)]) -> Result<PublicKeys, RegistrationError> {
     let mut keys = PublicKeys::default();
     for (provider, file) in files {
         let key = files::public_key(file)?;
@@ -192,27 +190,6 @@ fn keys_of_files(files: &[(Option<Provider>, PathBuf)]) -> Result<PublicKeys, St
         }
     }
     Ok(keys)
-}
-
-/// An exit code with its error message.
-pub(super) struct RegistrationFailure(Exit, String);
-
-impl From<String> for RegistrationFailure {
-    fn from(why: String) -> Self {
-        Self(Exit::Failed, why)
-    }
-}
-
-impl RegistrationFailure {
-    pub(super) fn into_reason(self) -> String {
-        self.1
-    }
-
-    pub(super) fn tell(&self, surroundings: &mut CommandContext<'_>) -> Exit {
-        let Self(exit, why) = self;
-        report_failure(surroundings, why);
-        *exit
-    }
 }
 
 /// Returns the published keys that the running bridge has not loaded (none if no bridge runs), and a warning if the
@@ -252,11 +229,9 @@ pub(super) async fn open(
     config: &Config,
     object: &ObjectArgs,
     login: &LoginArgs,
-) -> Result<Registrar, RegistrationFailure> {
+) -> Result<Registrar, RegistrationError> {
     let Some(DirectoryConfig::Ldap(ldap)) = &config.directory else {
-        let why = "no Active Directory is configured: add [directory] with kind = \"ldap\", uris, base_dn and a login \
-             to the main file";
-        return Err(RegistrationFailure(Exit::Configuration, why.to_owned()));
+        return Err(RegistrationError::NoDirectory);
     };
     let mut ldap = ldap.clone();
     if let (Some(name), Some(file)) = (&login.bind_dn, &login.password_file) {
@@ -266,19 +241,19 @@ pub(super) async fn open(
     if let Some(base) = &object.base_dn {
         ldap.base_dn.clone_from(base);
     }
-    Ok(Registrar::open(ldap).await?)
+    Registrar::open(ldap).await.map_err(RegistrationError::Ldap)
 }
 
 pub(super) async fn computer_dn(
     registrar: &Registrar,
     config: &Config,
     object: &ObjectArgs,
-) -> Result<String, RegistrationFailure> {
+) -> Result<String, RegistrationError> {
     if let Some(dn) = &object.computer_dn {
         return Ok(dn.clone());
     }
-    match registrar.computer_named(&config.queue_manager.name).await? {
+    match registrar.computer_named(&config.queue_manager.name).await.map_err(RegistrationError::Ldap)? {
         Some(dn) => Ok(dn),
-        None => Ok(default_computer_dn(config, object.base_dn.as_deref())?),
+        None => default_computer_dn(config, object.base_dn.as_deref()),
     }
 }

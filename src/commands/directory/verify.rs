@@ -3,10 +3,10 @@
 use clap::Args;
 use serde_json::json;
 
+use super::error::RegistrationError;
 use super::foreign::ForeignRegistrationOptions;
 use super::registration::{
-    LoginArgs, ObjectArgs, PreparedRegistration, RegistrationFailure, choices, computer_dn, needs_reader, open,
-    prepare, unread, warn,
+    LoginArgs, ObjectArgs, PreparedRegistration, choices, computer_dn, needs_reader, open, prepare, unread, warn,
 };
 use crate::commands::configuration::{ConfigArgs, load_without_directory};
 use crate::commands::context::{CommandContext, Exit};
@@ -38,19 +38,19 @@ pub async fn run(args: &VerifyArgs, surroundings: &mut CommandContext<'_>) -> Ex
         Err(exit) => return exit,
     };
     let outcome = verify(&config, args, surroundings).await;
-    outcome.unwrap_or_else(|failure| failure.tell(surroundings))
+    outcome.unwrap_or_else(|failure| failure.report(surroundings))
 }
 
 async fn verify(
     settings: &Settings,
     args: &VerifyArgs,
     surroundings: &mut CommandContext<'_>,
-) -> Result<Exit, RegistrationFailure> {
+) -> Result<Exit, RegistrationError> {
     let config = &settings.own_machine();
     needs_reader(&args.object)?;
     let registrar = open(config, &args.object, &args.login).await?;
     let computer_dn = computer_dn(&registrar, config, &args.object).await?;
-    let mut found = registrar.find(&computer_dn).await?;
+    let mut found = registrar.find(&computer_dn).await.map_err(RegistrationError::Ldap)?;
     let choices = choices(computer_dn, false, &args.object, Vec::new());
     let PreparedRegistration { registration, own, published, mut notes, .. } = prepare(config, &args.object, &choices)?;
     // The bridge ignores the directory object of such a queue, but accepts messages sent to its GUID.

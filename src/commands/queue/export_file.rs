@@ -16,11 +16,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
+use super::import_error::ImportFileError;
 use crate::admin::queues::record;
 use crate::admin::socket::MAX_LINE;
 
 const FORMAT: &str = "mqbridge queue export";
-const VERSION: u32 = 1;
+pub(super) const VERSION: u32 = 1;
 
 /// The header line of an export file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,60 +132,55 @@ pub(super) struct VerifiedExport {
 }
 
 /// Verifies a whole export file before any of it is imported.
-///
-/// # Errors
-/// What is wrong and in which line, worded to follow the file's name.
-pub(super) fn check(path: &Path) -> Result<VerifiedExport, String> {
-    let file = File::open(path).map_err(|error| format!("can't be read: {error}"))?;
+pub(super) fn check(path: &Path) -> Result<VerifiedExport, ImportFileError> {
+    let file = File::open(path)?;
     let mut file = BufReader::new(file);
-    let no_export =
-        || "is not a file of mqbridge queue export, of MSMQ packets, or of messages from RabbitMQ in JSON".to_owned();
     let mut hash = Sha256::new();
     let mut line = Vec::new();
     if !next(&mut file, &mut line)? {
-        return Err(no_export());
+        return Err(ImportFileError::UnknownFormat);
     }
-    let head: ExportHeader = serde_json::from_slice(&line).map_err(|_| no_export())?;
+    let head: ExportHeader = serde_json::from_slice(&line).map_err(|_| ImportFileError::UnknownFormat)?;
     if head.format != FORMAT {
-        return Err(no_export());
+        return Err(ImportFileError::UnknownFormat);
     }
     if head.version != VERSION {
-        return Err(format!("has format version {}; this mqbridge reads version {VERSION}", head.version));
+        return Err(ImportFileError::Version(head.version));
     }
     hash.update(&line);
     let (mut messages, mut bytes) = (0, 0);
     let tail = loop {
         if !next(&mut file, &mut line)? {
-            return Err(format!("is truncated after line {}: the checksum line is missing", messages + 1));
+            return Err(ImportFileError::NoTrailer { line: messages + 1 });
         }
         if let Ok(tail) = serde_json::from_slice::<ExportTrailer>(&line) {
             break tail;
         }
-        let record = record::read(&line).map_err(|why| format!("is damaged: line {} {why}", messages + 2))?;
+        let record = record::read(&line).map_err(|source| ImportFileError::Record { line: messages + 2, source })?;
         hash.update(&line);
         messages += 1;
         bytes += record.frame.len() as u64;
     };
     if tail.sha256 != hex(&hash.finalize()) || (tail.messages, tail.bytes) != (messages, bytes) {
-        return Err("is damaged: its content does not match the checksum line".to_owned());
+        return Err(ImportFileError::Checksum);
     }
     if next(&mut file, &mut line)? {
-        return Err("is damaged: data follows the checksum line".to_owned());
+        return Err(ImportFileError::TrailingData);
     }
-    file.rewind().map_err(|error| format!("can't be read again: {error}"))?;
+    file.rewind().map_err(ImportFileError::Rewind)?;
     Ok(VerifiedExport { head, messages, file })
 }
 
 impl VerifiedExport {
     /// Reads the file again and yields one line for each record.
-    pub(super) fn records(mut self) -> impl Iterator<Item = Result<Vec<u8>, String>> {
+    pub(super) fn records(mut self) -> impl Iterator<Item = Result<Vec<u8>, ImportFileError>> {
         let mut left = self.messages + 1;
         std::iter::from_fn(move || {
             let mut line = Vec::new();
             left = left.checked_sub(1)?;
             match next(&mut self.file, &mut line) {
                 Ok(true) => Some(Ok(line)),
-                Ok(false) => Some(Err("was truncated while it was being read".to_owned())),
+                Ok(false) => Some(Err(ImportFileError::Shrunk)),
                 Err(why) => Some(Err(why)),
             }
         })
@@ -193,12 +189,11 @@ impl VerifiedExport {
 }
 
 /// Reads one line, including its line break. Returns `false` at the end of the file.
-fn next(file: &mut impl BufRead, line: &mut Vec<u8>) -> Result<bool, String> {
+fn next(file: &mut impl BufRead, line: &mut Vec<u8>) -> Result<bool, ImportFileError> {
     line.clear();
-    let read = file.by_ref().take(MAX_LINE + 1).read_until(b'\n', line);
-    let length = read.map_err(|error| format!("can't be read: {error}"))?;
+    let length = file.by_ref().take(MAX_LINE + 1).read_until(b'\n', line)?;
     if length as u64 > MAX_LINE {
-        return Err("is damaged: a line is too long".to_owned());
+        return Err(ImportFileError::LineTooLong);
     }
     Ok(length > 0)
 }
@@ -263,8 +258,8 @@ mod tests {
             assert!(check(&path).is_err() || place == whole.len() - 1, "cut at {place}");
         }
         fs::write(&path, [&whole[..], b"{}\n"].concat()).unwrap();
-        assert!(check(&path).unwrap_err().contains("data follows"));
+        assert!(check(&path).unwrap_err().to_string().contains("data follows"));
         fs::write(&path, String::from_utf8(whole).unwrap().replace("\"version\":1", "\"version\":2")).unwrap();
-        assert!(check(&path).unwrap_err().contains("version 2"));
+        assert!(check(&path).unwrap_err().to_string().contains("version 2"));
     }
 }

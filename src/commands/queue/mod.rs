@@ -1,6 +1,7 @@
 //! `mqbridge queue`.
 
 mod export_file;
+mod import_error;
 mod packet_file;
 mod table;
 
@@ -11,6 +12,7 @@ use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use self::import_error::ImportFileError;
 use super::configuration::{ConfigArgs, JsonArgs, control_socket};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
@@ -324,11 +326,11 @@ struct ImportFile {
     head: Option<export_file::ExportHeader>,
     messages: u64,
     /// One record per line.
-    lines: Box<dyn Iterator<Item = Result<Vec<u8>, String>> + Send>,
+    lines: Box<dyn Iterator<Item = Result<Vec<u8>, ImportFileError>> + Send>,
 }
 
 impl ImportFile {
-    fn open(file: &Path, now: u64) -> Result<Self, String> {
+    fn open(file: &Path, now: u64) -> Result<Self, ImportFileError> {
         if let Some(records) = packet_file::read(file, now)? {
             let lines = records.into_iter().map(|record| Ok(format!("{}\n", record::write(&record)).into_bytes()));
             return Ok(Self { head: None, messages: lines.len() as u64, lines: Box::new(lines) });

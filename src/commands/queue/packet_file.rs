@@ -9,11 +9,12 @@ use base64ct::{Base64, Encoding};
 use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 
+use super::import_error::ImportFileError;
 use crate::bridge::Record;
 use crate::mqqb::wire::{Frame, FrameSplitter, UserMessage};
 
 /// Maximum file size, because the whole file is read into memory.
-const MOST_MIB: u64 = 256;
+pub(super) const MOST_MIB: u64 = 256;
 /// Number of leading bytes used to detect the format.
 const BEGINNING: u64 = 256;
 const BOM: &[u8] = "\u{feff}".as_bytes();
@@ -33,26 +34,22 @@ enum PayloadEncoding {
 }
 
 /// Returns the file's messages with `now` as their arrival time, or `None` if the file has another format.
-///
-/// # Errors
-/// What is wrong, worded to follow the file's name.
-pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, String> {
-    let unread = |error| format!("can't be read: {error}");
-    let file = File::open(path).map_err(unread)?;
+pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, ImportFileError> {
+    let file = File::open(path)?;
     let mut bytes = Vec::new();
-    (&file).take(BEGINNING).read_to_end(&mut bytes).map_err(unread)?;
+    (&file).take(BEGINNING).read_to_end(&mut bytes)?;
     let parse: fn(Vec<u8>) -> _ = match bytes[..] {
         // `BaseHeader.VersionNumber` and `Signature`.
         [0x10, _, _, _, b'L', b'I', b'O', b'R', ..] => concatenated,
         [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => {
-            return Err("is UTF-16 text; save JSON as UTF-8, and packets byte for byte".to_owned());
+            return Err(ImportFileError::Utf16);
         }
         _ if is_list(&bytes) => |bytes| listed(&bytes),
         _ => return Ok(None),
     };
-    file.take(MOST_MIB << 20).read_to_end(&mut bytes).map_err(unread)?;
+    file.take(MOST_MIB << 20).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MOST_MIB << 20 {
-        return Err(format!("is larger than {MOST_MIB} MiB; save fewer messages in each file"));
+        return Err(ImportFileError::TooLarge);
     }
     let record = |(index, frame): (usize, Frame)| {
         UserMessage::decode(&frame).map_err(|why| damaged(index, why))?;
@@ -65,7 +62,7 @@ pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, String>
             frame: frame.bytes().clone(),
         })
     };
-    parse(bytes)?.into_iter().enumerate().map(record).collect::<Result<_, String>>().map(Some)
+    parse(bytes)?.into_iter().enumerate().map(record).collect::<Result<_, ImportFileError>>().map(Some)
 }
 
 fn without_bom(text: &[u8]) -> &[u8] {
@@ -77,7 +74,7 @@ fn is_list(beginning: &[u8]) -> bool {
     matches!((signs.next(), signs.next()), (Some(b'['), Some(b'{' | b']')))
 }
 
-fn concatenated(bytes: Vec<u8>) -> Result<Vec<Frame>, String> {
+fn concatenated(bytes: Vec<u8>) -> Result<Vec<Frame>, ImportFileError> {
     let (cutter, mut rest) = (FrameSplitter::new(u32::MAX), BytesMut::from(Bytes::from(bytes)));
     let mut frames = Vec::new();
     while !rest.is_empty() {
@@ -90,9 +87,9 @@ fn concatenated(bytes: Vec<u8>) -> Result<Vec<Frame>, String> {
     Ok(frames)
 }
 
-fn listed(text: &[u8]) -> Result<Vec<Frame>, String> {
-    let list: Vec<ManagementApiMessage> = serde_json::from_slice(without_bom(text))
-        .map_err(|error| format!("is not a list of messages from RabbitMQ: {error}"))?;
+fn listed(text: &[u8]) -> Result<Vec<Frame>, ImportFileError> {
+    let list: Vec<ManagementApiMessage> =
+        serde_json::from_slice(without_bom(text)).map_err(ImportFileError::NotAList)?;
     let frame = |(index, ManagementApiMessage { payload, payload_encoding })| {
         let packet = match payload_encoding {
             PayloadEncoding::Base64 => {
@@ -105,6 +102,6 @@ fn listed(text: &[u8]) -> Result<Vec<Frame>, String> {
     list.into_iter().enumerate().map(frame).collect()
 }
 
-fn damaged(index: usize, why: impl std::fmt::Display) -> String {
-    format!("is damaged: message {} is not a complete MSMQ message ({why})", index + 1)
+fn damaged(index: usize, why: impl std::fmt::Display) -> ImportFileError {
+    ImportFileError::Packet { number: index + 1, reason: why.to_string() }
 }

@@ -51,7 +51,7 @@ impl PrintedMessage {
         let signature_check = check_signature(message, &mut opened);
         let (body, why) = match opened {
             Some(Ok(clear)) => (PrintedBody::clear(clear.plaintext(), properties.body_type), None),
-            Some(Err(why)) => (PrintedBody::ciphertext(&properties.body), Some(why)),
+            Some(Err(why)) => (PrintedBody::ciphertext(&properties.body), Some(why.to_string())),
             None => (PrintedBody::ciphertext(&properties.body), Some("use --key to give the private key".to_owned())),
         };
         let cipher = Cipher::from_calg(properties.encryption_algorithm).map_or("unknown", Cipher::name);

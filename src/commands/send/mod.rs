@@ -3,6 +3,7 @@
 pub(crate) mod client;
 mod receiver_key;
 
+use std::num::ParseIntError;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -208,20 +209,29 @@ impl FromStr for Lifetime {
     }
 }
 
+/// Why the value of a message option is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OptionError {
+    #[error("a label has at most {MAX_LABEL_UNITS} characters, not {0}")]
+    LabelTooLong(usize),
+    #[error("a number of 32 bits is expected, decimal or hexadecimal with 0x")]
+    NotANumber(#[from] ParseIntError),
+}
+
+const MAX_LABEL_UNITS: usize = 249;
+
 /// Parses a label, which has at most 249 UTF-16 code units and a NUL.
-pub(super) fn label(text: &str) -> Result<String, String> {
-    const MAX_UNITS: usize = 249;
+pub(super) fn label(text: &str) -> Result<String, OptionError> {
     match text.encode_utf16().count() {
-        0..=MAX_UNITS => Ok(text.to_owned()),
-        units => Err(format!("a label has at most {MAX_UNITS} characters, not {units}")),
+        0..=MAX_LABEL_UNITS => Ok(text.to_owned()),
+        units => Err(OptionError::LabelTooLong(units)),
     }
 }
 
 /// Parses a decimal number, or a hexadecimal one after `0x`.
-pub(super) fn number(text: &str) -> Result<u32, String> {
+pub(super) fn number(text: &str) -> Result<u32, OptionError> {
     let hexadecimal = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
-    let number = hexadecimal.map_or_else(|| text.parse(), |digits| u32::from_str_radix(digits, 16));
-    number.map_err(|_| "a number of 32 bits is expected, decimal or hexadecimal with 0x".to_owned())
+    Ok(hexadecimal.map_or_else(|| text.parse(), |digits| u32::from_str_radix(digits, 16))?)
 }
 
 /// Runs `mqbridge send`.
@@ -307,7 +317,11 @@ fn request(args: SendArgs) -> Result<SendRequest, String> {
     let (body, body_type) = typed_body(&args)?;
     Ok(SendRequest {
         body,
-        extension: args.extension_file.as_deref().map_or(Ok(Bytes::new()), files::read)?,
+        extension: args
+            .extension_file
+            .as_deref()
+            .map_or(Ok(Bytes::new()), files::read)
+            .map_err(|error| error.to_string())?,
         sign: credentials(&args)?,
         encrypt: receiver(&args)?,
         to: args.to,
@@ -346,7 +360,7 @@ fn typed_body(args: &SendArgs) -> Result<(Bytes, u32), String> {
 fn read_body(args: &SendArgs) -> Result<Bytes, String> {
     match (&args.body, &args.body_file) {
         (Some(text), _) => encoded(text, args.body_type),
-        (None, Some(path)) => files::read(path),
+        (None, Some(path)) => files::read(path).map_err(|error| error.to_string()),
         (None, None) => Ok(Bytes::new()),
     }
 }
@@ -368,7 +382,8 @@ fn encoded(text: &str, body_type: u32) -> Result<Bytes, String> {
 /// Loads the key and certificate of `--sign`.
 fn credentials(args: &SendArgs) -> Result<Option<Credentials>, String> {
     let Some(SignWith { key: key_file, certificate: file }) = &args.sign else { return Ok(None) };
-    let (key, certificate) = (files::private_key(key_file)?, files::certificate(file)?);
+    let key = files::private_key(key_file).map_err(|error| error.to_string())?;
+    let certificate = files::certificate(file).map_err(|error| error.to_string())?;
     if certificate.key() != key.public() {
         return Err(format!("the certificate {} does not match the key {}", file.display(), key_file.display()));
     }

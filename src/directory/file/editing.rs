@@ -14,6 +14,7 @@ use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item, Table, Tab
 
 use super::super::digest;
 use super::{Snapshot, material, reading};
+use crate::config::file_error;
 use crate::config::{Problems, files};
 use crate::mqqb::wire::{Guid, Sid};
 use crate::security::Provider;
@@ -123,7 +124,8 @@ pub fn add_certificate(
 
 /// Reads a certificate file and checks that it can verify signatures.
 fn read_certificate(file: &Path) -> Result<Bytes, EditError> {
-    let certificate = reading::read_file(file, material::certificate).map_err(EditError::Refused)?;
+    let certificate =
+        reading::read_file(file, material::certificate).map_err(|error| EditError::Refused(error.to_string()))?;
     match material::fault_of_certificate(&certificate) {
         None => Ok(certificate),
         Some(why) => Err(EditError::Refused(format!("{} cannot be used: {why}", file.display()))),
@@ -201,7 +203,7 @@ impl FileEdit {
         // The first entry creates the file. A dangling symbolic link does not count as absent.
         let is_absent = fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         let target = if is_absent { std::path::absolute(path) } else { fs::canonicalize(path) };
-        let target = target.map_err(|error| unreadable(&files::why(&error)))?;
+        let target = target.map_err(|error| unreadable(&file_error::why(&error)))?;
         let alone = target.parent().map_or_else(|| File::open("."), File::open);
         let alone = alone.map_err(|why| EditError::Write { path: path.to_owned(), why })?;
         alone.try_lock().map_err(|error| match error {
@@ -213,7 +215,7 @@ impl FileEdit {
         let text = if is_absent && !target.exists() {
             String::new()
         } else {
-            files::read(&target).map_err(|why| unreadable(&why))?
+            files::read(&target).map_err(|why| unreadable(&why.to_string()))?
         };
         let (before, _) = reading::check(path, &text, environment).map_err(EditError::Faulty)?;
         Ok(Self { path: path.to_owned(), target, text, before, _alone: alone })

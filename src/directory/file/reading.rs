@@ -10,8 +10,10 @@ use bytes::Bytes;
 
 use super::super::entries::is_host_name;
 use super::super::{Machine, MachineAddress, PathName, PublicKeys, Queue, User, digest};
+use super::material::MaterialError;
 use super::names::{NameMatch, whose_name};
 use super::{Snapshot, material};
+use crate::config::file_error::{FileError, PathError};
 use crate::config::files;
 use crate::config::problem::{Quoted, breaks_lines, with_backslash};
 use crate::config::queue_name::{check_spelling, parse_with_hint};
@@ -29,7 +31,7 @@ const MAX_MATERIAL: u64 = 64 << 10;
 /// # Errors
 /// Returns all errors and warnings if the file is invalid.
 pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Result<(Snapshot, Problems), Problems> {
-    read_from(path, files::read(path).as_deref().map_err(String::as_str), environment)
+    read_from(path, files::read(path).as_deref(), environment)
 }
 
 /// Like `read`, for a bridge with this configuration. The default file may be absent, since a new installation has no
@@ -75,7 +77,7 @@ pub(super) fn check(
 
 fn read_from(
     path: &Path,
-    text: Result<&str, &str>,
+    text: Result<&str, &FileError>,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<(Snapshot, Problems), Problems> {
     let directory = path.parent().unwrap_or_else(|| Path::new("")).to_owned();
@@ -411,24 +413,24 @@ fn read_material<T>(
     section: &Section<'_>,
     key: &'static str,
     file: &Located<String>,
-    parse: impl FnOnce(&[u8]) -> Result<T, String>,
+    parse: impl FnOnce(&[u8]) -> Result<T, MaterialError>,
 ) -> Option<T> {
     if file.value.is_empty() {
         section.error(key, file.line, "the path is empty".to_owned());
         return None;
     }
     read_file(&section.named(key, file, FileUse::Public).value, parse)
-        .map_err(|why| section.error(key, file.line, why))
+        .map_err(|why| section.error(key, file.line, why.to_string()))
         .ok()
 }
 
 /// Reads a file and parses it with `parse`.
-///
-/// # Errors
-/// Returns a message that includes the path.
-pub(super) fn read_file<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, String> {
-    let parsed = files::read_bytes(path, MAX_MATERIAL).and_then(|bytes| parse(&bytes));
-    parsed.map_err(|why| format!("{} {why}", path.display()))
+pub(super) fn read_file<T>(
+    path: &Path,
+    parse: impl FnOnce(&[u8]) -> Result<T, MaterialError>,
+) -> Result<T, PathError<MaterialError>> {
+    let parsed = files::read_bytes(path, MAX_MATERIAL).map_err(MaterialError::Read).and_then(|bytes| parse(&bytes));
+    parsed.map_err(|error| PathError::new(path, error))
 }
 
 /// Detects duplicate values by remembering the line on which each first appeared.

@@ -172,7 +172,7 @@ pub(crate) fn compatibility(path: &Path) -> Option<Compatibility> {
     let (catalog, _) = tree::read_catalog(&file, Header::read(&file).primary?.user_root);
     let format = *read_meta(&file, &CommitRoot { catalog, is_exact: true, free: None }).get(schema::META_VERSION)?;
     Some(match schema::check_format(format) {
-        Err(why) => Compatibility::Unsupported(why),
+        Err(why) => Compatibility::Unsupported(why.to_string()),
         Ok(()) if format < schema::VERSION => Compatibility::Converts(format, schema::VERSION),
         Ok(()) => Compatibility::Current,
     })

@@ -42,7 +42,7 @@ impl<'a> IntegrityCheck<'a> {
         if !root.catalog.is_empty() && !root.catalog.contains_key(META.name()) {
             return Err(DatabaseFailure::new("the file is a database of another program"));
         }
-        report.format.map_or(Ok(()), schema::check_format).map_err(DatabaseFailure::new)?;
+        report.format.map_or(Ok(()), schema::check_format).map_err(|error| DatabaseFailure::new(error.to_string()))?;
         let (mut queues, _) = read_queues(&file, root.table(&QUEUES));
         if !root.is_exact && root.free.is_some() {
             // The pages in use have exactly the current messages; an older commit's trees and counts would only mislead.

@@ -184,10 +184,10 @@ impl Queues {
         *failures = failures.saturating_add(1);
     }
 
-    pub(super) fn subscribe(&mut self, line: u64, options: &InletOptions) -> Result<u64, String> {
+    pub(super) fn subscribe(&mut self, line: u64, options: &InletOptions) -> Result<u64, InletError> {
         match self.by_name.get(&options.address) {
-            None => return Err(format!("404 NOT_FOUND - no queue {:?}", options.address)),
-            Some(Queue { forbidden: Some(reason), .. }) => return Err(reason.clone()),
+            None => return Err(InletError { reason: format!("404 NOT_FOUND - no queue {:?}", options.address) }),
+            Some(Queue { forbidden: Some(reason), .. }) => return Err(InletError { reason: reason.clone() }),
             Some(_) => {}
         }
         self.next_consumer += 1;
@@ -267,7 +267,7 @@ pub(super) struct MemoryInlet {
     /// The generation of the connection that the inlet was opened on.
     pub(super) generation: Option<u64>,
     /// The consumer id, or the reason why subscribing failed.
-    pub(super) consumer: Result<u64, String>,
+    pub(super) consumer: Result<u64, InletError>,
     /// Whether the inlet's failure has been counted for the backoff.
     pub(super) failed: bool,
 }
@@ -305,7 +305,7 @@ impl Inlet for MemoryInlet {
 
 impl MemoryInlet {
     fn try_receive(&self) -> Result<Option<Delivery>, String> {
-        let consumer = self.consumer.clone()?;
+        let consumer = self.consumer.clone().map_err(|error| error.reason)?;
         if self.link.has_changed().is_err() || *self.link.borrow() != self.generation {
             return Err(format!("connection to {PEER} lost"));
         }

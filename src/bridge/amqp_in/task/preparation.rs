@@ -157,7 +157,7 @@ impl ConsumerTask {
         let Some(body) = self.route.config.to.body else { return Ok((None, None)) };
         match (for_windows(incoming, body.form, &self.services.cpu_pool).await, body.policy) {
             (Ok(converted), _) => Ok((Some(converted), None)),
-            (Err(reason), BodyPolicy::Pass) => Ok((None, Some(reason))),
+            (Err(reason), BodyPolicy::Pass) => Ok((None, Some(reason.to_string()))),
             (Err(reason), BodyPolicy::SetAside) => {
                 self.route.counters.unread_body();
                 Err(ProtectError::Refused(format!("its body can't be converted: {reason}")))

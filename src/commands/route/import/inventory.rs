@@ -1,6 +1,5 @@
 //! Parses the file that `windows/inventory.ps1` writes, even if PowerShell or Notepad has saved it again.
 
-use std::fmt::Display;
 use std::path::Path;
 
 use serde::de::{DeserializeOwned, Error as _};
@@ -8,7 +7,21 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use crate::commands::files;
+use crate::config::file_error::FileError;
 use crate::config::files::read_bytes;
+
+/// Why an inventory file is unusable. The messages are worded to follow the file's name.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InventoryError {
+    #[error(transparent)]
+    Read(#[from] FileError),
+    #[error("is neither UTF-8 nor UTF-16; save it as UTF-8")]
+    Encoding,
+    #[error("is not a file of inventory.ps1: {0}")]
+    Content(#[from] serde_path_to_error::Error<serde_json::Error>),
+    #[error("is not a file of inventory.ps1: {0}")]
+    TrailingData(#[from] serde_json::Error),
+}
 
 /// Maximum file size: enough for several thousand queues in UTF-16 with PowerShell's deep indentation.
 const LARGEST: u64 = 32 << 20;
@@ -72,13 +85,12 @@ pub(super) struct InventoryOutgoingQueue {
 }
 
 impl Inventory {
-    /// Reads an inventory file. The error is worded to follow the file's name.
-    pub(super) fn read(path: &Path) -> Result<Self, String> {
-        let text = files::text(&read_bytes(path, LARGEST)?).ok_or("is neither UTF-8 nor UTF-16; save it as UTF-8")?;
-        let other_file = |error: &dyn Display| format!("is not a file of inventory.ps1: {error}");
+    /// Reads an inventory file.
+    pub(super) fn read(path: &Path) -> Result<Self, InventoryError> {
+        let text = files::text(&read_bytes(path, LARGEST)?).ok_or(InventoryError::Encoding)?;
         let mut json = serde_json::Deserializer::from_str(&text);
-        let inventory = serde_path_to_error::deserialize(&mut json).map_err(|error| other_file(&error))?;
-        json.end().map_err(|error| other_file(&error))?;
+        let inventory = serde_path_to_error::deserialize(&mut json)?;
+        json.end()?;
         Ok(inventory)
     }
 }

@@ -58,7 +58,7 @@ pub(super) fn run(args: &ImportArgs, surroundings: &mut CommandContext<'_>) -> E
     let shown = args.file.display();
     let inventory = match Inventory::read(&args.file) {
         Ok(inventory) => inventory,
-        Err(why) => return report_failure(surroundings, &format!("{shown} {}", Escaped(&why))),
+        Err(why) => return report_failure(surroundings, &format!("{shown} {}", Escaped(&why.to_string()))),
     };
     if let Some(name) = args.queue.iter().find(|name| !inventory.queues.iter().any(|queue| queue.is_called(name))) {
         let why = format!("{shown} has no queue {}; --dry-run without --queue shows all", Escaped(name));
@@ -88,7 +88,7 @@ pub(super) fn run(args: &ImportArgs, surroundings: &mut CommandContext<'_>) -> E
 }
 
 fn import(queue: &Queue, route: &str, machine: &str, args: &ImportArgs) -> Result<ImportedRoute, String> {
-    let text = route_file::text(queue, route, machine, &args.connector)?;
+    let text = route_file::text(queue, route, machine, &args.connector).map_err(|error| error.to_string())?;
     let path = args.into.join(format!("{route}.toml"));
     let file = path.display().to_string();
     if path.symlink_metadata().is_ok() {

@@ -7,7 +7,19 @@ use icu_normalizer::DecomposingNormalizerBorrowed;
 use super::inventory::{AccessEntry, Privacy, Queue};
 use crate::config::problem::Escaped;
 use crate::config::queue_name::{check_name, parse_local};
-use crate::mqqb::wire::Sid;
+use crate::config::queue_name_error::QueueNameError;
+use crate::mqqb::wire::{NotASid, Sid};
+
+/// Why a queue of the inventory can't have a route.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RouteFileError {
+    #[error("its name is not valid: {0}")]
+    InvalidName(&'static str),
+    #[error(transparent)]
+    Queue(#[from] QueueNameError),
+    #[error(transparent)]
+    Sender(#[from] NotASid),
+}
 
 /// `MQSEC_WRITE_MESSAGE`, `GENERIC_ALL` and `GENERIC_WRITE`.
 const SENDING: i64 = 0x4 | 0x1000_0000 | 0x4000_0000;
@@ -44,8 +56,8 @@ fn without_accents(name: &str) -> String {
 }
 
 /// Returns the content of the route file, or why the queue can't have a route.
-pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -> Result<String, String> {
-    check_name(&queue.name).map_err(|why| format!("its name is not valid: {why}"))?;
+pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -> Result<String, RouteFileError> {
+    check_name(&queue.name).map_err(RouteFileError::InvalidName)?;
     // Without a machine these would be read as a format name or as a framework's address.
     let needs_machine = !queue.private && queue.name.contains(['=', '@', ':']);
     let path = if needs_machine { format!(".\\{}", queue.name) } else { queue.path() };
@@ -121,10 +133,10 @@ impl RouteFileText {
     }
 
     /// Writes `senders`. Admits no sender if the access list is unknown or has deny or conditional entries.
-    fn senders(&mut self, access: &[AccessEntry]) -> Result<(), String> {
+    fn senders(&mut self, access: &[AccessEntry]) -> Result<(), RouteFileError> {
         let (mut allowed, mut has_others) = (BTreeSet::new(), false);
         for AccessEntry { sid, name, kind, .. } in access.iter().filter(|entry| entry.mask & SENDING != 0) {
-            let sid = sid.parse::<Sid>().map_err(|error| error.to_string())?.to_string();
+            let sid = sid.parse::<Sid>()?.to_string();
             self.comment(format!("Sending on Windows: {kind} {sid} {}", name.as_deref().unwrap_or("")).trim_end());
             if kind == "AccessAllowed" {
                 allowed.insert(sid);
