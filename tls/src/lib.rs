@@ -104,3 +104,18 @@ fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>,
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     fs::read(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unusable_ca_files_are_refused() {
+        let load = |pem: &str| client_config_from_pem(Path::new("ca.pem"), pem.as_bytes());
+        assert!(matches!(load("no PEM"), Err(TlsError::NoCertificate { .. })));
+        assert!(matches!(load("-----BEGIN CERTIFICATE-----\nAAAA\n"), Err(TlsError::Pem { .. })));
+        let not_x509 = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+        assert!(matches!(load(not_x509), Err(TlsError::InvalidAuthority { .. })));
+        assert!(matches!(client_config(Some(Path::new("no-such-ca.pem")), None), Err(TlsError::Read { .. })));
+    }
+}
