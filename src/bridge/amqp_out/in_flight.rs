@@ -1,11 +1,9 @@
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::Poll;
 
 use bytes::Bytes;
-use connector_api::{DeliveryError, Settlement};
-use futures_util::Stream;
-use futures_util::stream::FuturesOrdered;
+use connector_api::{BurstSettlement, DeliveryError};
 
+use super::bursts::Bursts;
 use super::refusal_exchange::{DivertedMessage, RefusalExchanges};
 use super::set_aside::UndeliverableMessage;
 use crate::mqqb::Moment;
@@ -14,21 +12,14 @@ use crate::store::Position;
 
 /// Published messages that await the broker's confirm, in queue order.
 pub(super) struct InFlight {
-    settlements: FuturesOrdered<PendingConfirm>,
+    settlements: Bursts<PublishTicket>,
     refusals: RefusalExchanges,
 }
 
 /// A batch of messages that the broker has confirmed or refused.
 pub(super) struct SettledBatch {
-    pub(super) delivered: Vec<PublishResult>,
+    pub(super) delivered: Vec<(PublishTicket, Result<(), DeliveryError>)>,
     pub(super) diverted: Vec<DivertedMessage>,
-}
-
-/// The result of publishing one message.
-#[derive(Debug)]
-pub(crate) struct PublishResult {
-    pub(crate) ticket: PublishTicket,
-    pub(crate) outcome: Result<(), DeliveryError>,
 }
 
 /// Identifies a published message until the broker settles it.
@@ -62,36 +53,17 @@ impl PublishTicket {
     }
 }
 
-struct PendingConfirm {
-    /// `None` once the result has been returned.
-    ticket: Option<PublishTicket>,
-    settlement: Settlement,
-}
-
-impl Future for PendingConfirm {
-    type Output = PublishResult;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<PublishResult> {
-        let Poll::Ready(outcome) = self.settlement.as_mut().poll(context) else { return Poll::Pending };
-        match self.ticket.take() {
-            Some(ticket) => Poll::Ready(PublishResult { ticket, outcome }),
-            // The result was already returned.
-            None => Poll::Pending,
-        }
-    }
-}
-
 impl InFlight {
     pub(crate) fn new(refusals: RefusalExchanges) -> Self {
-        Self { settlements: FuturesOrdered::new(), refusals }
+        Self { settlements: Bursts::new(), refusals }
     }
 
     pub(crate) fn len(&self) -> usize {
         self.settlements.len() + self.refusals.len()
     }
 
-    pub(crate) fn push(&mut self, ticket: PublishTicket, settlement: Settlement) {
-        self.settlements.push_back(PendingConfirm { ticket: Some(ticket), settlement });
+    pub(crate) fn push(&mut self, tickets: Vec<PublishTicket>, settlement: BurstSettlement) {
+        self.settlements.push(tickets, settlement);
     }
 
     /// Sends a message to a refusal exchange. It still counts as in flight.
@@ -103,10 +75,7 @@ impl InFlight {
     /// resolves while nothing is in flight. Cancel safe.
     pub(crate) async fn settled(&mut self) -> SettledBatch {
         std::future::poll_fn(|context| {
-            let mut settled = Vec::new();
-            while let Poll::Ready(Some(delivered)) = Pin::new(&mut self.settlements).poll_next(context) {
-                settled.push(delivered);
-            }
+            let settled = self.settlements.poll_settled(context);
             let diverted = self.refusals.poll_settled(context);
             if settled.is_empty() && diverted.is_empty() {
                 Poll::Pending

@@ -1,5 +1,6 @@
 //! Publishes stored messages to the broker, and removes them from the store once they are confirmed.
 
+mod bursts;
 pub(super) mod forwarder;
 pub(super) mod in_flight;
 pub(super) mod machine;

@@ -13,7 +13,9 @@ use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::translate::frameworks::UNPARSED;
-use crate::bridge::translate::{ConversionResult, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, forwarded};
+use crate::bridge::translate::{
+    ConversionResult, DestinationText, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, forwarded,
+};
 use crate::config::{BodyPolicy, FailureDestination};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
@@ -30,6 +32,7 @@ pub(super) struct PublishPreparer<'a> {
     /// Seconds since 1970 (UTC).
     now: u64,
     handed_over: Moment,
+    destination: DestinationText,
 }
 
 /// The reason why a message cannot be published.
@@ -50,12 +53,20 @@ impl<'a> PublishPreparer<'a> {
             BodyHandling::NonTransparent { resealer: Some(resealer), .. } => Some((resealer, resealer.key().await?)),
             _ => None,
         };
-        Ok(Self { route, clock, cpu_pool, reseal, now: clock.unix_now(), handed_over: clock.now() })
+        Ok(Self {
+            route,
+            clock,
+            cpu_pool,
+            reseal,
+            now: clock.unix_now(),
+            handed_over: clock.now(),
+            destination: DestinationText::default(),
+        })
     }
 
     /// Builds the broker's form of a message. `repeated` means that it may have been published before.
     pub(super) async fn prepare(
-        &self,
+        &mut self,
         DecodedMessage { stored, message }: DecodedMessage,
         repeated: bool,
     ) -> Result<(Message, PublishTicket), PrepareError<'a>> {
@@ -91,7 +102,8 @@ impl<'a> PublishPreparer<'a> {
         };
         let found = ProcessedBody { contents, marks: AuthenticationFlags::from_bits(stored.marks) };
         let stay = stay(self.route, self.clock, self.now, &stored, &message);
-        let translated = match forwarded(&message, self.route, stay, repeated, found, &conversion) {
+        let translated = forwarded(&message, self.route, stay, repeated, found, &conversion, &mut self.destination);
+        let translated = match translated {
             Ok(translated) => translated,
             Err(why) => {
                 let (class, place) = match why {

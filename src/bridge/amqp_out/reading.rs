@@ -49,7 +49,11 @@ impl Cursors {
                     );
                     self.forwarding.skip(position);
                 }
-                result => return Ok(self.decode(result?)),
+                result => {
+                    let messages = result?;
+                    let decoded = self.store.take_decoded(self.route.queue, &messages);
+                    return Ok(self.decode(messages, decoded));
+                }
             }
         }
     }
@@ -62,7 +66,7 @@ impl Cursors {
         loop {
             match self.expiry.read(SCAN_BATCH, READ_BYTES).await {
                 Err(StoreError::Unreadable { position, .. }) => self.expiry.skip(position),
-                result => return Ok(self.decode(result?)),
+                result => return Ok(self.decode(result?, Vec::new())),
             }
         }
     }
@@ -74,13 +78,19 @@ impl Cursors {
             let found = positions.into_iter().filter_map(|position| store.message(queue, position).transpose());
             found.filter(|found| !matches!(found, Err(StoreError::Unreadable { .. }))).collect::<Result<Vec<_>, _>>()
         });
-        Ok(self.decode(task.await.map_err(|error| StoreError::Disk(error.to_string()))??))
+        Ok(self.decode(task.await.map_err(|error| StoreError::Disk(error.to_string()))??, Vec::new()))
     }
 
-    fn decode(&self, messages: Vec<StoredMessage>) -> Vec<QueuedMessage<DecodedMessage>> {
+    /// Decodes the messages that `decoded` does not have at the same index.
+    fn decode(
+        &self,
+        messages: Vec<StoredMessage>,
+        decoded: Vec<Option<Box<UserMessage>>>,
+    ) -> Vec<QueuedMessage<DecodedMessage>> {
         let unix_now = self.clock.unix_now();
+        let mut decoded = decoded.into_iter();
         let decode = |stored: StoredMessage| {
-            let message = read_packet(&stored.frame).map(Box::new);
+            let message = decoded.next().flatten().map_or_else(|| read_packet(&stored.frame).map(Box::new), Ok);
             let valid = message.as_deref().ok();
             QueuedMessage {
                 position: stored.position,

@@ -1,30 +1,53 @@
+use std::sync::{Arc, Mutex, PoisonError};
+
 use crate::mqqb::wire::{Guid, MessageId, SecurityHeader, SenderId, UserMessage};
 
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 
-/// Returns the key under which a message is recorded for duplicate detection. `queue` is the queue's name in the store.
-///
-/// Message IDs can be forged. If the ID alone were the key, an attacker could send junk with a machine's next ID to any
-/// queue, and the real message would be acknowledged as a duplicate and lost. The key therefore combines the message's
-/// source, its queue and the authenticated sender, so that one sender cannot suppress the messages of another,
-/// authenticated one.
-pub(crate) fn duplicate_key_of(message: &UserMessage, queue: &str, marks: AuthenticationFlags) -> MessageId {
-    let MessageId { source, ordinal } = message.id();
-    let of_queue = Guid::derived(source, queue);
-    let sender = message.security.as_ref().map_or(Ok(SenderId::None), SecurityHeader::sender);
-    let source = match (marks, &message.security, sender) {
-        (AuthenticationFlags { authenticated: true, .. }, _, Ok(SenderId::Sid(sid))) => {
-            Guid::derived(of_queue, &format!("sender {sid}"))
+/// Computes the duplicate keys of one session. Caches the last SHA-1 digest of a source and a queue.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DuplicateKeys(Arc<Mutex<Option<Digest>>>);
+
+#[derive(Debug)]
+struct Digest {
+    source: Guid,
+    queue: String,
+    value: Guid,
+}
+
+impl DuplicateKeys {
+    /// Returns the key under which a message is recorded for duplicate detection. `queue` is the queue's name in the store.
+    ///
+    /// Message IDs can be forged. If the ID alone were the key, an attacker could send junk with a machine's next ID to any
+    /// queue, and the real message would be acknowledged as a duplicate and lost. The key therefore combines the message's
+    /// source, its queue and the authenticated sender, so that one sender cannot suppress the messages of another,
+    /// authenticated one.
+    pub(super) fn of(&self, message: &UserMessage, queue: &str, marks: AuthenticationFlags) -> MessageId {
+        let MessageId { source, ordinal } = message.id();
+        let of_queue = self.digest(source, queue);
+        let sender = message.security.as_ref().map_or(Ok(SenderId::None), SecurityHeader::sender);
+        let source = match (marks, &message.security, sender) {
+            (AuthenticationFlags { authenticated: true, .. }, _, Ok(SenderId::Sid(sid))) => {
+                Guid::derived(of_queue, &format!("sender {sid}"))
+            }
+            (AuthenticationFlags { authenticated: true, .. }, _, Ok(SenderId::QueueManager(machine))) => {
+                Guid::derived(of_queue, &format!("machine {machine}"))
+            }
+            (AuthenticationFlags { certificate_verified: true, .. }, Some(security), _) => {
+                Guid::derived(of_queue, &format!("certificate {:x}", security.sender_certificate.data))
+            }
+            _ => of_queue,
+        };
+        MessageId { source, ordinal }
+    }
+
+    fn digest(&self, source: Guid, queue: &str) -> Guid {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*last {
+            Some(digest) if digest.source == source && digest.queue == queue => digest.value,
+            _ => last.insert(Digest { source, queue: queue.to_owned(), value: Guid::derived(source, queue) }).value,
         }
-        (AuthenticationFlags { authenticated: true, .. }, _, Ok(SenderId::QueueManager(machine))) => {
-            Guid::derived(of_queue, &format!("machine {machine}"))
-        }
-        (AuthenticationFlags { certificate_verified: true, .. }, Some(security), _) => {
-            Guid::derived(of_queue, &format!("certificate {:x}", security.sender_certificate.data))
-        }
-        _ => of_queue,
-    };
-    MessageId { source, ordinal }
+    }
 }
 
 #[cfg(test)]
@@ -56,19 +79,34 @@ mod tests {
         );
         let verified = AuthenticationFlags { certificate_verified: true, ..AuthenticationFlags::default() };
         let (a, b) = ("S-1-5-21-1-2-3-1", "S-1-5-21-1-2-3-2");
+        let keys = DuplicateKeys::default();
         let different = [
-            duplicate_key_of(&message(1, a, b"x"), &queue("orders"), nothing),
-            duplicate_key_of(&message(2, a, b"x"), &queue("orders"), nothing),
-            duplicate_key_of(&message(1, a, b"x"), &queue("open"), nothing),
-            duplicate_key_of(&message(1, a, b"x"), &queue("orders"), proven),
-            duplicate_key_of(&message(1, b, b"x"), &queue("orders"), proven),
-            duplicate_key_of(&message(1, a, b"x"), &queue("orders"), verified),
-            duplicate_key_of(&message(1, a, b"y"), &queue("orders"), verified),
+            keys.of(&message(1, a, b"x"), &queue("orders"), nothing),
+            keys.of(&message(2, a, b"x"), &queue("orders"), nothing),
+            keys.of(&message(1, a, b"x"), &queue("open"), nothing),
+            keys.of(&message(1, a, b"x"), &queue("orders"), proven),
+            keys.of(&message(1, b, b"x"), &queue("orders"), proven),
+            keys.of(&message(1, a, b"x"), &queue("orders"), verified),
+            keys.of(&message(1, a, b"y"), &queue("orders"), verified),
         ];
         assert_eq!(different.iter().map(|id| id.source).collect::<BTreeSet<_>>().len(), different.len());
         assert!(different.iter().all(|id| id.ordinal == 7));
         // An unverified sender ID or certificate does not affect the key.
-        let first = duplicate_key_of(&message(1, a, b"x"), &queue("orders"), nothing);
-        assert_eq!(duplicate_key_of(&message(1, b, b"y"), &queue("orders"), nothing), first);
+        let first = keys.of(&message(1, a, b"x"), &queue("orders"), nothing);
+        assert_eq!(keys.of(&message(1, b, b"y"), &queue("orders"), nothing), first);
+    }
+
+    /// The key is on disk, so it must not depend on the messages before.
+    #[test]
+    fn the_cached_digest_follows_source_and_queue() {
+        let keys = DuplicateKeys::default();
+        for (source, queue) in [(1, "a"), (1, "a"), (1, "b"), (2, "b"), (1, "b"), (1, "a")] {
+            let id = MessageId { source: Guid::from_random([source; 16]), ordinal: 7 };
+            let message = UserMessage::new(id, 0, Guid::NULL, QueueField::PrivateOnDestination(1));
+            assert_eq!(
+                keys.of(&message, queue, AuthenticationFlags::default()).source,
+                Guid::derived(id.source, queue)
+            );
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::future::BoxFuture;
 
 use super::SESSION_WINDOW;
-use super::duplicate_key::duplicate_key_of;
+use super::duplicate_key::DuplicateKeys;
 use super::outcome::{OfferDetails, OfferedMessage, PendingAck};
 use super::security_checks::{SecurityCheckResult, SecurityChecker};
 use super::session::SessionIngress;
@@ -18,7 +18,7 @@ use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::acks::trace_report::report_queue;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::routes::RouteEntry;
-use crate::bridge::routes::admission::Admission;
+use crate::bridge::routes::admission::{Admission, RouteCache};
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::services::Services;
 use crate::config::{Acknowledge, OnQuota};
@@ -42,6 +42,7 @@ pub struct Ingress {
     answers_first: DelayedAcks,
     /// Number of messages that the session has offered to the store.
     offered: Arc<AtomicU64>,
+    duplicate_keys: DuplicateKeys,
 }
 
 impl Ingress {
@@ -66,6 +67,7 @@ impl Ingress {
             unreadable,
             answers_first: DelayedAcks::default(),
             offered: Arc::default(),
+            duplicate_keys: DuplicateKeys::default(),
         }
     }
 }
@@ -89,6 +91,7 @@ impl SessionHandler for Ingress {
         Box::new(SessionIngress::new(Self {
             answers_first: DelayedAcks::default(),
             offered: Arc::default(),
+            duplicate_keys: DuplicateKeys::default(),
             ..self.clone()
         }))
     }
@@ -117,6 +120,7 @@ impl Ingress {
         arrival: ReceivedMessage,
         verdict: SettlementHandle,
         destinations: &mut DestinationKeys,
+        routes: &mut RouteCache,
     ) -> Option<CheckedMessage> {
         let ReceivedMessage { message, frame, peer } = &arrival;
         let peer = *peer;
@@ -128,7 +132,7 @@ impl Ingress {
         self.note_acknowledgment(message, peer);
         self.note_requester(message, peer);
         let now = self.services.clock.unix_now();
-        let outcome = match self.admission.judge(message, frame.bytes().len(), peer.local.ip(), now) {
+        let outcome = match self.admission.judge_cached(message, frame.bytes().len(), peer.local.ip(), now, routes) {
             Ok(route) => Ok(route),
             Err(_) if self.is_for_acks(message, peer) => {
                 verdict.rejected();
@@ -173,7 +177,7 @@ impl Ingress {
             priority: if sequence.is_some() { 0 } else { message.base.priority() },
             frame: frame.bytes().clone(),
             received_at: now,
-            duplicate_key: sequence.is_none().then(|| duplicate_key_of(&message, &route.path, marks)),
+            duplicate_key: sequence.is_none().then(|| self.duplicate_keys.of(&message, &route.path, marks)),
             sequence,
             foreign: None,
             marks: marks.to_bits(),
@@ -188,7 +192,7 @@ impl Ingress {
             let answers = self.everything(&message, class, peer);
             let (origin, reason) = (route.queue_name.clone(), QUEUE_WAS_FULL.to_owned());
             let why = SetAside { origin, class: class.0, reason, at: now };
-            let duplicate_key_of = duplicate_key_of(&message, &route.path, marks);
+            let duplicate_key_of = self.duplicate_keys.of(&message, &route.path, marks);
             let dead_letter = self.dead_letters.letter(&message, frame.bytes(), duplicate_key_of, why);
             new.if_full = Some(OverflowAction { answers, dead_letter });
         }
@@ -207,7 +211,7 @@ impl Ingress {
             id,
             writing,
             may_be_repeated,
-            waiter: Box::new(OfferedMessage { particulars, decrypted: None, reply }),
+            waiter: Box::new(OfferedMessage { particulars, decoded: None, decrypted: None, reply }),
         });
     }
 

@@ -22,6 +22,8 @@ use crate::telemetry::{Counters, Kind};
 pub(super) struct OfferedMessage {
     /// Dropped once the message is queued, so that a waiting message does not keep its route alive.
     pub(super) particulars: Option<OfferDetails>,
+    /// Kept from when the message is queued until the forwarder takes it.
+    pub(super) decoded: Option<Box<UserMessage>>,
     /// The decrypted body, cached from when the message is queued until it is written or confirmed.
     pub(super) decrypted: Option<HeldBody>,
     pub(super) reply: PendingAck,
@@ -98,6 +100,11 @@ impl OfferCallback for OfferedMessage {
         {
             MessageLogFields::of(&message, peer).resumed(&route.config.name, sequence, last);
         }
+        self.decoded = Some(message);
+    }
+
+    fn take_decoded(&mut self) -> Option<Box<UserMessage>> {
+        self.decoded.take()
     }
 
     fn settled(self: Box<Self>, outcome: Result<Enqueued, StoreError>) {

@@ -11,6 +11,7 @@ use super::unreadable::UnreadablePacket;
 use crate::bridge::acks::order_acks::DestinationKeys;
 use crate::bridge::encryption::decryptor::{DecryptionRequester, SenderTrustLevel};
 use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::admission::RouteCache;
 use crate::bridge::routes::rejection::Rejection;
 use crate::mqqb::wire::{UndecodableMessage, UserMessage};
 use crate::net::{MessageHandler, Peer, ReceivedMessage, SettlementHandle};
@@ -32,6 +33,7 @@ pub(crate) struct SessionIngress {
     /// The sender's clock skew, estimated from its messages.
     skew: SessionSkew,
     destinations: DestinationKeys,
+    routes: RouteCache,
 }
 
 /// A work item for the task that runs a session's security checks.
@@ -106,6 +108,7 @@ impl SessionIngress {
             examination: None,
             skew: SessionSkew::default(),
             destinations: DestinationKeys::default(),
+            routes: RouteCache::default(),
         }
     }
 
@@ -160,7 +163,9 @@ impl MessageHandler for SessionIngress {
     fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         let sent = u64::from(arrival.message.user.sent_time);
         self.skew.note(&self.ingress.services.counters.skew, sent, self.ingress.services.clock.unix_now());
-        let Some(judged) = self.ingress.judge(arrival, verdict, &mut self.destinations) else { return };
+        let Some(judged) = self.ingress.judge(arrival, verdict, &mut self.destinations, &mut self.routes) else {
+            return;
+        };
         if self.waiting.load(Ordering::Acquire) > 0 {
             return self.leave(SecurityCheckJob::Waiting(Box::new(judged)));
         }

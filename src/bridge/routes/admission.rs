@@ -1,11 +1,12 @@
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::foreign::ForeignComputerEntry;
 use super::misaddressed::MisaddressedSessions;
 use super::rejection::{Rejection, TimeLimitKind};
 use super::{RouteEntry, RouteTable, is_destination};
+use crate::bridge::services::destination_cache::DestinationCache;
 use crate::bridge::services::live::Reloadable;
 use crate::config::own_names::OwnNames;
 use crate::config::{Accepts, Privacy, QueueManagerConfig};
@@ -22,6 +23,19 @@ pub struct Admission {
     clock_skew: Duration,
     /// Sessions whose transactional messages were left with the sender because they name another machine.
     pub(crate) left_behind: MisaddressedSessions,
+}
+
+/// The route of a session's last destination.
+pub(crate) type RouteCache = DestinationCache<ResolvedRoute>;
+
+/// A route, with everything that its lookup depended on. The references are weak, so that an idle session keeps no
+/// removed route alive. They still keep the addresses from being reused.
+#[derive(Debug)]
+pub(crate) struct ResolvedRoute {
+    routes: Weak<RouteTable>,
+    names: Weak<OwnNames>,
+    called: IpAddr,
+    route: Weak<RouteEntry>,
 }
 
 impl Admission {
@@ -123,6 +137,18 @@ impl Admission {
         called: IpAddr,
         now: u64,
     ) -> Result<Arc<RouteEntry>, Rejection> {
+        self.judge_cached(message, size, called, now, &mut RouteCache::default())
+    }
+
+    /// Like [`Self::judge`], but looks the route up only if the destination or the configuration has changed.
+    pub(crate) fn judge_cached(
+        &self,
+        message: &UserMessage,
+        size: usize,
+        called: IpAddr,
+        now: u64,
+        cache: &mut RouteCache,
+    ) -> Result<Arc<RouteEntry>, Rejection> {
         let machine = message.user.queue_manager_address;
         // A null GUID always means this machine.
         let computer = if machine.is_null() || machine == self.own { None } else { Some(self.computer(machine)?) };
@@ -130,10 +156,10 @@ impl Admission {
         if hops > MAX_HOPS {
             return Err(Rejection::HopCount { hops });
         }
-        let name = message.destination().ok_or(Rejection::NoDestination)?;
-        let route = self.find(&name, called)?;
+        let route = self.resolve(message, called, cache)?;
         // The route must belong to the addressed computer, because the body is encrypted with that computer's key.
         if computer.is_some_and(|computer| computer.prefix != route.prefix()) {
+            let name = message.destination().ok_or(Rejection::NoDestination)?;
             return Err(Rejection::UnknownQueue { name: name.to_string(), nearest: None, registered: None });
         }
         let name = || route.queue_name.clone();
@@ -151,6 +177,28 @@ impl Admission {
         if message.is_encrypted() && route.config.from.privacy == Privacy::None {
             return Err(Rejection::NotPrivate);
         }
+        Ok(route)
+    }
+
+    fn resolve(
+        &self,
+        message: &UserMessage,
+        called: IpAddr,
+        cache: &mut RouteCache,
+    ) -> Result<Arc<RouteEntry>, Rejection> {
+        // Read before the lookup, so that a concurrent reload leaves an entry that never matches.
+        let (routes, names) = (self.routes(), self.names());
+        let is_current = |last: &&ResolvedRoute| {
+            last.routes.as_ptr() == Arc::as_ptr(&routes)
+                && last.names.as_ptr() == Arc::as_ptr(&names)
+                && last.called == called
+        };
+        if let Some(route) = cache.get(message).filter(is_current).and_then(|last| last.route.upgrade()) {
+            return Ok(route);
+        }
+        let route = self.find(&message.destination().ok_or(Rejection::NoDestination)?, called)?;
+        let (routes, names) = (Arc::downgrade(&routes), Arc::downgrade(&names));
+        cache.set(message, ResolvedRoute { routes, names, called, route: Arc::downgrade(&route) });
         Ok(route)
     }
 

@@ -11,8 +11,8 @@ mod to_msmq;
 
 pub(super) use self::conversion::{ConversionResult, for_windows};
 pub(super) use self::signed_headers::why_invalidated;
+pub(super) use self::to_amqp::{DestinationText, QueueTime, forwarded, time_left};
 pub use self::to_amqp::{ForwardedBody, ProcessedBody, Untranslatable, to_amqp};
-pub(super) use self::to_amqp::{QueueTime, forwarded, time_left};
 pub use self::to_msmq::{ReplyQueueLookup, Translated, TranslationContext, Unsendable, encode, to_msmq};
 pub use crate::bridge::encryption::reencryptor::Resealed;
 

@@ -6,12 +6,21 @@ use super::{ConversionResult, frameworks, signed_headers};
 use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
+use crate::bridge::services::destination_cache::DestinationCache;
 use crate::config::{AmqpTarget, ExtensionPolicy, Placeholder};
-use crate::mqqb::wire::{BaseHeader, MessageId, QueuePath, SecurityHeader, SenderId, TransactionHeader, UserMessage};
+use crate::mqqb::wire::{
+    BaseHeader, MessageId, QueuePath, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText,
+};
 use crate::security::{BadSignature, ClearBody, Provider};
 
 /// The longest AMQP routing key and the longest short string, in bytes.
 const SHORT_STRING: usize = 255;
+
+/// Most messages have no more headers than this.
+const USUAL_HEADERS: usize = 10;
+
+/// The last value of the header `msmq-destination`.
+pub(in crate::bridge) type DestinationText = DestinationCache<String>;
 
 /// A permanent error in translating a message to AMQP.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,7 +92,15 @@ pub fn to_amqp(
         }
         _ => ConversionResult::AsIs,
     };
-    forwarded(message, route, QueueTime { since: now, waited: Duration::ZERO }, redelivered, found, &conversion)
+    forwarded(
+        message,
+        route,
+        QueueTime { since: now, waited: Duration::ZERO },
+        redelivered,
+        found,
+        &conversion,
+        &mut DestinationText::default(),
+    )
 }
 
 /// Translates a queued message to AMQP, taking its waiting time and body conversion into account.
@@ -94,12 +111,13 @@ pub(in crate::bridge) fn forwarded(
     redelivered: bool,
     found: ProcessedBody,
     conversion: &ConversionResult,
+    destination: &mut DestinationText,
 ) -> Result<Message, Untranslatable> {
     let properties = &message.properties;
     let expiration = expiration(message, route, stay)?;
-    let label = properties.label.as_ref().map(ToString::to_string);
+    let label = properties.label.as_ref().map(WideText::to_text);
     let routing_key = routing_key(message, route, label.as_deref())?;
-    let mut headers = Headers::new();
+    let mut headers = Headers::with_capacity(USUAL_HEADERS);
     if let Some(template) = &route.config.to.group_id {
         let group = template.render(|placeholder| value_of(placeholder, message, route, label.as_deref()));
         headers.set(GROUP_ID, Value::Text(group));
@@ -115,16 +133,16 @@ pub(in crate::bridge) fn forwarded(
         headers.set("msmq-class", Value::Int(i64::from(properties.class.0)));
     }
     extension(message, route, &mut headers)?;
-    for (name, queue) in [
-        ("msmq-destination", message.destination()),
-        ("msmq-response-queue", message.response_queue()),
-        ("msmq-admin-queue", message.admin_queue()),
-    ] {
+    if let Some(name) = destination_text(message, destination) {
+        headers.set("msmq-destination", Value::Text(name));
+    }
+    let response_queue = message.response_queue();
+    for (name, queue) in [("msmq-response-queue", &response_queue), ("msmq-admin-queue", &message.admin_queue())] {
         if let Some(queue) = queue {
-            headers.set(name, Value::Text(queue.to_string()));
+            headers.set(name, Value::Text(queue.to_text()));
         }
     }
-    headers.set("msmq-source-machine", Value::Text(message.id().source.to_string()));
+    headers.set("msmq-source-machine", Value::Text(message.id().source.to_text()));
     if let Some(sender) = message.security.as_ref().and_then(sender_id) {
         headers.set("msmq-sender-id", Value::Text(sender));
     }
@@ -159,9 +177,9 @@ pub(in crate::bridge) fn forwarded(
     let own_spelling = frameworks::unpack(message, &route.config.to, &mut headers);
     Ok(Message {
         address: Address { exchange: route.config.to.exchange.clone(), routing_key },
-        message_id: message.id().to_string(),
+        message_id: message.id().to_text(),
         correlation_id: own_spelling.or_else(|| correlation_id(properties.correlation_id)),
-        reply_to: message.response_queue().and_then(|queue| route.replies.now().of(&queue).map(str::to_owned)),
+        reply_to: response_queue.and_then(|queue| route.replies.now().of(&queue).map(str::to_owned)),
         timestamp: Some(u64::from(message.user.sent_time)),
         priority: message.base.priority(),
         durable: message.is_recoverable(),
@@ -170,6 +188,15 @@ pub(in crate::bridge) fn forwarded(
         headers,
         body,
     })
+}
+
+fn destination_text(message: &UserMessage, last: &mut DestinationText) -> Option<String> {
+    if let Some(text) = last.get(message) {
+        return Some(text.clone());
+    }
+    let text = message.destination()?.to_text();
+    last.set(message, text.clone());
+    Some(text)
 }
 
 /// Sets the headers that describe the body. A converted body gets no body type, because a route back to MSMQ would
@@ -334,7 +361,7 @@ fn resealed_body(message: &UserMessage, provider: Provider, headers: &mut Header
 
 /// Formats the correlation ID. All zeros means that there is none.
 fn correlation_id(bytes: [u8; MessageId::SIZE]) -> Option<String> {
-    (bytes != [0; MessageId::SIZE]).then(|| MessageId::from_wire(bytes).to_string())
+    (bytes != [0; MessageId::SIZE]).then(|| MessageId::from_wire(bytes).to_text())
 }
 
 /// Returns the configured content type, or else derives one from the conversion or the body type without guessing.

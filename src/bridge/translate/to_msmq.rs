@@ -417,7 +417,10 @@ fn body_type(content_type: Option<&str>) -> u32 {
     const BSTR: u32 = 8;
     const LPSTR: u32 = 30;
     const BYTES: u32 = 0x1011;
-    let bare: String = content_type.unwrap_or_default().split_whitespace().collect::<String>().to_ascii_lowercase();
+    let mut bare = content_type.unwrap_or_default().to_ascii_lowercase();
+    if !bare.bytes().all(|byte| byte.is_ascii_graphic()) {
+        bare.retain(|character| !character.is_whitespace());
+    }
     match bare.as_str() {
         "text/plain;charset=utf-16le" => BSTR,
         "text/plain" => LPSTR,

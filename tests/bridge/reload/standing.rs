@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use mqbridge::mqqb::session::SendToken;
 use test_support::sender;
-use test_support::wait::{eventually, until};
+use test_support::wait::{PATIENCE, eventually, until};
 use tokio::sync::Barrier;
 
 use super::setup::{Setup, send};
@@ -266,4 +267,34 @@ async fn a_changed_option_restarts_its_route() {
     setup.route("orders", "orders", "", "");
     back("");
     assert_eq!(running.reload(&setup).await.unwrap().routes.changed, ["back", "orders"]);
+}
+
+/// A session caches the route of its last destination.
+#[tokio::test]
+async fn an_open_session_follows_changed_routes_and_names() {
+    let site = Site::new("accept_as = [\"old.example\"]");
+    site.route("orders", "orders", "", "");
+    let mut running = site.start().await;
+    let mut dialed = sender::connect(running.address).await.unwrap();
+    let mut send = async |ordinal| {
+        let message = sender::message_to(r"OS:old.example\private$\orders", ordinal);
+        dialed.send(SendToken(0), sender::encoded(&message), true).unwrap();
+        tokio::time::timeout(PATIENCE, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
+    };
+    send(1).await;
+    site.route("orders", "orders", "transactional = true", "");
+    running.reload(&site).await.unwrap();
+    send(2).await;
+    site.route("orders", "orders", "", "");
+    running.reload(&site).await.unwrap();
+    send(3).await;
+    site.process("", "");
+    running.reload(&site).await.unwrap();
+    send(4).await;
+    site.process("accept_as = [\"old.example\"]", "");
+    running.reload(&site).await.unwrap();
+    send(5).await;
+    until("the last message arrives", || site.arrived("orders").contains(&5)).await;
+    assert_eq!(site.arrived("orders"), [1, 3, 5]);
+    running.bridge.stop().await.unwrap();
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use connector_api::{DeliveryError, Message};
 
 use super::{ForwarderDriver, MANY};
-use crate::bridge::amqp_out::in_flight::{PublishResult, PublishTicket, SettledBatch};
+use crate::bridge::amqp_out::in_flight::{PublishTicket, SettledBatch};
 use crate::bridge::amqp_out::machine::{Action, Event, QueuedMessage, SetAsideOutcome};
 use crate::bridge::amqp_out::preparation::{PrepareError, PublishPreparer, expired};
 use crate::bridge::amqp_out::reading::DecodedMessage;
@@ -94,7 +94,7 @@ impl<'a> ForwarderDriver<'a> {
             PublishPreparer::begin(route, services.clock, &services.cpu_pool).await.map_err(|why| why.to_string());
         let (mut burst, mut tickets) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
         for QueuedMessage { position, is_repeat, message, .. } in messages {
-            let prepared = match &preparation {
+            let prepared = match &mut preparation {
                 Ok(preparation) => preparation.prepare(message, is_repeat).await,
                 Err(reason) => {
                     self.fail(position, reason.clone());
@@ -128,24 +128,21 @@ impl<'a> ForwarderDriver<'a> {
     }
 
     async fn deliver(&mut self, burst: Vec<Message>, tickets: Vec<PublishTicket>) {
-        let mut settlements = match &mut self.outlet {
-            Some(outlet) => outlet.deliver(burst).await.into_iter(),
-            None => Vec::new().into_iter(),
+        let settlement = match &mut self.outlet {
+            Some(outlet) => outlet.deliver_burst(burst).await,
+            None => Box::pin(futures_util::stream::empty()),
         };
-        for ticket in tickets {
+        for ticket in &tickets {
             self.machine.handle(ticket.handed_over, Event::Published(ticket.position, ticket.size));
-            match settlements.next() {
-                Some(settlement) => self.in_flight.push(ticket, settlement),
-                None => self.fail(ticket.position, "the connector did not accept a message".to_owned()),
-            }
         }
+        self.in_flight.push(tickets, settlement);
     }
 
     pub(super) async fn on_settled(&mut self, SettledBatch { delivered, diverted }: SettledBatch) {
         if !diverted.is_empty() {
             self.on_diverted(diverted).await;
         }
-        let answer = |PublishResult { ticket, outcome }| {
+        let answer = |(ticket, outcome): (PublishTicket, _)| {
             if let Err(DeliveryError::Unroutable { .. }) = outcome {
                 self.route.counters.returned();
             }

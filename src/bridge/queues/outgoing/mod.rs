@@ -356,7 +356,7 @@ impl DestinationKey {
     fn of(name: &FormatName) -> Self {
         match name {
             FormatName::Private { machine, id, suffix: None } => Self::Private(*machine, *id),
-            name => Self::Text(name.to_string().to_lowercase()),
+            name => Self::Text(name.to_text().to_lowercase()),
         }
     }
 }
