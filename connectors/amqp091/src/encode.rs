@@ -1,7 +1,5 @@
 //! Converts the connector API's message type to an AMQP 0-9-1 publish.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 use connector_api::{DeliveryError, Headers, Message, Value};
 use lapin::BasicProperties;
@@ -99,8 +97,7 @@ fn property_or_header(text: Option<String>, header: &'static str, headers: &mut 
     }
 }
 
-fn short(what: &str, text: impl Into<Cow<'static, str>>) -> Result<ShortString, DeliveryError> {
-    let text = text.into();
+fn short(what: &str, text: String) -> Result<ShortString, DeliveryError> {
     let length = text.len();
     ShortString::try_new(text).map_err(|_| DeliveryError::Refused {
         reason: format!("the {what} has {length} bytes, but AMQP allows at most {SHORT_STRING_MAX}"),
@@ -110,7 +107,7 @@ fn short(what: &str, text: impl Into<Cow<'static, str>>) -> Result<ShortString, 
 fn table(headers: Headers) -> Result<FieldTable, DeliveryError> {
     let mut table = FieldTable::default();
     for (name, value) in headers {
-        table.insert(short("name of a header", name)?, self::value(value)?);
+        table.insert(short("name of a header", name.into_owned())?, self::value(value)?);
     }
     Ok(table)
 }

@@ -26,6 +26,7 @@ mod burst;
 mod channels;
 mod closing_inlets;
 mod config;
+mod confirm;
 mod connection;
 mod cork;
 mod declarations;

@@ -5,13 +5,14 @@ use std::time::Duration;
 use connector_api::{BurstSettlement, Message, Outlet, Settlement};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use lapin::Channel;
 use lapin::options::ConfirmSelectOptions;
-use lapin::{Channel, PublisherConfirm};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::CONNECTION_LOST;
 use crate::burst::Burst;
 use crate::channels::ChannelPermit;
+use crate::confirm::ConfirmFuture;
 use crate::connection::BrokerConnection;
 use crate::cork::WriteCork;
 use crate::encode::Publish;
@@ -55,7 +56,7 @@ async fn open_channel(link: &BrokerConnection) -> Result<(Channel, ChannelPermit
 
 struct AmqpOutlet<W>
 where
-    W: Future<Output = lapin::Result<PublisherConfirm>> + Send + 'static,
+    W: Future<Output = lapin::Result<ConfirmFuture>> + Send + 'static,
 {
     publisher: Arc<Publisher<W>>,
     frame_max: usize,
@@ -64,7 +65,7 @@ where
 
 impl<W> Outlet for AmqpOutlet<W>
 where
-    W: Future<Output = lapin::Result<PublisherConfirm>> + Send + 'static,
+    W: Future<Output = lapin::Result<ConfirmFuture>> + Send + 'static,
 {
     fn deliver(&mut self, burst: Vec<Message>) -> BoxFuture<'_, Vec<Settlement>> {
         std::future::ready(self.publish(burst).settlements()).boxed()
@@ -77,7 +78,7 @@ where
 
 impl<W> AmqpOutlet<W>
 where
-    W: Future<Output = lapin::Result<PublisherConfirm>> + Send + 'static,
+    W: Future<Output = lapin::Result<ConfirmFuture>> + Send + 'static,
 {
     fn publish(&self, messages: Vec<Message>) -> Arc<Burst> {
         let burst = Burst::new(messages.iter().map(|message| message.message_id.as_str()));
@@ -101,7 +102,7 @@ where
 
 impl<W> Drop for AmqpOutlet<W>
 where
-    W: Future<Output = lapin::Result<PublisherConfirm>> + Send + 'static,
+    W: Future<Output = lapin::Result<ConfirmFuture>> + Send + 'static,
 {
     fn drop(&mut self) {
         self.publisher.finish();
@@ -110,7 +111,7 @@ where
 
 impl<W> fmt::Debug for AmqpOutlet<W>
 where
-    W: Future<Output = lapin::Result<PublisherConfirm>> + Send + 'static,
+    W: Future<Output = lapin::Result<ConfirmFuture>> + Send + 'static,
 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AmqpOutlet").finish_non_exhaustive()

@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::DeliveryError;
-use lapin::message::BasicReturnMessage;
+use lapin::Channel;
 use lapin::options::BasicPublishOptions;
 use lapin::types::ShortString;
-use lapin::{Channel, Confirmation, PublisherConfirm};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::attribution::{Confirm, PublishOutcome, ReturnMatcher, ReturnedMessage};
+use crate::attribution::{Confirm, PublishOutcome, ReturnMatcher};
 use crate::burst::Settler;
+use crate::confirm::ConfirmFuture;
 use crate::connection::loss;
 use crate::encode::Publish;
 use crate::error::{describe, is_about_message, is_follow_on_error};
@@ -60,12 +60,12 @@ pub(crate) struct ConfirmTimeout {
 const PROGRESS_CHECKS: u32 = 8;
 
 /// Resolves when the message is written to the socket. The first poll hands the frames to lapin.
-pub(crate) async fn write(channel: Arc<Channel>, publish: Publish) -> lapin::Result<PublisherConfirm> {
+pub(crate) async fn write(channel: Arc<Channel>, publish: Publish) -> lapin::Result<ConfirmFuture> {
     let Publish { exchange, routing_key, properties, body } = publish;
-    channel.basic_publish(exchange, routing_key, MANDATORY, &body, properties).await
+    channel.basic_publish(exchange, routing_key, MANDATORY, &body, properties).await.map(ConfirmFuture)
 }
 
-impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
+impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
     pub(crate) fn new(
         channel: Channel,
         write: fn(Arc<Channel>, Publish) -> W,
@@ -168,7 +168,7 @@ impl<W: Future<Output = lapin::Result<PublisherConfirm>>> Publisher<W> {
 /// The mutable state of a publisher.
 struct PublisherState<W> {
     write: fn(Arc<Channel>, Publish) -> W,
-    flight: InFlight<Channel, W, PublisherConfirm, PendingPublish>,
+    flight: InFlight<Channel, W, ConfirmFuture, PendingPublish>,
     /// Messages held back until the channel's first message is answered. If the broker closes the channel over that
     /// one, for example because the exchange is missing, lapin would keep writing to the closed channel, and the broker
     /// would then close the connection and fail all routes. While `ledger.cautious` is above zero, every message is
@@ -183,7 +183,7 @@ struct PublisherState<W> {
     moves: usize,
 }
 
-impl<W: Future<Output = lapin::Result<PublisherConfirm>>> PublisherState<W> {
+impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
     /// Returns the message's address, reusing the previous allocation if it is the same, as it is for most routes.
     fn address_of(&mut self, publish: &Publish) -> Arc<Address> {
         let Publish { exchange, routing_key, .. } = publish;
@@ -298,20 +298,18 @@ impl ConfirmHandler {
         &mut self,
         attribution: &mut ReturnMatcher<PendingPublish>,
         ticket: PendingPublish,
-        answer: lapin::Result<Confirmation>,
+        answer: lapin::Result<Option<Confirm>>,
         in_flight: usize,
     ) {
-        let (positive, returned) = match answer {
-            Ok(Confirmation::Ack(returned)) => (true, returned),
-            Ok(Confirmation::Nack(returned)) => (false, returned),
-            Ok(Confirmation::NotRequested) => {
+        let confirm = match answer {
+            Ok(Some(confirm)) => confirm,
+            Ok(None) => {
                 return ticket.settle(Err(DeliveryError::retry("the channel is not in confirm mode")));
             }
             Err(error) => return self.fail(ticket, &error, in_flight),
         };
         self.answered = true;
         self.cautious = self.cautious.saturating_sub(1);
-        let confirm = Confirm { positive, returned: returned.map(returned_message) };
         attribution.observe(ticket, confirm, &mut |ticket, verdict| self.settle(ticket, verdict));
     }
 
@@ -368,15 +366,5 @@ impl ConfirmHandler {
 impl AsRef<str> for PendingPublish {
     fn as_ref(&self) -> &str {
         self.settler.message_id()
-    }
-}
-
-fn returned_message(message: BasicReturnMessage) -> ReturnedMessage {
-    let BasicReturnMessage { delivery, reply_code, reply_text } = message;
-    let message_id = delivery.properties.message_id().as_ref().map_or_else(String::new, ToString::to_string);
-    let (exchange, routing_key) = (delivery.exchange.as_str(), delivery.routing_key.as_str());
-    ReturnedMessage {
-        message_id,
-        reason: format!("{reply_code} {reply_text}, exchange {exchange:?}, routing key {routing_key:?}"),
     }
 }

@@ -91,7 +91,7 @@ impl FromStr for Guid {
 }
 
 /// A message identifier: the source queue manager and its message counter (MS-MQMQ 2.2.18.1.3).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageId {
     /// The queue manager that originated the message.
     pub source: Guid,
@@ -129,6 +129,13 @@ impl MessageId {
         // Writing to a string cannot fail.
         let _ = write!(text, "{}", self.ordinal);
         text
+    }
+}
+
+/// One write is faster than one for each field.
+impl Hash for MessageId {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write(&self.to_wire());
     }
 }
 

@@ -37,7 +37,7 @@ impl Packet {
     pub fn decode(frame: &Frame) -> Result<Self, Malformed> {
         let base = frame.base();
         if !base.has(BaseHeader::INTERNAL) {
-            return UserMessage::decode(frame).map(|message| Self::User(Box::new(message)));
+            return Ok(Self::User(Box::new(UserMessage::decode(frame)?)));
         }
         let mut reader = Reader::new(frame.bytes(), BaseHeader::SIZE, frame.bytes().len());
         let (internal, packet_type) = InternalHeader::decode(base, &mut reader)?;

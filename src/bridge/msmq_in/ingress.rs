@@ -119,6 +119,7 @@ impl Ingress {
         &self,
         arrival: ReceivedMessage,
         verdict: SettlementHandle,
+        now: u64,
         destinations: &mut DestinationKeys,
         routes: &mut RouteCache,
     ) -> Option<CheckedMessage> {
@@ -131,7 +132,6 @@ impl Ingress {
         destinations.note_machine(&self.acknowledger.return_addresses, peer);
         self.note_acknowledgment(message, peer);
         self.note_requester(message, peer);
-        let now = self.services.clock.unix_now();
         let outcome = match self.admission.judge_cached(message, frame.bytes().len(), peer.local.ip(), now, routes) {
             Ok(route) => Ok(route),
             Err(_) if self.is_for_acks(message, peer) => {

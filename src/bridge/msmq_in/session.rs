@@ -162,8 +162,9 @@ impl SessionIngress {
 impl MessageHandler for SessionIngress {
     fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         let sent = u64::from(arrival.message.user.sent_time);
-        self.skew.note(&self.ingress.services.counters.skew, sent, self.ingress.services.clock.unix_now());
-        let Some(judged) = self.ingress.judge(arrival, verdict, &mut self.destinations, &mut self.routes) else {
+        let now = self.ingress.services.clock.unix_now();
+        self.skew.note(&self.ingress.services.counters.skew, sent, now);
+        let Some(judged) = self.ingress.judge(arrival, verdict, now, &mut self.destinations, &mut self.routes) else {
             return;
         };
         if self.waiting.load(Ordering::Acquire) > 0 {

@@ -44,6 +44,8 @@ pub(in crate::store) struct IdReservations {
     /// Blocks found on disk at startup, whose messages may already have been forwarded.
     in_doubt: HashMap<IdBlock, u64>,
     changed: Vec<Note>,
+    /// The entry of `current` that was written last. It saves two lookups for most messages.
+    latest: Option<(IdBlock, u64)>,
 }
 
 impl IdReservations {
@@ -56,7 +58,8 @@ impl IdReservations {
     }
 
     pub(in crate::store) fn has(&self, id: MessageId) -> bool {
-        self.current.contains_key(&IdBlock::of(id))
+        let block = IdBlock::of(id);
+        self.latest.is_some_and(|(latest, _)| latest == block) || self.current.contains_key(&block)
     }
 
     pub(in crate::store) fn is_in_doubt(&self, id: MessageId) -> bool {
@@ -69,7 +72,8 @@ impl IdReservations {
 
     /// Reserves a block, or keeps it reserved.
     pub(in crate::store) fn reserve(&mut self, block: IdBlock, now: u64) {
-        if self.current.insert(block, now).is_none() {
+        let is_latest = self.latest.replace((block, now)) == Some((block, now));
+        if !is_latest && self.current.insert(block, now).is_none() {
             self.changed.push(block.note(Some(now)));
         }
     }
@@ -77,7 +81,8 @@ impl IdReservations {
     /// Releases the blocks that are not `in_use` and are idle at `now`; without `now`, all that are not `in_use`.
     /// Blocks in doubt are released only by timeout.
     pub(in crate::store) fn release(&mut self, now: Option<u64>, in_use: &HashSet<IdBlock>) {
-        let Self { current, in_doubt, changed } = self;
+        let Self { current, in_doubt, changed, latest } = self;
+        *latest = None;
         let is_over = |used: u64, after: u64| now.map(|now| used.saturating_add(after) < now);
         let idle = current.extract_if(|block, used| is_over(*used, IDLE).unwrap_or(true) && !in_use.contains(block));
         let mut released: Vec<_> = idle.collect();
@@ -96,5 +101,26 @@ impl IdReservations {
     /// Marks all changes as committed.
     pub(in crate::store) fn saved(&mut self) {
         self.changed.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_released_block_must_be_reserved_on_disk_again() {
+        let (mut reservations, id) = (IdReservations::default(), MessageId::default());
+        for _ in 0..2 {
+            assert!(!reservations.has(id));
+            reservations.saved();
+            for now in [5, 5, 100, 100] {
+                reservations.reserve(IdBlock::of(id), now);
+            }
+            reservations.release(Some(100 + IDLE), &HashSet::new());
+            assert_eq!((reservations.has(id), reservations.changed().len()), (true, 1));
+            reservations.reserve(IdBlock::of(id), 5);
+            reservations.release(None, &HashSet::new());
+        }
     }
 }
