@@ -8,7 +8,7 @@ use futures_util::{FutureExt, StreamExt};
 use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions};
 use lapin::types::FieldTable;
 use lapin::{BasicProperties, Confirmation};
-use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
+use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 
 use super::daemon::Bridge;
 use super::figures::{Figures, Table, measure, own_cpu};
@@ -26,7 +26,7 @@ pub(super) async fn recoverable(queue: &Queue<'_>, messages: usize, table: &mut 
     let bare = relay(queue, messages, PREFETCH).await;
     table.add("relay", bare.beside(bare));
     let prefetch = format!("prefetch = {PREFETCH}");
-    let case = Case { from: &prefetch, to: "", order_acks: OrderAcks::AtOnce, has_final_acks: false };
+    let case = Case { from: &prefetch, to: "", order_acks: OrderAckMode::AtOnce, has_final_acks: false };
     for program in Program::all() {
         table.add(format!("recoverable{}", program.suffix), bridge(&program, queue, messages, case).await.beside(bare));
     }
@@ -37,7 +37,7 @@ pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mu
     fill(queue, messages).await;
     let (bare, program) = (relay(queue, messages, 2048).await, Program::under_test());
     table.add("relay", bare.beside(bare));
-    for (timing, order_acks) in [("at once", OrderAcks::AtOnce), ("500 ms", OrderAcks::Timer)] {
+    for (timing, order_acks) in [("at once", OrderAckMode::AtOnce), ("500 ms", OrderAckMode::Timer)] {
         for (name, setting) in [("transactional", ""), ("  dead_letter = false", "dead_letter = false")] {
             let to = format!("delivery = 'transactional'\n{setting}");
             let case = Case { from: "", to: &to, order_acks, has_final_acks: setting.is_empty() };
@@ -51,7 +51,7 @@ struct Case<'a> {
     /// More keys of the route's two sections.
     from: &'a str,
     to: &'a str,
-    order_acks: OrderAcks,
+    order_acks: OrderAckMode,
     has_final_acks: bool,
 }
 
@@ -71,7 +71,7 @@ pub(super) async fn publish_numbered(queue: &Queue<'_>, first: usize, messages: 
 }
 
 /// Configures a route from `queue` to `receiver`. `from` and `to` are added to its two sections.
-pub(super) fn configure(directory: &Path, queue: &Queue<'_>, receiver: &Receiver, from: &str, to: &str) {
+pub(super) fn configure(directory: &Path, queue: &Queue<'_>, receiver: &ReferenceReceiver, from: &str, to: &str) {
     let Queue { broker, name, .. } = queue;
     std::fs::write(directory.join("directory.toml"), receiver.directory()).unwrap();
     let route =
@@ -82,7 +82,7 @@ pub(super) fn configure(directory: &Path, queue: &Queue<'_>, receiver: &Receiver
 /// Measures until the receiver has every message and has sent every final acknowledgment.
 async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'_>) -> Figures {
     fill(queue, messages).await;
-    let receiver = Receiver::start(case.order_acks);
+    let receiver = ReferenceReceiver::start(case.order_acks);
     let directory = tempfile::tempdir().unwrap();
     configure(directory.path(), queue, &receiver, case.from, case.to);
     let bridge = Bridge::start(program, directory.path());

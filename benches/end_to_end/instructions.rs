@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use test_support::receiver::{OrderAcks, Receiver};
+use test_support::receiver::{OrderAckMode, ReferenceReceiver};
 use tokio::task::JoinSet;
 
 use super::daemon::{Bridge, route};
@@ -72,7 +72,7 @@ async fn from_msmq(
 }
 
 async fn to_msmq(program: &Program, profile: &Profile, directory: &Path, queue: &Queue<'_>) -> Cells {
-    let receiver = Receiver::start(OrderAcks::AtOnce);
+    let receiver = ReferenceReceiver::start(OrderAckMode::AtOnce);
     back::configure(directory, queue, &receiver, "prefetch = 256", "");
     let (bridge, mut published) = (Bridge::start(program, directory), 0);
     let run = async |messages| {

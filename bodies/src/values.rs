@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_keep_their_digits() {
+    fn numbers_are_formatted_without_losing_digits() {
         assert_eq!(
             [(1, 2), (12_345, 2), (0, 0), (70, 1)].map(|(n, scale)| decimal(n, false, scale)),
             ["0.01", "123.45", "0", "7.0"]

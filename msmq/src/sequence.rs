@@ -296,7 +296,7 @@ mod tests {
     const WRAP: u64 = u32::MAX as u64;
 
     #[test]
-    fn every_message_of_a_store_has_a_number_of_its_own_and_is_found_by_it() {
+    fn every_stored_message_has_a_unique_and_reversible_sequence_position() {
         let lives = Epochs::new([(1000, 1_700_000_500), (1, 1_700_000_000)]);
         for queue in [1, 77, SequenceNumbering::QUEUES - 1] {
             let numbering = SequenceNumbering::new(lives.clone(), queue);
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn the_message_before_counts_within_a_sequence_only() {
+    fn the_previous_number_refers_only_to_the_same_sequence() {
         let numbering = SequenceNumbering::new(Epochs::new([(1, 5), (100, 6)]), 1);
         assert_eq!(numbering.place(10, Some(7)).previous, 7);
         assert_eq!(numbering.place(10, None).previous, 0);
@@ -336,7 +336,7 @@ mod tests {
 
     /// The backup was made before message 100 arrived; the receiver has since accepted 100 and later ones.
     #[test]
-    fn what_a_restored_store_sends_is_not_taken_for_what_its_lost_life_has_sent() {
+    fn messages_of_a_restored_store_are_not_duplicates_of_the_lost_epoch() {
         let lost = SequenceNumbering::new(Epochs::new([(1, 5), (90, 6)]), 1);
         let restored = SequenceNumbering::new(Epochs::new([(1, 5), (90, 6), (100, 9)]), 1);
         let mut receiver = IncomingSequence::default();
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sequence_takes_its_messages_once_and_in_order() {
+    fn a_sequence_accepts_messages_once_and_in_order() {
         let mut sequence = IncomingSequence::default();
         for (message, turn) in [
             (place(id(1), 1, 2), OrderCheck::NotYet),
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_stamp_of_a_sequence_counts_before_its_ordinal() {
+    fn sequence_ids_compare_by_time_stamp_before_ordinal() {
         let (old, new) = (TxSequenceId { timestamp: 7, ordinal: 9 }, TxSequenceId { timestamp: 8, ordinal: 1 });
         let sequence = IncomingSequence { id: old, number: 4 };
         assert_eq!(sequence.turn(place(new, 0, 1)), OrderCheck::Now);
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_ack_waits_for_a_pause_but_not_for_ever() {
+    fn an_order_ack_is_delayed_until_a_pause_or_a_maximum_delay() {
         let mut schedule = OrderAckSchedule::new(at(0));
         assert_eq!(schedule.due(), None);
         let mut now = 0;
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_sent_again_as_the_table_has_it() {
+    fn resend_intervals_follow_the_backoff_table() {
         let mut schedule = ResendSchedule::default();
         let mut now = at(0);
         schedule.on_sent(now);

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_deadline_is_the_earliest_and_each_timer_ends_once() {
+    fn the_next_deadline_is_the_earliest_and_each_timer_fires_once() {
         let mut timers = Timers::default();
         assert_eq!(timers.next(), None);
         timers.start(Timer::Cleanup, at(0), 300 * SECOND);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_timer_is_shortened_but_never_prolonged_unless_started_anew() {
+    fn a_running_timer_can_be_shortened_but_is_extended_only_by_a_restart() {
         let mut timers = Timers::default();
         timers.start_or_shorten(Timer::AckSend, at(0), 10 * SECOND);
         timers.start_or_shorten(Timer::AckSend, at(1), 20 * SECOND);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn three_quarters_are_not_yet_mostly() {
+    fn a_timer_is_mostly_over_only_after_three_quarters() {
         let mut timers = Timers::default();
         timers.start(Timer::AckSend, at(100), 8 * SECOND);
         assert!(!timers.is_mostly_over(Timer::AckSend, at(106)));

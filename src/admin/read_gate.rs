@@ -44,7 +44,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_mins(1);
 
     #[tokio::test]
-    async fn the_event_loop_turns_while_one_reads_and_the_next_one_waits() {
+    async fn reads_are_serialized_without_blocking_the_event_loop() {
         let turn = BlockingReadGate::new();
         let (begun, has_begun) = tokio::sync::oneshot::channel();
         let (disk, answer) = mpsc::channel();

@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn half_an_answer_is_said_to_be_cut_off_and_a_foreign_one_to_be_of_another_version() {
+    async fn truncated_and_unrecognised_responses_give_distinct_errors() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("control.sock");
         let listener = UnixListener::bind(&path).unwrap();
@@ -539,7 +539,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_request_is_answered_and_what_is_none_with_a_sentence() {
+    async fn every_request_gets_a_response_and_invalid_ones_get_an_error() {
         const STATUS: &[u8] = b"{\"command\":\"status\"}\n";
         let ok = || json!({ "ok": "report" });
         assert_eq!(answers(STATUS).await, [ok()]);
@@ -553,7 +553,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_that_is_too_long_is_refused_and_not_kept() {
+    async fn an_overlong_request_is_refused_and_not_buffered() {
         let longest = format!("{:>width$}\n", "{\"command\":\"status\"}", width = MAX_REQUEST as usize - 1);
         assert_eq!(answers(longest.repeat(2).as_bytes()).await, [json!({ "ok": "report" }), json!({ "ok": "report" })]);
         let answers = answers(format!(" {longest}").as_bytes()).await;

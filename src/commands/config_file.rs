@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_variable_comes_first_and_the_current_folder_last() {
+    fn the_environment_variable_takes_precedence_and_the_current_folder_is_last() {
         let folder = tempfile::tempdir().unwrap();
         let [system, local] = ["system.toml", "local.toml"].map(|name| folder.path().join(name));
         let choose = |variable: Option<&str>| DefaultFile::choose(variable.map(OsString::from), &system, &local);
@@ -117,7 +117,7 @@ mod tests {
 
     /// Permissions do not stop root, so a symlink loop simulates a folder that can't be searched.
     #[test]
-    fn a_system_file_that_can_not_be_read_is_not_passed_over() {
+    fn an_unreadable_system_file_is_not_skipped() {
         let folder = tempfile::tempdir().unwrap();
         let [looped, dangling, local] = ["loop", "dangling.toml", "local.toml"].map(|name| folder.path().join(name));
         symlink(&looped, &looped).unwrap();

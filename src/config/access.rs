@@ -84,7 +84,7 @@ mod tests {
     const OTHER: u32 = 1000;
 
     #[test]
-    fn owner_and_mode_decide() {
+    fn access_depends_on_owner_and_mode() {
         // Owner, user, in the state directory, the widest accepted mode.
         for (owner, user, in_state_dir, widest) in [
             (BRIDGE, BRIDGE, false, Some(0o700)),

@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_never_empty_and_prints_as_nothing() {
+    fn a_password_must_not_be_empty_and_is_never_printed() {
         assert!(Password::new("").is_err());
         assert_eq!(format!("{:?}", Password::new("s3cret").unwrap()), "Password(…)");
     }

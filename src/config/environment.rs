@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn environment_variables_are_put_in_once() {
+    fn environment_variables_are_not_expanded_recursively() {
         let environment = |name: &str| match name {
             "HOST" => Some("rabbit1".to_owned()),
             "NESTED" => Some("${HOST}".to_owned()),

@@ -467,7 +467,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_answers_to_all_its_names() {
+    fn the_machine_accepts_all_its_configured_names() {
         let machine = QueueManagerConfig {
             name: "bridge01".to_owned(),
             accept_as: vec!["Bridge01.corp.example".to_owned(), "10.1.2.3".to_owned(), "2001:db8::1".to_owned()],

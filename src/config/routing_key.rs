@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_label_says_is_not_read_as_a_placeholder() {
+    fn placeholders_inside_a_label_are_not_expanded() {
         let template: RoutingKeyTemplate = "{label}".parse().unwrap();
         assert_eq!(template.render(|_| "{queue}".to_owned()), "{queue}");
     }

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_that_are_none_say_what_was_meant() {
+    fn invalid_sizes_give_a_hint() {
         for (text, why) in [
             ("4 MB", "\"4 MB\" is not a size; did you mean \"4 MiB\"?"),
             ("4 mib", "\"4 mib\" is not a size; did you mean \"4 MiB\"?"),
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn times_need_a_unit() {
+    fn durations_need_a_unit() {
         for (text, millis) in
             [("500ms", 500), ("30s", 30_000), ("5 m", 300_000), ("12h", 43_200_000), ("4d", 345_600_000)]
         {

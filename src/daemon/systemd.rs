@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_that_was_not_taken_is_owed() {
+    fn a_failed_ready_notification_stays_pending() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("notify");
         let service = SystemdNotifier(Some(Arc::new(NotifySocket::at(&path.clone().into_os_string()).unwrap())));
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_thread_that_neither_turns_nor_waits_for_the_disk_stands_still() {
+    fn the_writer_is_stuck_only_without_progress_or_pending_disk_io() {
         let pulse = |turns, is_at_disk| WriterLiveness { turns, is_at_disk };
         let of = |before, now| WatchdogState::of(before, now, Ok(()));
         let is_stuck = |heart| matches!(heart, WatchdogState::Stuck(_));

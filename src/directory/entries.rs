@@ -29,7 +29,7 @@ pub struct User {
     pub has_damaged_certificates: bool,
 }
 
-/// A machine with a queue manager (`QueueManager`, MS-MQDMPR 3.1.1.1).
+/// A machine with a queue manager (`FakeQueueManager`, MS-MQDMPR 3.1.1.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Machine {
     /// The queue manager's identifier.
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn path_names_name_their_machine() {
+    fn path_names_include_their_machine() {
         let path = |text: &str| text.parse::<PathName>();
         assert_eq!(path(r"Bridge01\PRIVATE$\Orders").unwrap().identity(), r"bridge01\private$\orders");
         assert!(path(r"bridge01\private$\orders").unwrap().is_private());

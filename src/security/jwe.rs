@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_opens_for_its_receiver_alone() {
+    fn only_the_recipient_can_decrypt() {
         for body in [&b""[..], b"body", &vec![7; 100_000]] {
             let jwe = Jwe::seal(body, key().public(), &mut rand::rng()).unwrap();
             assert_eq!(jwe.as_str().matches('.').count(), 4);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn every_octet_is_covered() {
+    fn altering_any_part_fails_decryption() {
         let jwe = Jwe::seal(b"body", key().public(), &mut rand::rng()).unwrap();
         let parts: Vec<&str> = jwe.as_str().split('.').collect();
         for part in 0..parts.len() {
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_jwe_of_ours_says_so() {
+    fn malformed_or_unsupported_jwes_give_a_specific_error() {
         let jwe = Jwe::seal(b"body", key().public(), &mut rand::rng()).unwrap();
         let rest = jwe.as_str().split_once('.').unwrap().1;
         for text in

@@ -305,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_survives_being_written_and_never_prints() {
+    fn a_key_round_trips_through_pem_and_debug_output_hides_it() {
         let key = PrivateKey::generate(&mut rand::rng()).unwrap();
         let pem = key.to_pem().unwrap();
         assert!(pem.starts_with("-----BEGIN PRIVATE KEY-----\n"));
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_says_what_it_is() {
+    fn unsupported_pem_types_give_a_specific_error() {
         let begin = |kind: &str| format!("-----BEGIN {kind}-----\nMIIB\n-----END {kind}-----\n");
         assert_eq!(PrivateKey::from_pem(&begin("RSA PRIVATE KEY")).unwrap_err(), KeyError::Pkcs1);
         assert_eq!(PrivateKey::from_pem(&begin("ENCRYPTED PRIVATE KEY")).unwrap_err(), KeyError::Encrypted);

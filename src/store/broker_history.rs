@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_hundred_thousand_are_known_and_what_is_on_disk_is_the_same() {
+    fn the_last_100_000_keys_are_kept_in_memory_and_on_disk() {
         let mut history = BrokerHistory::default();
         let mut disk = std::collections::BTreeMap::new();
         for n in 0..250_000 {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_comes_again_is_known_from_then_on() {
+    fn a_repeated_key_is_refreshed() {
         let mut history = BrokerHistory::default();
         history.remember(key(1));
         (0..KEPT - 10).for_each(|n| history.remember(key(n + 10)));

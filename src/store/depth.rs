@@ -374,7 +374,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_one_queue_whatever_their_case() {
+    fn queue_names_are_case_insensitive() {
         let mut ledger = QueueLedger::from_rows([]);
         let orders = ledger.queue("private$\\Aufträge").unwrap();
         assert_eq!(ledger.queue("PRIVATE$\\AUFTRÄGE"), Some(orders));
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn sub_queues_count_with_their_queue_whichever_came_first_and_journals_do_not() {
+    fn sub_queues_count_towards_their_parent_and_journals_do_not() {
         let mut ledger = QueueLedger::from_rows([]);
         let names = ["private$\\a;x", "private$\\A", "private$\\a;Y", "private$\\a;journal", "private$\\b;x"];
         let queues = names.map(|name| ledger.queue(name).unwrap());
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_queue_has_no_bytes_whatever_the_books_say() {
+    fn an_empty_queue_resets_its_byte_count() {
         let mut ledger = QueueLedger::from_rows([]);
         let queue = ledger.queue("q").unwrap();
         ledger.add(queue, 100);
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn arrivals_go_on_after_the_highest_of_all_queues() {
+    fn arrival_numbers_continue_after_the_highest_of_all_queues() {
         let row = |next_arrival: u64| QueueRow { name: next_arrival.to_string(), messages: 0, bytes: 0, next_arrival };
         let ledger = QueueLedger::from_rows([(1, row(17)), (2, row(40)), (3, row(0))]);
         assert_eq!(ledger.next_arrival(), 40);

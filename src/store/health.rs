@@ -129,7 +129,7 @@ mod tests {
     /// A failed reopen (for example after a read error) makes the store report itself unwritable, even with no write
     /// pending.
     #[test]
-    fn a_store_that_can_not_be_opened_again_says_so_before_anything_is_to_be_stored() {
+    fn a_failed_reopen_is_reported_before_the_next_write() {
         let directory = tempfile::tempdir().unwrap();
         let (file, elsewhere) = (directory.path().join("store.redb"), directory.path().join("elsewhere"));
         let options = StoreOptions { quota: 1 << 30, history_lifetime: Duration::from_mins(30), history_rows: 1000 };

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn source_and_ordinal_together_tell_a_duplicate() {
+    fn source_and_ordinal_together_identify_a_duplicate() {
         let mut history = DuplicateHistory::new(LIFETIME, 100);
         assert!(!see(&mut history, id(1, 5), 0));
         assert!(see(&mut history, id(1, 5), 0));
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_message_does_not_keep_its_neighbours() {
+    fn a_duplicate_does_not_refresh_its_neighbours() {
         let mut history = DuplicateHistory::new(LIFETIME, 100);
         for ordinal in 1..=9 {
             see(&mut history, id(1, ordinal), 0);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_has_expired_is_no_duplicate_though_its_row_is_there() {
+    fn an_expired_entry_is_not_a_duplicate_before_its_row_is_removed() {
         let mut history = DuplicateHistory::new(LIFETIME, 100);
         for ordinal in 1..=3 {
             see(&mut history, id(1, ordinal), 0);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_rows_go_when_there_are_too_many() {
+    fn the_oldest_rows_are_evicted_at_the_limit() {
         let mut history = DuplicateHistory::new(LIFETIME, 3);
         for n in 0..5 {
             see(&mut history, id(1, n * 10), 7);
@@ -353,14 +353,14 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_of_no_rows_remembers_nothing() {
+    fn a_row_limit_of_zero_disables_the_history() {
         let mut history = DuplicateHistory::new(LIFETIME, 0);
         assert!(!see(&mut history, id(1, 1), 0));
         assert!(!see(&mut history, id(1, 1), 0));
     }
 
     #[test]
-    fn the_last_ordinal_of_all_ends_a_run() {
+    fn the_maximum_ordinal_ends_a_run() {
         let mut history = DuplicateHistory::new(LIFETIME, 100);
         assert!(!see(&mut history, id(1, u32::MAX), 0));
         assert!(!see(&mut history, id(1, 0), 0));
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_goes_back_forgets_nothing() {
+    fn setting_the_clock_back_expires_nothing() {
         let mut history = DuplicateHistory::new(LIFETIME, 100);
         see(&mut history, id(1, 1), 10_000);
         assert!(see(&mut history, id(1, 1), 10));
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_loaded_is_what_was_saved() {
+    fn saved_state_loads_unchanged() {
         let mut history = DuplicateHistory::new(LIFETIME, 100);
         let mut table = BTreeMap::new();
         let save = |history: &mut DuplicateHistory, table: &mut BTreeMap<HistoryKey, HistoryRow>| {

@@ -73,7 +73,7 @@ mod tests {
 
     /// A completed disk operation counts as progress between two samples.
     #[test]
-    fn a_thread_whose_disk_has_just_answered_has_turned() {
+    fn completed_disk_io_counts_as_progress() {
         let beat = WriterHeartbeat::default();
         let at_disk = beat.at_disk();
         let before = beat.read();

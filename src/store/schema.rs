@@ -403,7 +403,7 @@ pub(super) mod cut {
         }
 
         #[test]
-        fn slices_follow_each_other_and_fill_their_pages() {
+        fn slices_are_contiguous_and_fill_their_pages() {
             for length in 0..300_000 {
                 let slices = slices(length);
                 let mut end = 0;
@@ -416,7 +416,7 @@ pub(super) mod cut {
         }
 
         #[test]
-        fn no_length_takes_more_than_1_6_times_its_bytes() {
+        fn the_footprint_is_less_than_1_6_times_the_length() {
             for length in 700..300_000 {
                 let ratio = footprint(length) / length as f64;
                 assert!(ratio < 1.6, "{length} bytes take {ratio} times as many");
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_laid_out_as_the_table_says() {
+    fn the_row_layout_matches_the_documented_format() {
         let (key, head, _) = sample();
         let mut row = Vec::new();
         encode_row(&mut row, &key, head, None, b"frame");
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn every_changed_bit_of_the_head_and_every_other_key_is_noticed() {
+    fn any_flipped_header_bit_or_wrong_key_is_detected() {
         let (key, head, why) = sample();
         let mut row = Vec::new();
         encode_row(&mut row, &key, head, Some(&why), b"");

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_loaded_is_what_was_saved() {
+    fn saved_state_loads_unchanged() {
         let mut sequences = Sequences::default();
         let mut table = BTreeMap::new();
         for number in 1..=3 {
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_that_was_quiet_for_longest_goes() {
+    fn the_longest_idle_sequence_is_evicted() {
         let mut sequences = Sequences::default();
         let of = |n: usize| {
             let mut message = message(1, 1);

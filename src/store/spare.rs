@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_use_it_writes_on_a_full_volume_until_it_is_used_up() {
+    fn spare_space_allows_writes_on_a_full_volume_until_it_is_used_up() {
         let (_folder, file) = nearly_full();
         let page = [7; 4096];
         file.write(0, &page).unwrap();
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_write_gets_as_much_as_it_needs_and_nobody_else_any_after_that() {
+    fn a_large_write_releases_only_the_spare_space_it_needs() {
         let (_folder, file) = nearly_full();
         let lent = file.spare.lend();
         file.write(0, &vec![1; 200 << 10]).unwrap();
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_found_again_and_filled_up_again() {
+    fn spare_space_is_reopened_and_refilled() {
         let (folder, file) = nearly_full();
         let path = folder.path().join("store.spare");
         assert_eq!(SpareSpace::in_file(path.clone()).held(), SPARE);
@@ -316,7 +316,7 @@ mod tests {
 
     /// The spare file was deleted externally.
     #[test]
-    fn without_its_file_it_holds_nothing() {
+    fn a_missing_spare_file_provides_no_space() {
         let (folder, file) = nearly_full();
         std::fs::remove_file(folder.path().join("store.spare")).unwrap();
         let _lent = file.spare.lend();

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_stored_lately_is_timed_exactly_and_what_is_older_by_its_second() {
+    fn recent_messages_are_timed_exactly_and_older_ones_to_the_second() {
         let latency = Latency::default();
         latency.stored(10, at(1000));
         latency.stored(12, at(1001));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_here_as_long_as_those_that_came_after_it() {
+    fn a_message_is_at_least_as_old_as_later_arrivals() {
         let latency = Latency::default();
         assert_eq!(latency.at_least(1, at(1000)), None);
         latency.stored(10, at(1000));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_belongs_to_its_bucket_and_no_more_is_kept_than_is_needed() {
+    fn bucket_bounds_are_inclusive_and_tracking_is_bounded() {
         let latency = Latency::default();
         for number in 0..10_000 {
             latency.stored(number, at(5 * number));

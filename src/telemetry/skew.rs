@@ -93,7 +93,7 @@ mod tests {
     const NOW: u64 = 1_700_000_000;
 
     #[test]
-    fn a_clock_that_is_ahead_shows_at_once_and_is_forgotten_after_ten_minutes() {
+    fn a_fast_clock_is_reported_at_once_and_for_ten_minutes() {
         let all = Skew::default();
         let mut session = SessionSkew::default();
         session.note(&all, NOW + 400, NOW);
@@ -105,7 +105,7 @@ mod tests {
 
     /// A backlog is not mistaken for skew if a recent message arrives with it.
     #[test]
-    fn only_the_youngest_message_of_a_session_shows_a_clock_that_is_behind() {
+    fn a_slow_clock_is_measured_by_the_newest_message_of_a_session() {
         let all = Skew::default();
         let mut waited = SessionSkew::default();
         for age in [7200, 3600, 2] {

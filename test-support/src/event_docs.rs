@@ -8,7 +8,7 @@ pub const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 /// The levels and fields of a log event, from the code or from the manual.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Event {
+pub struct LogEventSchema {
     pub levels: BTreeSet<String>,
     /// The fields that every line has.
     pub always: BTreeSet<String>,
@@ -16,21 +16,21 @@ pub struct Event {
     pub sometimes: BTreeSet<String>,
 }
 
-impl Event {
+impl LogEventSchema {
     pub fn fields(&self) -> BTreeSet<String> {
         self.always.union(&self.sometimes).cloned().collect()
     }
 }
 
-/// Returns the events in all tables of [`DOCUMENT`] whose header starts with `| Event | Level | Fields |`.
-pub fn events_of_document() -> BTreeMap<String, Event> {
+/// Returns the events in all tables of [`DOCUMENT`] whose header starts with `| LogEventSchema | Level | Fields |`.
+pub fn events_of_document() -> BTreeMap<String, LogEventSchema> {
     let mut events = BTreeMap::new();
     for row in rows("| Event | Level | Fields |") {
         let cells: Vec<&str> = row.split('|').collect();
         let [_, names, levels, fields, ..] = cells.as_slice() else { panic!("{row}") };
         let levels: BTreeSet<_> = levels.split(',').map(|level| level.trim().to_owned()).collect();
         assert!(levels.iter().all(|level| LEVELS.contains(&level.as_str())), "{row}");
-        let mut event = Event { levels, ..Event::default() };
+        let mut event = LogEventSchema { levels, ..LogEventSchema::default() };
         for (before, field) in quoted(fields) {
             let fields = if before.ends_with('(') { &mut event.sometimes } else { &mut event.always };
             assert!(fields.insert(field), "twice in {row}");

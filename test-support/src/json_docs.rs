@@ -8,7 +8,7 @@ const DOCUMENT: &str = "docs/command-line.md";
 
 /// A documented field, and the names of its nested fields.
 #[derive(Debug, PartialEq, Eq)]
-struct Field {
+struct DocumentedField {
     name: String,
     within: BTreeSet<String>,
 }
@@ -40,7 +40,7 @@ pub fn compare(command: &str, condition: &str, printed: &Value) {
     let names: BTreeSet<_> = expected.iter().map(|field| field.name.clone()).collect();
     for object in objects {
         assert_eq!(keys(object), names, "{command} {condition}: {object}");
-        for Field { name, within } in expected.iter().filter(|field| !field.within.is_empty()) {
+        for DocumentedField { name, within } in expected.iter().filter(|field| !field.within.is_empty()) {
             let inner = &object[name];
             for inner in inner.as_array().map_or(std::slice::from_ref(inner), Vec::as_slice) {
                 // For a field that is not an object, the parentheses hold a description.
@@ -73,8 +73,8 @@ fn rows() -> Vec<(String, String)> {
 
 /// Parses the fields of a table cell: names in backquotes, each followed by its nested fields in parentheses. Deeper
 /// levels are ignored.
-fn fields(cell: &str) -> Vec<Field> {
-    let mut fields: Vec<Field> = Vec::new();
+fn fields(cell: &str) -> Vec<DocumentedField> {
+    let mut fields: Vec<DocumentedField> = Vec::new();
     let mut depth = 0;
     for (index, piece) in cell.split('`').enumerate() {
         if index % 2 == 0 {
@@ -85,7 +85,7 @@ fn fields(cell: &str) -> Vec<Field> {
         match (depth, fields.last_mut()) {
             // A command-line option that the sentence mentions, not a field.
             (0, _) if piece.starts_with("--") => {}
-            (0, _) => fields.push(Field { name: piece.to_owned(), within: BTreeSet::new() }),
+            (0, _) => fields.push(DocumentedField { name: piece.to_owned(), within: BTreeSet::new() }),
             (1, Some(field)) => {
                 field.within.insert(piece.to_owned());
             }
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_is_read_as_it_is_meant() {
+    fn a_row_is_parsed_into_nested_fields() {
         let read = fields("`a`, `b` (`c` (`d`), `e`), with `--x` also `f`");
         let read: Vec<_> = read.iter().map(|field| (field.name.as_str(), field.within.len())).collect();
         assert_eq!(read, [("a", 0), ("b", 2), ("f", 0)]);

@@ -17,7 +17,7 @@ use testkit::PortBlock;
 use tokio::task::JoinHandle;
 
 /// A fake MSMQ machine that can be switched on and off.
-pub struct Machine {
+pub struct FakeQueueManager {
     pub name: String,
     /// The bridge finds this address in its directory, which is the only way to use a port other than 1801.
     pub address: SocketAddr,
@@ -40,7 +40,7 @@ pub struct Inbox {
     kept: Mutex<Vec<SettlementHandle>>,
 }
 
-impl Machine {
+impl FakeQueueManager {
     pub fn new(name: &str) -> Self {
         let guid = Guid::derived(Guid::NULL, name);
         let ports = PortBlock::claim().unwrap();

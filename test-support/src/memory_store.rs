@@ -21,13 +21,13 @@ const SECTOR: usize = 512;
 /// An in-memory disk with fault injection.
 #[derive(Debug, Default)]
 pub struct MemoryDisk {
-    state: Mutex<State>,
+    state: Mutex<DiskState>,
     /// Syncs block while a test holds the write lock.
     pub gate: RwLock<()>,
 }
 
 #[derive(Default)]
-struct State {
+struct DiskState {
     /// The content that reads return.
     live: Vec<u8>,
     /// The content at the last sync.
@@ -48,7 +48,7 @@ struct State {
     capacity: Option<usize>,
 }
 
-impl std::fmt::Debug for State {
+impl std::fmt::Debug for DiskState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} bytes after {} operations", self.live.len(), self.operations)
     }
@@ -107,12 +107,12 @@ impl MemoryDisk {
     }
 
     pub fn with(live: Vec<u8>) -> Arc<Self> {
-        let state = Mutex::new(State { synced: live.clone(), live, ..State::default() });
+        let state = Mutex::new(DiskState { synced: live.clone(), live, ..DiskState::default() });
         Arc::new(Self { state, gate: RwLock::default() })
     }
 
     /// Returns the disk after a power loss: all synced data, and a random part of the unsynced writes.
-    pub fn after_power_loss(&self, random: &mut Random) -> Arc<Self> {
+    pub fn after_power_loss(&self, random: &mut SeededRng) -> Arc<Self> {
         let state = self.state();
         let mut image = state.synced.clone();
         let fate = random.below(4);
@@ -151,12 +151,12 @@ impl MemoryDisk {
         self.state().live[bit / 8] ^= 1 << (bit % 8);
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, DiskState> {
         self.state.lock().unwrap()
     }
 }
 
-impl State {
+impl DiskState {
     /// Counts an operation. Returns an error if the power is off, and `true` if the operation must fail after taking
     /// effect.
     fn operation(&mut self) -> io::Result<bool> {
@@ -238,9 +238,9 @@ impl Medium for MemoryDisk {
 
 /// A seeded `SplitMix64` random number generator.
 #[derive(Clone, Debug)]
-pub struct Random(pub u64);
+pub struct SeededRng(pub u64);
 
-impl Random {
+impl SeededRng {
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;

@@ -9,7 +9,7 @@ use mqbridge::mqqb::wire::{
     WideText,
 };
 
-use crate::machine::Machine;
+use crate::machine::FakeQueueManager;
 use crate::setup::{RunningBridge, Setup};
 
 pub const ORDERS: &str = r"private$\orders";
@@ -48,7 +48,7 @@ pub fn message(ordinal: u32) -> UserMessage {
 }
 
 /// Returns a message that requests every kind of acknowledgment.
-pub fn asking(machine: &Machine, ordinal: u32) -> UserMessage {
+pub fn asking(machine: &FakeQueueManager, ordinal: u32) -> UserMessage {
     let mut message = message(ordinal);
     let admin: FormatName = machine.queue("acks").parse().unwrap();
     message.user.admin = QueueField::naming(&admin, Guid::NULL).unwrap();
@@ -72,7 +72,7 @@ pub async fn send(running: &RunningBridge, messages: impl IntoIterator<Item = Us
     crate::bridge::send_as(Guid::from_random([9; 16]), running.address, messages).await;
 }
 
-pub fn classes(machine: &Machine) -> Vec<MessageClass> {
+pub fn classes(machine: &FakeQueueManager) -> Vec<MessageClass> {
     machine.inbox.messages().iter().map(|message| message.properties.class).collect()
 }
 

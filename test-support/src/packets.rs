@@ -14,12 +14,12 @@ const MESSAGE_ID: usize = 16 /* BaseHeader */ + 16 /* SourceQueueManager */ + 16
     + 4 /* TimeToBeReceived */ + 4 /* SentTime */;
 
 /// Encoded packets into which only the message id must be written.
-pub struct Packets {
+pub struct PacketTemplates {
     express: Bytes,
     recoverable: Bytes,
 }
 
-impl Packets {
+impl PacketTemplates {
     pub fn new() -> Self {
         Self {
             express: encode(&message(DeliveryMode::Express)),

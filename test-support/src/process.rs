@@ -120,13 +120,13 @@ pub fn mqbridge(arguments: &[&str]) -> Command {
 
 pub struct BridgeProcess {
     child: Child,
-    log: Arc<Log>,
+    log: Arc<CapturedLog>,
     follower: Option<JoinHandle<()>>,
     pub address: SocketAddr,
 }
 
 #[derive(Default)]
-struct Log {
+struct CapturedLog {
     lines: Mutex<Vec<Value>>,
     news: Condvar,
 }
@@ -155,7 +155,7 @@ impl BridgeProcess {
     /// Starts the process without waiting for it, so `address` is not set.
     pub fn spawn(mut command: Command) -> Self {
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        let log = Arc::new(Log::default());
+        let log = Arc::new(CapturedLog::default());
         let stderr = child.stderr.take().unwrap();
         let followed = Arc::clone(&log);
         let follower = std::thread::spawn(move || {

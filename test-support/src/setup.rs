@@ -17,7 +17,7 @@ use mqbridge::net::Clock;
 use mqbridge::store::Store;
 
 use crate::bridge;
-use crate::machine::Machine;
+use crate::machine::FakeQueueManager;
 
 pub struct Setup {
     directory: tempfile::TempDir,
@@ -53,11 +53,11 @@ impl Setup {
     }
 
     /// Adds the machines to the directory file.
-    pub fn know(&self, machines: &[&Machine]) {
+    pub fn know(&self, machines: &[&FakeQueueManager]) {
         let path = self.path().join("directory.toml");
         let known = std::fs::read_to_string(&path).unwrap_or_default();
         let entries = machines.iter().map(|machine| {
-            let Machine { guid, name, address, .. } = machine;
+            let FakeQueueManager { guid, name, address, .. } = machine;
             format!("[[machine]]\nguid = \"{guid}\"\nname = \"{name}\"\naddresses = [\"{address}\"]\n")
         });
         std::fs::write(path, known + &entries.collect::<String>()).unwrap();
@@ -69,7 +69,7 @@ impl Setup {
         std::fs::write(self.path().join("directory.toml"), entry).unwrap();
     }
 
-    pub fn know_queue(&self, machine: &Machine, name: &str, guid: Guid) {
+    pub fn know_queue(&self, machine: &FakeQueueManager, name: &str, guid: Guid) {
         let path = self.path().join("directory.toml");
         let known = std::fs::read_to_string(&path).unwrap_or_default();
         let queue = format!("[[queue]]\npath = '{}\\{name}'\nguid = \"{guid}\"\n", machine.name);

@@ -12,7 +12,7 @@ thread_local! {
 /// whether an event is enabled.
 pub fn install() {
     static INSTALLED: Once = Once::new();
-    INSTALLED.call_once(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| ThisThread).init());
+    INSTALLED.call_once(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| ThreadLogWriter).init());
 }
 
 /// Returns this thread's lines (`info` and above) that contain `what`, and discards the others.
@@ -21,9 +21,9 @@ pub fn take_lines(what: &str) -> Vec<String> {
     text.lines().filter(|line| line.contains(what)).map(str::to_owned).collect()
 }
 
-struct ThisThread;
+struct ThreadLogWriter;
 
-impl Write for ThisThread {
+impl Write for ThreadLogWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         TEXT.with_borrow_mut(|text| text.write(bytes))
     }

@@ -11,20 +11,20 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::{PeerLocation, SendRequest, SessionHandle, SessionPool, StopSwitch};
 use tokio::sync::mpsc;
 
-use crate::machine::Machine;
+use crate::machine::FakeQueueManager;
 use crate::wait::until;
 
 pub const SEQUENCE: TxSequenceId = TxSequenceId { timestamp: 1_700_000_000, ordinal: 1 };
 
-pub struct Sender {
-    pub machine: Machine,
+pub struct TransactionalSender {
+    pub machine: FakeQueueManager,
     queue: String,
     session: Option<(SessionPool, StopSwitch, SessionHandle)>,
 }
 
-impl Sender {
+impl TransactionalSender {
     pub fn new(name: &str, queue: &str) -> Self {
-        Self { machine: Machine::new(name), queue: queue.to_owned(), session: None }
+        Self { machine: FakeQueueManager::new(name), queue: queue.to_owned(), session: None }
     }
 
     pub async fn connect(&mut self, bridge: SocketAddr) {

@@ -18,7 +18,7 @@ use rand::{TryCryptoRng, TryRng};
 use serde_json::Value;
 
 /// One published vector that decodes as a user message.
-pub struct Vector {
+pub struct TestVector {
     pub name: String,
     pub message: UserMessage,
     pub expect: Value,
@@ -26,8 +26,8 @@ pub struct Vector {
 }
 
 /// Returns all vectors that decode as user messages and so reach the security checks.
-pub fn vectors() -> Vec<Vector> {
-    let mut vectors: Vec<Vector> = fs::read_dir(folder())
+pub fn vectors() -> Vec<TestVector> {
+    let mut vectors: Vec<TestVector> = fs::read_dir(folder())
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "json"))
@@ -39,7 +39,7 @@ pub fn vectors() -> Vec<Vector> {
             let frame = Frame::new(from_hex(json["packet"].as_str().unwrap())).ok()?;
             let Ok(Packet::User(message)) = Packet::decode(&frame) else { return None };
             let needs = json["needs"].as_array().into_iter().flatten();
-            Some(Vector {
+            Some(TestVector {
                 name: json["name"].as_str().unwrap().to_owned(),
                 message: *message,
                 needs: needs.map(|need| need.as_str().unwrap().to_owned()).collect(),
@@ -51,7 +51,7 @@ pub fn vectors() -> Vec<Vector> {
     vectors
 }
 
-pub fn vector(name: &str) -> Vector {
+pub fn vector(name: &str) -> TestVector {
     vectors().into_iter().find(|vector| vector.name == name).unwrap()
 }
 
@@ -93,9 +93,9 @@ pub const ANY_HASH: SignaturePolicy =
     SignaturePolicy { min_hash: HashAlgorithm::Md2, min_key_bits: 512, min_version: SignatureVersion::V1 };
 
 /// The vectors' directory, which maps senders to their certificates.
-pub struct Directory(BTreeMap<String, Vec<Bytes>>);
+pub struct VectorDirectory(BTreeMap<String, Vec<Bytes>>);
 
-impl Directory {
+impl VectorDirectory {
     pub fn read() -> Self {
         let json: Value = serde_json::from_slice(&file("keys/directory.json")).unwrap();
         let certificates = |entry: &Value| -> Vec<Bytes> {

@@ -40,7 +40,8 @@ fn each_library_is_confined_to_its_module() {
     assert_no_use("src", &["redb::"], &["src/store"]);
     assert_no_use("src", &["lapin", "fe2o3_amqp", "connector_amqp091"], &["src/main.rs"]);
     assert_no_use("src", &["connector_amqp10"], &["src/daemon/connectors.rs"]);
-    assert_no_use("src", &["ldap3", "rustls::"], &["src/directory/ldap"]);
+    assert_no_use("src", &["ldap3"], &["src/directory/ldap"]);
+    assert_no_use("src", &["rustls::"], &[]);
     assert_no_use(
         "src",
         &["std::net::TcpListener", "tokio::net::TcpListener", "tokio::net::TcpStream", "tokio::net::UdpSocket"],
@@ -72,7 +73,7 @@ fn only_translate_knows_both_forms_and_only_the_writer_writes() {
 
 #[test]
 fn nothing_is_left_unfinished() {
-    for root in ["src", "msmq", "connectors", "testkit", "xtask"] {
+    for root in ["src", "msmq", "bodies", "backoff", "tls", "connectors", "test-support", "testkit", "xtask"] {
         for file in files(root) {
             let text = fs::read_to_string(&file).unwrap();
             for word in ["todo!(", "unimplemented!(", "dbg!(", "#[ignore", "FIXME", "XXX"] {

@@ -155,7 +155,7 @@ async fn negative_confirms_hold_the_route_and_keep_the_order() {
 
 /// A quorum queue that has lost its majority stops confirming without reporting an error.
 #[tokio::test]
-async fn a_broker_that_owes_confirms_for_ever_holds_up_no_stop() {
+async fn missing_confirms_do_not_block_a_stop() {
     let setup = Setup { process: "shutdown_timeout = \"2s\"", ..Setup::new("max_in_flight = 8") };
     setup.system.treat(address(), PublishResponse::Nack);
     setup.system.confirm_after(Duration::from_mins(10));
@@ -183,7 +183,7 @@ async fn a_broker_that_owes_confirms_for_ever_holds_up_no_stop() {
 }
 
 #[tokio::test]
-async fn a_connection_that_comes_and_goes_costs_nothing_but_marked_repeats() {
+async fn an_unstable_connection_causes_only_marked_duplicates() {
     let setup = Setup::new("max_in_flight = 16");
     let running = setup.start().await;
     let sending = running.send(1..=2000);
@@ -227,7 +227,7 @@ async fn an_idle_route_notices_that_its_connection_is_gone() {
 }
 
 #[tokio::test]
-async fn strict_order_has_one_message_on_its_way() {
+async fn strict_order_keeps_one_message_in_flight() {
     let setup = Setup::new("strict_order = true");
     setup.system.confirm_after(Duration::from_millis(30));
     let running = setup.start().await;
@@ -246,7 +246,7 @@ async fn strict_order_has_one_message_on_its_way() {
 }
 
 #[tokio::test]
-async fn a_refused_message_becomes_a_dead_letter_where_the_route_says_so_and_the_next_one_proceeds() {
+async fn a_refused_message_is_dead_lettered_if_configured_and_the_next_one_proceeds() {
     let setup = Setup::new("[on_failure]\nrefused = \"dead-letter\"");
     setup.system.treat(address(), PublishResponse::Refuse);
     let running = setup.start().await;
@@ -286,7 +286,7 @@ fn expiration(message: &Message) -> Duration {
 
 /// The clock skew tolerance applies only to the sender's clock, not to time spent waiting in the bridge.
 #[tokio::test]
-async fn time_does_not_stand_still_while_a_message_waits() {
+async fn waiting_time_is_deducted_from_the_expiration() {
     const DAY: i64 = 86_400;
     let setup = Setup { clock_skew: "5m", ..Setup::new("") };
     setup.system.disconnect("not yet");
@@ -312,7 +312,7 @@ async fn time_does_not_stand_still_while_a_message_waits() {
 }
 
 #[tokio::test]
-async fn time_goes_on_while_the_bridge_is_down_and_while_a_message_is_set_aside() {
+async fn time_limits_keep_running_during_downtime_and_while_set_aside() {
     let setup = Setup { clock_skew: "5m", ..Setup::new("[on_failure]\nrefused = \";aside\"") };
     setup.system.treat(address(), PublishResponse::Refuse);
     let running = setup.start().await;
@@ -338,7 +338,7 @@ async fn time_goes_on_while_the_bridge_is_down_and_while_a_message_is_set_aside(
 }
 
 #[tokio::test]
-async fn higher_priorities_overtake_what_waits_and_nothing_else_does() {
+async fn only_higher_priorities_overtake_waiting_messages() {
     let setup = Setup::new("");
     setup.system.disconnect("not yet");
     let running = setup.start().await;
@@ -354,7 +354,7 @@ async fn higher_priorities_overtake_what_waits_and_nothing_else_does() {
 }
 
 #[tokio::test]
-async fn after_an_orderly_stop_nothing_is_taken_for_a_repeat_and_after_a_crash_everything_is() {
+async fn queued_messages_are_marked_redelivered_after_a_crash_but_not_after_a_clean_stop() {
     let setup = Setup::new("");
     setup.system.disconnect("not yet");
     let running = setup.start().await;
@@ -379,7 +379,7 @@ async fn after_an_orderly_stop_nothing_is_taken_for_a_repeat_and_after_a_crash_e
 }
 
 #[tokio::test]
-async fn a_stop_waits_for_the_confirms_that_are_owed() {
+async fn a_stop_waits_for_outstanding_confirms() {
     let setup = Setup::new("");
     setup.system.confirm_after(Duration::from_millis(500));
     let running = setup.start().await;
@@ -393,7 +393,7 @@ async fn a_stop_waits_for_the_confirms_that_are_owed() {
 }
 
 #[tokio::test]
-async fn behind_a_message_that_could_not_be_stored_nothing_of_its_session_is() {
+async fn after_a_failed_write_no_later_message_of_the_session_is_stored() {
     let setup = Setup { quota: "quota = \"1 MiB\"", ..Setup::new("") };
     setup.system.disconnect("not yet");
     let running = setup.start().await;

@@ -117,7 +117,7 @@ fn a_line_is_split_as_a_shell_does_it() {
 }
 
 #[test]
-fn what_is_no_command_is_found() {
+fn invalid_commands_are_detected() {
     assert!(exists("queue show").is_err());
     assert!(exists("check --onlin").is_err());
     assert!(exists("queue peek QUEUE --limit 3").is_ok());

@@ -62,14 +62,14 @@ fn every_block_of_toml_is_read_without_an_error() {
 
 /// The kind of configuration file that a block belongs to, inferred from its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ConfigFileKind {
     Process,
     Route,
     ReturnRoute,
     Directory,
 }
 
-impl Kind {
+impl ConfigFileKind {
     fn of(block: &Table) -> Result<Self, String> {
         const PROCESS: [&str; 12] = [
             "routes_dir",
@@ -107,7 +107,7 @@ impl Kind {
 
 fn is_read(text: &str) -> Result<(), String> {
     let block: Table = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
-    let kind = Kind::of(&block)?;
+    let kind = ConfigFileKind::of(&block)?;
     let scratch = tempfile::tempdir().unwrap();
     let write = |name: &str, table: &Table| fs::write(scratch.path().join(name), table.to_string()).unwrap();
     let piece_of = |surroundings: &str| {
@@ -120,19 +120,21 @@ fn is_read(text: &str) -> Result<(), String> {
     write("routes/it.toml", &ROUTE.parse().unwrap());
     write("directory.toml", &Table::new());
     match kind {
-        Kind::Process => write("mqbridge.toml", &piece_of(PROCESS)),
-        Kind::Route if block.get("to").is_some_and(|to| to.get("address").is_some()) => write("routes/it.toml", &block),
-        Kind::Route => write("routes/it.toml", &piece_of(ROUTE)),
-        Kind::ReturnRoute => write("routes/it.toml", &piece_of(RETURN_ROUTE)),
-        Kind::Directory => write("directory.toml", &block),
+        ConfigFileKind::Process => write("mqbridge.toml", &piece_of(PROCESS)),
+        ConfigFileKind::Route if block.get("to").is_some_and(|to| to.get("address").is_some()) => {
+            write("routes/it.toml", &block)
+        }
+        ConfigFileKind::Route => write("routes/it.toml", &piece_of(ROUTE)),
+        ConfigFileKind::ReturnRoute => write("routes/it.toml", &piece_of(RETURN_ROUTE)),
+        ConfigFileKind::Directory => write("directory.toml", &block),
     }
     load(scratch.path(), kind)
 }
 
-fn load(directory: &Path, kind: Kind) -> Result<(), String> {
+fn load(directory: &Path, kind: ConfigFileKind) -> Result<(), String> {
     let loaded = config::Settings::load(&directory.join("mqbridge.toml"), |_| Some("secret".to_owned()));
     loaded.map_err(|problems| problems.to_string())?;
-    if kind == Kind::Directory {
+    if kind == ConfigFileKind::Directory {
         // Ignore errors about the certificate and key files that the example references, which do not exist here.
         let read = FileDirectory::open(&directory.join("directory.toml"), &|_| None);
         let problems = read.map_or_else(|problems| problems.to_string(), |_| String::new());
@@ -158,7 +160,7 @@ fn merge(into: &mut Table, from: Table) {
 }
 
 #[test]
-fn a_word_that_no_reader_knows_is_found() {
+fn an_unknown_configuration_key_is_detected() {
     for wrong in ["[from]\nquota = \"many\"", "[to]\nqueu = 'x'", "[stor]\nquota = \"1 GiB\"", "[from]\ntrust = 1", ""]
     {
         assert!(is_read(wrong).is_err(), "{wrong}");

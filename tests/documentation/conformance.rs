@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::pages::Page;
+use crate::pages::MarkdownPage;
 
 /// The number of MUSTs in sections 2 and 3 of MS-MQQB. They occur in `SECTIONS` subsections.
 const MUSTS: usize = 779;
@@ -26,7 +26,7 @@ fn every_must_has_a_row() {
 }
 
 #[test]
-fn the_summary_counts_what_the_rows_say() {
+fn the_summary_matches_the_rows() {
     let mut counted: BTreeMap<String, usize> = BTreeMap::new();
     for row in sections().into_iter().flat_map(|section| section.rows) {
         *counted.entry(row.kept).or_default() += row.musts;
@@ -45,7 +45,7 @@ fn the_summary_counts_what_the_rows_say() {
 
 #[test]
 fn files_and_tests_that_are_named_exist() {
-    let page = Page::read(Path::new("docs/conformance.md"));
+    let page = MarkdownPage::read(Path::new("docs/conformance.md"));
     let mut texts: BTreeMap<String, Option<String>> = BTreeMap::new();
     let mut wrong = Vec::new();
     let mut tests = 0;
@@ -72,7 +72,7 @@ fn files_and_tests_that_are_named_exist() {
 }
 
 #[test]
-fn what_is_kept_as_written_says_where_and_what_shows_it() {
+fn satisfied_requirements_name_their_code_and_test() {
     let mut wrong = Vec::new();
     for section in sections() {
         for row in section.rows.iter().filter(|row| row.kept == "yes") {
@@ -84,13 +84,13 @@ fn what_is_kept_as_written_says_where_and_what_shows_it() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-struct Section {
+struct ConformanceSection {
     name: String,
     musts: usize,
-    rows: Vec<Row>,
+    rows: Vec<ConformanceRow>,
 }
 
-struct Row {
+struct ConformanceRow {
     musts: usize,
     rule: String,
     kept: String,
@@ -98,19 +98,23 @@ struct Row {
     shown: String,
 }
 
-fn sections() -> Vec<Section> {
-    let mut sections: Vec<Section> = Vec::new();
+fn sections() -> Vec<ConformanceSection> {
+    let mut sections: Vec<ConformanceSection> = Vec::new();
     for line in fs::read_to_string("docs/conformance.md").unwrap().lines() {
         let [section, musts, rule, code] = cells(line)[..] else { continue };
         let Ok(musts) = musts.parse() else { continue };
         if let Some(section) = section.strip_suffix(')') {
             let (name, musts) = section.rsplit_once(" (").unwrap();
-            sections.push(Section { name: name.to_owned(), musts: musts.parse().unwrap(), rows: Vec::new() });
+            sections.push(ConformanceSection {
+                name: name.to_owned(),
+                musts: musts.parse().unwrap(),
+                rows: Vec::new(),
+            });
         }
         let kept = code.strip_prefix("**").map_or("yes", |marked| marked.split_once(":**").unwrap().0);
         let (place, shown) = code.split_once("<br>").unwrap_or((code, ""));
         let [rule, kept, place, shown] = [rule, kept, place, shown].map(str::to_owned);
-        sections.last_mut().unwrap().rows.push(Row { musts, rule, kept, place, shown });
+        sections.last_mut().unwrap().rows.push(ConformanceRow { musts, rule, kept, place, shown });
     }
     sections
 }

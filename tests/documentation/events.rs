@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
-use test_support::event_docs::{DOCUMENT, Event, LEVELS, events_of_document, glossary};
+use test_support::event_docs::{DOCUMENT, LEVELS, LogEventSchema, events_of_document, glossary};
 
 use super::pages;
 use super::sources;
@@ -16,7 +16,7 @@ const ROOTS: [&str; 5] = ["src", "msmq/src", "connectors/api/src", "connectors/a
 
 /// A call of one of `tracing`'s macros.
 #[derive(Debug, PartialEq, Eq)]
-struct Call {
+struct TracingCall {
     level: String,
     event: Option<String>,
     fields: BTreeSet<String>,
@@ -25,7 +25,7 @@ struct Call {
 #[test]
 fn every_event_is_documented_with_its_levels_and_fields_and_nothing_else_is() {
     let (code, document) = (events_of_code(), events_of_document());
-    let names = |events: &BTreeMap<String, Event>| events.keys().cloned().collect::<BTreeSet<_>>();
+    let names = |events: &BTreeMap<String, LogEventSchema>| events.keys().cloned().collect::<BTreeSet<_>>();
     let (written, documented) = (names(&code), names(&document));
     let missing: Vec<_> = written.difference(&documented).collect();
     let gone: Vec<_> = documented.difference(&written).collect();
@@ -62,7 +62,7 @@ fn every_field_is_in_the_glossary_and_nothing_else_is() {
 
 /// Log consumers depend on these field names.
 #[test]
-fn the_fields_that_every_program_knows_have_their_names() {
+fn well_known_log_fields_keep_their_names() {
     let known = glossary();
     for name in [
         "event",
@@ -89,7 +89,7 @@ fn every_line_of_the_log_in_a_document_has_its_fields_and_no_others() {
     for page in pages::all() {
         for block in &page.blocks {
             for (index, line) in block.text.lines().enumerate() {
-                let Some(Line { level, event, fields }) = Line::read(line) else { continue };
+                let Some(TextLogLine { level, event, fields }) = TextLogLine::read(line) else { continue };
                 count += 1;
                 let place = format!("{}:{}: {event}", page.name(), block.line + index);
                 let Some(known) = events.get(&event) else {
@@ -111,13 +111,13 @@ fn every_line_of_the_log_in_a_document_has_its_fields_and_no_others() {
 }
 
 /// A parsed log line in the `text` format.
-struct Line {
+struct TextLogLine {
     level: String,
     event: String,
     fields: BTreeSet<String>,
 }
 
-impl Line {
+impl TextLogLine {
     /// Parses `TIME LEVEL EVENT FIELD=VALUE …`, followed by two spaces and the message. Values with spaces are quoted.
     fn read(line: &str) -> Option<Self> {
         let (time, rest) = line.split_once(' ')?;
@@ -141,17 +141,17 @@ impl Line {
 }
 
 #[test]
-fn a_line_of_the_log_is_read_as_it_is_written() {
+fn a_text_log_line_is_parsed() {
     let line = r#"2026-11-30T19:27:29.840Z  WARN x a=b=c;d reason="a \"b c=\\" z=1  the sentence has e=f"#;
-    let Line { level, event, fields } = Line::read(line).unwrap();
+    let TextLogLine { level, event, fields } = TextLogLine::read(line).unwrap();
     let fields: Vec<_> = fields.iter().map(String::as_str).collect();
     assert_eq!((level.as_str(), event.as_str(), fields), ("warn", "x", vec!["a", "reason", "z"]));
-    assert!(Line::read("mqbridge status --json").is_none());
+    assert!(TextLogLine::read("mqbridge status --json").is_none());
 }
 
 /// A message can be traced by its ID from end to end.
 #[test]
-fn every_line_of_a_messages_life_has_its_identifier_and_says_whose_it_is() {
+fn every_message_lifecycle_event_has_the_message_id_and_its_route_or_destination() {
     let code = events_of_code();
     let life = [
         "message_stored",
@@ -196,7 +196,7 @@ fn a_refusal_or_a_dead_letter_is_never_below_warn() {
 }
 
 /// Returns every event in the code, merged from all its call sites.
-fn events_of_code() -> BTreeMap<String, Event> {
+fn events_of_code() -> BTreeMap<String, LogEventSchema> {
     let mut calls = Vec::new();
     for file in sources(&ROOTS) {
         let text = fs::read_to_string(&file).unwrap();
@@ -205,7 +205,7 @@ fn events_of_code() -> BTreeMap<String, Event> {
     }
     // Guard against a style change that makes the parser miss the calls.
     assert!(calls.len() > 100, "{}", calls.len());
-    let mut events: BTreeMap<String, Event> = BTreeMap::new();
+    let mut events: BTreeMap<String, LogEventSchema> = BTreeMap::new();
     for (file, call) in calls {
         let name = call.event.unwrap_or_else(|| panic!("a line without `event` in {file}: {:?}", call.fields));
         let is_new = !events.contains_key(&name);
@@ -231,7 +231,7 @@ fn events_of_code() -> BTreeMap<String, Event> {
         })
         .collect();
     assert_eq!(by_hand, ["log_lines_lost"]);
-    let event = Event {
+    let event = LogEventSchema {
         levels: BTreeSet::from(["warn".to_owned()]),
         always: BTreeSet::from(["lost".to_owned()]),
         sometimes: BTreeSet::new(),
@@ -241,7 +241,7 @@ fn events_of_code() -> BTreeMap<String, Event> {
 }
 
 /// Recursively collects the `tracing` calls in a token sequence, skipping test modules.
-fn collect(tokens: &[TokenTree], file: &Path, calls: &mut Vec<(String, Call)>) {
+fn collect(tokens: &[TokenTree], file: &Path, calls: &mut Vec<(String, TracingCall)>) {
     let mut rest = tokens;
     while let Some((first, behind)) = rest.split_first() {
         if let Some(behind) = after_tests(rest) {
@@ -279,9 +279,9 @@ fn call(tokens: &[TokenTree]) -> Option<(&'static str, TokenStream)> {
     is_call.then(|| (level, arguments.stream()))
 }
 
-fn parse(level: &str, arguments: TokenStream) -> Call {
+fn parse(level: &str, arguments: TokenStream) -> TracingCall {
     let tokens: Vec<TokenTree> = arguments.into_iter().collect();
-    let mut found = Call { level: level.to_owned(), event: None, fields: BTreeSet::new() };
+    let mut found = TracingCall { level: level.to_owned(), event: None, fields: BTreeSet::new() };
     for argument in tokens.split(|token| is_punct(token, ',')) {
         match argument {
             [] => {}
@@ -308,7 +308,7 @@ fn is_punct(token: &TokenTree, character: char) -> bool {
 }
 
 #[test]
-fn calls_are_found_in_whatever_shape_they_are_written() {
+fn tracing_calls_are_found_in_any_syntactic_position() {
     let text = r#"
         //! tracing::warn!(event = "in_documentation");
         fn f() {

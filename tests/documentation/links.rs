@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use crate::pages::{self, Page};
+use crate::pages::{self, MarkdownPage};
 
 #[test]
 fn every_link_leads_to_a_file_that_is_there_and_every_anchor_to_a_heading() {
@@ -20,7 +20,7 @@ fn every_link_leads_to_a_file_that_is_there_and_every_anchor_to_a_heading() {
             if !target.exists() {
                 dead.push(format!("{}:{line}: {link}: there is no {}", page.name(), target.display()));
             } else if let Some(anchor) = anchor
-                && !Page::read(&target).anchors().contains(anchor)
+                && !MarkdownPage::read(&target).anchors().contains(anchor)
             {
                 dead.push(format!("{}:{line}: {link}: no heading of {} has this", page.name(), target.display()));
             }
@@ -38,14 +38,14 @@ fn the_pages_that_the_pilot_names_are_there() {
     assert!(links.len() > 10, "{links:?}");
     for link in links {
         let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-        let page = Page::read(&Path::new("docs").join(file));
+        let page = MarkdownPage::read(&Path::new("docs").join(file));
         assert!(anchor.is_empty() || page.anchors().contains(anchor), "{link}");
     }
 }
 
 #[test]
 fn every_page_is_in_the_summary_once() {
-    let summary = Page::read(Path::new("docs/SUMMARY.md"));
+    let summary = MarkdownPage::read(Path::new("docs/SUMMARY.md"));
     let listed: Vec<PathBuf> = summary.links().iter().map(|(_, file)| beside(&summary.path, file)).collect();
     let there: BTreeSet<PathBuf> =
         pages::book_files().into_iter().filter(|file| !file.ends_with("SUMMARY.md")).collect();

@@ -6,10 +6,10 @@ mod configurations;
 mod conformance;
 mod containers;
 mod events;
+mod identifiers;
 mod links;
 mod pages;
 mod powershell;
-mod words;
 
 use std::collections::BTreeSet;
 use std::fs;

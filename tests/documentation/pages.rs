@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Returns all documents that the tests check.
-pub(crate) fn all() -> Vec<Page> {
+pub(crate) fn all() -> Vec<MarkdownPage> {
     let mut files: Vec<PathBuf> =
         ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "connectors/README.md", "msmq/README.md"]
             .into_iter()
@@ -13,7 +13,7 @@ pub(crate) fn all() -> Vec<Page> {
             .chain(book_files())
             .collect();
     files.sort();
-    files.into_iter().map(|path| Page::read(&path)).collect()
+    files.into_iter().map(|path| MarkdownPage::read(&path)).collect()
 }
 
 /// Returns the Markdown files in `docs/`.
@@ -42,15 +42,15 @@ pub(crate) fn first_column(head: &str) -> BTreeSet<String> {
 }
 
 /// A parsed Markdown document.
-pub(crate) struct Page {
+pub(crate) struct MarkdownPage {
     pub(crate) path: PathBuf,
-    pub(crate) blocks: Vec<Block>,
+    pub(crate) blocks: Vec<CodeBlock>,
     /// The lines outside code blocks, with their line numbers.
     pub(crate) prose: Vec<(usize, String)>,
 }
 
 /// A fenced or indented code block.
-pub(crate) struct Block {
+pub(crate) struct CodeBlock {
     /// Line number of the block's first line of code.
     pub(crate) line: usize,
     /// The language after the opening fence; empty for an indented block.
@@ -58,11 +58,11 @@ pub(crate) struct Block {
     pub(crate) text: String,
 }
 
-impl Page {
+impl MarkdownPage {
     pub(crate) fn read(path: &Path) -> Self {
         let text = fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let mut page = Self { path: path.to_owned(), blocks: Vec::new(), prose: Vec::new() };
-        let mut fence: Option<Block> = None;
+        let mut fence: Option<CodeBlock> = None;
         let mut after_blank = true;
         let mut indented = false;
         for (index, line) in text.lines().enumerate() {
@@ -71,7 +71,8 @@ impl Page {
                 match fence.take() {
                     Some(block) => page.blocks.push(block),
                     None => {
-                        fence = Some(Block { line: number + 1, language: language.to_owned(), text: String::new() });
+                        fence =
+                            Some(CodeBlock { line: number + 1, language: language.to_owned(), text: String::new() });
                     }
                 }
                 indented = false;
@@ -86,7 +87,7 @@ impl Page {
             let code = line.starts_with("    ") && (indented || (after_blank && !page.in_list()));
             if code {
                 if !indented {
-                    page.blocks.push(Block { line: number, language: String::new(), text: String::new() });
+                    page.blocks.push(CodeBlock { line: number, language: String::new(), text: String::new() });
                 }
                 let block = page.blocks.last_mut().unwrap();
                 block.text += line.trim_start_matches("    ");

@@ -10,7 +10,7 @@ use test_support::process::{BridgeProcess, Setup, eventually, route, status};
 use test_support::sender::{deliver, message, message_to, now, runtime};
 use testkit::SharedBroker;
 
-use crate::broker::{Application, unique};
+use crate::broker::{QueueConsumer, unique};
 
 #[test]
 fn a_queue_is_known_by_every_name_of_this_machine() {
@@ -50,10 +50,10 @@ fn a_queue_is_known_by_every_name_of_this_machine() {
     messages.push(by_guid);
 
     let keys = runtime().block_on(async {
-        let application = Application::declare(&uri, &exchange).await;
+        let application = QueueConsumer::declare(&uri, &exchange).await;
         tokio::task::spawn_blocking(move || deliver(bridge.address, &messages)).await.unwrap();
         let mut received = application.receive(10).await;
-        received.sort_by_key(crate::broker::Received::ordinal);
+        received.sort_by_key(crate::broker::ReceivedDelivery::ordinal);
         received.iter().map(|message| message.0.routing_key.to_string()).collect::<Vec<_>>()
     });
     let (private, public) = ("private".to_owned(), "public".to_owned());
@@ -62,7 +62,7 @@ fn a_queue_is_known_by_every_name_of_this_machine() {
 }
 
 /// A message that must be refused, and the expected refusal.
-struct Refused {
+struct RefusalCase {
     what: &'static str,
     message: UserMessage,
     class: &'static str,
@@ -105,12 +105,12 @@ fn lines_about(bridge: &BridgeProcess, id: &str) -> usize {
     bridge.log().iter().filter(|line| line["message_id"] == id).count()
 }
 
-fn refusals() -> Vec<Refused> {
+fn refusals() -> Vec<RefusalCase> {
     let mut refusals = Vec::new();
     let mut add = |what, class: MessageClass, outcome, change: &dyn Fn(&mut UserMessage)| {
         let mut message = message("orders", 100 + refusals.len() as u32);
         change(&mut message);
-        refusals.push(Refused { what, message, class: class.name().unwrap(), outcome });
+        refusals.push(RefusalCase { what, message, class: class.name().unwrap(), outcome });
     };
     let to = |name: &'static str| {
         move |message: &mut UserMessage| message.user.destination = message_to(name, 0).user.destination
@@ -163,13 +163,13 @@ fn refusals() -> Vec<Refused> {
 }
 
 #[test]
-fn a_message_that_comes_again_is_published_once() {
+fn a_duplicate_message_is_published_once() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("again");
     let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "", ""))]);
     let (first, other) = (message("orders", 1), message("orders", 2));
     let ordinals = runtime().block_on(async {
-        let application = Application::declare(&uri, &exchange).await;
+        let application = QueueConsumer::declare(&uri, &exchange).await;
         let bridge = setup.start();
         let address = bridge.address;
         let sent = [first.clone(), first.clone()];

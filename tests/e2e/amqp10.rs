@@ -42,7 +42,7 @@ fn the_plugin_of_rabbitmq_3_is_refused() {
 }
 
 #[test]
-fn faults_of_the_configuration_are_named() {
+fn configuration_errors_are_reported() {
     for (more, address, to, words) in [
         ("", "", "", "to.address: an address has 1 to 255 bytes"),
         ("", "/exchanges/a/b/c", "", "write %2F for /"),

@@ -10,12 +10,12 @@ use serde_json::Value;
 use test_support::process::{
     BridgeProcess, NO_BROKER, RETURNING, Setup, eventually, mqbridge, return_route, route, until,
 };
-use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
+use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::sender::{deliver, message, runtime};
 use test_support::upgrade_fixtures;
 use testkit::SharedBroker;
 
-use crate::broker::{Publisher, Received, unique};
+use crate::broker::{Publisher, ReceivedDelivery, unique};
 
 const WITH_DIRECTORY: &str = "[directory]\nkind = \"file\"";
 
@@ -130,16 +130,17 @@ fn the_manual_backs_up_restores_and_salvages() {
             .zip(&arrived)
             .all(|(order, it)| (order.id().ordinal, &order.properties.body[..]) == (it.ordinal(), it.body()))
     );
-    assert!(arrived.iter().all(Received::redelivered), "they come from a backup");
+    assert!(arrived.iter().all(ReceivedDelivery::redelivered), "they come from a backup");
     assert!(files_below(&setup.path().join("state")).iter().any(|file| text(file).contains("store.redb.damaged-")));
     assert!(bridge.unwrap().stop().success());
 }
 
 /// Each round restores an earlier state and sends one message to a receiver that drops known IDs.
 #[test]
-fn windows_gets_new_messages_however_the_state_goes_back() {
+fn windows_accepts_new_messages_after_any_state_rollback() {
     for delivery in ["recoverable", "transactional"] {
-        let (uri, queue, windows) = (SharedBroker::uri().unwrap(), unique("back"), Receiver::start(OrderAcks::AtOnce));
+        let (uri, queue, windows) =
+            (SharedBroker::uri().unwrap(), unique("back"), ReferenceReceiver::start(OrderAckMode::AtOnce));
         let back = return_route(&queue, DESTINATION, "", &format!("delivery = '{delivery}'\ndead_letter = false"));
         let setup = Setup::new(&uri, RETURNING, &[("back", &back)]);
         fs::write(setup.path().join("directory.toml"), windows.directory()).unwrap();
@@ -249,7 +250,7 @@ fn a_backup_has_keys_secrets_and_added_certificates_and_is_restored_on_an_empty_
 }
 
 #[test]
-fn what_is_refused_changes_nothing() {
+fn failed_store_commands_change_nothing() {
     let setup = setup("q");
     let (config, file, bridge) = (setup.config(), setup.path().join("b.tar"), setup.start());
     deliver(bridge.address, &orders(1..=50));

@@ -10,9 +10,9 @@ use test_support::process::{RETURNING, Setup, mqbridge, return_route, route};
 use test_support::sender::{deliver, encoded, message, runtime};
 use testkit::{Mono, SharedBroker};
 
-use crate::broker::{Application, Publisher, Received, unique};
-use crate::forms::python;
-use crate::machine::Machine;
+use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::machine::BlockingMachine;
+use crate::message_format::python;
 
 const WINDOWS: &str = r"DIRECT=OS:win01\private$\receipts";
 /// The string "hi" as `BinaryFormatter` writes it.
@@ -37,7 +37,7 @@ fn ask(setup: &Setup, arguments: &[&str]) -> String {
 #[test]
 fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
     let (uri, name, runtime) = (SharedBroker::uri().unwrap(), unique("bodies"), runtime());
-    let application = runtime.block_on(Application::declare(&uri, &name));
+    let application = runtime.block_on(QueueConsumer::declare(&uri, &name));
     let json = route("json", &name, "k", "", "body = 'json'");
     let text = route("text", &name, "k", "", "body = 'text'\ncontent_type = 'text/csv'");
     let strict = format!("body = 'text'\nbody_policy = 'set-aside'\n[on_failure]\nrefused = 'exchange:{name}'");
@@ -55,7 +55,7 @@ fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
     ];
     deliver(bridge.address, &sent);
     let mut arrived = runtime.block_on(application.receive(sent.len()));
-    arrived.sort_by_key(Received::ordinal);
+    arrived.sort_by_key(ReceivedDelivery::ordinal);
     let expected = [
         (b"\"hi\"".to_vec(), "application/json", Some("dotnet-binary"), None),
         (format!("\"{long}\"").into(), "application/json", Some("xml"), None),
@@ -80,7 +80,7 @@ fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
 }
 
 #[test]
-fn answers_reach_windows_converted_or_as_they_came_or_are_rejected() {
+fn replies_reach_windows_converted_or_unchanged_or_are_rejected() {
     let (uri, runtime) = (SharedBroker::uri().unwrap(), runtime());
     let (lenient, strict) = (unique("lenient"), unique("strict"));
     runtime.block_on(async {
@@ -94,7 +94,7 @@ fn answers_reach_windows_converted_or_as_they_came_or_are_rejected() {
     let lenient = return_route(&lenient, WINDOWS, "", "body = 'activex-string'");
     let strict = return_route(&strict, WINDOWS, "", "body = 'xml-string'\nbody_policy = 'set-aside'");
     let setup = Setup::new(&uri, RETURNING, &[("lenient", &lenient), ("strict", &strict)]);
-    let machine = Machine::known_to(&setup, "win01");
+    let machine = BlockingMachine::known_to(&setup, "win01");
     let bridge = setup.start();
     let messages = machine.wait_for(3);
     let mut arrived: Vec<_> = messages.iter().map(|it| (&it.properties.body[..], it.properties.body_type)).collect();
@@ -147,9 +147,9 @@ fn commands_write_and_show_bodies() {
 }
 
 /// A consumer process that is killed on drop.
-struct Consumer(Child);
+struct ConsumerProcess(Child);
 
-impl Drop for Consumer {
+impl Drop for ConsumerProcess {
     fn drop(&mut self) {
         self.0.kill().and_then(|()| self.0.wait()).unwrap();
     }
@@ -159,7 +159,7 @@ fn csharp_and(consumer: &mut Command, language: &str) {
     let Some(mono) = testkit::require("mono", Mono::installed()) else { return };
     let (uri, name) = (SharedBroker::uri().unwrap(), unique("shop"));
     consumer.args([&uri, &format!("{name}-orders"), &format!("{name}-receipts")]);
-    let _consumer = Consumer(consumer.stdout(Stdio::null()).spawn().unwrap());
+    let _consumer = ConsumerProcess(consumer.stdout(Stdio::null()).spawn().unwrap());
     let [shop, receipts] = ["shop", "receipts"].map(|route| {
         fs::read_to_string(format!("examples/bodies/routes/{route}.toml"))
             .unwrap()
@@ -169,7 +169,7 @@ fn csharp_and(consumer: &mut Command, language: &str) {
     let (program, receipt) = (setup.path().join("Shop.exe"), setup.path().join("receipt"));
     mono.compile("examples/bodies/Shop.cs".as_ref(), &["System.Messaging"], &program).unwrap();
     let [xml, binary] = ["xml", "binary"].map(|form| stdout(mono.command(&program).arg(form)));
-    let machine = Machine::known_to(&setup, "win01");
+    let machine = BlockingMachine::known_to(&setup, "win01");
     let bridge = setup.start();
     deliver(bridge.address, &[with_body("shop", 1, &xml, 0), with_body("shop", 2, &binary, 768)]);
     for answer in machine.wait_for(2) {

@@ -13,7 +13,7 @@ use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProper
 use test_support::process::TIMEOUT;
 use testkit::Release;
 
-pub(crate) struct Application {
+pub(crate) struct QueueConsumer {
     _connection: Connection,
     channel: Channel,
     queue: String,
@@ -48,7 +48,7 @@ pub(crate) async fn declare_durable(channel: &Channel, queue: &str, arguments: &
     channel.queue_declare(queue.into(), durable, table).await.unwrap();
 }
 
-impl Application {
+impl QueueConsumer {
     /// Declares a durable topic exchange `name` and binds a durable queue of the same name to it.
     pub(crate) async fn declare(uri: &str, name: &str) -> Self {
         let connection = connect(uri).await;
@@ -63,7 +63,7 @@ impl Application {
 
     /// Receives all queued messages, expecting at least `at_least`. The broker's counts lag by seconds, and keep rising
     /// while a restarted broker reads its log.
-    pub(crate) async fn receive_all(&self, at_least: usize) -> Vec<Received> {
+    pub(crate) async fn receive_all(&self, at_least: usize) -> Vec<ReceivedDelivery> {
         let deadline = Instant::now() + TIMEOUT;
         let (mut counted, mut since) = (0, Instant::now());
         while counted < at_least || since.elapsed() < Duration::from_secs(2) {
@@ -86,19 +86,28 @@ impl Application {
     }
 
     /// Receives the next `count` messages in queue order.
-    pub(crate) async fn receive(&self, count: usize) -> Vec<Received> {
+    pub(crate) async fn receive(&self, count: usize) -> Vec<ReceivedDelivery> {
         let mut received = Vec::new();
         self.receive_until(|messages| messages.len() >= count, &mut received).await;
         received
     }
 
     /// Receives messages until `enough` returns true.
-    pub(crate) async fn receive_until(&self, enough: impl Fn(&[Received]) -> bool, received: &mut Vec<Received>) {
+    pub(crate) async fn receive_until(
+        &self,
+        enough: impl Fn(&[ReceivedDelivery]) -> bool,
+        received: &mut Vec<ReceivedDelivery>,
+    ) {
         consume(&self.channel, &self.queue, enough, received).await;
     }
 }
 
-async fn consume(channel: &Channel, queue: &str, enough: impl Fn(&[Received]) -> bool, received: &mut Vec<Received>) {
+async fn consume(
+    channel: &Channel,
+    queue: &str,
+    enough: impl Fn(&[ReceivedDelivery]) -> bool,
+    received: &mut Vec<ReceivedDelivery>,
+) {
     let options = BasicConsumeOptions::default();
     let mut consumer = channel
         .basic_consume(queue.into(), unique("consumer").as_str().into(), options, FieldTable::default())
@@ -108,7 +117,7 @@ async fn consume(channel: &Channel, queue: &str, enough: impl Fn(&[Received]) ->
         let next = in_time(&format!("another message; {} came", received.len()), consumer.next()).await;
         let delivery = next.unwrap().unwrap();
         delivery.ack(BasicAckOptions::default()).await.unwrap();
-        received.push(Received(delivery));
+        received.push(ReceivedDelivery(delivery));
     }
     channel.basic_cancel(consumer.tag(), BasicCancelOptions::default()).await.unwrap();
 }
@@ -161,16 +170,16 @@ impl Publisher {
     }
 
     /// Consumes `count` messages from the queue.
-    pub(crate) async fn take(&self, queue: &str, count: usize) -> Vec<Received> {
+    pub(crate) async fn take(&self, queue: &str, count: usize) -> Vec<ReceivedDelivery> {
         let mut received = Vec::new();
         consume(&self.channel, queue, |messages| messages.len() >= count, &mut received).await;
         received
     }
 }
 
-pub(crate) struct Received(pub(crate) Delivery);
+pub(crate) struct ReceivedDelivery(pub(crate) Delivery);
 
-impl Received {
+impl ReceivedDelivery {
     pub(crate) fn id(&self) -> String {
         self.0.properties.message_id().as_ref().expect("a message id").to_string()
     }

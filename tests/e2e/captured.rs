@@ -5,7 +5,7 @@ use test_support::process::{Setup, TIMEOUT};
 use test_support::sender::{connect, runtime, send_all};
 use testkit::SharedBroker;
 
-use crate::broker::{Application, unique};
+use crate::broker::{QueueConsumer, unique};
 
 fn captured() -> Bytes {
     let text = std::fs::read_to_string("msmq/tests/fixtures/golden/frame7_completed.hex").unwrap();
@@ -32,7 +32,7 @@ routing_key = "captured.{{queue}}.{{label}}"
     );
     let setup = Setup::new(&uri, r#"accept_as = ["a04bm02"]"#, &[("captured", &routing)]);
     runtime().block_on(async {
-        let application = Application::declare(&uri, &exchange).await;
+        let application = QueueConsumer::declare(&uri, &exchange).await;
         let bridge = setup.start();
         let mut dialed = connect(bridge.address).await.unwrap();
         let packets = [(captured(), false)];

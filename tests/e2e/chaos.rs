@@ -14,6 +14,7 @@
 //! | `PROGRAM` | another build of mqbridge for the single bridge and the cluster |
 //! | `UPGRADE_FROM` | the released program, with which the cluster's bridges begin |
 
+mod arrival_audit;
 mod back_to_back;
 mod cluster;
 mod host;
@@ -22,7 +23,6 @@ mod reader;
 mod run;
 mod senders;
 mod sink;
-mod tally;
 mod to_msmq;
 
 use std::collections::BTreeMap;

@@ -9,7 +9,7 @@ use test_support::process::{NO_BROKER, Setup, TIMEOUT, eventually, mqbridge, ret
 use test_support::sender::{deliver, message, runtime};
 use testkit::{PrivateBroker, SharedBroker};
 
-use crate::broker::{Application, Publisher, unique};
+use crate::broker::{Publisher, QueueConsumer, unique};
 
 fn run(arguments: &[&str]) -> (i32, String, String) {
     let output = mqbridge(arguments).output().unwrap();
@@ -105,7 +105,7 @@ fn the_identity_is_made_once_and_kept() {
 }
 
 #[test]
-fn check_online_says_whether_the_broker_lets_us_in() {
+fn check_online_reports_whether_the_broker_accepts_the_login() {
     let uri = SharedBroker::uri().unwrap();
     let good = Setup::new(&uri, "", &[("a", &route("a", "amq.topic", "x", "", ""))]);
     let (code, out, errors) = run(&["check", "--online", "--config", good.config().to_str().unwrap()]);
@@ -184,7 +184,7 @@ fn send_decode_and_status_work_together() {
 }
 
 #[test]
-fn a_second_bridge_on_one_state_directory_is_told_who_has_it() {
+fn a_second_bridge_on_one_state_directory_reports_the_lock_holder() {
     let setup = Setup::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
     let bridge = setup.start();
     let (code, _, errors) = run(&["run", "--config", setup.config().to_str().unwrap()]);
@@ -233,7 +233,7 @@ pub(crate) fn http(address: &str, path: &str) -> (u16, String) {
 }
 
 #[test]
-fn a_broker_that_is_absent_at_the_start_and_comes_later() {
+fn the_bridge_starts_without_its_broker_and_connects_later() {
     let broker = PrivateBroker::running().unwrap();
     let uri = broker.uri();
     broker.kill().unwrap();
@@ -258,9 +258,9 @@ fn a_broker_that_is_absent_at_the_start_and_comes_later() {
     let line = bridge.wait_for(|line| line["event"] == "route_failing");
     assert!(line["reason"].as_str().unwrap().contains("orders"), "{line}");
     assert_eq!(http(health, "/readyz").0, 503);
-    let received = runtime().block_on(async { Application::declare(&uri, "orders").await.receive(100).await });
+    let received = runtime().block_on(async { QueueConsumer::declare(&uri, "orders").await.receive(100).await });
     assert_eq!(
-        received.iter().map(crate::broker::Received::ordinal).collect::<Vec<_>>(),
+        received.iter().map(crate::broker::ReceivedDelivery::ordinal).collect::<Vec<_>>(),
         (1..=100).collect::<Vec<_>>()
     );
     eventually("ready", || (http(health, "/readyz").0 == 200).then_some(()));
@@ -289,7 +289,7 @@ fn a_bridge_is_not_ready_while_the_broker_has_no_channel_for_a_route() {
 }
 
 #[test]
-fn unroutable_messages_wait_or_are_set_aside_as_the_route_says() {
+fn unroutable_messages_wait_or_are_set_aside_as_configured() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("unroutable");
     let waits = route("waits", &exchange, "x", "", "");
@@ -298,7 +298,7 @@ fn unroutable_messages_wait_or_are_set_aside_as_the_route_says() {
     let bridge = setup.start();
     runtime().block_on(async {
         // An exchange with no bound queue.
-        let application = Application::declare(&uri, &exchange).await;
+        let application = QueueConsumer::declare(&uri, &exchange).await;
         application.unbind().await;
         let address = bridge.address;
         let messages = [message("waits", 1), message("aside", 2)];
@@ -309,14 +309,14 @@ fn unroutable_messages_wait_or_are_set_aside_as_the_route_says() {
         bridge.wait_for(|line| line["event"] == "route_failing" && line["route"] == "waits");
         assert_eq!(status(&setup)["routes"].as_array().unwrap().iter().find(|r| r["name"] == "waits").unwrap()["queue_messages"], 1);
         // Once a queue is bound, the waiting message arrives.
-        let application = Application::declare(&uri, &exchange).await;
+        let application = QueueConsumer::declare(&uri, &exchange).await;
         let received = application.receive(1).await;
         assert_eq!(received[0].ordinal(), 1);
     });
 }
 
 #[test]
-fn a_full_queue_closes_sessions_or_refuses_as_the_route_says() {
+fn a_full_queue_closes_sessions_or_refuses_as_configured() {
     let uri = SharedBroker::uri().unwrap();
     let hold = route("hold", &unique("full"), "x", "quota = \"1 MiB\"", "");
     let refuse = route("refuse", &unique("full"), "x", "quota = \"1 MiB\"\non_quota = \"refuse\"", "");
@@ -345,7 +345,7 @@ fn a_full_queue_closes_sessions_or_refuses_as_the_route_says() {
 
 /// If a removed route's queue still holds messages, the bridge logs that and forwards them when the route returns.
 #[test]
-fn messages_whose_route_is_gone_are_not_forgotten() {
+fn messages_of_a_removed_route_are_reported_and_kept() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("forsaken");
     let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "", ""))]);
@@ -366,7 +366,7 @@ fn messages_whose_route_is_gone_are_not_forgotten() {
     assert!(bridge.stop().success());
     std::fs::rename(&away, &there).unwrap();
     runtime().block_on(async {
-        let application = Application::declare(&uri, &exchange).await;
+        let application = QueueConsumer::declare(&uri, &exchange).await;
         let bridge = setup.start();
         assert_eq!(application.receive(1).await[0].body(), b"body 1");
         assert!(bridge.stop().success());

@@ -6,7 +6,7 @@ use test_support::projected_volume::ProjectedVolume;
 use test_support::sender::{deliver, message, runtime};
 use testkit::PrivateBroker;
 
-use crate::broker::{Application, unique};
+use crate::broker::{QueueConsumer, unique};
 
 const URI_FILE: &str = "uri_file = 'secret/login'";
 const OLD: &str = "old-s3cret";
@@ -55,7 +55,7 @@ fn assert_rotated_once(mut bridge: BridgeProcess) {
 fn amqp_0_9_1_keeps_its_login_while_the_file_is_unusable_and_then_follows_it() {
     let (broker, name, runtime) = (PrivateBroker::running().unwrap(), unique("rotated"), runtime());
     add_user(&broker, "bridge");
-    let application = runtime.block_on(Application::declare(&broker.uri(), &name));
+    let application = runtime.block_on(QueueConsumer::declare(&broker.uri(), &name));
     let proxy = testkit::Proxy::to(broker.port()).unwrap();
     let uri = |password: &str| format!("amqp://bridge:{password}@127.0.0.1:{}/%2f", proxy.port());
     let (_site, mut secret, bridge) = start("amqp091", URI_FILE, &route("orders", &name, "key", "", ""), &uri(OLD));
@@ -129,7 +129,7 @@ mod on_rabbitmq4 {
         ] {
             add_user(&broker, user);
             let name = unique("rotated");
-            let application = runtime.block_on(Application::declare(&broker.uri(), &name));
+            let application = runtime.block_on(QueueConsumer::declare(&broker.uri(), &name));
             let (_site, mut secret, bridge) =
                 start("amqp10", &keys, &route_to(&format!("/exchanges/{name}/key")), &old);
             deliver(bridge.address, &[message("orders", 1)]);

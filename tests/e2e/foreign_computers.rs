@@ -11,7 +11,7 @@ use test_support::sender::{RawConnection, deliver, message_to, runtime, source};
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
-use crate::forms::python;
+use crate::message_format::python;
 
 const WAREHOUSE: &str = "11111111-aaaa-4aaa-8aaa-111111111111";
 const BILLING: &str = "22222222-bbbb-4bbb-8bbb-222222222222";
@@ -151,7 +151,7 @@ fn addressed(machine: &str, destination: QueueField, ordinal: u32) -> UserMessag
 
 /// MS-MQQB 3.1.5.3: the initiator closes the session if the response has a different GUID or refuses the connection.
 #[test]
-fn the_handshake_is_answered_as_the_computer_that_was_called() {
+fn the_handshake_is_answered_as_the_addressed_computer() {
     let (_site, bridge) = three_queues_of_one_name();
     for (server, is_accepted) in [(WAREHOUSE, true), (BILLING, true), (ORDERS, false)] {
         let server: Guid = server.parse().unwrap();

@@ -10,8 +10,8 @@ use test_support::process::{RETURNING, Setup, return_route, route};
 use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
-use crate::broker::{Publisher, Received, unique};
-use crate::machine::Machine;
+use crate::broker::{Publisher, ReceivedDelivery, unique};
+use crate::machine::BlockingMachine;
 
 const REQUEST: &str = "6ab1a4bd-3d3c-4d3c-9b1a-ac1600d7c2bd";
 
@@ -64,14 +64,14 @@ fn encrypted(mut message: UserMessage) -> UserMessage {
     message
 }
 
-fn bytes_of(message: &Received, name: &str) -> Option<Vec<u8>> {
+fn bytes_of(message: &ReceivedDelivery, name: &str) -> Option<Vec<u8>> {
     match message.header(name)? {
         AMQPValue::ByteArray(bytes) => Some(bytes.as_slice().to_vec()),
         other => panic!("{name}: {other:?}"),
     }
 }
 
-fn names(message: &Received) -> Vec<String> {
+fn names(message: &ReceivedDelivery) -> Vec<String> {
     let headers = message.0.properties.headers().as_ref().unwrap();
     let foreign = headers.inner().keys().map(ToString::to_string).filter(|name| !name.starts_with("msmq-"));
     let mut names: Vec<_> = foreign.collect();
@@ -79,14 +79,14 @@ fn names(message: &Received) -> Vec<String> {
     names
 }
 
-fn take(uri: &str, queue: &str, count: usize) -> Vec<Received> {
+fn take(uri: &str, queue: &str, count: usize) -> Vec<ReceivedDelivery> {
     let mut taken = runtime().block_on(async { Publisher::connect(uri).await.take(queue, count).await });
-    taken.sort_by_key(Received::ordinal);
+    taken.sort_by_key(ReceivedDelivery::ordinal);
     taken
 }
 
 #[test]
-fn headers_in_the_extension_become_headers_and_nothing_that_is_wrong_with_them_stops_a_message() {
+fn extension_headers_are_unpacked_and_invalid_ones_do_not_block_a_message() {
     let uri = SharedBroker::uri().unwrap();
     let (queue, bystander) = (unique("unpacked"), unique("bystander"));
     runtime().block_on(async {
@@ -204,7 +204,7 @@ fn headers_go_back_into_the_extension_in_the_form_of_their_framework() {
         ("rebus", return_route(&rebus, r"DIRECT=OS:win01\private$\sales", "", "pack = \"rebus\"")),
     ];
     let setup = Setup::new(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
-    let machine = Machine::known_to(&setup, "win01");
+    let machine = BlockingMachine::known_to(&setup, "win01");
     let bridge = setup.start();
     let mut plain = message("orders", 2);
     plain.properties.extension = Bytes::new();

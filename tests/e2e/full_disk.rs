@@ -12,26 +12,26 @@ use test_support::process::{BridgeProcess, Setup, eventually_within, mqbridge, r
 use test_support::sender::runtime;
 use testkit::{PortBlock, Proxy, SharedBroker};
 
-use crate::broker::{Application, unique};
-use crate::copies::Copies;
-use crate::source::{Sending, Source};
+use crate::broker::{QueueConsumer, unique};
+use crate::duplicates::DuplicateTracker;
+use crate::simulated_sender::{SenderThread, SimulatedSender};
 use crate::volume::Volume;
 
 /// Maximum time without progress. Generous, because a debug build moves many megabytes alongside other tests.
-const STANDSTILL: Duration = Duration::from_secs(120);
+const NO_PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
 /// Overall timeout, even with progress.
-const LONGEST: Duration = Duration::from_mins(20);
+const OVERALL_TIMEOUT: Duration = Duration::from_mins(20);
 const VOLUME_MIB: u32 = 48;
 const BODY: usize = 32 << 10;
 /// Messages per sender. The two senders together send nearly twice the volume's capacity.
 const MESSAGES: u32 = 1_200;
 
 #[test]
-fn a_full_disk_costs_nothing_but_time() {
+fn a_full_disk_delays_messages_but_loses_none() {
     let uri = SharedBroker::uri().unwrap();
     let broker_port = port_of(&uri);
     let sink = unique("full");
-    runtime().block_on(async { drop(Application::declare(&uri, &sink).await) });
+    runtime().block_on(async { drop(QueueConsumer::declare(&uri, &sink).await) });
     let proxy = Proxy::refusing(broker_port).unwrap();
     let ports = PortBlock::claim().unwrap();
     let address: SocketAddr = format!("127.0.0.1:{}", ports.port(0)).parse().unwrap();
@@ -42,18 +42,19 @@ fn a_full_disk_costs_nothing_but_time() {
     let bridge = setup.start();
     let sources = [(0, "in"), (1, "other")].map(|(number, queue)| {
         let queue = format!(r"OS:bridge01\private$\{queue}");
-        Arc::new(Source::new(number, &queue, MESSAGES, Duration::ZERO).with_bodies_of(BODY))
+        Arc::new(SimulatedSender::new(number, &queue, MESSAGES, Duration::ZERO).with_bodies_of(BODY))
     });
 
     // The broker is unreachable, so the senders fill the disk.
-    let sending = Sending::start(&sources, address);
-    let measure = || Measures::of(&setup, &sources);
-    let while_it_moves = |what: &str, is_so: &dyn Fn(&Measures) -> bool| while_it_moves(what, &bridge, measure, is_so);
-    while_it_moves("the disk is full", &|_| bridge.log().iter().any(is_full));
+    let sending = SenderThread::start(&sources, address);
+    let measure = || ProgressSnapshot::of(&setup, &sources);
+    let wait_while_progressing =
+        |what: &str, is_so: &dyn Fn(&ProgressSnapshot) -> bool| wait_while_progressing(what, &bridge, measure, is_so);
+    wait_while_progressing("the disk is full", &|_| bridge.log().iter().any(is_full));
     wait_until_quiet(&sources);
     bridge.wait_for(|line| line["event"] == "session_closed" && line["level"] == "warn");
     sending.stop();
-    while_it_moves("their sessions are closed", &|_| status(&setup)["sessions"] == Value::Array(Vec::new()));
+    wait_while_progressing("their sessions are closed", &|_| status(&setup)["sessions"] == Value::Array(Vec::new()));
     let held = measure().waiting;
     let ordered = sources.each_ref().map(|source| source.told().ordered);
     assert!(ordered.iter().zip(&held).all(|(ordered, held)| u64::from(*ordered) <= *held), "{ordered:?} of {held:?}");
@@ -65,20 +66,20 @@ fn a_full_disk_costs_nothing_but_time() {
     let purge = ["queue", "purge", r"private$\other", "--yes", "--config", config.to_str().unwrap()];
     let purged = mqbridge(&purge).output().unwrap();
     assert!(purged.status.success(), "{}", String::from_utf8_lossy(&purged.stderr));
-    while_it_moves("what was purged is owed", &|now| now.owed >= held[1]);
+    wait_while_progressing("what was purged is owed", &|now| now.owed >= held[1]);
     // Fill all remaining space, as other programs on the same disk might.
     let others = volume.fill_up();
     eprintln!("full disk: {held:?} messages held, then {} bytes were taken by others", others.bytes());
     proxy.heal().unwrap();
-    while_it_moves("all that waited is forwarded", &|now| now.waiting == [0, 0]);
-    while_it_moves("all of it is owed", &|now| now.owed >= held[0] + held[1]);
+    wait_while_progressing("all that waited is forwarded", &|now| now.waiting == [0, 0]);
+    wait_while_progressing("all of it is owed", &|now| now.owed >= held[0] + held[1]);
     drop(others);
 
     // Fill the disk again. This time other files also take the space reserved for removals, and then release it.
     proxy.cut();
-    let sending = Sending::start(&sources, address);
+    let sending = SenderThread::start(&sources, address);
     let half = u64::from(MESSAGES) / 2;
-    while_it_moves("half of the rest has come", &|now| now.waiting.iter().sum::<u64>() > half);
+    wait_while_progressing("half of the rest has come", &|now| now.waiting.iter().sum::<u64>() > half);
     let others = volume.fill_up();
     wait_until_quiet(&sources);
     proxy.heal().unwrap();
@@ -86,10 +87,10 @@ fn a_full_disk_costs_nothing_but_time() {
     drop(others);
 
     // The bridge recovers without operator action.
-    let done = |_: &Measures| sources.iter().all(|source| source.is_done());
-    while_it_moves("both have been told of everything", &done);
+    let done = |_: &ProgressSnapshot| sources.iter().all(|source| source.is_done());
+    wait_while_progressing("both have been told of everything", &done);
     sending.stop();
-    while_it_moves("nothing waits", &|now| now.waiting == [0, 0]);
+    wait_while_progressing("nothing waits", &|now| now.waiting == [0, 0]);
     let told = sources.each_ref().map(|source| source.told());
     let arrived =
         arrived(&uri, &sink, &sources, told.iter().map(|told| told.finals.len()).sum::<usize>() - held[1] as usize);
@@ -111,7 +112,7 @@ fn a_full_disk_costs_nothing_but_time() {
 #[test]
 fn a_safe_route_goes_on_with_a_full_disk_while_the_broker_confirms() {
     let (uri, sink) = (SharedBroker::uri().unwrap(), unique("full"));
-    runtime().block_on(async { drop(Application::declare(&uri, &sink).await) });
+    runtime().block_on(async { drop(QueueConsumer::declare(&uri, &sink).await) });
     let ports = PortBlock::claim().unwrap();
     let address: SocketAddr = format!("127.0.0.1:{}", ports.port(0)).parse().unwrap();
     let route = route("in", &sink, "in", "transactional = true\nacknowledge = \"safe\"", "");
@@ -122,13 +123,14 @@ fn a_safe_route_goes_on_with_a_full_disk_while_the_broker_confirms() {
     bridge.wait_for_event("route_forwarding");
     proxy.stall();
     let _others = volume.fill_up();
-    let source = |number| Source::new(number, r"OS:bridge01\private$\in", 200, Duration::ZERO).with_bodies_of(BODY);
+    let source =
+        |number| SimulatedSender::new(number, r"OS:bridge01\private$\in", 200, Duration::ZERO).with_bodies_of(BODY);
     let sources = [0, 1].map(source).map(Arc::new);
-    let sending = Sending::start(&sources, address);
+    let sending = SenderThread::start(&sources, address);
     bridge.wait_for_event("messages_not_written");
     assert!(sources.iter().all(|source| source.told().ordered == 0), "nobody has them yet");
     proxy.heal().unwrap();
-    eventually_within(STANDSTILL, "both are told of everything", || {
+    eventually_within(NO_PROGRESS_TIMEOUT, "both are told of everything", || {
         sources.iter().all(|it| it.is_done()).then_some(())
     });
     sending.stop();
@@ -140,7 +142,7 @@ fn port_of(uri: &str) -> u16 {
     uri.rsplit_once(':').and_then(|(_, rest)| rest.split('/').next()?.parse().ok()).unwrap()
 }
 
-fn report(bridge: &BridgeProcess, held: &[u64; 2], told: &[crate::source::Told; 2]) {
+fn report(bridge: &BridgeProcess, held: &[u64; 2], told: &[crate::simulated_sender::ReceivedAcks; 2]) {
     let log = bridge.log();
     let count = |event: &str| log.iter().filter(|line| line["event"] == event).count();
     let [first, second] = told;
@@ -159,21 +161,21 @@ fn report(bridge: &BridgeProcess, held: &[u64; 2], told: &[crate::source::Told; 
 }
 
 /// Returns the numbers of each source's published messages in order, without duplicates.
-fn arrived(uri: &str, sink: &str, sources: &[Arc<Source>; 2], count: usize) -> BTreeMap<String, Vec<u32>> {
+fn arrived(uri: &str, sink: &str, sources: &[Arc<SimulatedSender>; 2], count: usize) -> BTreeMap<String, Vec<u32>> {
     let mut arrived: BTreeMap<String, Vec<u32>> = sources.iter().map(|it| (it.guid.to_string(), Vec::new())).collect();
     let received = runtime().block_on(async {
         let mut received = Vec::new();
-        let application = Application::declare(uri, sink).await;
+        let application = QueueConsumer::declare(uri, sink).await;
         // Count distinct IDs, because a marked message can be a first arrival if the original was lost with a
         // connection.
-        let all = |received: &[crate::broker::Received]| {
+        let all = |received: &[crate::broker::ReceivedDelivery]| {
             received.len() >= count
-                && received.iter().map(crate::broker::Received::id).collect::<BTreeSet<_>>().len() >= count
+                && received.iter().map(crate::broker::ReceivedDelivery::id).collect::<BTreeSet<_>>().len() >= count
         };
         application.receive_until(|received| all(received) || received.len() >= 2 * count, &mut received).await;
         received
     });
-    let mut copies = Copies::default();
+    let mut copies = DuplicateTracker::default();
     for message in received {
         let id = message.id();
         let of_source = arrived.get_mut(id.rsplit_once('\\').unwrap().0).expect("one of the sources");
@@ -192,7 +194,7 @@ fn is_full(line: &Value) -> bool {
 
 /// A snapshot of the counters that show progress.
 #[derive(Debug, PartialEq, Eq)]
-struct Measures {
+struct ProgressSnapshot {
     /// The queue depth of each route.
     waiting: [u64; 2],
     owed: u64,
@@ -200,8 +202,8 @@ struct Measures {
     finals: [usize; 2],
 }
 
-impl Measures {
-    fn of(setup: &Setup, sources: &[Arc<Source>; 2]) -> Self {
+impl ProgressSnapshot {
+    fn of(setup: &Setup, sources: &[Arc<SimulatedSender>; 2]) -> Self {
         let report = status(setup);
         let told = sources.each_ref().map(|source| source.told());
         Self {
@@ -214,22 +216,26 @@ impl Measures {
 }
 
 /// Waits for a condition as long as the counters show progress.
-fn while_it_moves(
+fn wait_while_progressing(
     what: &str,
     bridge: &BridgeProcess,
-    measure: impl Fn() -> Measures,
-    is_so: impl Fn(&Measures) -> bool,
+    measure: impl Fn() -> ProgressSnapshot,
+    is_so: impl Fn(&ProgressSnapshot) -> bool,
 ) {
     let last = || {
         let log = bridge.log();
         let lines: Vec<_> = log[log.len().saturating_sub(30)..].iter().map(ToString::to_string).collect();
         lines.join("\n")
     };
-    let end = Instant::now() + LONGEST;
+    let end = Instant::now() + OVERALL_TIMEOUT;
     let (mut measured, mut moved) = (measure(), Instant::now());
     while !is_so(&measured) {
-        assert!(moved.elapsed() < STANDSTILL, "nothing has moved for {STANDSTILL:?}: {what}; {measured:?}\n{}", last());
-        assert!(Instant::now() < end, "not in {LONGEST:?}: {what}; {measured:?}\n{}", last());
+        assert!(
+            moved.elapsed() < NO_PROGRESS_TIMEOUT,
+            "nothing has moved for {NO_PROGRESS_TIMEOUT:?}: {what}; {measured:?}\n{}",
+            last()
+        );
+        assert!(Instant::now() < end, "not in {OVERALL_TIMEOUT:?}: {what}; {measured:?}\n{}", last());
         // Poll slowly, because each measurement starts a process.
         std::thread::sleep(Duration::from_millis(500));
         let now = measure();
@@ -240,10 +246,10 @@ fn while_it_moves(
 }
 
 /// Waits until no source has received a new order acknowledgment for two seconds.
-fn wait_until_quiet(sources: &[Arc<Source>; 2]) {
+fn wait_until_quiet(sources: &[Arc<SimulatedSender>; 2]) {
     let ordered = || sources.each_ref().map(|source| source.told().ordered);
     let (mut last, mut quiet) = (ordered(), 0);
-    eventually_within(LONGEST, "no more is taken", || {
+    eventually_within(OVERALL_TIMEOUT, "no more is taken", || {
         std::thread::sleep(Duration::from_millis(150));
         (last, quiet) = if ordered() == last { (last, quiet + 1) } else { (ordered(), 0) };
         (quiet == 10).then_some(())

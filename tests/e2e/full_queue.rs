@@ -10,17 +10,17 @@ use test_support::process::{Setup, route, status, until};
 use test_support::sender::runtime;
 use testkit::SharedBroker;
 
-use crate::broker::{Application, Publisher, Received, declare_durable, unique};
-use crate::source::{Manner, Sending, Source};
+use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, declare_durable, unique};
+use crate::simulated_sender::{SendMode, SenderThread, SimulatedSender};
 
 const MESSAGES: u32 = 200;
 
 /// Returns the first arrivals in the limited queue, and the number of copies in the healthy one.
-fn forward_through_a_full_queue(manner: Manner) -> (Vec<u32>, u32) {
+fn forward_through_a_full_queue(manner: SendMode) -> (Vec<u32>, u32) {
     let (uri, runtime) = (SharedBroker::uri().unwrap(), runtime());
     let (exchange, limited) = (unique("healthy"), unique("limited"));
     let client = runtime.block_on(async {
-        Application::declare(&uri, &exchange).await;
+        QueueConsumer::declare(&uri, &exchange).await;
         let client = Publisher::connect(&uri).await;
         let overflow = AMQPValue::LongString("reject-publish".into());
         declare_durable(
@@ -37,19 +37,20 @@ fn forward_through_a_full_queue(manner: Manner) -> (Vec<u32>, u32) {
             .unwrap();
         client
     });
-    let from = format!("transactional = {}", manner != Manner::Recoverable);
+    let from = format!("transactional = {}", manner != SendMode::Recoverable);
     let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "x", &from, ""))]);
     let bridge = setup.start();
     bridge.wait_for_event("connector_up");
-    let source = Source::new(1, r"OS:bridge01\private$\orders", MESSAGES, Duration::ZERO).sending(manner, false);
-    let sending = Sending::start(&[Arc::new(source)], bridge.address);
+    let source =
+        SimulatedSender::new(1, r"OS:bridge01\private$\orders", MESSAGES, Duration::ZERO).sending(manner, false);
+    let sending = SenderThread::start(&[Arc::new(source)], bridge.address);
     until("the queue is full", || runtime.block_on(client.depth(&limited)) >= 5);
     let (mut seen, mut arrivals) = (HashSet::new(), Vec::new());
     until("all have arrived", || {
         // Free up space while the bridge publishes. The queue fills again between the rounds.
         for _ in 0..40 {
             let get = client.channel.basic_get(limited.as_str().into(), BasicGetOptions { no_ack: true });
-            let ordinal = runtime.block_on(get).unwrap().map(|message| Received(message.delivery).ordinal());
+            let ordinal = runtime.block_on(get).unwrap().map(|message| ReceivedDelivery(message.delivery).ordinal());
             arrivals.extend(ordinal.filter(|ordinal| seen.insert(*ordinal)));
         }
         arrivals.len() == MESSAGES as usize
@@ -63,13 +64,13 @@ fn forward_through_a_full_queue(manner: Manner) -> (Vec<u32>, u32) {
 
 #[test]
 fn transactional_messages_keep_their_order() {
-    let (arrivals, copies) = forward_through_a_full_queue(Manner::NamesPrevious);
+    let (arrivals, copies) = forward_through_a_full_queue(SendMode::NamesPrevious);
     assert_eq!(arrivals, (1..=MESSAGES).collect::<Vec<_>>());
     assert!(copies <= 2 * MESSAGES, "{copies}");
 }
 
 #[test]
 fn the_healthy_queue_gets_few_copies() {
-    let (_, copies) = forward_through_a_full_queue(Manner::Recoverable);
+    let (_, copies) = forward_through_a_full_queue(SendMode::Recoverable);
     assert!(copies <= 4 * MESSAGES, "{copies}");
 }

@@ -60,13 +60,13 @@ fn assert_output(mut command: Command, code: i32, words: &[&str]) -> String {
     text
 }
 
-struct Pod {
+struct SimulatedPod {
     root: tempfile::TempDir,
     config: ProjectedVolume,
     secret: ProjectedVolume,
 }
 
-impl Pod {
+impl SimulatedPod {
     /// Creates the config map and the secret, readable by the current user.
     fn unprivileged() -> Self {
         let root = tempfile::tempdir().unwrap();
@@ -181,7 +181,7 @@ impl Pod {
 
 #[test]
 fn the_manifest_agrees_with_its_configuration() {
-    let pod = Pod::unprivileged();
+    let pod = SimulatedPod::unprivileged();
     let text = assert_output(pod.command_as_caller(&["check"]), 0, &["orders"]);
     assert!(!text.contains("warning"), "{text}");
     let settings = Settings::load(&pod.config_file(), |_| None).unwrap();
@@ -223,7 +223,7 @@ fn the_manifest_agrees_with_its_configuration() {
 
 #[test]
 fn the_probes_answer_and_only_readiness_needs_the_broker() {
-    let Some(mut pod) = Pod::new() else { return };
+    let Some(mut pod) = SimulatedPod::new() else { return };
     pod.run_init_container();
     let bridge = BridgeProcess::follow(pod.main_container());
     let listening = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
@@ -243,13 +243,13 @@ fn the_probes_answer_and_only_readiness_needs_the_broker() {
 
 #[test]
 fn the_second_start_repairs_what_fs_group_changed() {
-    let Some(mut pod) = Pod::new() else { return };
+    let Some(mut pod) = SimulatedPod::new() else { return };
     pod.run_init_container();
     assert!(pod.run_once("modes_repaired").is_empty());
     assert_output(pod.command(&["key", "new-cert"]), 0, &[]);
     // A key that root creates must belong to the bridge's user, although the directory does not.
     assert_output(pod.command_as_caller(&["key", "rotate"]), 0, &[]);
-    let mut new_key = Pod::as_user("./mqbridge");
+    let mut new_key = SimulatedPod::as_user("./mqbridge");
     new_key.args(["key", "new"]).arg(pod.state("named.pem"));
     assert_output(new_key, 0, &[]);
     pod.add_to_config(&format!("[keys]\nformer_key_files = ['{STATE}/named.pem']"));
@@ -287,7 +287,7 @@ fn the_second_start_repairs_what_fs_group_changed() {
 
 #[test]
 fn init_repairs_only_what_belongs_to_the_bridge() {
-    let Some(pod) = Pod::new() else { return };
+    let Some(pod) = SimulatedPod::new() else { return };
     chown(pod.path(STATE), Some(USER), None).unwrap();
     set_mode(&pod.path(STATE), 0o700);
     pod.run_init_container();
@@ -310,7 +310,7 @@ fn init_repairs_only_what_belongs_to_the_bridge() {
 
 #[test]
 fn a_key_that_all_users_could_read_is_repaired_with_a_warning() {
-    let Some(pod) = Pod::new() else { return };
+    let Some(pod) = SimulatedPod::new() else { return };
     pod.run_init_container();
     set_mode(&pod.state("qm.pem"), 0o644);
     assert_output(pod.command(&["check"]), 78, &["has mode 0644", "chmod 600"]);
@@ -321,7 +321,7 @@ fn a_key_that_all_users_could_read_is_repaired_with_a_warning() {
 
 #[test]
 fn a_repair_that_fails_is_logged() {
-    let Some(pod) = Pod::new() else { return };
+    let Some(pod) = SimulatedPod::new() else { return };
     let Some(volume) = Volume::in_memory(&pod.path(STATE), 64) else { return };
     pod.apply_fs_group();
     pod.run_init_container();
@@ -332,7 +332,7 @@ fn a_repair_that_fails_is_logged() {
 
 #[test]
 fn the_init_container_does_not_hide_a_lost_store() {
-    let Some(pod) = Pod::new() else { return };
+    let Some(pod) = SimulatedPod::new() else { return };
     pod.run_init_container();
     fs::remove_file(pod.state("store.redb")).unwrap();
     pod.run_init_container();
@@ -341,7 +341,7 @@ fn the_init_container_does_not_hide_a_lost_store() {
 
 #[test]
 fn every_kind_of_secret_may_belong_to_root_and_be_readable_by_the_group() {
-    let Some(mut pod) = Pod::new() else { return };
+    let Some(mut pod) = SimulatedPod::new() else { return };
     pod.add_to_config(&format!(
         "[keys]\nprivate_key_file = '{SECRET}/own.pem'\nformer_key_files = ['{SECRET}/former.pem']\n\
          aes.private_key_file = '{SECRET}/aes.pem'\n\

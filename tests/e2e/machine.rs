@@ -7,15 +7,15 @@ use test_support::machine;
 use test_support::process::Setup;
 use tokio::runtime::Runtime;
 
-pub(crate) struct Machine {
+pub(crate) struct BlockingMachine {
     runtime: Runtime,
-    peer: machine::Machine,
+    peer: machine::FakeQueueManager,
 }
 
-impl Machine {
+impl BlockingMachine {
     pub(crate) fn new(name: &str) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        Self { runtime, peer: machine::Machine::new(name) }
+        Self { runtime, peer: machine::FakeQueueManager::new(name) }
     }
 
     /// A machine that is on, and that the bridge of `setup` knows.

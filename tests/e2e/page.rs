@@ -2,15 +2,15 @@
 
 mod labels;
 mod live;
-mod stage;
+mod mock_server;
 
 use serde_json::Value;
 use test_support::process::eventually;
 use testkit::{Browser, Screen, require};
 
-use stage::{HOSTILE, Scene, Stage};
+use mock_server::{HOSTILE, MockStatusServer, StatusScenario};
 
-const DESK: Screen = Screen { width: 1280, height: 800, scale: 1.0, dark: false };
+const DESKTOP: Screen = Screen { width: 1280, height: 800, scale: 1.0, dark: false };
 const LAPTOP: Screen = Screen { width: 1000, height: 700, scale: 1.0, dark: false };
 const TABLET: Screen = Screen { width: 800, height: 1000, scale: 1.0, dark: false };
 const PHONE: Screen = Screen { width: 390, height: 844, scale: 1.0, dark: true };
@@ -33,18 +33,18 @@ fn text(browser: &mut Browser, selector: &str) -> String {
 
 /// If `MQBRIDGE_SCREENSHOT` is set, the screenshot for the manual is written to that path.
 #[test]
-fn it_fits_a_phone_a_desk_and_a_wall() {
+fn the_page_fits_all_screen_sizes() {
     let Some(mut browser) = browser() else { return };
-    let stage = Stage::open(Scene::Night);
+    let stage = MockStatusServer::open(StatusScenario::Night);
     let url = format!("http://{}/", stage.address);
-    browser.open(&url, DESK).unwrap();
+    browser.open(&url, DESKTOP).unwrap();
     wait(
         &mut browser,
         "document.querySelectorAll('#routes tbody tr').length >= 5 && document.querySelectorAll('#set-aside tbody tr').length === 5",
     );
     // Rates appear only once the page has seen some traffic.
     wait(&mut browser, "document.querySelector('#figures .number').innerText !== '–'");
-    for screen in [PHONE, TABLET, LAPTOP, DESK, WALL] {
+    for screen in [PHONE, TABLET, LAPTOP, DESKTOP, WALL] {
         browser.resize(screen).unwrap();
         let overflow = browser.evaluate("document.documentElement.scrollWidth - innerWidth").unwrap();
         assert!(overflow.as_i64().unwrap() <= 0, "{screen:?}: {overflow} pixels wider than the screen");
@@ -66,20 +66,20 @@ fn it_fits_a_phone_a_desk_and_a_wall() {
     assert!(text(&mut browser, "#figures").contains(" total"));
     assert_eq!(browser.complaints(), [""; 0]);
     if let Some(path) = std::env::var_os("MQBRIDGE_SCREENSHOT") {
-        browser.resize(DESK).unwrap();
+        browser.resize(DESKTOP).unwrap();
         // Crop the screenshot after the first set-aside queue.
         let bottom =
             "Math.ceil(document.querySelector('#set-aside .queue').getBoundingClientRect().bottom + scrollY + 16)";
         let height = browser.evaluate(bottom).unwrap().as_u64().unwrap();
-        std::fs::write(path, browser.picture(DESK.width, u32::try_from(height).unwrap()).unwrap()).unwrap();
+        std::fs::write(path, browser.picture(DESKTOP.width, u32::try_from(height).unwrap()).unwrap()).unwrap();
     }
 }
 
 #[test]
 fn a_long_list_of_problems_is_shown_in_full_on_request() {
     let Some(mut browser) = browser() else { return };
-    let stage = Stage::open(Scene::Crowded);
-    browser.open(&format!("http://{}/", stage.address), DESK).unwrap();
+    let stage = MockStatusServer::open(StatusScenario::Crowded);
+    browser.open(&format!("http://{}/", stage.address), DESKTOP).unwrap();
     wait(&mut browser, "document.querySelectorAll('#attention li').length === 12");
     assert_eq!(text(&mut browser, "#attention button"), "Show all 20");
     browser.evaluate("document.querySelector('#attention button').click() ?? true").unwrap();
@@ -87,10 +87,10 @@ fn a_long_list_of_problems_is_shown_in_full_on_request() {
 }
 
 #[test]
-fn what_strangers_wrote_is_shown_as_text() {
+fn untrusted_text_is_escaped() {
     let Some(mut browser) = browser() else { return };
-    let stage = Stage::open(Scene::Hostile);
-    browser.open(&format!("http://{}/", stage.address), DESK).unwrap();
+    let stage = MockStatusServer::open(StatusScenario::Hostile);
+    browser.open(&format!("http://{}/", stage.address), DESKTOP).unwrap();
     wait(
         &mut browser,
         "document.querySelectorAll('#routes tbody tr').length >= 5 && document.querySelectorAll('#set-aside pre').length === 1",
@@ -119,15 +119,15 @@ fn what_strangers_wrote_is_shown_as_text() {
 }
 
 #[test]
-fn what_cannot_be_shown_once_neither_stops_the_page_nor_leaves_what_was_there_before() {
+fn a_rendering_failure_neither_stops_the_page_nor_leaves_stale_content() {
     let Some(mut browser) = browser() else { return };
-    let stage = Stage::open(Scene::Garbled);
+    let stage = MockStatusServer::open(StatusScenario::Garbled);
     browser.hurry(10);
-    browser.open(&format!("http://{}/", stage.address), DESK).unwrap();
+    browser.open(&format!("http://{}/", stage.address), DESKTOP).unwrap();
     eventually("it can't be drawn", || (!browser.complaints().is_empty()).then_some(()));
-    stage.change(Scene::Night);
+    stage.change(StatusScenario::Night);
     wait(&mut browser, "document.querySelectorAll('#set-aside tbody tr').length === 5");
-    stage.change(Scene::Unreadable);
+    stage.change(StatusScenario::Unreadable);
     wait(&mut browser, "document.querySelector('#set-aside .queue').innerText.includes('the disk is gone')");
     let shown = text(&mut browser, "#set-aside .queue");
     assert!(shown.contains("4 messages") && !shown.contains("PRECONDITION_FAILED"), "{shown}");

@@ -20,35 +20,35 @@ use serde_json::Value;
 use test_support::process::{BridgeProcess, mqbridge, until};
 use testkit::{PortBlock, SharedBroker};
 
-use self::fault::{ECHO, FAULTS, Fault, SILENCE};
+use self::fault::{ECHO, FAULTS, InjectedFault, SILENCE};
 use self::message::{BRIDGE_KEY, USER, USER_CERTIFICATE};
 use self::powershell::{PowerShell, value};
-use self::queue_manager::QueueManager;
+use self::queue_manager::FakeQueueManager;
 use crate::broker::unique;
 
 const PUBLIC_QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
 
-struct Pilot {
+struct PilotFixture {
     bridge: Option<BridgeProcess>,
     shell: PowerShell,
-    windows: QueueManager,
+    windows: FakeQueueManager,
     address: SocketAddr,
     /// The first two arguments of each `pktmon` call.
     pktmon: Vec<String>,
     _ports: PortBlock,
 }
 
-struct Outcome {
+struct PilotResult {
     code: i32,
     said: String,
     rows: Vec<Value>,
 }
 
-impl Pilot {
+impl PilotFixture {
     fn without_bridge() -> Option<Self> {
         let (shell, ports) = (PowerShell::new()?, PortBlock::claim().unwrap());
         let address = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
-        let windows = QueueManager::start(address);
+        let windows = FakeQueueManager::start(address);
         Some(Self { bridge: None, shell, windows, address, pktmon: Vec::new(), _ports: ports })
     }
 
@@ -87,7 +87,7 @@ impl Pilot {
         Some(pilot)
     }
 
-    fn run(&mut self, arguments: &str) -> Outcome {
+    fn run(&mut self, arguments: &str) -> PilotResult {
         let (code, said) = self.shell.run(&format!("pilot.ps1 {arguments}"), |call, body| {
             let text = call["name"].as_str().unwrap();
             match call["call"].as_str().unwrap() {
@@ -106,11 +106,11 @@ impl Pilot {
         let report: Value = serde_json::from_slice(&fs::read(self.shell.file("pilot-report.json")).unwrap()).unwrap();
         let rows = report["rows"].as_array().unwrap().clone();
         assert_eq!(rows.len(), FAULTS.len() + 1);
-        Outcome { code, said, rows }
+        PilotResult { code, said, rows }
     }
 }
 
-impl Outcome {
+impl PilotResult {
     fn with(&self, result: &str) -> Vec<&str> {
         self.rows.iter().filter(|row| row["result"] == result).map(|row| row["what"].as_str().unwrap()).collect()
     }
@@ -118,7 +118,7 @@ impl Outcome {
 
 #[test]
 fn every_row_passes() {
-    let Some(mut pilot) = Pilot::new() else { return };
+    let Some(mut pilot) = PilotFixture::new() else { return };
     let outcome = pilot.run(&format!("-Bridge bridge01 -PublicQueue {PUBLIC_QUEUE} -Capture"));
     assert_eq!(outcome.code, 0);
     assert!(outcome.said.contains("33 ok, 0 failed, 0 skipped"));
@@ -140,7 +140,7 @@ fn every_row_passes() {
 
 #[test]
 fn a_domain_user_gets_the_commands_that_make_the_signed_rows_pass() {
-    let Some(mut pilot) = Pilot::with_users("") else { return };
+    let Some(mut pilot) = PilotFixture::with_users("") else { return };
     let signed: Vec<_> = FAULTS.iter().map(|fault| fault.0).filter(|row| row.starts_with("signed with")).collect();
     let arguments = "-Bridge bridge01 -SkipRestart -Skip 'body*'";
     let outcome = pilot.run(&format!("{arguments} -CertificateAdded"));
@@ -164,8 +164,8 @@ fn a_domain_user_gets_the_commands_that_make_the_signed_rows_pass() {
 
 #[test]
 fn a_hash_that_windows_has_switched_off_is_skipped() {
-    let Some(mut pilot) = Pilot::new() else { return };
-    let refusal = Fault::Error("CorruptedSecurityData");
+    let Some(mut pilot) = PilotFixture::new() else { return };
+    let refusal = InjectedFault::Error("CorruptedSecurityData");
     pilot.windows.faults = [("signed with SHA-512", refusal), ("signed with MD5", refusal)].into();
     let outcome = pilot.run("-Bridge bridge01 -SkipRestart -Skip 'body*'");
     assert_eq!(outcome.with("failed"), ["signed with SHA-512"]);
@@ -174,8 +174,8 @@ fn a_hash_that_windows_has_switched_off_is_skipped() {
 
 #[test]
 fn a_machine_that_drops_its_own_ids_is_recognized() {
-    let Some(mut pilot) = Pilot::new() else { return };
-    pilot.windows.faults = FAULTS[1..].iter().map(|(row, ..)| (*row, Fault::Lost(&[ECHO]))).collect();
+    let Some(mut pilot) = PilotFixture::new() else { return };
+    pilot.windows.faults = FAULTS[1..].iter().map(|(row, ..)| (*row, InjectedFault::Lost(&[ECHO]))).collect();
     let outcome = pilot.run("-Bridge bridge01");
     assert_eq!((outcome.with("ok"), outcome.with("failed").len()), (vec!["connection", FAULTS[0].0], 2));
     assert_eq!(outcome.said.matches(r#"message_id = "new""#).count(), 2);
@@ -185,7 +185,7 @@ fn a_machine_that_drops_its_own_ids_is_recognized() {
 #[test]
 fn a_fault_shows_in_its_own_row_with_its_cause() {
     for first in 0..2 {
-        let Some(mut pilot) = Pilot::new() else { return };
+        let Some(mut pilot) = PilotFixture::new() else { return };
         let faults = || FAULTS.into_iter().skip(first).step_by(2);
         pilot.windows.faults = faults().map(|(row, fault, ..)| (row, fault)).collect();
         let outcome = pilot.run(&format!("-Bridge bridge01 -PublicQueue {PUBLIC_QUEUE}"));
@@ -202,14 +202,14 @@ fn a_fault_shows_in_its_own_row_with_its_cause() {
 
 #[test]
 fn without_a_connection_nothing_is_sent() {
-    let Some(mut pilot) = Pilot::without_bridge() else { return };
+    let Some(mut pilot) = PilotFixture::without_bridge() else { return };
     let outcome = pilot.run("-Bridge bridge01");
     assert_eq!((outcome.code, outcome.with("failed"), pilot.windows.sent.len()), (1, vec!["connection"], 0));
 }
 
 #[test]
-fn without_a_way_back_the_pilot_gives_up_after_two_rows() {
-    let Some(mut pilot) = Pilot::new() else { return };
+fn without_a_return_path_the_pilot_aborts_after_two_rows() {
+    let Some(mut pilot) = PilotFixture::new() else { return };
     pilot.windows.faults = FAULTS.map(|(row, ..)| (row, SILENCE)).into();
     let outcome = pilot.run("-Bridge bridge01");
     assert_eq!((outcome.code, outcome.with("failed").len(), pilot.windows.sent.len()), (1, 2, 2));
@@ -217,7 +217,7 @@ fn without_a_way_back_the_pilot_gives_up_after_two_rows() {
 
 #[test]
 fn rows_that_an_ordinary_user_cannot_run_are_skipped() {
-    let Some(mut pilot) = Pilot::new() else { return };
+    let Some(mut pilot) = PilotFixture::new() else { return };
     pilot.windows.is_privileged = false;
     let outcome = pilot.run("-Bridge 127.0.0.1 -SkipRestart -Skip 'body*, 20*'");
     let skipped = ["=OS", "20", "body", "journal", "dead letter", "signed", "encrypted", "empty state"];
@@ -228,7 +228,7 @@ fn rows_that_an_ordinary_user_cannot_run_are_skipped() {
 /// The Windows CI workflow runs the pilot this way, without a bridge.
 #[test]
 fn the_example_receiver_answers_the_pilot() {
-    let Some(mut pilot) = Pilot::without_bridge() else { return };
+    let Some(mut pilot) = PilotFixture::without_bridge() else { return };
     let words = [&pilot.address.to_string(), "--echo", r"private$\pilot"].map(str::to_owned);
     let arguments = receiver::parse(words.into_iter()).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -3,7 +3,7 @@
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;
 use test_support::process::{RETURNING, Setup, return_route, status, until};
-use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
+use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::sender::runtime;
 use testkit::SharedBroker;
 
@@ -26,7 +26,7 @@ fn prefetch_is_bounded_in_bytes() {
             publisher.publish(&queue, BasicProperties::default(), &body).await;
         }
     });
-    let receiver = Receiver::start(OrderAcks::AtOnce);
+    let receiver = ReferenceReceiver::start(OrderAckMode::AtOnce);
     let route = return_route(&queue, DESTINATION, "", "delivery = 'recoverable'");
     let setup = Setup::new(&uri, RETURNING, &[("back", &route)]);
     std::fs::write(setup.path().join("directory.toml"), receiver.directory()).unwrap();
@@ -55,7 +55,7 @@ fn large_messages_keep_their_order_when_a_blocked_route_returns_them() {
             publisher.publish(&queue, BasicProperties::default(), &body).await;
         }
     });
-    let mut receiver = Receiver::start(OrderAcks::AtOnce);
+    let mut receiver = ReferenceReceiver::start(OrderAckMode::AtOnce);
     receiver.switch_off();
     let route =
         return_route(&queue, DESTINATION, "settle_after = '3s'", "delivery = 'transactional'\nquota = '16 MiB'");

@@ -13,13 +13,13 @@ use test_support::process::{NO_BROKER, Setup, eventually, mqbridge, route};
 use test_support::sender::runtime;
 use testkit::{PortBlock, SharedBroker};
 
-use crate::broker::{Application, Received, unique};
-use crate::copies::Copies;
-use crate::source::{Sending, Source, Told};
+use crate::broker::{QueueConsumer, ReceivedDelivery, unique};
+use crate::duplicates::DuplicateTracker;
+use crate::simulated_sender::{ReceivedAcks, SenderThread, SimulatedSender};
 use crate::volume::Volume;
 
 #[test]
-fn a_bridge_does_not_start_on_a_directory_that_it_can_t_write_to_and_says_so() {
+fn startup_fails_with_a_clear_error_on_a_read_only_state_directory() {
     for has_run_before in [false, true] {
         let setup = Setup::new(NO_BROKER, "", &[("in", &route("in", "in", "in", "", ""))]);
         let state = setup.path().join("state");
@@ -65,7 +65,7 @@ const MESSAGES: u32 = 400;
 fn a_volume_that_becomes_read_only_under_a_bridge_loses_nothing_that_was_acknowledged() {
     let uri = SharedBroker::uri().unwrap();
     let sink = unique("read-only");
-    runtime().block_on(async { drop(Application::declare(&uri, &sink).await) });
+    runtime().block_on(async { drop(QueueConsumer::declare(&uri, &sink).await) });
     let ports = PortBlock::claim().unwrap();
     let address: SocketAddr = ([127, 0, 0, 1], ports.port(0)).into();
     let in_route = route("in", &sink, "in", "transactional = true", "");
@@ -74,9 +74,9 @@ fn a_volume_that_becomes_read_only_under_a_bridge_loses_nothing_that_was_acknowl
         return;
     };
     let bridge = setup.start();
-    let source = Arc::new(Source::new(0, r"OS:bridge01\private$\in", MESSAGES, Duration::from_millis(5)));
+    let source = Arc::new(SimulatedSender::new(0, r"OS:bridge01\private$\in", MESSAGES, Duration::from_millis(5)));
     source.allow(MESSAGES / 2);
-    let sending = Sending::start(&[Arc::clone(&source)], address);
+    let sending = SenderThread::start(&[Arc::clone(&source)], address);
     eventually("some are acknowledged", || (source.told().ordered > MESSAGES / 8).then_some(()));
 
     volume.break_down();
@@ -87,7 +87,7 @@ fn a_volume_that_becomes_read_only_under_a_bridge_loses_nothing_that_was_acknowl
     bridge.wait_for(|line| line["event"] == "session_closed" && line["level"] == "warn");
     // Acknowledgments in transit still arrive, then they stop. A working bridge would acknowledge everything in this
     // time.
-    let what = |told: &Told| (told.ordered, told.finals.len());
+    let what = |told: &ReceivedAcks| (told.ordered, told.finals.len());
     let (mut after, mut since) = (source.told(), Instant::now());
     eventually("nothing more is acknowledged", || {
         let now = source.told();
@@ -106,11 +106,11 @@ fn a_volume_that_becomes_read_only_under_a_bridge_loses_nothing_that_was_acknowl
     assert!(told.finals.values().all(|class| *class == MessageClass::ACK_RECEIVE));
     let received = runtime().block_on(async {
         let mut received = Vec::new();
-        let all = |received: &[Received]| received.last().is_some_and(|it| it.ordinal() == MESSAGES);
-        Application::declare(&uri, &sink).await.receive_until(all, &mut received).await;
+        let all = |received: &[ReceivedDelivery]| received.last().is_some_and(|it| it.ordinal() == MESSAGES);
+        QueueConsumer::declare(&uri, &sink).await.receive_until(all, &mut received).await;
         received
     });
-    let (mut expected, mut copies) = (1, Copies::default());
+    let (mut expected, mut copies) = (1, DuplicateTracker::default());
     for message in &received {
         copies.add(message);
         if message.ordinal() >= expected {

@@ -10,7 +10,7 @@ use test_support::process::{Setup, TIMEOUT, mqbridge, route, status, until};
 use test_support::sender::{deliver, encoded, message, runtime};
 use testkit::{BrokerOptions, PrivateBroker, SharedBroker};
 
-use crate::broker::{Application, Received, unique};
+use crate::broker::{QueueConsumer, ReceivedDelivery, unique};
 
 fn setup(uri: &str, exchange: &str, refused: &str) -> Setup {
     let on_failure = format!("[on_failure]\nrefused = \"exchange:{refused}\"");
@@ -42,8 +42,8 @@ fn listed(broker: &PrivateBroker) -> String {
     answer.split_once("\r\n\r\n").unwrap().1.to_owned()
 }
 
-fn ordinals(received: &[Received]) -> Vec<u32> {
-    received.iter().map(Received::ordinal).collect()
+fn ordinals(received: &[ReceivedDelivery]) -> Vec<u32> {
+    received.iter().map(ReceivedDelivery::ordinal).collect()
 }
 
 #[test]
@@ -55,8 +55,8 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
     broker.rabbitmqctl(&["eval", limit]).unwrap();
     let (uri, runtime) = (broker.uri(), runtime());
     let refused = runtime.block_on(async {
-        Application::declare(&uri, "orders").await.unbind().await;
-        Application::declare(&uri, "refused").await
+        QueueConsumer::declare(&uri, "orders").await.unbind().await;
+        QueueConsumer::declare(&uri, "refused").await
     });
     let setup = setup(&uri, "orders", "refused");
     let bridge = setup.start();
@@ -74,8 +74,8 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
     assert_eq!(first.text("msmq-refused-route").unwrap(), "orders");
     assert!(first.text("msmq-refused-reason").unwrap().contains("NO_ROUTE"));
 
-    let orders = runtime.block_on(Application::declare(&uri, "orders"));
-    let bodies: Vec<_> = packets.iter().map(Received::body).collect();
+    let orders = runtime.block_on(QueueConsumer::declare(&uri, "orders"));
+    let bodies: Vec<_> = packets.iter().map(ReceivedDelivery::body).collect();
     let raw = bodies.concat();
     for (file, why) in [
         (&raw[..raw.len() - 1], "message 100 is not a complete"),
@@ -109,7 +109,7 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
 fn a_missing_exchange_is_reported_and_does_not_disturb_the_good_messages() {
     let (uri, runtime) = (SharedBroker::uri().unwrap(), runtime());
     let (exchange, missing) = (unique("good"), unique("missing"));
-    let orders = runtime.block_on(Application::declare(&uri, &exchange));
+    let orders = runtime.block_on(QueueConsumer::declare(&uri, &exchange));
     let setup = setup(&uri, &exchange, &missing);
     let (is_fine, said) = command(&setup, &["check", "--online"]);
     assert!(!is_fine && said.contains(&format!("no exchange '{missing}'")), "{said}");

@@ -13,7 +13,7 @@ use test_support::process::{BridgeProcess, RETURNING, Setup, return_route, route
 use test_support::sender::runtime;
 use testkit::{PortBlock, SharedBroker};
 
-use crate::broker::{Application, Publisher, Received, unique};
+use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 
 const MESSAGES: u32 = 2_000;
 const KILLS: usize = 20;
@@ -26,7 +26,7 @@ fn nothing_is_lost_between_two_bridges_that_are_killed_twenty_times() {
     let (source, sink) = (unique("source"), unique("sink"));
     runtime().block_on(async {
         Publisher::connect(&uri).await.declare_for_one_consumer(&source).await;
-        drop(Application::declare(&uri, &sink).await);
+        drop(QueueConsumer::declare(&uri, &sink).await);
     });
     let ports = PortBlock::claim().unwrap();
     let address = format!("127.0.0.1:{}", ports.port(0));
@@ -57,8 +57,8 @@ fn nothing_is_lost_between_two_bridges_that_are_killed_twenty_times() {
     feeder.join().unwrap();
 
     let received = runtime().block_on(async {
-        let application = Application::declare(&uri, &sink).await;
-        let all = |messages: &[Received]| {
+        let application = QueueConsumer::declare(&uri, &sink).await;
+        let all = |messages: &[ReceivedDelivery]| {
             // Counting distinct messages is slow, so do it only once the last message has arrived.
             messages.last().is_some_and(|it| number(it) == MESSAGES - 1)
                 && messages.iter().map(number).collect::<HashSet<_>>().len() == MESSAGES as usize
@@ -93,7 +93,7 @@ fn nothing_is_lost_between_two_bridges_that_are_killed_twenty_times() {
     );
 }
 
-fn number(message: &Received) -> u32 {
+fn number(message: &ReceivedDelivery) -> u32 {
     std::str::from_utf8(message.body()).unwrap().parse().unwrap()
 }
 

@@ -15,19 +15,19 @@ use test_support::process::{BridgeProcess, RETURNING, Setup, TIMEOUT, eventually
 use test_support::sender::{self, connect, encoded, message, runtime};
 use testkit::SharedBroker;
 
-use crate::broker::{Application, Publisher, Received, unique};
-use crate::machine::Machine;
-use crate::source::Source;
+use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::machine::BlockingMachine;
+use crate::simulated_sender::SimulatedSender;
 
 const RELOADS: usize = 15;
 /// Number of messages in each stream.
 const MESSAGES: u32 = 900;
 /// Timeout for the whole transfer on a busy machine.
-const LONG: Duration = Duration::from_mins(5);
+const TRANSFER_TIMEOUT: Duration = Duration::from_mins(5);
 /// Interval between messages.
 const PACE: Duration = Duration::from_millis(6);
 
-struct Names {
+struct BrokerNames {
     steady: String,
     shifting: String,
     coming: String,
@@ -42,7 +42,7 @@ fn put(setup: &Setup, name: &str, text: &str) {
 }
 
 /// Changes every route except `steady`. One route exists only in every second round.
-fn change(setup: &Setup, names: &Names, round: usize) {
+fn change(setup: &Setup, names: &BrokerNames, round: usize) {
     let to = format!("max_in_flight = {}", 8 + round % 50);
     put(setup, "shifting", &route("shifting", &names.shifting, "x", "transactional = true", &to));
     let from = format!("prefetch = {}", 16 + round % 30);
@@ -57,25 +57,31 @@ fn change(setup: &Setup, names: &Names, round: usize) {
 #[test]
 fn a_configuration_that_changes_under_load_loses_and_reorders_nothing() {
     let uri = SharedBroker::uri().unwrap();
-    let names =
-        Names { steady: unique("steady"), shifting: unique("shifting"), coming: unique("coming"), out: unique("out") };
+    let names = BrokerNames {
+        steady: unique("steady"),
+        shifting: unique("shifting"),
+        coming: unique("coming"),
+        out: unique("out"),
+    };
     runtime().block_on(async {
         for exchange in [&names.steady, &names.shifting, &names.coming] {
-            drop(Application::declare(&uri, exchange).await);
+            drop(QueueConsumer::declare(&uri, exchange).await);
         }
         Publisher::connect(&uri).await.declare(&names.out, None).await;
     });
     let setup =
         Setup::new(&uri, RETURNING, &[("steady", &route("steady", &names.steady, "x", "", "max_in_flight = 32"))]);
     change(&setup, &names, 0);
-    let machine = Machine::known_to(&setup, "win01");
+    let machine = BlockingMachine::known_to(&setup, "win01");
     let bridge = setup.start();
     let address = bridge.address;
 
-    let source = Arc::new(Source::new(0, r"OS:bridge01\private$\shifting", MESSAGES, PACE));
+    let source = Arc::new(SimulatedSender::new(0, r"OS:bridge01\private$\shifting", MESSAGES, PACE));
     let transactional = {
         let source = Arc::clone(&source);
-        std::thread::spawn(move || runtime().block_on(async { tokio::time::timeout(LONG, source.run(address)).await }))
+        std::thread::spawn(move || {
+            runtime().block_on(async { tokio::time::timeout(TRANSFER_TIMEOUT, source.run(address)).await })
+        })
     };
     let sent = Arc::new(AtomicU32::new(0));
     let recoverable = send_steadily(address, &sent);
@@ -114,11 +120,11 @@ fn a_configuration_that_changes_under_load_loses_and_reorders_nothing() {
     let expected: Vec<_> = (1..=MESSAGES).collect();
     for (exchange, count) in [(&names.steady, MESSAGES), (&names.shifting, MESSAGES), (&names.coming, came)] {
         let received =
-            runtime().block_on(async { Application::declare(&uri, exchange).await.receive(count as usize).await });
-        let ordinals: Vec<_> = received.iter().map(Received::ordinal).collect();
+            runtime().block_on(async { QueueConsumer::declare(&uri, exchange).await.receive(count as usize).await });
+        let ordinals: Vec<_> = received.iter().map(ReceivedDelivery::ordinal).collect();
         assert_eq!(ordinals, expected[..count as usize], "{exchange}: each once, in order");
     }
-    let numbers = |machine: &Machine| -> Vec<u32> {
+    let numbers = |machine: &BlockingMachine| -> Vec<u32> {
         let bodies = machine.messages().into_iter().map(|message| message.properties.body);
         bodies.map(|body| std::str::from_utf8(&body).unwrap().parse().unwrap()).collect()
     };

@@ -8,24 +8,24 @@ use test_support::process::{RETURNING, Setup, return_route, route};
 use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
-use crate::broker::{Application, Publisher, unique};
-use crate::forms::python;
-use crate::machine::Machine;
+use crate::broker::{Publisher, QueueConsumer, unique};
+use crate::machine::BlockingMachine;
+use crate::message_format::python;
 
 const REQUESTS: u32 = 1_000;
 
 #[test]
-fn a_thousand_requests_at_once_are_answered_each_with_its_own_answer() {
+fn a_thousand_concurrent_requests_each_get_their_own_reply() {
     let uri = SharedBroker::uri().unwrap();
     let (requests, answers) = (unique("requests"), unique("answers"));
     runtime().block_on(async {
-        drop(Application::declare(&uri, &requests).await);
+        drop(QueueConsumer::declare(&uri, &requests).await);
         Publisher::connect(&uri).await.declare(&answers, None).await;
     });
     let there = route("requests", &requests, "request", "", "");
     let back = return_route(&answers, r"DIRECT=OS:win01\private$\answers", "", "");
     let setup = Setup::new(&uri, RETURNING, &[("requests", &there), ("answers", &back)]);
-    let machine = Machine::known_to(&setup, "win01");
+    let machine = BlockingMachine::known_to(&setup, "win01");
     let bridge = setup.start();
     let mut responder = Command::new(python())
         .args(["tests/e2e/respond_with_pika.py", &uri, &requests, &REQUESTS.to_string()])

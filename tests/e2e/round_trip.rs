@@ -10,12 +10,12 @@ use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
-use crate::machine::Machine;
+use crate::machine::BlockingMachine;
 
 const SIZES: [usize; 4] = [0, 1, 64 << 10, (39 << 20) / 10];
 
 #[test]
-fn a_message_comes_back_as_it_went_byte_for_byte() {
+fn a_round_trip_preserves_a_message_byte_for_byte() {
     let uri = SharedBroker::uri().unwrap();
     let (there, back) = (unique("there"), unique("back"));
     runtime().block_on(async {
@@ -28,7 +28,7 @@ fn a_message_comes_back_as_it_went_byte_for_byte() {
         ("back", return_route(&back, r"DIRECT=OS:win01\private$\orders", "", "")),
     ];
     let setup = Setup::new(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
-    let machine = Machine::known_to(&setup, "win01");
+    let machine = BlockingMachine::known_to(&setup, "win01");
     let bridge = setup.start();
     let sent = assorted();
 

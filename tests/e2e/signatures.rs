@@ -13,10 +13,10 @@ use test_support::process::{BridgeProcess, RETURNING, Setup, eventually, mqbridg
 use test_support::sender::{deliver, message_to, runtime, source};
 use testkit::{ProtonBroker, SharedBroker};
 
-use self::generate::{Case, Generator, PRIVATE_ID, direct, public_queue};
-use self::specification::{Form, Signer, Version};
+use self::generate::{MessageGenerator, PRIVATE_ID, SignatureCase, direct, public_queue};
+use self::specification::{QueueHashForm, ReferenceSignatureVersion, ReferenceSigner};
 use crate::broker::{Publisher, unique};
-use crate::machine::Machine;
+use crate::machine::BlockingMachine;
 
 /// The queue manager that senders address. The first bridge has its name and GUID, and the second one sends to it.
 const RECEIVER: &str = "win01";
@@ -29,60 +29,60 @@ fn receiver_guid() -> Guid {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Protocol {
+enum AmqpProtocol {
     Amqp091,
     Amqp10,
 }
 
 /// Two bridges with a broker between them, plus the sending and receiving machines.
-struct Detour {
+struct BridgeChain {
     first: BridgeProcess,
     second: BridgeProcess,
-    receiver: Machine,
+    receiver: BlockingMachine,
     /// Receives the acknowledgments.
-    _sender: Machine,
+    _sender: BlockingMachine,
     _sites: [Setup; 2],
 }
 
 /// A pair of routes: `[from]` of the first bridge, the broker's queue, and `[to]` and `[security]` of the second
 /// bridge.
-struct Way {
+struct RoutePair {
     from: String,
     queue: String,
     to: String,
 }
 
-impl Way {
+impl RoutePair {
     fn orders(queue: String, to: &str) -> Self {
         Self { from: r"queue = 'private$\orders'".to_owned(), queue, to: to.to_owned() }
     }
 }
 
-impl Detour {
-    fn start(uri: &str, [there, back]: [Protocol; 2], ways: &[Way]) -> Self {
-        let setup = |name, protocol, route: &dyn Fn(&Way) -> String| {
+impl BridgeChain {
+    fn start(uri: &str, [there, back]: [AmqpProtocol; 2], ways: &[RoutePair]) -> Self {
+        let setup = |name, protocol, route: &dyn Fn(&RoutePair) -> String| {
             let routes: Vec<_> = ways.iter().map(route).collect();
             let routes: Vec<_> = ["a", "b", "c"].into_iter().zip(routes.iter().map(String::as_str)).collect();
             let setup = Setup::called(name, "127.0.0.1:0", uri, RETURNING, &routes);
-            if protocol == Protocol::Amqp10 {
+            if protocol == AmqpProtocol::Amqp10 {
                 let text = fs::read_to_string(setup.config()).unwrap();
                 fs::write(setup.config(), text.replace("amqp091", "amqp10")).unwrap();
             }
             setup
         };
-        let first = setup(RECEIVER, there, &|Way { from, queue, .. }| {
-            let key = if there == Protocol::Amqp10 { "address" } else { "exchange = ''\nrouting_key" };
+        let first = setup(RECEIVER, there, &|RoutePair { from, queue, .. }| {
+            let key = if there == AmqpProtocol::Amqp10 { "address" } else { "exchange = ''\nrouting_key" };
             format!("[from]\n{from}\n[to]\nconnector = 'rabbit'\n{key} = '{queue}'\n{TRANSPARENT}")
         });
-        let second = setup("bridge02", back, &|Way { queue, to, .. }| {
+        let second = setup("bridge02", back, &|RoutePair { queue, to, .. }| {
             format!("[from]\nconnector = 'rabbit'\nqueue = '{queue}'\n[to]\n{to}")
         });
-        let mut sender = Machine::new("win-a");
+        let mut sender = BlockingMachine::new("win-a");
         sender.switch_on();
         for setup in [&first, &second] {
             setup.know("win-a", source(), sender.address());
         }
-        let receiver = Machine::known_to(&second, RECEIVER);
+        let receiver = BlockingMachine::known_to(&second, RECEIVER);
         let directory = second.path().join("directory.toml");
         let queue = format!("[[queue]]\npath = 'win01\\public'\nguid = '{}'\n", public_queue());
         fs::write(&directory, fs::read_to_string(&directory).unwrap() + &queue).unwrap();
@@ -114,7 +114,7 @@ fn declared(uri: &str) -> String {
 }
 
 /// Sends generated messages to a direct, a private and a public name.
-fn assert_all_signatures_hold(uri: &str, protocols: [Protocol; 2], seed: u64, mut declare: impl FnMut() -> String) {
+fn assert_all_signatures_hold(uri: &str, protocols: [AmqpProtocol; 2], seed: u64, mut declare: impl FnMut() -> String) {
     let names = [
         (r"queue = 'private$\orders'".to_owned(), ORDERS.to_owned()),
         (
@@ -123,13 +123,15 @@ fn assert_all_signatures_hold(uri: &str, protocols: [Protocol; 2], seed: u64, mu
         ),
         (format!("queue = 'public'\nguid = '{}'", public_queue()), format!("PUBLIC={}", public_queue())),
     ];
-    let ways = names.map(|(from, name)| Way { from, queue: declare(), to: format!("queue = '{name}'\n{TRANSPARENT}") });
-    let detour = Detour::start(uri, protocols, &ways);
-    let (signer, mut generator) = (Signer::new(), Generator::new(seed));
-    let cases: Vec<Case> = (1..=CASES).map(|ordinal| generator.case(ordinal, receiver_guid(), &signer)).collect();
+    let ways =
+        names.map(|(from, name)| RoutePair { from, queue: declare(), to: format!("queue = '{name}'\n{TRANSPARENT}") });
+    let detour = BridgeChain::start(uri, protocols, &ways);
+    let (signer, mut generator) = (ReferenceSigner::new(), MessageGenerator::new(seed));
+    let cases: Vec<SignatureCase> =
+        (1..=CASES).map(|ordinal| generator.case(ordinal, receiver_guid(), &signer)).collect();
     let arrived = detour.carry(&cases.iter().map(|case| case.message.clone()).collect::<Vec<_>>());
     for (case, arrived) in cases.iter().zip(&arrived) {
-        let Case { message, plaintext, version, form } = case;
+        let SignatureCase { message, plaintext, version, form } = case;
         assert_eq!((arrived.id(), &arrived.properties.body), (message.id(), &message.properties.body));
         assert!(signer.verifies(arrived, plaintext, *version, *form), "seed {seed}: {case:?} arrived as {arrived:?}");
         // Compare the resolved names too, because identical bytes can refer to different queues.
@@ -142,7 +144,7 @@ fn assert_all_signatures_hold(uri: &str, protocols: [Protocol; 2], seed: u64, mu
 #[test]
 fn every_signed_field_passes_amqp_0_9_1() {
     let uri = SharedBroker::uri().unwrap();
-    assert_all_signatures_hold(&uri, [Protocol::Amqp091; 2], 1, || declared(&uri));
+    assert_all_signatures_hold(&uri, [AmqpProtocol::Amqp091; 2], 1, || declared(&uri));
 }
 
 mod on_proton {
@@ -151,7 +153,7 @@ mod on_proton {
     #[test]
     fn every_signed_field_passes_amqp_1_0() {
         let broker = ProtonBroker::running().unwrap();
-        assert_all_signatures_hold(&broker.uri(), [Protocol::Amqp10; 2], 2, || {
+        assert_all_signatures_hold(&broker.uri(), [AmqpProtocol::Amqp10; 2], 2, || {
             let queue = unique("signed");
             broker.order(&json!({ "queue": queue })).unwrap();
             queue
@@ -165,8 +167,8 @@ mod on_rabbitmq4 {
     #[test]
     fn every_signed_field_passes_from_one_protocol_to_the_other() {
         let uri = SharedBroker::newest_uri().unwrap();
-        assert_all_signatures_hold(&uri, [Protocol::Amqp10, Protocol::Amqp091], 3, || declared(&uri));
-        assert_all_signatures_hold(&uri, [Protocol::Amqp091, Protocol::Amqp10], 4, || declared(&uri));
+        assert_all_signatures_hold(&uri, [AmqpProtocol::Amqp10, AmqpProtocol::Amqp091], 3, || declared(&uri));
+        assert_all_signatures_hold(&uri, [AmqpProtocol::Amqp091, AmqpProtocol::Amqp10], 4, || declared(&uri));
     }
 }
 
@@ -179,30 +181,33 @@ fn asking(ordinal: u32) -> UserMessage {
     message
 }
 
-fn signed(signer: &Signer, mut message: UserMessage, version: Version) -> UserMessage {
-    signer.sign(&mut message, version, Form::Property);
+fn signed(signer: &ReferenceSigner, mut message: UserMessage, version: ReferenceSignatureVersion) -> UserMessage {
+    signer.sign(&mut message, version, QueueHashForm::Property);
     message
 }
 
-fn holds(signer: &Signer, message: &UserMessage, version: Version) -> bool {
-    signer.verifies(message, &message.properties.body, version, Form::Property)
+fn holds(signer: &ReferenceSigner, message: &UserMessage, version: ReferenceSignatureVersion) -> bool {
+    signer.verifies(message, &message.properties.body, version, QueueHashForm::Property)
 }
 
-fn over_rabbitmq(to: &str) -> Detour {
+fn over_rabbitmq(to: &str) -> BridgeChain {
     let uri = SharedBroker::uri().unwrap();
-    Detour::start(&uri, [Protocol::Amqp091; 2], &[Way::orders(declared(&uri), to)])
+    BridgeChain::start(&uri, [AmqpProtocol::Amqp091; 2], &[RoutePair::orders(declared(&uri), to)])
 }
 
 #[test]
 fn a_1_0_signature_holds_for_another_queue_and_a_new_id_and_a_2_0_one_is_reported() {
     let to = format!("queue = 'DIRECT=OS:win01\\private$\\elsewhere'\nmessage_id = 'new'\n{TRANSPARENT}");
-    let (detour, signer) = (over_rabbitmq(&to), Signer::new());
-    let sent = [signed(&signer, asking(1), Version::V1), signed(&signer, asking(2), Version::V2)];
+    let (detour, signer) = (over_rabbitmq(&to), ReferenceSigner::new());
+    let sent = [
+        signed(&signer, asking(1), ReferenceSignatureVersion::V1),
+        signed(&signer, asking(2), ReferenceSignatureVersion::V2),
+    ];
     let arrived = detour.carry(&sent);
-    assert!(holds(&signer, &arrived[0], Version::V1));
+    assert!(holds(&signer, &arrived[0], ReferenceSignatureVersion::V1));
     assert_eq!(arrived[0].admin_queue(), sent[0].admin_queue());
     assert_ne!(arrived[0].id().source, source());
-    assert!(!holds(&signer, &arrived[1], Version::V2));
+    assert!(!holds(&signer, &arrived[1], ReferenceSignatureVersion::V2));
     let event = detour.second.wait_for_event("signature_invalidated");
     assert_eq!(event["message_id"], arrived[1].id().to_string());
 }
@@ -210,8 +215,9 @@ fn a_1_0_signature_holds_for_another_queue_and_a_new_id_and_a_2_0_one_is_reporte
 #[test]
 fn settings_of_the_route_leave_alone_what_a_signature_covers() {
     let settings = "ack = ['receive']\njournal = true\ndead_letter = true\ndelivery = 'express'\nbody_type = 'bstr'\ncarry_headers = true";
-    let (detour, signer) = (over_rabbitmq(&format!("queue = '{ORDERS}'\n{settings}\n{TRANSPARENT}")), Signer::new());
-    let versions = [Version::V1, Version::V2, Version::V3];
+    let (detour, signer) =
+        (over_rabbitmq(&format!("queue = '{ORDERS}'\n{settings}\n{TRANSPARENT}")), ReferenceSigner::new());
+    let versions = [ReferenceSignatureVersion::V1, ReferenceSignatureVersion::V2, ReferenceSignatureVersion::V3];
     let mut sent: Vec<_> =
         (1..).zip(versions).map(|(ordinal, version)| signed(&signer, asking(ordinal), version)).collect();
     sent.push(asking(4));
@@ -227,10 +233,10 @@ fn settings_of_the_route_leave_alone_what_a_signature_covers() {
 
 #[test]
 fn only_a_transparent_route_lets_a_publisher_name_the_administration_queue() {
-    let signer = Signer::new();
+    let signer = ReferenceSigner::new();
     let mut unsigned = asking(2);
     unsigned.user.admin = direct(r"OS:win-a\private$\acks");
-    let sent = [signed(&signer, asking(1), Version::V1), unsigned];
+    let sent = [signed(&signer, asking(1), ReferenceSignatureVersion::V1), unsigned];
     for message in over_rabbitmq(&format!("queue = '{ORDERS}'")).carry(&sent) {
         assert_eq!((message.admin_queue(), message.properties.ack_request), (None, AckRequest(0)));
     }

@@ -9,7 +9,7 @@ use test_support::sender::runtime;
 use test_support::upgrade_fixtures;
 use testkit::SharedBroker;
 
-use crate::broker::{Publisher, Received, unique};
+use crate::broker::{Publisher, ReceivedDelivery, unique};
 
 /// Returns the ID, body hash and reason of each message in a queue, as recorded by the version that wrote it.
 fn manifest(state: &str, queue: &str) -> Vec<(String, String, String)> {
@@ -30,12 +30,12 @@ fn json(setup: &Setup, command: &[&str]) -> Value {
     serde_json::from_str(&said(setup, &[command, &["--json"]].concat())).unwrap()
 }
 
-fn described(message: &Received) -> (String, String) {
+fn described(message: &ReceivedDelivery) -> (String, String) {
     let hash = Sha256::digest(message.body()).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
     (message.id(), hash)
 }
 
-fn take(uri: &str, queue: &str, count: usize) -> Vec<Received> {
+fn take(uri: &str, queue: &str, count: usize) -> Vec<ReceivedDelivery> {
     runtime().block_on(async { Publisher::connect(uri).await.take(queue, count).await })
 }
 
@@ -53,7 +53,7 @@ fn setup(uri: &str) -> (Setup, [(&'static str, String); 2]) {
 }
 
 #[test]
-fn a_bridge_forwards_what_an_earlier_version_has_taken_and_loses_nothing() {
+fn messages_stored_by_an_earlier_version_are_forwarded_without_loss() {
     let uri = SharedBroker::uri().unwrap();
     for (state, was_stopped) in upgrade_fixtures::STATES {
         let (setup, queues) = setup(&uri);
@@ -94,7 +94,7 @@ fn a_bridge_forwards_what_an_earlier_version_has_taken_and_loses_nothing() {
 }
 
 #[test]
-fn an_export_of_the_first_version_that_had_them_is_imported_and_forwarded() {
+fn an_export_in_the_oldest_format_is_imported_and_forwarded() {
     let uri = SharedBroker::uri().unwrap();
     let (setup, queues) = setup(&uri);
     let bridge = setup.start();
@@ -112,7 +112,7 @@ fn an_export_of_the_first_version_that_had_them_is_imported_and_forwarded() {
 }
 
 #[test]
-fn a_bridge_does_not_touch_what_a_later_version_has_left() {
+fn state_from_a_later_version_is_left_untouched() {
     let uri = SharedBroker::uri().unwrap();
     let (setup, _) = setup(&uri);
     assert!(setup.start().stop().success());

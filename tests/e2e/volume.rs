@@ -81,7 +81,7 @@ impl Volume {
     }
 
     /// Fills all free space with a file.
-    pub(crate) fn fill_up(&self) -> Ballast {
+    pub(crate) fn fill_up(&self) -> FillerFile {
         use std::io::Write;
         let path = self.directory.join("ballast");
         let mut file = std::fs::File::create(&path).unwrap();
@@ -89,7 +89,7 @@ impl Volume {
             let block = vec![b'x'; size];
             while file.write(&block).is_ok_and(|written| written == size) {}
         }
-        Ballast(path)
+        FillerFile(path)
     }
 }
 
@@ -106,15 +106,15 @@ impl Drop for Volume {
 }
 
 /// A file that occupies disk space until it is dropped.
-pub(crate) struct Ballast(PathBuf);
+pub(crate) struct FillerFile(PathBuf);
 
-impl Ballast {
+impl FillerFile {
     pub(crate) fn bytes(&self) -> u64 {
         std::fs::metadata(&self.0).map_or(0, |file| file.len())
     }
 }
 
-impl Drop for Ballast {
+impl Drop for FillerFile {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(&self.0);
     }

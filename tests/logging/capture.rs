@@ -10,9 +10,9 @@ use serde_json::Value;
 use tracing_subscriber::layer::SubscriberExt;
 
 #[derive(Clone, Default)]
-struct Memory(Arc<Mutex<Vec<String>>>);
+struct MemoryLogSink(Arc<Mutex<Vec<String>>>);
 
-impl Sink for Memory {
+impl Sink for MemoryLogSink {
     fn put(&self, record: Record) -> bool {
         self.0.lock().unwrap().push(record.line);
         true
@@ -21,16 +21,16 @@ impl Sink for Memory {
     fn flush(&self, _: Duration) {}
 }
 
-struct Both {
-    json: Memory,
-    text: Memory,
+struct CapturedLogs {
+    json: MemoryLogSink,
+    text: MemoryLogSink,
 }
 
-fn both() -> &'static Both {
-    static BOTH: OnceLock<Both> = OnceLock::new();
+fn both() -> &'static CapturedLogs {
+    static BOTH: OnceLock<CapturedLogs> = OnceLock::new();
     BOTH.get_or_init(|| {
-        let both = Both { json: Memory::default(), text: Memory::default() };
-        let layer = |format, memory: &Memory| {
+        let both = CapturedLogs { json: MemoryLogSink::default(), text: MemoryLogSink::default() };
+        let layer = |format, memory: &MemoryLogSink| {
             let config = LogConfig { format, level: LogLevel::Debug, repeat_limit: u32::MAX };
             log::layer(&config, &[], memory.clone(), Timestamp::now).0
         };

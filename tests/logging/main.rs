@@ -4,11 +4,11 @@
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod capture;
-mod following;
-mod happening;
-mod notified;
+mod event_coverage;
+mod message_tracing;
 mod process;
+mod rare_events;
 mod snippets;
-mod trouble;
+mod systemd;
 
 use test_support::wait::{TIMEOUT, eventually, until};

@@ -38,9 +38,9 @@ pub(crate) fn is_renewal(word: &[String]) -> bool {
 }
 
 /// A mock systemd notification socket.
-pub(crate) struct Systemd(pub(crate) UnixDatagram);
+pub(crate) struct MockSystemd(pub(crate) UnixDatagram);
 
-impl Systemd {
+impl MockSystemd {
     /// Receives the next notification, split into lines.
     pub(crate) fn word(&self) -> Vec<String> {
         self.next().expect("a word")

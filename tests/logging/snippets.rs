@@ -7,9 +7,9 @@ use std::process::{Command, Stdio};
 use test_support::event_docs::{events_of_document, glossary};
 
 use super::capture;
-use super::following::{self, INWARD};
+use super::message_tracing::{self, INWARD};
 
-const DOCUMENTS: [&str; 3] = ["docs/events.md", following::DOCUMENT, "docs/operations.md"];
+const DOCUMENTS: [&str; 3] = ["docs/events.md", message_tracing::DOCUMENT, "docs/operations.md"];
 
 /// Returns the language and text of each fenced code block.
 fn blocks() -> Vec<(String, String)> {
@@ -53,7 +53,7 @@ fn run(line: &str, log: &str) -> String {
 /// Runs every documented `jq` command with the real `jq`, over the log of the two example messages.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_queries_for_jq_find_something() {
-    let outward = following::both_messages().await;
+    let outward = message_tracing::both_messages().await;
     let mut log = capture::json_lines().concat();
     // Add sample lines for events that this test does not trigger.
     log += "{\"ts\":\"2026-11-30T06:22:23.123Z\",\"level\":\"warn\",\"event\":\"message_refused\",\"route\":\"orders\",\
@@ -84,8 +84,8 @@ async fn the_queries_for_jq_find_something() {
 
 /// Each line is one flat JSON object, with numbers as JSON numbers and the common fields first.
 #[tokio::test(flavor = "multi_thread")]
-async fn jq_takes_every_line_as_it_is() {
-    following::both_messages().await;
+async fn jq_parses_every_log_line() {
+    message_tracing::both_messages().await;
     let lines = capture::json_lines();
     let log = lines.concat();
     let judged = run(

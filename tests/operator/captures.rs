@@ -34,17 +34,17 @@ const KINDS: [&str; 4] = ["EstablishConnection", "ConnectionParameters", "UserMe
 
 /// One direction of a connection.
 #[derive(Clone, Copy)]
-struct Line {
+struct TcpDirection {
     from: &'static str,
     to: &'static str,
     /// The TCP sequence number of the first byte.
     first: u32,
 }
 
-const OUT: Line = Line { from: CLIENT, to: SERVER, first: 0xFFFF_FF00 };
-const BACK: Line = Line { from: SERVER, to: CLIENT, first: 7 };
+const OUT: TcpDirection = TcpDirection { from: CLIENT, to: SERVER, first: 0xFFFF_FF00 };
+const BACK: TcpDirection = TcpDirection { from: SERVER, to: CLIENT, first: 7 };
 
-impl Line {
+impl TcpDirection {
     fn ip(self, tcp: impl FnOnce(etherparse::PacketBuilderStep<etherparse::IpHeaders>) -> Vec<u8>) -> Vec<u8> {
         let (from, to): (SocketAddr, SocketAddr) = (self.from.parse().unwrap(), self.to.parse().unwrap());
         match (from.ip(), to.ip()) {
@@ -91,14 +91,14 @@ impl Line {
 
 /// A capture file format.
 #[derive(Clone, Copy, Debug)]
-enum Format {
+enum CaptureFormat {
     Pcap { big: bool, nano: bool },
     Pcapng { big: bool, tsresol: u8 },
 }
 
 /// A link-layer type.
 #[derive(Clone, Copy, Debug)]
-enum Link {
+enum LinkType {
     Ethernet,
     Vlan,
     Sll,
@@ -107,7 +107,7 @@ enum Link {
     Null,
 }
 
-impl Link {
+impl LinkType {
     fn number(self) -> u32 {
         match self {
             Self::Ethernet | Self::Vlan => 1,
@@ -138,8 +138,8 @@ impl Link {
 /// The first frame is at 2023-11-14T22:13:20.5Z; the others follow at one-second intervals.
 const SECONDS: u64 = 1_700_000_000;
 
-impl Format {
-    fn file(self, link: Link, packets: &[Vec<u8>]) -> Vec<u8> {
+impl CaptureFormat {
+    fn file(self, link: LinkType, packets: &[Vec<u8>]) -> Vec<u8> {
         let frames = packets.iter().map(|ip| link.frame(ip)).enumerate();
         let (Self::Pcap { big, .. } | Self::Pcapng { big, .. }) = self;
         let u32 = |number: u32| if big { number.to_be_bytes() } else { number.to_le_bytes() };
@@ -181,7 +181,7 @@ impl Format {
     }
 }
 
-const LITTLE: Format = Format::Pcap { big: false, nano: false };
+const LITTLE: CaptureFormat = CaptureFormat::Pcap { big: false, nano: false };
 
 fn read(file: &[u8]) -> (Vec<CapturedPacket>, CaptureCounts) {
     assert!(is_capture(file));
@@ -206,21 +206,21 @@ fn names(sightings: &[CapturedPacket]) -> Vec<String> {
 
 #[test]
 fn every_file_and_link_gives_the_same_packets() {
-    let ping = Line { to: "10.0.0.2:3527", ..OUT }.datagram(&golden("frame1_ping_request"));
+    let ping = TcpDirection { to: "10.0.0.2:3527", ..OUT }.datagram(&golden("frame1_ping_request"));
     let answer = BACK.connection(&golden("frame4_establish_response"), 1460);
     let packets: Vec<Vec<u8>> =
         std::iter::once(ping).chain(OUT.connection(&session().concat(), 1460)).chain(answer).collect();
     let formats = [
         LITTLE,
-        Format::Pcap { big: true, nano: false },
-        Format::Pcap { big: false, nano: true },
-        Format::Pcap { big: true, nano: true },
-        Format::Pcapng { big: false, tsresol: 6 },
-        Format::Pcapng { big: true, tsresol: 9 },
-        Format::Pcapng { big: false, tsresol: 0x80 | 0x14 },
+        CaptureFormat::Pcap { big: true, nano: false },
+        CaptureFormat::Pcap { big: false, nano: true },
+        CaptureFormat::Pcap { big: true, nano: true },
+        CaptureFormat::Pcapng { big: false, tsresol: 6 },
+        CaptureFormat::Pcapng { big: true, tsresol: 9 },
+        CaptureFormat::Pcapng { big: false, tsresol: 0x80 | 0x14 },
     ];
     for format in formats {
-        for link in [Link::Ethernet, Link::Vlan, Link::Sll, Link::Sll2, Link::Raw, Link::Null] {
+        for link in [LinkType::Ethernet, LinkType::Vlan, LinkType::Sll, LinkType::Sll2, LinkType::Raw, LinkType::Null] {
             let (sightings, tally) = read(&format.file(link, &packets));
             let expected = [&["Ping"][..], &KINDS, &["EstablishConnection"]].concat();
             assert_eq!(names(&sightings), expected, "{format:?} {link:?}");
@@ -236,22 +236,22 @@ fn every_file_and_link_gives_the_same_packets() {
 
 #[test]
 fn ipv6_is_read_and_other_ports_are_not() {
-    let six = Line { from: "[fd00::1]:1050", to: "[fd00::2]:1801", first: 0 };
-    let (sightings, _) = read(&LITTLE.file(Link::Ethernet, &six.connection(&session().concat(), 99)));
+    let six = TcpDirection { from: "[fd00::1]:1050", to: "[fd00::2]:1801", first: 0 };
+    let (sightings, _) = read(&LITTLE.file(LinkType::Ethernet, &six.connection(&session().concat(), 99)));
     assert_eq!(names(&sightings), KINDS);
     assert_eq!(sightings[0].to.to_string(), "[fd00::2]:1801");
-    let other = Line { to: "10.0.0.2:80", ..OUT };
-    let (sightings, tally) = read(&LITTLE.file(Link::Ethernet, &other.connection(b"GET / HTTP/1.1\r\n", 99)));
+    let other = TcpDirection { to: "10.0.0.2:80", ..OUT };
+    let (sightings, tally) = read(&LITTLE.file(LinkType::Ethernet, &other.connection(b"GET / HTTP/1.1\r\n", 99)));
     assert!(sightings.is_empty() && tally.frames == 2);
 }
 
 #[test]
-fn bytes_that_the_capture_does_not_have_are_said_and_the_next_packet_is_found() {
+fn gaps_in_a_capture_are_reported_and_the_next_packet_is_found() {
     let bytes = session().concat();
     let mut packets = OUT.connection(&bytes, 100);
     // Drop a segment of the first user message.
     packets.remove(1 + 10);
-    let (sightings, _) = read(&LITTLE.file(Link::Ethernet, &packets));
+    let (sightings, _) = read(&LITTLE.file(LinkType::Ethernet, &packets));
     assert_eq!(
         names(&sightings),
         ["EstablishConnection", "ConnectionParameters", "incomplete", "missing", "passed", "UserMessage"]
@@ -266,30 +266,30 @@ fn bytes_that_the_capture_does_not_have_are_said_and_the_next_packet_is_found() 
 #[test]
 fn a_capture_that_begins_in_the_middle_of_a_connection_is_read_from_the_next_packet_on() {
     let bytes = session().concat();
-    let (sightings, _) = read(&LITTLE.file(Link::Ethernet, &OUT.connection(&bytes, 100)[8..]));
+    let (sightings, _) = read(&LITTLE.file(LinkType::Ethernet, &OUT.connection(&bytes, 100)[8..]));
     assert_eq!(names(&sightings), ["passed", "UserMessage"]);
 }
 
 #[test]
-fn another_connection_between_the_same_ports_begins_anew() {
+fn another_connection_between_the_same_ports_starts_a_new_stream() {
     let first = OUT.connection(&session().concat()[..700], 100);
-    let second = Line { first: 5_000_000, ..OUT }.connection(&session().concat(), 1000);
-    let (sightings, _) = read(&LITTLE.file(Link::Ethernet, &[first, second].concat()));
+    let second = TcpDirection { first: 5_000_000, ..OUT }.connection(&session().concat(), 1000);
+    let (sightings, _) = read(&LITTLE.file(LinkType::Ethernet, &[first, second].concat()));
     let expected = [&KINDS[..2], &["incomplete"], &KINDS].concat();
     assert_eq!(names(&sightings), expected);
 }
 
 #[test]
-fn what_is_no_msmq_is_passed_over() {
+fn non_msmq_traffic_is_skipped() {
     let bytes = [&b"GET / HTTP/1.1\r\n\r\n"[..], &session().concat()].concat();
-    let (sightings, _) = read(&LITTLE.file(Link::Ethernet, &OUT.connection(&bytes, 1000)));
+    let (sightings, _) = read(&LITTLE.file(LinkType::Ethernet, &OUT.connection(&bytes, 1000)));
     assert_eq!(names(&sightings), [&["malformed", "passed"][..], &KINDS].concat());
 }
 
 #[test]
-fn a_damaged_file_shows_what_comes_before_and_says_where() {
-    for format in [LITTLE, Format::Pcapng { big: true, tsresol: 6 }] {
-        let whole = format.file(Link::Ethernet, &OUT.connection(&session().concat(), 1000));
+fn a_damaged_file_yields_the_earlier_packets_and_the_error_offset() {
+    for format in [LITTLE, CaptureFormat::Pcapng { big: true, tsresol: 6 }] {
+        let whole = format.file(LinkType::Ethernet, &OUT.connection(&session().concat(), 1000));
         let mut sightings = Vec::new();
         let cut = read_capture(&whole[..whole.len() - 7], Ports::STANDARD, &mut |sighting| sightings.push(sighting));
         let (tally, error) = cut.unwrap_err();
@@ -299,7 +299,7 @@ fn a_damaged_file_shows_what_comes_before_and_says_where() {
     }
     // A block with a huge declared length causes no allocation, however much of it is present.
     for there in [0, 100_000] {
-        let mut file = LITTLE.file(Link::Raw, &[]);
+        let mut file = LITTLE.file(LinkType::Raw, &[]);
         file.extend([0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF, 0xFF, 0x7F, 0xFF, 0xFF, 0xFF, 0x7F]);
         file.extend(vec![0; there]);
         let (_, error) = read_capture(&file[..], Ports::STANDARD, &mut |_| ()).unwrap_err();
@@ -310,9 +310,11 @@ fn a_damaged_file_shows_what_comes_before_and_says_where() {
 /// Supports watching a live capture through a pipe.
 #[test]
 fn a_packet_is_shown_before_the_capture_ends() {
-    for format in [LITTLE, Format::Pcapng { big: false, tsresol: 6 }, Format::Pcapng { big: true, tsresol: 6 }] {
+    for format in
+        [LITTLE, CaptureFormat::Pcapng { big: false, tsresol: 6 }, CaptureFormat::Pcapng { big: true, tsresol: 6 }]
+    {
         let beginning = OUT.connection(&session().concat(), 1460);
-        let whole = format.file(Link::Ethernet, &beginning);
+        let whole = format.file(LinkType::Ethernet, &beginning);
         let (input, mut output) = std::io::pipe().unwrap();
         let (shown, sightings) = mpsc::channel();
         let reader =
@@ -421,7 +423,7 @@ fn a_signature_is_checked_with_the_certificate_in_the_message() {
 }
 
 #[test]
-fn bodies_are_shown_only_to_whoever_asks() {
+fn bodies_are_shown_only_on_request() {
     let pieces = decode_file(&golden("frame7_completed")).unwrap();
     let hidden = pieces[0].shown(&DecodeOptions::default());
     assert_eq!(hidden["properties"]["body"], serde_json::json!({ "length": 2000 }));
@@ -430,9 +432,9 @@ fn bodies_are_shown_only_to_whoever_asks() {
 }
 
 #[test]
-fn the_report_tells_the_machines_apart_and_has_nothing_of_their_messages() {
+fn the_report_distinguishes_machines_and_omits_message_contents() {
     let segments = [OUT.connection(&session().concat(), 1460), BACK.connection(&golden("frame8_session_ack"), 1460)];
-    let file = Format::Pcapng { big: false, tsresol: 6 }.file(Link::Ethernet, &segments.concat());
+    let file = CaptureFormat::Pcapng { big: false, tsresol: 6 }.file(LinkType::Ethernet, &segments.concat());
     let (code, said) = crate::report::report(&file, &[]);
     assert!(code == 0 && said.contains("SessionHeader?\n    10.0.0.2: yes (1 packet)\n"), "{said}");
     assert!(said.contains("body types occur?\n    10.0.0.1: 0x8 (2 packets)\n"), "{said}");
@@ -448,7 +450,7 @@ fn corpus() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn the_corpus_does_no_harm() {
+fn the_corpus_satisfies_the_invariants() {
     let corpus = corpus();
     assert!(corpus.len() > 10);
     for input in corpus {
@@ -488,18 +490,18 @@ proptest! {
             }
         }
         packets.insert(0, OUT.segment(0, &[], true));
-        let (sightings, _) = read(&LITTLE.file(Link::Ethernet, &packets));
-        let whole = read(&LITTLE.file(Link::Ethernet, &OUT.connection(&bytes, bytes.len()))).0;
+        let (sightings, _) = read(&LITTLE.file(LinkType::Ethernet, &packets));
+        let whole = read(&LITTLE.file(LinkType::Ethernet, &OUT.connection(&bytes, bytes.len()))).0;
         prop_assert_eq!(kinds(&sightings), kinds(&whole));
     }
 
     /// A damaged capture causes neither a panic nor a hang.
     #[test]
-    fn damage_is_read_to_the_end(
-        format in prop_oneof![Just(LITTLE), Just(Format::Pcapng { big: false, tsresol: 6 }), Just(Format::Pcapng { big: true, tsresol: 9 })],
+    fn damaged_captures_cause_no_panic_or_hang(
+        format in prop_oneof![Just(LITTLE), Just(CaptureFormat::Pcapng { big: false, tsresol: 6 }), Just(CaptureFormat::Pcapng { big: true, tsresol: 9 })],
         harm in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..20),
     ) {
-        let mut file = format.file(Link::Ethernet, &OUT.connection(&session().concat(), 300));
+        let mut file = format.file(LinkType::Ethernet, &OUT.connection(&session().concat(), 300));
         for (place, byte) in harm {
             let place = place.index(file.len());
             file[place] = byte;

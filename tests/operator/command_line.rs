@@ -88,7 +88,7 @@ fn a_message_can_be_described_in_full() {
 }
 
 #[test]
-fn what_is_wrong_with_a_message_is_said() {
+fn invalid_message_options_are_reported() {
     let label = "x".repeat(250);
     for (arguments, expected) in [
         (vec![], "--to <FORMATNAME>"),
@@ -111,7 +111,7 @@ fn what_is_wrong_with_a_message_is_said() {
 }
 
 #[test]
-fn exits_have_the_agreed_numbers() {
+fn exit_codes_have_the_documented_values() {
     assert_eq!([Exit::Done, Exit::Failed, Exit::Usage, Exit::Configuration].map(|exit| exit as u8), [0, 1, 2, 78]);
     let arguments = |last: &str| ["mqbridge".into(), last.into()];
     assert_eq!(cli::parse(arguments("--nonsense")).map(drop), Err(Exit::Usage));

@@ -72,7 +72,7 @@ fn an_identity_is_made_once_and_kept() {
 }
 
 #[test]
-fn two_that_start_at_once_become_one() {
+fn concurrent_first_starts_get_the_same_identity() {
     let dir = TempDir::new().unwrap();
     let (key, state_dir) = (key_file(dir.path(), "qm-local-2048.pem"), dir.path().join("state"));
     for _ in 0..20 {
@@ -105,7 +105,7 @@ fn two_that_start_at_once_become_one() {
 }
 
 #[test]
-fn a_crash_while_it_is_made_does_no_harm() {
+fn a_crash_during_creation_is_recovered_from() {
     let dir = TempDir::new().unwrap();
     let state_dir = dir.path();
     // Simulate a crash that left temporary files behind, after the key was stored.
@@ -163,7 +163,7 @@ fn a_damaged_identity_is_an_error_and_stays_as_it_is() {
 }
 
 #[test]
-fn a_key_that_others_can_read_or_that_is_none_is_refused() {
+fn a_world_readable_or_invalid_key_is_refused() {
     let dir = TempDir::new().unwrap();
     let state_dir = dir.path().join("state");
     let key = key_file(dir.path(), "qm-local-2048.pem");
@@ -265,7 +265,7 @@ fn commands_make_and_show_the_identity() {
 
 /// A container started without its volume must not appear to senders as a different machine.
 #[test]
-fn with_require_state_nothing_is_made_in_place_of_a_state_that_is_not_there() {
+fn with_require_state_a_missing_state_is_not_created() {
     let dir = TempDir::new().unwrap();
     let file = dir.path().join("mqbridge.toml");
     fs::write(&file, "[queue_manager]\nname = \"bridge01\"\nstate_dir = \"state\"\n").unwrap();
@@ -395,7 +395,7 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
 }
 
 #[test]
-fn check_shows_all_problems_or_what_the_configuration_comes_to() {
+fn check_shows_all_problems_or_the_summary() {
     let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/examples/minimal/mqbridge.toml");
     let check = |config: &Path| {
         run(|surroundings| {

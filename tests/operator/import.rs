@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 const MAIN: &str = "routes_dir = 'imported'\n[queue_manager]\nname = 'bridge01'\n\
                     [connectors.rabbit]\ntype = 'amqp091'\nuris = ['amqp://127.0.0.1:1']";
 
-struct Folder(tempfile::TempDir);
+struct ImportFixture(tempfile::TempDir);
 
-impl Folder {
+impl ImportFixture {
     fn with(inventory: impl AsRef<[u8]>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("inventory.json"), inventory).unwrap();
@@ -60,7 +60,7 @@ fn every_way_that_powershell_saves_it_gives_the_same_route() {
             let text = mark.to_owned() + &inventory(queues.clone()).replace('\n', "\r\n");
             let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<_>>();
             for bytes in [text.clone().into_bytes(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)] {
-                let folder = Folder::with(bytes);
+                let folder = ImportFixture::with(bytes);
                 assert_eq!(folder.import(&[]).0, 0);
                 let from = folder.routes().remove(0).from;
                 assert_eq!((from.queue, from.quota), (r"private$\aufträge".parse().unwrap(), 1 << 20));
@@ -71,7 +71,7 @@ fn every_way_that_powershell_saves_it_gives_the_same_route() {
 
 #[test]
 fn route_names_keep_letters_with_accents() {
-    let folder = Folder::with(inventory(["Große Aufträge", "Reçus"].map(|name| queue(name, true))));
+    let folder = ImportFixture::with(inventory(["Große Aufträge", "Reçus"].map(|name| queue(name, true))));
     assert_eq!(folder.import(&[]).0, 0);
     assert_eq!(folder.routes().into_iter().map(|route| route.name).collect::<Vec<_>>(), ["grosse-auftrage", "recus"]);
 }
@@ -95,7 +95,7 @@ fn names_stay_text() {
         &long,
     ];
     let all = || names.iter().flat_map(|name| [((*name).to_owned(), true), ((*name).to_owned(), false)]);
-    let folder = Folder::with(inventory(all().map(|(name, private)| queue(&name, private)).collect::<Value>()));
+    let folder = ImportFixture::with(inventory(all().map(|(name, private)| queue(&name, private)).collect::<Value>()));
     let (code, said) = folder.import(&[]);
     assert!(code == 0 && !said.contains('\u{1b}') && !said.contains("\n[x]"), "{said}");
     let read = folder.routes().into_iter().map(|route| match route.from.queue {
@@ -109,13 +109,13 @@ fn names_stay_text() {
 #[test]
 fn a_name_that_no_route_can_have_leaves_out_only_its_queue() {
     let names = ["a\n[to]", r"a\b", "a;journal", "", "order_queue$", "orders"];
-    let folder = Folder::with(inventory(names.map(|name| queue(name, true))));
+    let folder = ImportFixture::with(inventory(names.map(|name| queue(name, true))));
     let (code, said) = folder.import(&[]);
     assert_eq!((code, said.matches("is left out").count(), folder.routes().len()), (1, 5, 1), "{said}");
 }
 
 #[test]
-fn senders_follow_the_access_list_and_are_nobody_in_doubt() {
+fn senders_follow_the_access_list_and_are_empty_in_doubt() {
     let allow = |sid, mask| entry("AccessAllowed", sid, mask);
     let only = |sid: &str| Senders::Listed(vec![sid.to_owned()]);
     for (access, expected) in [
@@ -126,7 +126,7 @@ fn senders_follow_the_access_list_and_are_nobody_in_doubt() {
     ] {
         let mut queue = queue("orders", true);
         queue["access"] = access.into();
-        let folder = Folder::with(inventory(queue));
+        let folder = ImportFixture::with(inventory(queue));
         assert_eq!(folder.import(&[]).0, 0);
         assert_eq!(folder.routes()[0].from.senders, expected);
     }
@@ -134,7 +134,7 @@ fn senders_follow_the_access_list_and_are_nobody_in_doubt() {
 
 #[test]
 fn only_chosen_queues_are_written_and_nothing_is_overwritten() {
-    let folder = Folder::with(inventory([queue("orders", true), queue("prices", true)]));
+    let folder = ImportFixture::with(inventory([queue("orders", true), queue("prices", true)]));
     let imported = folder.0.path().join("imported");
     let (code, shown) = folder.import(&["--dry-run"]);
     assert_eq!((code, folder.import(&["--queue", "orders", "--queue", "none"]).0, imported.exists()), (0, 1, false));
@@ -152,7 +152,7 @@ fn only_chosen_queues_are_written_and_nothing_is_overwritten() {
 
 #[test]
 fn the_checklist_follows_the_manual() {
-    let (_, said) = Folder::with(inventory(queue("orders", true))).import(&[]);
+    let (_, said) = ImportFixture::with(inventory(queue("orders", true))).import(&[]);
     let manual = fs::read_to_string("docs/migrating.md").unwrap();
     let steps: Vec<_> = said.lines().filter(|line| line.starts_with(char::is_numeric)).collect();
     assert_eq!(steps, manual.lines().filter_map(|line| line.strip_prefix("## ")).collect::<Vec<_>>());
@@ -169,7 +169,7 @@ fn other_files_are_refused_with_the_cause() {
         (format!("{{\"queues\":{}", "[".repeat(100_000)).into(), "recursion limit"),
         (vec![b' '; (32 << 20) + 1], "longer than 32 MiB"),
     ] {
-        let (code, said) = Folder::with(content).import(&[]);
+        let (code, said) = ImportFixture::with(content).import(&[]);
         assert!(code == 1 && said.contains(cause), "{said}");
     }
 }

@@ -13,12 +13,12 @@ use std::time::Duration;
 use mqbridge::config::{LogConfig, LogFormat, LogLevel};
 use mqbridge::telemetry::log;
 
-type Entry = BTreeMap<String, Vec<u8>>;
+type JournalEntry = BTreeMap<String, Vec<u8>>;
 
 /// Parses an entry of the journal's native protocol. A field is either `NAME=value` and a newline, or `NAME`, a
 /// newline, a 64-bit little-endian length, the value and a newline.
-fn parse(mut rest: &[u8]) -> Entry {
-    let mut entry = Entry::new();
+fn parse(mut rest: &[u8]) -> JournalEntry {
+    let mut entry = JournalEntry::new();
     while !rest.is_empty() {
         let end = rest.iter().position(|byte| *byte == b'\n').expect("each field ends");
         let (line, behind) = (&rest[..end], &rest[end + 1..]);
@@ -190,7 +190,7 @@ journalctl --namespace=mqbridge --no-pager -o json MQBRIDGE_ROUTE=orders + MQBRI
 
 /// Checks against the real journald, if it is installed and this process may create a mount namespace.
 #[test]
-fn the_real_journal_takes_it_as_it_is_meant() {
+fn the_real_journal_parses_the_fields_correctly() {
     let mut command = Command::new("timeout");
     let unshared = ["120", "unshare", "--mount", "sh", "-c"];
     let Some(()) = testkit::require("journald", testkit::install_journald_if_missing()) else { return };

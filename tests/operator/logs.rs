@@ -14,21 +14,21 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 
 /// An in-memory log with a virtual clock.
-struct Log {
+struct TestLog {
     handle: LogHandle,
-    memory: Memory,
+    memory: MemorySink,
     now: Arc<Mutex<Timestamp>>,
     dispatch: tracing::Dispatch,
 }
 
 #[derive(Clone)]
-struct Memory {
+struct MemorySink {
     lines: Arc<Mutex<Vec<String>>>,
     /// The remaining capacity in lines.
     room: Arc<Mutex<usize>>,
 }
 
-impl Sink for Memory {
+impl Sink for MemorySink {
     fn put(&self, record: Record) -> bool {
         let mut room = self.room.lock().unwrap();
         if *room == 0 {
@@ -42,13 +42,13 @@ impl Sink for Memory {
     fn flush(&self, _: Duration) {}
 }
 
-impl Log {
+impl TestLog {
     fn new(config: LogConfig) -> Self {
         // With only one subscriber in the process, `tracing` lets one thread decide for all which call sites are
         // enabled, without a lock. A second subscriber prevents that.
         static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| tracing::Dispatch::new(tracing_subscriber::registry().with(LevelFilter::OFF)));
-        let memory = Memory { lines: Arc::default(), room: Arc::new(Mutex::new(usize::MAX)) };
+        let memory = MemorySink { lines: Arc::default(), room: Arc::new(Mutex::new(usize::MAX)) };
         let now = Arc::new(Mutex::new("2026-11-30T06:22:23.123Z".parse().unwrap()));
         let clock = Arc::clone(&now);
         let (layer, handle) = log::layer(&config, &["noisy"], memory.clone(), move || *clock.lock().unwrap());
@@ -97,7 +97,7 @@ fn refuse(route: &str) {
 
 #[test]
 fn text_is_one_readable_line() {
-    let lines = Log::text().lines(|| {
+    let lines = TestLog::text().lines(|| {
         let class = "NACK_BAD_DST_Q";
         tracing::warn!(
             event = "message_refused", route = %"orders", class = %class, queue = %r"private$\orders", attempt = 3,
@@ -119,7 +119,7 @@ fn text_is_one_readable_line() {
 
 /// Backslashes are not doubled, so a name can be copied from the log unchanged.
 #[test]
-fn backslashes_are_single_and_a_value_ends_where_it_ends() {
+fn backslashes_are_not_doubled_and_values_are_delimited() {
     for (value, shown) in [
         (r"no queue private$\orders", r#""no queue private$\orders""#),
         (r#"a \" b=c"#, r#""a \\\" b=c""#),
@@ -127,14 +127,14 @@ fn backslashes_are_single_and_a_value_ends_where_it_ends() {
         (r#"two \\" b=c"#, r#""two \\\\\" b=c""#),
         ("two\nlines", r#""two\nlines""#),
     ] {
-        let lines = Log::text().lines(|| tracing::warn!(event = "x", reason = value));
+        let lines = TestLog::text().lines(|| tracing::warn!(event = "x", reason = value));
         assert_eq!(lines, [format!("2026-11-30T06:22:23.123Z  WARN x reason={shown}")]);
     }
 }
 
 #[test]
 fn json_is_flat_and_keeps_types() {
-    let objects = Log::json().objects(|| {
+    let objects = TestLog::json().objects(|| {
         tracing::warn!(
             event = "message_refused", route = %"orders", attempt = 3, offset = -7_i64, big = u64::MAX, ratio = 0.5,
             endless = f64::INFINITY, redelivered = true, reason = ?Some("x"), r#type = "a", "refused {} message", "a"
@@ -150,7 +150,7 @@ fn json_is_flat_and_keeps_types() {
         })
     );
     assert_eq!(objects[1], json!({ "ts": "2026-11-30T06:22:23.123Z", "level": "info", "event": "started" }));
-    let first = Log::json().lines(|| refuse("orders")).remove(0);
+    let first = TestLog::json().lines(|| refuse("orders")).remove(0);
     assert!(
         first.starts_with("{\"ts\":\"2026-11-30T06:22:23.123Z\",\"level\":\"warn\",\"event\":\"message_refused\","),
         "{first}"
@@ -170,7 +170,7 @@ fn no_peer_can_forge_a_line() {
         "\u{7f}",
     ];
     for value in hostile {
-        let (text, json) = (Log::text(), Log::json());
+        let (text, json) = (TestLog::text(), TestLog::json());
         let act = || tracing::warn!(event = "message_refused", label = %value, reason = value, "{value}");
         for line in text.lines(act).iter().chain(&json.lines(act)) {
             assert!(
@@ -190,8 +190,8 @@ fn no_peer_can_forge_a_line() {
 }
 
 #[test]
-fn fields_can_not_take_the_place_of_ours() {
-    let objects = Log::json().objects(|| {
+fn event_fields_cannot_override_built_in_fields() {
+    let objects = TestLog::json().objects(|| {
         tracing::warn!(event = "x", ts = "never", level = 7, "a message");
     });
     assert_eq!(
@@ -205,23 +205,23 @@ fn fields_can_not_take_the_place_of_ours() {
 #[test]
 fn long_values_are_cut() {
     /// A value whose `Debug` output continues until the writer fails.
-    struct Endless;
-    impl std::fmt::Debug for Endless {
+    struct EndlessDebug;
+    impl std::fmt::Debug for EndlessDebug {
         fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
             loop {
                 f.write_str("ä")?;
             }
         }
     }
-    let lines = Log::json().lines(|| tracing::warn!(event = "x", a = ?Endless, b = "ä".repeat(100_000)));
+    let lines = TestLog::json().lines(|| tracing::warn!(event = "x", a = ?EndlessDebug, b = "ä".repeat(100_000)));
     assert!(lines[0].len() < 5000, "{}", lines[0].len());
     let object: Value = serde_json::from_str(&lines[0]).unwrap();
     assert!(object["a"].as_str().unwrap().ends_with("ä…") && object["b"].as_str().unwrap().ends_with("ä…"));
 }
 
 #[test]
-fn libraries_speak_up_only_when_something_is_wrong_and_never_show_a_message() {
-    let log = Log::text();
+fn libraries_log_only_problems_and_never_message_contents() {
+    let log = TestLog::text();
     let speak = || {
         tracing::warn!(target: "lapin::returned", message = "returned", body = ?b"s3cret", frame = %"s3cret", error = %"x y", channel = 7);
         tracing::info!(target: "lapin", "connected");
@@ -246,7 +246,7 @@ fn libraries_speak_up_only_when_something_is_wrong_and_never_show_a_message() {
 
 #[test]
 fn the_level_changes_while_running() {
-    let log = Log::text();
+    let log = TestLog::text();
     let speak = || {
         tracing::error!(event = "e");
         tracing::warn!(event = "w");
@@ -265,7 +265,7 @@ fn the_level_changes_while_running() {
 
 #[test]
 fn repeats_are_counted_by_event_and_route() {
-    let log = Log::text();
+    let log = TestLog::text();
     let lines = log.lines(|| {
         for _ in 0..25 {
             refuse("orders");
@@ -296,7 +296,7 @@ fn repeats_are_counted_by_event_and_route() {
 #[test]
 fn the_limit_is_exact_at_its_edges() {
     for limit in [1, 10] {
-        let log = Log::new(LogConfig { repeat_limit: limit, ..LogConfig::default() });
+        let log = TestLog::new(LogConfig { repeat_limit: limit, ..LogConfig::default() });
         let count = |lines: &[String]| lines.iter().filter(|line| line.contains("suppressed=")).count();
         let refuse_times = |times: u32| log.lines(|| (0..times).for_each(|_| refuse("orders")));
         // Exactly at the limit nothing is suppressed, so there is no summary.
@@ -326,7 +326,7 @@ fn the_limit_is_exact_at_its_edges() {
 /// A flood of one event does not suppress others. Events without a route have their own limit.
 #[test]
 fn events_and_routes_do_not_share_a_limit() {
-    let log = Log::new(LogConfig { repeat_limit: 1, ..LogConfig::default() });
+    let log = TestLog::new(LogConfig { repeat_limit: 1, ..LogConfig::default() });
     let lines = log.lines(|| {
         for _ in 0..3 {
             refuse("orders");
@@ -344,7 +344,7 @@ fn events_and_routes_do_not_share_a_limit() {
 
 #[test]
 fn counts_are_shown_on_request_and_at_the_end() {
-    let log = Log::json();
+    let log = TestLog::json();
     let refuse_many = || (0..13).for_each(|_| refuse("orders"));
     assert_eq!(log.lines(refuse_many).len(), 10);
     log.handle.settle();
@@ -369,8 +369,8 @@ fn counts_are_shown_on_request_and_at_the_end() {
 }
 
 #[test]
-fn sessions_that_come_and_go_are_limited_and_hide_no_warning() {
-    let log = Log::new(LogConfig { repeat_limit: 2, ..LogConfig::default() });
+fn session_events_are_rate_limited_and_hide_no_warning() {
+    let log = TestLog::new(LogConfig { repeat_limit: 2, ..LogConfig::default() });
     let lines = log.lines(|| {
         for _ in 0..50 {
             tracing::info!(event = "session_opened", peer = %"10.1.2.3:4");
@@ -390,7 +390,7 @@ fn sessions_that_come_and_go_are_limited_and_hide_no_warning() {
 
 #[test]
 fn state_changes_summaries_and_messages_are_not_limited() {
-    let log = Log::new(LogConfig { level: LogLevel::Debug, repeat_limit: 1, ..LogConfig::default() });
+    let log = TestLog::new(LogConfig { level: LogLevel::Debug, repeat_limit: 1, ..LogConfig::default() });
     let lines = log.lines(|| {
         for _ in 0..50 {
             tracing::info!(event = "route_summary", route = %"orders");
@@ -403,7 +403,7 @@ fn state_changes_summaries_and_messages_are_not_limited() {
 
 #[test]
 fn the_worst_level_counts_and_a_clock_that_goes_back_ends_the_window() {
-    let log = Log::new(LogConfig { repeat_limit: 1, ..LogConfig::default() });
+    let log = TestLog::new(LogConfig { repeat_limit: 1, ..LogConfig::default() });
     let lines = log.lines(|| {
         refuse("orders");
         refuse("orders");
@@ -421,8 +421,8 @@ fn the_worst_level_counts_and_a_clock_that_goes_back_ends_the_window() {
 }
 
 #[test]
-fn lines_that_find_no_room_are_counted() {
-    let log = Log::text();
+fn dropped_lines_are_counted() {
+    let log = TestLog::text();
     *log.memory.room.lock().unwrap() = 1;
     let state_changes = || (0..4).for_each(|_| tracing::info!(event = "x"));
     assert_eq!(log.lines(state_changes).len(), 1);
@@ -503,23 +503,23 @@ fn a_stderr_that_is_broken_stops_nothing() {
 }
 
 #[test]
-fn a_library_that_prints_messages_is_heard_at_no_level() {
+fn a_library_that_logs_message_contents_is_silenced_at_every_level() {
     let say = || {
         tracing::error!(target: "noisy::channels", "what we log in our own words");
         tracing::warn!(target: "noisier", "something else");
     };
-    let log = Log::text();
+    let log = TestLog::text();
     let lines = log.lines(say);
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].contains("noisier"));
-    let log = Log::new(LogConfig { level: LogLevel::Debug, ..LogConfig::default() });
+    let log = TestLog::new(LogConfig { level: LogLevel::Debug, ..LogConfig::default() });
     assert_eq!(log.lines(say).len(), 1);
 }
 
 #[test]
-fn whoever_asks_whether_a_level_is_shown_is_told() {
+fn level_queries_match_the_configured_level() {
     for (level, shown) in [(LogLevel::Debug, true), (LogLevel::Info, false)] {
-        let log = Log::new(LogConfig { level, ..LogConfig::default() });
+        let log = TestLog::new(LogConfig { level, ..LogConfig::default() });
         log.lines(|| assert_eq!(tracing::enabled!(tracing::Level::DEBUG), shown));
     }
 }

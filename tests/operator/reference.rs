@@ -57,7 +57,7 @@ fn every_command_has_an_example_and_every_example_can_be_typed() {
 const WITHOUT_JSON: [&str; 3] = ["mqbridge run", "mqbridge completions", "mqbridge man"];
 
 #[test]
-fn every_command_that_shows_or_does_something_says_so_in_json() {
+fn every_command_with_a_result_supports_json() {
     for (name, command) in commands().into_iter().filter(|(_, command)| !command.has_subcommands()) {
         let has_json = command.get_arguments().any(|argument| argument.get_long() == Some("json"));
         assert_eq!(has_json, !WITHOUT_JSON.contains(&name.as_str()), "{name}");
@@ -91,7 +91,7 @@ fn run(command: impl FnOnce(&mut Surroundings<'_>) -> Exit) -> (Exit, String, St
 }
 
 #[test]
-fn every_command_has_a_manual_page_that_the_tools_find_no_fault_with() {
+fn every_command_has_a_manual_page_that_passes_the_linters() {
     let has_linters = testkit::require("mandoc", testkit::install_manual_judges_if_missing()).is_some();
     let directory = tempfile::tempdir().unwrap();
     let folder = directory.path().join("share/man1");

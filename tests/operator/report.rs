@@ -22,7 +22,7 @@ fn vector(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn each_reading_is_told_from_the_others() {
+fn each_interpretation_is_distinguished_from_the_others() {
     for (name, question, expected) in [
         ("session-ack-express", "of a SessionAck", Some("yes")),
         ("session-ack-size-20", "of a SessionAck", Some("no")),
@@ -79,7 +79,7 @@ fn bodies_cannot_be_asked_for() {
 }
 
 #[test]
-fn a_file_of_another_kind_is_called_so() {
+fn a_file_of_another_type_is_reported_as_such() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, [0, 0, 8, 0, 0x90, 2].repeat(50)).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));

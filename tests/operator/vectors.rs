@@ -23,20 +23,20 @@ const NOT_DECODED: [(&str, &str); 11] = [
 /// The key with which vectors abbreviate a long byte string. Its size and SHA-256 are given too.
 const REPEATED_UNIT: &str = "repeat";
 
-struct Vector {
+struct TestVector {
     name: String,
     packet: Bytes,
     is_datagram: bool,
     expect: Value,
 }
 
-fn vectors() -> Vec<Vector> {
+fn vectors() -> Vec<TestVector> {
     let files = std::fs::read_dir("tests/fixtures/vectors").unwrap().map(|entry| entry.unwrap().path());
     let vector = |path| {
         let mut json: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
         let digits: Vec<u32> =
             json["packet"].as_str().unwrap().chars().map(|digit| digit.to_digit(16).unwrap()).collect();
-        Vector {
+        TestVector {
             name: json["name"].as_str().unwrap().to_owned(),
             packet: digits.chunks_exact(2).map(|pair| (pair[0] << 4 | pair[1]) as u8).collect(),
             is_datagram: json["transport"] == "udp",
@@ -71,7 +71,7 @@ fn every_field_is_found_as_stated() {
 }
 
 #[test]
-fn a_harmed_packet_can_be_shown() {
+fn a_corrupted_packet_can_be_shown() {
     let mut count = 0;
     for vector in vectors().iter().filter(|vector| vector.packet.len() < 4096) {
         for at in (0..vector.packet.len()).step_by(37) {

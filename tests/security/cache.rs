@@ -65,7 +65,7 @@ fn receive(cache: &KeyCache, keyring: &Keyring, message: &UserMessage, now: Mome
 }
 
 #[test]
-fn a_key_costs_one_rsa_operation_while_it_lives() {
+fn a_cached_key_costs_one_rsa_operation_per_lifetime() {
     let (cache, keyring, key) = (cache(4, 4), keyring(), sealing_key());
     let message = sealed(1, &key);
     for second in [0, 1, LIFETIME.as_secs() - 1] {
@@ -121,7 +121,7 @@ fn a_key_in_use_outlives_those_that_are_not() {
 }
 
 #[test]
-fn beyond_the_machines_the_quietest_goes() {
+fn the_least_recently_used_machine_is_evicted() {
     let (cache, keyring) = (cache(3, 4), keyring());
     let key = sealing_key();
     for (machine, second) in [(1, 0), (2, 1), (3, 2), (1, 3), (4, 4)] {
@@ -139,7 +139,7 @@ fn beyond_the_machines_the_quietest_goes() {
 
 /// A key that fails to decrypt its body is never cached, even briefly.
 #[test]
-fn only_keys_that_opened_a_body_are_kept() {
+fn only_keys_that_decrypted_a_body_are_cached() {
     let (cache, keyring) = (cache(4, 4), keyring());
     let mut bad = sealed(1, &sealing_key());
     let mut body = bad.properties.body.to_vec();
@@ -160,7 +160,7 @@ fn only_keys_that_opened_a_body_are_kept() {
 }
 
 #[test]
-fn the_key_of_one_machine_is_not_another_ones() {
+fn cached_keys_are_not_shared_between_machines() {
     let (cache, keyring, key) = (cache(4, 4), keyring(), sealing_key());
     receive(&cache, &keyring, &sealed(1, &key), at(0)).unwrap();
     receive(&cache, &keyring, &sealed(2, &key), at(0)).unwrap();
@@ -234,7 +234,7 @@ async fn concurrent_misses_cost_one_rsa_operation_for_each_key() {
 }
 
 #[tokio::test]
-async fn whoever_gives_up_lets_the_next_one_try() {
+async fn a_cancelled_unwrap_lets_the_next_waiter_try() {
     let (cache, keyring, key) = (Arc::new(cache(4, 4)), keyring(), sealing_key());
     let message = sealed(1, &key);
     let body = EncryptedBody::of(&message, &any_cipher()).unwrap();

@@ -4,10 +4,10 @@
 
 mod admission;
 mod cache;
-mod forms;
 mod openssl;
 mod properties;
 mod published;
 mod refusals;
+mod signature_layouts;
 mod trust;
 mod vectors;

@@ -142,7 +142,7 @@ fn our_certificates_are_what_msmq_makes() {
 }
 
 #[test]
-fn our_encrypted_bodies_open() {
+fn our_encrypted_bodies_decrypt() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     for (provider, cipher, bits, name) in [
@@ -183,7 +183,7 @@ fn our_encrypted_bodies_open() {
 
 /// Windows key sizes are multiples of 64 bits, but external certificates may have any size.
 #[test]
-fn keys_of_odd_sizes_sign_and_open() {
+fn keys_of_odd_sizes_sign_and_decrypt() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     for bits in [520, 1000, 1025, 1031, 2047] {
@@ -215,7 +215,7 @@ fn keys_of_odd_sizes_sign_and_open() {
 /// Decrypts the JWE key with RSA-OAEP-256 and the body with GCM's counter mode, which starts at 2. The OpenSSL command
 /// line cannot check the tag.
 #[test]
-fn our_jwes_open() {
+fn our_jwes_decrypt() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let receiver = key("qm-local-2048");

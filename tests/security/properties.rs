@@ -55,7 +55,7 @@ proptest! {
     #![proptest_config(config(128))]
 
     #[test]
-    fn what_is_signed_verifies_and_nothing_else_does(
+    fn signed_messages_verify_and_altered_ones_do_not(
         mut message in plain_message(),
         version in version(),
         hash in hash(),
@@ -99,7 +99,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_sealed_opens(
+    fn encrypted_bodies_decrypt(
         mut message in plain_message(),
         (provider, cipher) in cipher(),
         body in prop::collection::vec(any::<u8>(), 0..200),
@@ -127,19 +127,19 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_do_harm(kind in any::<u8>(), bytes in prop::collection::vec(any::<u8>(), 0..2000)) {
+    fn arbitrary_bytes_satisfy_the_invariants(kind in any::<u8>(), bytes in prop::collection::vec(any::<u8>(), 0..2000)) {
         security::security(&[&[kind][..], &bytes].concat());
     }
 
     /// Mutated corpus entries reach deeper code than random bytes.
     #[test]
-    fn no_change_does_harm(input in corpus::damaged("security")) {
+    fn mutated_corpus_inputs_satisfy_the_invariants(input in corpus::damaged("security")) {
         security::security(&input);
     }
 }
 
 #[test]
-fn the_corpus_does_no_harm() {
+fn the_corpus_satisfies_the_invariants() {
     let corpus = corpus::read("security");
     assert!(corpus.len() > 20);
     for input in corpus {

@@ -56,7 +56,7 @@ fn certificate_with_modulus(bits: usize) -> Bytes {
 }
 
 #[test]
-fn a_certificate_that_can_verify_nothing_says_why() {
+fn an_unusable_certificate_is_refused_with_a_reason() {
     let bad = |certificate| verify(&with_certificate(certificate)).unwrap_err();
     assert_eq!(bad(Bytes::new()), BadSignature::NoCertificate);
     for junk in [&b"no certificate"[..], &vec![0x30; 0xFFFF], &vec![0; 0xFFFF], &[0x30, 0x84, 0xFF, 0xFF, 0xFF, 0xFF]] {
@@ -85,7 +85,7 @@ fn a_certificate_that_can_verify_nothing_says_why() {
 }
 
 #[test]
-fn a_signature_as_long_as_another_key_is_not_even_opened() {
+fn a_signature_with_the_wrong_length_is_refused_before_rsa() {
     for length in [0, 1, 127, 129, 256, 0xFFFF] {
         let mut message = signed(b"body", SignatureVersion::V2);
         message.security.as_mut().unwrap().signature = SecurityItem::new(vec![1; length].into());
@@ -161,10 +161,10 @@ fn a_signature_does_not_pass_for_one_of_an_earlier_version() {
 
 /// A message that an attacker altered and signed again under the original sender's SID.
 #[test]
-fn the_replacement_attack_fails_for_its_owner() {
+fn the_replacement_attack_fails_the_owner_check() {
     let attack = vector("bad-owner-replacement").message;
     let authenticity = verify(&attack).unwrap();
-    let directory = test_support::vectors::Directory::read();
+    let directory = test_support::vectors::VectorDirectory::read();
     let owner = SenderIdentity::of(&attack, &authenticity, |sender| directory.ask(sender));
     assert_eq!(owner, Err(WrongOwner::OtherCertificate));
 }
@@ -190,7 +190,7 @@ fn absent_and_unavailable_are_different_answers() {
 }
 
 #[test]
-fn what_can_not_be_signed_says_why() {
+fn signing_failures_have_a_reason() {
     let (own, certificate) = (key("user-a-1024"), certificate("user-a-1024-internal"));
     let sign = |key: &PrivateKey, hash, version| {
         let signer = Signer { key, certificate: &certificate, hash, form: SignatureForm::Wire };
@@ -206,7 +206,7 @@ fn what_can_not_be_signed_says_why() {
 
 /// Every cause produces the same error, [`DecryptError::Closed`], with the same text.
 #[test]
-fn a_body_that_can_not_be_opened_says_no_more_than_that() {
+fn a_decryption_failure_does_not_reveal_its_cause() {
     let good = || sealed(Provider::Aes, Cipher::Aes256, 2048, b"two blocks with padding");
     assert_eq!(open(&good()).unwrap().plaintext(), &b"two blocks with padding"[..]);
     let with_key = |change: fn(&mut BytesMut)| {
@@ -268,7 +268,7 @@ fn a_body_that_can_not_be_opened_says_no_more_than_that() {
 /// Exactly the last blocks with invalid padding are refused. In CBC mode, flipping bits of a ciphertext block flips the
 /// same bits of the next plaintext block, so the test can choose any padding.
 #[test]
-fn every_padding_is_judged() {
+fn every_padding_is_validated() {
     for (provider, cipher, bits, block) in
         [(Provider::Aes, Cipher::Aes128, 1024, 16_usize), (Provider::Base, Cipher::Rc2, 512, 8)]
     {
@@ -306,7 +306,7 @@ fn every_padding_is_judged() {
 
 /// RC4 accepts keys of any length, so the provider's key length must be enforced explicitly.
 #[test]
-fn a_key_of_another_length_is_not_tried_as_far_as_it_goes() {
+fn a_key_of_the_wrong_length_is_refused() {
     let receiver = key("qm-local-1024").public().to_pem().unwrap();
     let receiver = rsa::PublicKey::from_public_key_pem(&receiver).unwrap();
     for (length, opens) in [(15, false), (16, true), (17, false), (0, false), (5, false)] {
@@ -320,7 +320,7 @@ fn a_key_of_another_length_is_not_tried_as_far_as_it_goes() {
 }
 
 #[test]
-fn weak_ciphers_and_keys_are_for_queues_that_want_them() {
+fn weak_ciphers_and_keys_need_a_policy_that_allows_them() {
     let aes = CipherPolicy::default();
     let open = |message: &UserMessage| ClearBody::open(message, &keyring(), &aes, &mut rand::rng());
     let rc2 = sealed(Provider::Enhanced, Cipher::Rc2, 1024, b"body");
@@ -342,7 +342,7 @@ fn weak_ciphers_and_keys_are_for_queues_that_want_them() {
 }
 
 #[test]
-fn former_keys_open_until_they_are_retired() {
+fn former_keys_decrypt_until_they_are_retired() {
     let (former, new) = (key("qm-local-1024"), key("qm-other-1024"));
     let message = sealed(Provider::Aes, Cipher::Aes128, 1024, b"body");
     let mut ring = Keyring::new(&former);
@@ -361,7 +361,7 @@ fn former_keys_open_until_they_are_retired() {
 
 /// While two keys overlap, the wrong one may produce a plausible body: about 1% of the time with RC4.
 #[test]
-fn a_body_that_two_keys_open_is_refused_rather_than_garbled() {
+fn a_body_that_two_keys_decrypt_is_refused_rather_than_garbled() {
     let (former, new) = (key("qm-local-1024"), key("qm-other-1024"));
     let mut ring = Keyring::new(&former);
     assert!(ring.put(Provider::Enhanced, new));

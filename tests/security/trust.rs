@@ -107,7 +107,7 @@ fn the_dates_count_to_the_second() {
 }
 
 #[test]
-fn a_file_of_authorities_is_one_or_says_what_it_is() {
+fn an_invalid_trust_file_is_refused_with_a_reason() {
     let (pki, trust) = with_root();
     pki.issue("leaf", &LEAF, ROOT);
     pki.issue("short", &CertificateRequest { subject: "short", key: "user-b-1024", ..AUTHORITY }, None);
@@ -145,7 +145,7 @@ fn a_file_of_authorities_is_one_or_says_what_it_is() {
 
 /// Missing key usages and unsupported constraints of a CA are reported when its file is read.
 #[test]
-fn an_authority_may_sign_certificates_without_conditions_that_nobody_checks() {
+fn an_authority_needs_the_signing_usage_and_no_unsupported_constraints() {
     let (pki, _) = with_root();
     let read = |request: &CertificateRequest<'_>, issuer| {
         pki.issue("some", request, issuer);

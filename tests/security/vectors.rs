@@ -12,30 +12,32 @@ use mqbridge::security::{
 use rand::{TryCryptoRng, TryRng};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use test_support::vectors::{ANY_HASH, Directory, Vector, any_cipher, certificate, from_hex, key, keyring, vectors};
+use test_support::vectors::{
+    ANY_HASH, TestVector, VectorDirectory, any_cipher, certificate, from_hex, key, keyring, vectors,
+};
 
 /// The result of the security checks on a message.
 #[derive(Debug)]
-enum Outcome {
+enum SecurityOutcome {
     Genuine { body: ClearBody, authenticity: Authenticity, owner: SenderIdentity },
     Unopened(DecryptError),
     BadSignature(BadSignature),
     WrongOwner(WrongOwner),
 }
 
-fn examine(message: &UserMessage) -> Outcome {
+fn examine(message: &UserMessage) -> SecurityOutcome {
     let mut body = match ClearBody::open(message, &keyring(), &any_cipher(), &mut rand::rng()) {
         Ok(body) => body,
-        Err(unopened) => return Outcome::Unopened(unopened),
+        Err(unopened) => return SecurityOutcome::Unopened(unopened),
     };
     let authenticity = match Authenticity::of(message, &mut body, &ANY_HASH) {
         Ok(authenticity) => authenticity,
-        Err(bad) => return Outcome::BadSignature(bad),
+        Err(bad) => return SecurityOutcome::BadSignature(bad),
     };
-    let directory = Directory::read();
+    let directory = VectorDirectory::read();
     match SenderIdentity::of(message, &authenticity, |sender| directory.ask(sender)) {
-        Ok(owner) => Outcome::Genuine { body, authenticity, owner },
-        Err(wrong) => Outcome::WrongOwner(wrong),
+        Ok(owner) => SecurityOutcome::Genuine { body, authenticity, owner },
+        Err(wrong) => SecurityOutcome::WrongOwner(wrong),
     }
 }
 
@@ -46,28 +48,32 @@ const OBSOLETE: [(&str, HashAlgorithm); 2] = [("md2", HashAlgorithm::Md2), ("md4
 fn every_vector_gets_its_verdict() {
     let (mut signed, mut encrypted, mut refused, mut obsolete) = (0, 0, 0, 0);
     for vector in vectors() {
-        let Vector { name, message, expect, needs } = &vector;
+        let TestVector { name, message, expect, needs } = &vector;
         let outcome = examine(message);
         signed += usize::from(!expect["signature"].is_null());
         encrypted += usize::from(!expect["encryption"].is_null());
         if let Some((_, hash)) = OBSOLETE.iter().find(|(need, _)| needs.iter().any(|needed| needed == need)) {
-            let right = matches!(&outcome, Outcome::BadSignature(BadSignature::ObsoleteHash(found)) if found == hash);
+            let right =
+                matches!(&outcome, SecurityOutcome::BadSignature(BadSignature::ObsoleteHash(found)) if found == hash);
             assert!(right, "{name} is {outcome:?}");
             obsolete += 1;
             continue;
         }
         let right = match expect["error"]["kind"].as_str() {
-            Some("bad-encryption") => matches!(&outcome, Outcome::Unopened(DecryptError::Closed)),
-            Some("bad-signature") => matches!(&outcome, Outcome::BadSignature(_)),
+            Some("bad-encryption") => matches!(&outcome, SecurityOutcome::Unopened(DecryptError::Closed)),
+            Some("bad-signature") => matches!(&outcome, SecurityOutcome::BadSignature(_)),
             Some("wrong-owner") => {
-                matches!(&outcome, Outcome::WrongOwner(WrongOwner::OtherCertificate | WrongOwner::UnknownSender))
+                matches!(
+                    &outcome,
+                    SecurityOutcome::WrongOwner(WrongOwner::OtherCertificate | WrongOwner::UnknownSender)
+                )
             }
-            None | Some("unspecified") => matches!(&outcome, Outcome::Genuine { .. }),
+            None | Some("unspecified") => matches!(&outcome, SecurityOutcome::Genuine { .. }),
             Some(other) => panic!("{name}: {other}"),
         };
         assert!(right, "{name} is {outcome:?}");
         match outcome {
-            Outcome::Genuine { body, authenticity, owner } => {
+            SecurityOutcome::Genuine { body, authenticity, owner } => {
                 is_as_stated(&vector, &body);
                 signature_is_as_stated(&vector, &authenticity);
                 let authenticated = match (&authenticity, owner.is_proven()) {
@@ -88,7 +94,7 @@ fn every_vector_gets_its_verdict() {
 const SIGNED: usize = 109;
 const ENCRYPTED: usize = 64;
 
-fn is_as_stated(vector: &Vector, body: &ClearBody) {
+fn is_as_stated(vector: &TestVector, body: &ClearBody) {
     let (name, expect) = (&vector.name, &vector.expect);
     if let Some(plain) = expect.get("plain_body").filter(|plain| !plain.is_null()) {
         assert_eq!(plain["length"], body.plaintext().len(), "{name}");
@@ -112,7 +118,7 @@ fn is_as_stated(vector: &Vector, body: &ClearBody) {
     }
 }
 
-fn signature_is_as_stated(vector: &Vector, authenticity: &Authenticity) {
+fn signature_is_as_stated(vector: &TestVector, authenticity: &Authenticity) {
     let (name, stated) = (&vector.name, &vector.expect["signature"]);
     let Some(proof) = authenticity.proof() else { return assert!(stated.is_null(), "{name}") };
     assert_eq!(stated["version"], proof.version().to_string(), "{name}");
@@ -159,9 +165,9 @@ fn forms(form: &Value) -> Vec<SignatureLayout> {
 
 /// PKCS#1 v1.5 signatures are deterministic.
 #[test]
-fn signatures_are_made_again() {
+fn signatures_are_reproduced() {
     let mut made = 0;
-    for Vector { name, mut message, expect, .. } in vectors() {
+    for TestVector { name, mut message, expect, .. } in vectors() {
         let stated = &expect["signature"];
         let form = &stated["form"];
         let (Some(file), true) = (stated["signing_key"].as_str(), expect["verdict"] == "accept") else { continue };
@@ -201,16 +207,16 @@ fn signatures_are_made_again() {
         assert_eq!(value, from_hex(stated["value"].as_str().unwrap()), "{name}");
         made += 1;
     }
-    assert_eq!(made, MADE_AGAIN);
+    assert_eq!(made, REPRODUCIBLE_SIGNATURES);
 }
 
 /// The number of vectors whose signature format the bridge can produce.
-const MADE_AGAIN: usize = 56;
+const REPRODUCIBLE_SIGNATURES: usize = 56;
 
 /// A random number generator that replays recorded bytes: the symmetric key, then the RSA padding.
-struct Script(std::vec::IntoIter<u8>);
+struct ReplayRng(std::vec::IntoIter<u8>);
 
-impl TryRng for Script {
+impl TryRng for ReplayRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -227,12 +233,12 @@ impl TryRng for Script {
     }
 }
 
-impl TryCryptoRng for Script {}
+impl TryCryptoRng for ReplayRng {}
 
 #[test]
-fn encrypted_bodies_are_made_again() {
+fn encrypted_bodies_are_reproduced() {
     let mut made = 0;
-    for Vector { name, message, expect, .. } in vectors() {
+    for TestVector { name, message, expect, .. } in vectors() {
         let stated = &expect["encryption"];
         if stated.is_null() || stated["opens"] != true {
             continue;
@@ -246,7 +252,7 @@ fn encrypted_bodies_are_made_again() {
         }
         let (symmetric, block) = (hex(&stated["symmetric_key"]), hex(&stated["rsa_block"]));
         let padding = &block[2..block.len() - symmetric.len() - 1];
-        let mut script = Script([&symmetric, padding].concat().into_iter());
+        let mut script = ReplayRng([&symmetric, padding].concat().into_iter());
         let receiver = key(&format!("qm-local-{}", with.key_bits));
         let sealing = BodyEncryptionKey::generate(with.provider, with.cipher, receiver.public(), &mut script).unwrap();
 
@@ -276,11 +282,11 @@ fn encrypted_bodies_are_made_again() {
         );
         made += 1;
     }
-    assert_eq!(made, SEALED_AGAIN);
+    assert_eq!(made, REPRODUCIBLE_BODIES);
 }
 
 /// The number of vectors whose encryption format the bridge can produce.
-const SEALED_AGAIN: usize = 39;
+const REPRODUCIBLE_BODIES: usize = 39;
 
 fn hex(value: &Value) -> Vec<u8> {
     from_hex(value.as_str().unwrap()).to_vec()
@@ -289,7 +295,7 @@ fn hex(value: &Value) -> Vec<u8> {
 /// Replays the key cache vectors in order, starting with an empty cache.
 #[test]
 fn the_key_cache_hits_and_misses_as_stated() {
-    let mut steps: Vec<Vector> =
+    let mut steps: Vec<TestVector> =
         vectors().into_iter().filter(|vector| !vector.expect["encryption"]["cache"].is_null()).collect();
     steps.sort_by_key(|vector| vector.expect["encryption"]["cache"]["step"].as_u64());
     assert_eq!(steps.len(), 7);
@@ -299,7 +305,7 @@ fn the_key_cache_hits_and_misses_as_stated() {
         lifetime: std::time::Duration::from_secs(60),
     };
     let (cache, keyring, policy) = (KeyCache::new(limits), keyring(), any_cipher());
-    for Vector { name, message, expect, .. } in &steps {
+    for TestVector { name, message, expect, .. } in &steps {
         let stated = &expect["encryption"]["cache"];
         let sealed = EncryptedBody::of(message, &policy).unwrap();
         let before = cache.figures().keys;

@@ -13,12 +13,12 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::MessageId;
 use mqbridge::store::{Depth, Enqueued, NewMessage, Position, QueueId, SetAside, Store, StoreError, StoredMessage};
 use test_support::memory_store::{
-    MemoryDisk, NOW, Random, TIMEOUT, answer, block_on, id, message, options, read_all, submit_together,
+    MemoryDisk, NOW, SeededRng, TIMEOUT, answer, block_on, id, message, options, read_all, submit_together,
 };
 
 /// The state that a client of the store expects, based on its requests and their results.
 #[derive(Default)]
-struct Knowledge {
+struct ExpectedState {
     queues: Vec<QueueId>,
     /// Messages whose storage was acknowledged and whose removal was not requested.
     stored: BTreeMap<(QueueId, Position), Bytes>,
@@ -39,8 +39,8 @@ struct Knowledge {
 const QUEUES: [&str; 3] = ["a", "b", "dead"];
 
 /// Runs up to `steps` random operations, stopping at the first failure.
-fn work(store: &Store, random: &mut Random, steps: usize) -> Knowledge {
-    let mut known = Knowledge::default();
+fn work(store: &Store, random: &mut SeededRng, steps: usize) -> ExpectedState {
+    let mut known = ExpectedState::default();
     for name in QUEUES {
         match store.queue(name) {
             Ok(queue) => known.queues.push(queue),
@@ -61,8 +61,8 @@ fn work(store: &Store, random: &mut Random, steps: usize) -> Knowledge {
     known
 }
 
-impl Knowledge {
-    fn new_messages(&mut self, random: &mut Random) -> Vec<NewMessage> {
+impl ExpectedState {
+    fn new_messages(&mut self, random: &mut SeededRng) -> Vec<NewMessage> {
         let count = 1 + random.below(6);
         let new = (0..count).map(|_| {
             let ordinal = self.next_ordinal;
@@ -100,21 +100,21 @@ impl Knowledge {
         good
     }
 
-    fn store_some(&mut self, store: &Store, random: &mut Random) -> bool {
+    fn store_some(&mut self, store: &Store, random: &mut SeededRng) -> bool {
         let new = self.new_messages(random);
         let outcomes = submit_together(store, new.clone());
         self.told(&new, &outcomes)
     }
 
     /// Picks a queue and some of its remaining messages.
-    fn choose(&mut self, random: &mut Random) -> (QueueId, Vec<(Position, Bytes)>) {
+    fn choose(&mut self, random: &mut SeededRng) -> (QueueId, Vec<(Position, Bytes)>) {
         let queue = self.queues[random.below(2)];
         let of_queue = self.stored.iter().filter(|((q, _), _)| *q == queue);
         let some = of_queue.filter(|_| random.below(3) == 0).take(5);
         (queue, some.map(|((_, position), frame)| (*position, frame.clone())).collect())
     }
 
-    fn remove_some(&mut self, store: &Store, random: &mut Random) -> bool {
+    fn remove_some(&mut self, store: &Store, random: &mut SeededRng) -> bool {
         let (queue, chosen) = self.choose(random);
         let result = block_on(store.remove(queue, chosen.iter().map(|(position, _)| *position).collect()));
         self.told_removed(queue, chosen, &result)
@@ -137,7 +137,7 @@ impl Knowledge {
         result.is_ok()
     }
 
-    fn store_and_remove_in_one_commit(&mut self, store: &Store, random: &mut Random) -> bool {
+    fn store_and_remove_in_one_commit(&mut self, store: &Store, random: &mut SeededRng) -> bool {
         let (queue, chosen) = self.choose(random);
         let new = self.new_messages(random);
         let positions = chosen.iter().map(|(position, _)| *position).collect();
@@ -153,7 +153,7 @@ impl Knowledge {
         self.told(&new, &outcomes) && good
     }
 
-    fn move_one(&mut self, store: &Store, random: &mut Random) -> bool {
+    fn move_one(&mut self, store: &Store, random: &mut SeededRng) -> bool {
         let (queue, chosen) = self.choose(random);
         let Some((position, frame)) = chosen.into_iter().next() else { return true };
         let why = SetAside { origin: "a".into(), class: 1, reason: "refused".into(), at: NOW };
@@ -175,7 +175,7 @@ impl Knowledge {
         let look = look(store);
         let mut total = Depth::default();
         for (number, found) in look.queues.into_iter().enumerate() {
-            let Some(Found { queue, depth, messages }) = found else {
+            let Some(QueueContents { queue, depth, messages }) = found else {
                 assert!(self.queues.get(number).is_none(), "the queue {} was acknowledged", QUEUES[number]);
                 continue;
             };
@@ -245,13 +245,13 @@ impl Knowledge {
 
 /// A snapshot of the store's messages and counters.
 #[derive(PartialEq)]
-struct Look {
-    queues: [Option<Found>; QUEUES.len()],
+struct StoreSnapshot {
+    queues: [Option<QueueContents>; QUEUES.len()],
     total: Depth,
 }
 
 #[derive(PartialEq)]
-struct Found {
+struct QueueContents {
     queue: QueueId,
     depth: Depth,
     messages: Vec<StoredMessage>,
@@ -259,7 +259,7 @@ struct Found {
 
 /// Reads snapshots until two in a row are equal. After reporting a failure, the writer reopens the database, which can
 /// change the contents during a read.
-fn look(store: &Store) -> Look {
+fn look(store: &Store) -> StoreSnapshot {
     let mut before = look_once(store);
     for _ in 0..10 {
         let now = look_once(store);
@@ -271,12 +271,12 @@ fn look(store: &Store) -> Look {
     panic!("nobody writes, and what is there changes");
 }
 
-fn look_once(store: &Store) -> Look {
+fn look_once(store: &Store) -> StoreSnapshot {
     let queues = QUEUES.map(|name| {
         let queue = store.queues().into_iter().find(|(n, _)| n == name)?.1;
-        Some(Found { queue, messages: read_all(store, queue), depth: store.depth(queue) })
+        Some(QueueContents { queue, messages: read_all(store, queue), depth: store.depth(queue) })
     });
-    Look { queues, total: store.total_depth() }
+    StoreSnapshot { queues, total: store.total_depth() }
 }
 
 /// Runs `test` for each seed below `count`. It uses several threads because the tests mostly wait.
@@ -311,10 +311,10 @@ fn create_before_power_loss(dies_at: u64) -> Option<(Arc<MemoryDisk>, Store)> {
 }
 
 #[test]
-fn after_a_loss_of_power_at_any_point_what_was_acknowledged_is_there() {
+fn acknowledged_messages_survive_a_power_loss_at_any_point() {
     let checked = AtomicU64::new(0);
     for_each_seed(2000, |seed| {
-        let mut random = Random(seed);
+        let mut random = SeededRng(seed);
         // The power loss falls anywhere between file creation and the end of the workload.
         let Some((disk, store)) = create_before_power_loss(random.below(600) as u64) else { return };
         let known = work(&store, &mut random, 25);
@@ -335,9 +335,9 @@ fn after_a_loss_of_power_at_any_point_what_was_acknowledged_is_there() {
 }
 
 #[test]
-fn power_may_go_again_while_the_store_recovers() {
+fn a_second_power_loss_during_recovery_loses_nothing() {
     for_each_seed(300, |seed| {
-        let mut random = Random(seed ^ 0xABCD);
+        let mut random = SeededRng(seed ^ 0xABCD);
         let (disk, store) = create_before_power_loss(200 + random.below(200) as u64).expect("created in time");
         let known = work(&store, &mut random, 25);
         drop(store);
@@ -352,9 +352,9 @@ fn power_may_go_again_while_the_store_recovers() {
 }
 
 #[test]
-fn an_operation_that_fails_leaves_nothing_half_done_and_the_store_goes_on() {
+fn a_failed_operation_is_atomic_and_the_store_recovers() {
     for_each_seed(600, |seed| {
-        let mut random = Random(seed);
+        let mut random = SeededRng(seed);
         let disk = MemoryDisk::new();
         let store = Store::open_on(disk.clone(), options()).unwrap();
         disk.fail_in(seed);
@@ -420,7 +420,7 @@ fn frame_of(number: u32) -> Vec<u8> {
 }
 
 #[test]
-fn after_kill_9_what_was_acknowledged_is_there() {
+fn acknowledged_messages_survive_sigkill() {
     for round in 0..5_u64 {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("store.redb");
@@ -499,7 +499,7 @@ fn the_disk_loses_what_was_not_synced() {
     disk.write(1024, &[2; 2048]).unwrap();
     let mut lost = 0;
     for seed in 0..100 {
-        let found = disk.after_power_loss(&mut Random(seed));
+        let found = disk.after_power_loss(&mut SeededRng(seed));
         let mut bytes = [0; 4096];
         found.read(0, &mut bytes).unwrap();
         assert_eq!(bytes[..1024], [1; 1024], "what was synced stays");

@@ -8,7 +8,7 @@ fn drop_unused(store: &Store, queues: &[QueueId]) -> bool {
 }
 
 #[test]
-fn only_what_is_empty_and_unused_is_dropped_and_all_of_it_or_nothing() {
+fn only_empty_unused_queues_are_dropped_atomically() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("store.redb");
     let store = Store::open(&path, options()).unwrap();
@@ -34,7 +34,7 @@ fn only_what_is_empty_and_unused_is_dropped_and_all_of_it_or_nothing() {
 
 /// The arrival counter is restored from the queues' rows, and the queue with the highest number may be dropped.
 #[test]
-fn no_running_number_is_given_twice_after_the_queue_that_had_it_was_dropped() {
+fn arrival_numbers_are_not_reused_after_a_queue_is_dropped() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("store.redb");
     let store = Store::open(&path, options()).unwrap();

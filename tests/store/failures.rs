@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use mqbridge::store::{Depth, Position, Store, StoreError};
 use test_support::memory_store::{
-    Random, TIMEOUT, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
+    SeededRng, TIMEOUT, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
 };
 
 /// Retries `attempt` until it succeeds.
@@ -22,7 +22,7 @@ fn eventually<T>(mut attempt: impl FnMut() -> Result<T, StoreError>) -> T {
 }
 
 #[test]
-fn a_full_disk_refuses_and_goes_on_when_there_is_room_without_a_restart() {
+fn a_full_disk_refuses_writes_and_recovers_without_a_restart() {
     let (disk, store, queue) = memory();
     disk.set_capacity(Some(2 << 20));
     let mut kept = Vec::new();
@@ -128,7 +128,7 @@ fn an_arrival_given_before_a_failed_commit_is_not_given_again() {
 }
 
 #[test]
-fn a_read_that_fails_passes_and_disturbs_no_one_for_long() {
+fn a_failed_read_is_transient() {
     for reads in 0..12 {
         let (disk, store, queue) = memory();
         let sent: Vec<_> = (0..40_u8).map(|n| vec![n; 20_000]).collect();
@@ -173,7 +173,7 @@ fn with_a_disk_that_fails_now_and_then_every_message_is_read_once() {
             });
         }
         let mut reader = store.reader(queue);
-        let mut random = Random(11);
+        let mut random = SeededRng(11);
         let mut read = Vec::new();
         let mut progress = Instant::now();
         while read.len() < usize::from(SENDERS) * EACH as usize {
@@ -209,8 +209,8 @@ fn with_a_disk_that_fails_now_and_then_every_message_is_read_once() {
 fn a_damaged_message_is_named_and_can_be_skipped_moved_past_and_removed() {
     let (disk, store, queue) = memory();
     // One frame is stored inline and the other in slices.
-    let inline = Random(1).bytes(500);
-    let sliced = Random(2).bytes(50_000);
+    let inline = SeededRng(1).bytes(500);
+    let sliced = SeededRng(2).bytes(50_000);
     let sent = [b"first".to_vec(), inline.clone(), b"third".to_vec(), sliced.clone(), b"fifth".to_vec()];
     let positions: Vec<_> = sent.iter().map(|frame| put(&store, message(queue, 3, frame.clone()))).collect();
     drop(store);
@@ -248,10 +248,10 @@ fn a_damaged_message_is_named_and_can_be_skipped_moved_past_and_removed() {
 }
 
 #[test]
-fn a_damaged_head_is_noticed_and_the_books_are_right_again_when_the_queue_is_empty() {
+fn a_damaged_row_header_is_detected_and_the_counts_recover_when_the_queue_is_empty() {
     let (disk, store, queue) = memory();
     let failed = store.queue("failed").unwrap();
-    let frame = Random(1).bytes(300);
+    let frame = SeededRng(1).bytes(300);
     let bad = put(&store, message(queue, 3, frame.clone()));
     let good = put(&store, message(queue, 3, "good"));
     drop(store);

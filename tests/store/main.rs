@@ -3,16 +3,16 @@
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod crash;
+mod deferred_writes;
 mod dropping;
+mod epochs;
 mod failures;
-mod late;
-mod life;
-mod lives;
+mod guarantees;
+mod lifecycle;
 mod model;
 mod notes;
-mod promises;
-mod pulse;
 mod rot;
 mod sequences;
 mod transfers;
 mod upgrade;
+mod writer_liveness;

@@ -10,7 +10,7 @@ use mqbridge::store::{
     Depth, Enqueued, NewMessage, Position, QueueId, Reader, SetAside, Store, StoreError, StoreOptions,
 };
 use proptest::prelude::*;
-use test_support::memory_store::{LIFETIME, MemoryDisk, NOW, Random, block_on, id, options, submit_together};
+use test_support::memory_store::{LIFETIME, MemoryDisk, NOW, SeededRng, block_on, id, options, submit_together};
 
 const QUEUES: usize = 3;
 const QUOTA: u64 = 60_000;
@@ -19,7 +19,7 @@ const QUEUE_QUOTA: u64 = 30_000;
 const RUN: u64 = 60;
 
 #[derive(Clone, Debug)]
-struct New {
+struct MessageSpec {
     queue: usize,
     priority: u8,
     length: usize,
@@ -27,9 +27,9 @@ struct New {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum StoreOperation {
     /// Stores messages in one commit.
-    Store(Vec<New>),
+    Store(Vec<MessageSpec>),
     /// Removes messages chosen by index, some of which may already be removed.
     Remove(Vec<usize>),
     SetAside(usize, usize),
@@ -46,51 +46,51 @@ enum Step {
     Restart(u8),
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<StoreOperation>> {
     let length = prop_oneof![6 => 0..400_usize, 2 => 400..5000_usize, 1 => 5000..25_000_usize];
     let key = proptest::option::weighted(0.8, (0..3_u8, 0..30_u32));
-    let new = (0..QUEUES, 0..8_u8, length, key).prop_map(|(queue, priority, length, key)| New {
+    let new = (0..QUEUES, 0..8_u8, length, key).prop_map(|(queue, priority, length, key)| MessageSpec {
         queue,
         priority,
         length,
         key,
     });
     let step = prop_oneof![
-        6 => prop::collection::vec(new, 1..6).prop_map(Step::Store),
+        6 => prop::collection::vec(new, 1..6).prop_map(StoreOperation::Store),
         3 => prop::collection::vec(any::<prop::sample::Index>(), 1..8)
-            .prop_map(|chosen| Step::Remove(chosen.iter().map(|index| index.index(1000)).collect())),
-        1 => (0..1000_usize, 0..QUEUES).prop_map(|(which, to)| Step::SetAside(which, to)),
-        1 => (0..1000_usize, 0..QUEUES).prop_map(|(which, to)| Step::Requeue(which, to)),
+            .prop_map(|chosen| StoreOperation::Remove(chosen.iter().map(|index| index.index(1000)).collect())),
+        1 => (0..1000_usize, 0..QUEUES).prop_map(|(which, to)| StoreOperation::SetAside(which, to)),
+        1 => (0..1000_usize, 0..QUEUES).prop_map(|(which, to)| StoreOperation::Requeue(which, to)),
         5 => (0..QUEUES, 1..6_usize, prop_oneof![Just(usize::MAX), 1..3000_usize])
-            .prop_map(|(queue, limit, bytes)| Step::Read { queue, limit, bytes }),
-        1 => (0..QUEUES).prop_map(Step::Rewind),
-        1 => (1..LIFETIME).prop_map(Step::Later),
-        1 => Just(Step::Expire),
-        1 => (0..3_u8).prop_map(Step::Restart),
+            .prop_map(|(queue, limit, bytes)| StoreOperation::Read { queue, limit, bytes }),
+        1 => (0..QUEUES).prop_map(StoreOperation::Rewind),
+        1 => (1..LIFETIME).prop_map(StoreOperation::Later),
+        1 => Just(StoreOperation::Expire),
+        1 => (0..3_u8).prop_map(StoreOperation::Restart),
     ];
     prop::collection::vec(step, 1..60)
 }
 
 #[derive(Clone, Debug)]
-struct Message {
+struct ModelMessage {
     frame: Bytes,
     received_at: u64,
     may_be_repeated: bool,
     reason: Option<SetAside>,
 }
 
-struct Model {
+struct StoreModel {
     disk: Arc<MemoryDisk>,
     store: Option<Store>,
     queues: Vec<QueueId>,
     readers: Vec<Reader>,
     given: Vec<BTreeSet<Position>>,
-    messages: BTreeMap<(QueueId, Position), Message>,
+    messages: BTreeMap<(QueueId, Position), ModelMessage>,
     /// The positions of removed messages.
     gone: Vec<(QueueId, Position)>,
     seen: HashMap<MessageId, u64>,
     now: u64,
-    random: Random,
+    random: SeededRng,
     highest: u64,
 }
 
@@ -102,7 +102,7 @@ fn arrival(position: Position) -> u64 {
     position.to_string().rsplit(' ').next().and_then(|number| number.parse().ok()).unwrap()
 }
 
-impl Model {
+impl StoreModel {
     fn new() -> Self {
         let disk = MemoryDisk::new();
         let store = Store::open_on(disk.clone(), model_options()).unwrap();
@@ -118,7 +118,7 @@ impl Model {
             gone: Vec::new(),
             seen: HashMap::new(),
             now: NOW,
-            random: Random(7),
+            random: SeededRng(7),
             highest: 0,
         }
     }
@@ -139,24 +139,24 @@ impl Model {
         self.messages.values().map(|message| message.frame.len() as u64).sum()
     }
 
-    fn take(&mut self, step: Step) {
+    fn take(&mut self, step: StoreOperation) {
         match step {
-            Step::Store(new) => self.store_messages(&new),
-            Step::Remove(chosen) => self.remove(&chosen),
-            Step::SetAside(which, to) => {
+            StoreOperation::Store(new) => self.store_messages(&new),
+            StoreOperation::Remove(chosen) => self.remove(&chosen),
+            StoreOperation::SetAside(which, to) => {
                 let reason =
                     SetAside { origin: format!("queue {which}"), class: 0x8000, reason: "no".into(), at: self.now };
                 self.relocate(which, to, Some(reason));
             }
-            Step::Requeue(which, to) => self.relocate(which, to, None),
-            Step::Read { queue, limit, bytes } => self.read(queue, limit, bytes),
-            Step::Rewind(queue) => {
+            StoreOperation::Requeue(which, to) => self.relocate(which, to, None),
+            StoreOperation::Read { queue, limit, bytes } => self.read(queue, limit, bytes),
+            StoreOperation::Rewind(queue) => {
                 self.readers[queue].rewind();
                 self.given[queue].clear();
             }
-            Step::Later(seconds) => self.now += seconds,
-            Step::Expire => drop(block_on(self.store().expire_history(self.now)).unwrap()),
-            Step::Restart(how) => self.restart(how),
+            StoreOperation::Later(seconds) => self.now += seconds,
+            StoreOperation::Expire => drop(block_on(self.store().expire_history(self.now)).unwrap()),
+            StoreOperation::Restart(how) => self.restart(how),
         }
         for queue in &self.queues {
             assert_eq!(self.store().depth(*queue), self.depth(*queue));
@@ -166,7 +166,7 @@ impl Model {
         assert_eq!(self.store().total_depth().bytes, self.bytes());
     }
 
-    fn store_messages(&mut self, new: &[New]) {
+    fn store_messages(&mut self, new: &[MessageSpec]) {
         let messages: Vec<NewMessage> = new
             .iter()
             .map(|new| NewMessage {
@@ -210,7 +210,7 @@ impl Model {
             let position = test_support::memory_store::stored(outcome);
             assert_eq!(position.priority(), message.priority);
             self.arrived(position);
-            let stored = Message {
+            let stored = ModelMessage {
                 frame: message.frame,
                 received_at: message.received_at,
                 may_be_repeated: false,
@@ -295,7 +295,7 @@ impl Model {
         let read: Vec<_> = read
             .into_iter()
             .map(|read| {
-                let message = Message {
+                let message = ModelMessage {
                     frame: read.frame,
                     received_at: read.received_at,
                     may_be_repeated: read.may_be_repeated,
@@ -335,7 +335,7 @@ proptest! {
 
     #[test]
     fn the_store_does_what_the_model_says(steps in steps()) {
-        let mut model = Model::new();
+        let mut model = StoreModel::new();
         for step in steps {
             model.take(step);
         }

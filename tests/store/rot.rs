@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::{env, io};
 
 use mqbridge::store::{Medium, Store, StoreError};
-use test_support::memory_store::{Random, memory, message, options, stored, submit, submit_together};
+use test_support::memory_store::{SeededRng, memory, message, options, stored, submit, submit_together};
 
 /// Set only in the child process.
 const FIRST_SEED: &str = "MQBRIDGE_TEST_ROT_SEED";
@@ -48,7 +48,7 @@ fn a_rotten_file_is_an_error_and_nothing_worse() {
 
 fn rot_from(first_seed: u64) {
     let (disk, store, queue) = memory();
-    let sent: Vec<_> = (0..60_u8).map(|n| Random(n.into()).bytes(usize::from(n) * 200)).collect();
+    let sent: Vec<_> = (0..60_u8).map(|n| SeededRng(n.into()).bytes(usize::from(n) * 200)).collect();
     // A single commit makes the file, and so the damage, reproducible.
     for outcome in submit_together(&store, sent.iter().map(|frame| message(queue, 3, frame.clone())).collect()) {
         stored(&outcome);
@@ -56,7 +56,7 @@ fn rot_from(first_seed: u64) {
     drop(store);
     for seed in first_seed..SEEDS {
         let rotten = disk.copy();
-        let mut random = Random(seed);
+        let mut random = SeededRng(seed);
         for _ in 0..=random.below(20) {
             rotten.flip(random.below(rotten.length() * 8));
         }
@@ -87,9 +87,9 @@ fn read_and_write(store: &Store, sent: &[impl AsRef<[u8]>]) -> usize {
 
 /// A storage medium that panics on every use and again when it is dropped.
 #[derive(Debug)]
-struct Hopeless;
+struct PanickingMedium;
 
-impl Medium for Hopeless {
+impl Medium for PanickingMedium {
     fn length(&self) -> io::Result<u64> {
         let _unwound = Self;
         panic!("the first time")
@@ -112,7 +112,7 @@ impl Medium for Hopeless {
     }
 }
 
-impl Drop for Hopeless {
+impl Drop for PanickingMedium {
     fn drop(&mut self) {
         panic!("the second time");
     }
@@ -121,7 +121,7 @@ impl Drop for Hopeless {
 #[test]
 fn a_second_panic_of_the_engine_exits_with_the_remedy() {
     if env::var_os(FIRST_SEED).is_some() {
-        return drop(Store::open_on(Arc::new(Hopeless), options()));
+        return drop(Store::open_on(Arc::new(PanickingMedium), options()));
     }
     assert_exits_with_the_remedy(&child("rot::a_second_panic_of_the_engine_exits_with_the_remedy", 0));
 }

@@ -11,7 +11,7 @@ use mqbridge::store::{
     Enqueued, InSequence, NewMessage, OverflowAction, QueueId, Refusal, ReturnAddress, SequenceKey, Store, StoreError,
     Stream,
 };
-use test_support::memory_store::{MemoryDisk, NOW, Random, answer, block_on, message, options, read_all, submit};
+use test_support::memory_store::{MemoryDisk, NOW, SeededRng, answer, block_on, message, options, read_all, submit};
 
 const SEQUENCE: TxSequenceId = TxSequenceId { timestamp: 77, ordinal: 3 };
 
@@ -24,27 +24,27 @@ fn in_sequence(source: u8, previous: u32, number: u32) -> InSequence {
 }
 
 /// A sender that keeps its messages until they are acknowledged.
-struct Sender {
+struct SequenceSender {
     source: u8,
     /// The highest number that was acknowledged as stored, refused or duplicate.
     told: u32,
     made: u32,
 }
 
-struct Bench {
+struct SequenceFixture {
     disk: Arc<MemoryDisk>,
     store: Store,
     queue: QueueId,
     answers: QueueId,
-    random: Random,
+    random: SeededRng,
 }
 
-impl Bench {
+impl SequenceFixture {
     fn new(seed: u64) -> Self {
         let disk = MemoryDisk::new();
         let store = Store::open_on(disk.clone(), options()).unwrap();
         let (queue, answers) = (store.queue("queue").unwrap(), store.queue("answers").unwrap());
-        Self { disk, store, queue, answers, random: Random(seed) }
+        Self { disk, store, queue, answers, random: SeededRng(seed) }
     }
 
     fn text(source: u8, number: u32) -> String {
@@ -57,7 +57,7 @@ impl Bench {
     }
 
     /// Sends all unacknowledged messages in order in one session and records the results.
-    fn send(&self, sender: &mut Sender) {
+    fn send(&self, sender: &mut SequenceSender) {
         let stream = Stream::new();
         let (told, outcomes) = mpsc::channel();
         let mut previous = 0;
@@ -113,9 +113,9 @@ impl Bench {
         numbers
     }
 
-    fn audit(&self, senders: &[Sender]) {
+    fn audit(&self, senders: &[SequenceSender]) {
         let (stored, refused) = (self.numbers(self.queue), self.numbers(self.answers));
-        for Sender { source, told, made } in senders {
+        for SequenceSender { source, told, made } in senders {
             let empty = Vec::new();
             let stored = stored.get(source).unwrap_or(&empty);
             let refused = refused.get(source).unwrap_or(&empty);
@@ -131,11 +131,11 @@ impl Bench {
 }
 
 #[test]
-fn each_message_is_stored_or_refused_once_and_in_order_however_often_the_power_goes() {
+fn each_message_is_stored_or_refused_once_and_in_order_despite_power_losses() {
     let mut losses = 0;
     for seed in 0..150 {
-        let mut bench = Bench::new(seed);
-        let mut senders: Vec<_> = (1..=3).map(|source| Sender { source, told: 0, made: 0 }).collect();
+        let mut bench = SequenceFixture::new(seed);
+        let mut senders: Vec<_> = (1..=3).map(|source| SequenceSender { source, told: 0, made: 0 }).collect();
         for _ in 0..12 {
             let dies = bench.random.below(3) == 0;
             if dies {
@@ -161,8 +161,8 @@ fn each_message_is_stored_or_refused_once_and_in_order_however_often_the_power_g
 }
 
 #[test]
-fn a_message_out_of_turn_changes_nothing() {
-    let bench = Bench::new(1);
+fn a_message_out_of_order_changes_nothing() {
+    let bench = SequenceFixture::new(1);
     let place = |previous, number| NewMessage {
         sequence: Some(in_sequence(1, previous, number)),
         ..message(bench.queue, 0, number.to_string())
@@ -183,8 +183,8 @@ fn a_message_out_of_turn_changes_nothing() {
 
 /// A message that exceeds the quota does not advance the sequence, unless its route refuses such messages.
 #[test]
-fn a_full_queue_takes_a_turn_only_when_it_refuses() {
-    let bench = Bench::new(1);
+fn a_full_queue_advances_the_sequence_only_if_it_refuses_the_message() {
+    let bench = SequenceFixture::new(1);
     let place = |number: u32, quota, if_full| NewMessage {
         sequence: Some(in_sequence(1, number - 1, number)),
         queue_quota: quota,
@@ -203,8 +203,8 @@ fn a_full_queue_takes_a_turn_only_when_it_refuses() {
 /// A sender that spoofs another machine from a different address must not end that machine's sequence through a refused
 /// message.
 #[test]
-fn a_refusal_from_elsewhere_begins_no_other_sequence() {
-    let bench = Bench::new(1);
+fn a_refusal_from_another_address_does_not_start_a_new_sequence() {
+    let bench = SequenceFixture::new(1);
     let first = NewMessage { sequence: Some(in_sequence(1, 0, 1)), ..message(bench.queue, 0, "1") };
     assert!(matches!(submit(&bench.store, first), Ok(Enqueued::Stored(_))));
     let last = IncomingSequence { id: SEQUENCE, number: 1 };
@@ -228,8 +228,8 @@ fn a_refusal_from_elsewhere_begins_no_other_sequence() {
 
 /// A sender has nothing older than its first message in a session, so only later gaps are real.
 #[test]
-fn the_first_message_of_a_sequence_in_a_stream_is_taken_whatever_is_missing_before_it() {
-    let bench = Bench::new(1);
+fn the_first_message_of_a_sequence_in_a_stream_is_accepted_despite_a_gap() {
+    let bench = SequenceFixture::new(1);
     let stored = |stream: &Stream, previous, number| {
         let sequence = in_sequence(1, previous, number);
         let new = message(bench.queue, 0, number.to_string());
@@ -255,7 +255,7 @@ fn the_first_message_of_a_sequence_in_a_stream_is_taken_whatever_is_missing_befo
 /// A refused message from a new address does not advance its sequence, but still counts as seen in its stream.
 #[test]
 fn a_refused_message_holds_up_nothing_in_its_stream() {
-    let bench = Bench::new(1);
+    let bench = SequenceFixture::new(1);
     let first = NewMessage { sequence: Some(in_sequence(1, 0, 1)), ..message(bench.queue, 0, "1") };
     assert!(matches!(submit(&bench.store, first), Ok(Enqueued::Stored(_))));
     let stream = Stream::new();
@@ -284,8 +284,8 @@ fn a_refused_message_holds_up_nothing_in_its_stream() {
 
 /// Acknowledgments of refusals count toward the quotas; otherwise any sender could fill the store with them.
 #[test]
-fn a_refusal_without_room_for_its_answer_takes_no_turn() {
-    let bench = Bench::new(1);
+fn a_refusal_whose_acknowledgment_exceeds_the_quota_does_not_advance_the_sequence() {
+    let bench = SequenceFixture::new(1);
     let (told, outcome) = mpsc::channel();
     let companions = vec![NewMessage { queue_quota: 1, ..message(bench.answers, 3, "no") }];
     let refusal = Refusal { sequence: in_sequence(1, 0, 1), received_at: NOW, stream: None, companions };

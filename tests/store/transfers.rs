@@ -3,7 +3,7 @@
 use mqbridge::store::{
     Enqueued, IfFull, Position, QueueId, Reason, RetentionQueue, SetAside, Store, StoreError, Transfer, TransferItem,
 };
-use test_support::memory_store::{MemoryDisk, NOW, Random, block_on, frames, message, options, put, read_all};
+use test_support::memory_store::{MemoryDisk, NOW, SeededRng, block_on, frames, message, options, put, read_all};
 
 fn why(reason: &str) -> SetAside {
     SetAside { origin: "a".to_owned(), class: 0xC004, reason: reason.to_owned(), at: NOW }
@@ -55,7 +55,7 @@ fn order_frames_marks_and_times_stay_and_reasons_are_kept() {
 }
 
 #[test]
-fn what_is_gone_is_left_out_and_what_has_no_room_stops_it() {
+fn a_transfer_skips_removed_messages_and_stops_at_the_quota() {
     let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let [a, b] = ["a", "b"].map(|name| store.queue(name).unwrap());
     let positions: Vec<_> = (0..4_u8).map(|number| put(&store, message(a, 3, vec![number; 1000]))).collect();
@@ -82,7 +82,7 @@ fn what_is_gone_is_left_out_and_what_has_no_room_stops_it() {
 }
 
 #[test]
-fn a_journal_keeps_what_there_is_room_for_and_everything_is_removed() {
+fn a_journal_keeps_what_fits_and_all_messages_are_removed() {
     let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let [a, journal] = ["a", "a;journal"].map(|name| store.queue(name).unwrap());
     let positions: Vec<_> = (0..5_u8).map(|number| put(&store, message(a, 3, vec![number; 10_000]))).collect();
@@ -98,7 +98,7 @@ fn a_journal_keeps_what_there_is_room_for_and_everything_is_removed() {
 }
 
 #[test]
-fn a_snapshot_gives_what_was_there_whatever_comes_and_goes() {
+fn a_snapshot_is_unaffected_by_later_changes() {
     let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let a = store.queue("a").unwrap();
     let old = |number: u8, priority| put(&store, message(a, priority, vec![number]));
@@ -126,7 +126,7 @@ fn a_snapshot_gives_what_was_there_whatever_comes_and_goes() {
 }
 
 #[test]
-fn what_is_restored_has_its_reason_and_nothing_follows_what_has_no_room() {
+fn restored_messages_keep_their_reason_and_stop_at_the_quota() {
     let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let a = store.queue("a").unwrap();
     let stream = mqbridge::store::Stream::new();
@@ -148,7 +148,7 @@ fn what_is_restored_has_its_reason_and_nothing_follows_what_has_no_room() {
 }
 
 #[test]
-fn what_is_set_aside_keeps_to_the_limit_of_its_queue() {
+fn set_aside_messages_respect_the_limit_of_their_queue() {
     let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
     let [a, dead] = ["a", "dead"].map(|name| store.queue(name).unwrap());
     store.limit(dead, 1500);
@@ -161,8 +161,8 @@ fn what_is_set_aside_keeps_to_the_limit_of_its_queue() {
 
 /// After a power loss, each message is intact, in order and in exactly one queue.
 #[test]
-fn the_power_may_go_at_any_moment_of_a_transfer() {
-    let mut random = Random(7);
+fn a_transfer_survives_a_power_loss_at_any_point() {
+    let mut random = SeededRng(7);
     for dies_in in 0..40 {
         let disk = MemoryDisk::new();
         let store = Store::open_on(disk.clone(), options()).unwrap();

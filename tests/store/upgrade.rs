@@ -8,7 +8,7 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, Frame, Guid, MessageId, Packet, UserMessage};
 use mqbridge::store::{BrokerMessageKey, Enqueued, NewMessage, SequenceKey, Store, StoreOptions, StoredMessage};
 use sha2::{Digest, Sha256};
-use test_support::memory_store::{MemoryDisk, Random, block_on, message, options, read_all, submit};
+use test_support::memory_store::{MemoryDisk, SeededRng, block_on, message, options, read_all, submit};
 use test_support::upgrade_fixtures::{STATES, manifest, unpack};
 
 /// Unpacks the named fixture and returns its folder and the store's path.
@@ -99,7 +99,7 @@ fn a_kill_or_a_power_loss_at_any_point_of_a_conversion_leaves_a_whole_store() {
             let disk = original.copy();
             disk.die_in(operations);
             let is_converted = Store::open_on(disk.clone(), patient()).is_ok();
-            for found in [disk.copy(), disk.after_power_loss(&mut Random(operations))] {
+            for found in [disk.copy(), disk.after_power_loss(&mut SeededRng(operations))] {
                 let store = Store::open_on(found, patient()).unwrap();
                 for (queue, messages) in &expected {
                     let stored = read_all(&store, store.find(queue).unwrap());
@@ -114,7 +114,7 @@ fn a_kill_or_a_power_loss_at_any_point_of_a_conversion_leaves_a_whole_store() {
 }
 
 #[test]
-fn what_an_earlier_version_has_seen_is_known() {
+fn the_duplicate_history_of_earlier_versions_is_kept() {
     for (name, _) in STATES {
         let (_directory, path) = unpacked(name);
         let store = Store::open(&path, patient()).unwrap();

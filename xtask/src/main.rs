@@ -123,7 +123,8 @@ fn soak(arguments: &[String]) -> Result<(), TaskError> {
 fn screenshot() -> Result<(), TaskError> {
     testkit::Browser::install_if_missing()?;
     let picture = command::root().join("docs/status-page.png");
-    let mut command = command::cargo_command(&["test", "--package", "mqbridge", "--test", "e2e", "page::it_fits"]);
+    let mut command =
+        command::cargo_command(&["test", "--package", "mqbridge", "--test", "e2e", "page::the_page_fits"]);
     command::run(command.env("MQBRIDGE_SCREENSHOT", &picture))?;
     println!("\n{} was updated; check it before you commit it", picture.display());
     Ok(())

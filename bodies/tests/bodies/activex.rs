@@ -49,7 +49,7 @@ fn texts_dates_and_guids_are_strings() {
 }
 
 #[test]
-fn a_body_that_contradicts_its_type_is_unread() {
+fn a_body_that_contradicts_its_type_is_not_decoded() {
     assert_unread(b"abc", 3, "its type requires 4 bytes, but the body has 3");
     assert_unread(b"abc", 8, "not UTF-16");
     assert_unread(&1e9f64.to_le_bytes(), 7, "out of range");
@@ -58,7 +58,7 @@ fn a_body_that_contradicts_its_type_is_unread() {
 }
 
 #[test]
-fn json_plain_text_and_nothing_stay_as_they_are() {
+fn json_plain_text_and_empty_bodies_are_unchanged() {
     let (json, text) = ("application/json", "text/plain");
     for (body, content_type) in [("{ \"a\": 1.0 }", json), ("\u{feff}[]\r\n", json), ("{Zoë\r\n", text), ("", text)] {
         for wanted in [OutputFormat::Text, OutputFormat::Json] {

@@ -16,7 +16,7 @@ fn corpus() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn the_corpus_does_no_harm() {
+fn the_corpus_satisfies_the_invariants() {
     for input in corpus() {
         bodies::bodies(&input);
     }
@@ -28,7 +28,7 @@ proptest! {
     })]
 
     #[test]
-    fn damaged_bodies_do_no_harm(
+    fn damaged_bodies_satisfy_the_invariants(
         mut input in select(corpus()),
         changes in prop::collection::vec(any::<(Index, u8)>(), 1..4),
     ) {

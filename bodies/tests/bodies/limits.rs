@@ -9,7 +9,7 @@ use crate::{assert_unread, converted};
 const HUGE: u32 = 0x7fff_ffff;
 
 #[test]
-fn sizes_that_lie_are_refused() {
+fn false_sizes_are_refused() {
     for (records, because) in [
         (vec![record(15, &[1, HUGE]), vec![9]], "middle of a record"),
         (vec![record(16, &[1, HUGE])], "record of type 11"),
@@ -28,7 +28,7 @@ fn sizes_that_lie_are_refused() {
 }
 
 #[test]
-fn no_part_of_a_body_passes_for_the_whole() {
+fn truncated_bodies_are_refused() {
     for fixture in fixtures().filter(|fixture| fixture.body.len() < 1000) {
         for end in 2..fixture.body.len() {
             assert!(

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use msmq_bodies::{Target, Wanted, read, write};
+use msmq_bodies::{OutputFormat, TargetFormat, read, write};
 use testkit::Mono;
 
 pub(crate) struct Fixture {
@@ -33,15 +33,15 @@ pub(crate) fn fixtures() -> impl Iterator<Item = Fixture> {
 
 #[test]
 fn every_body_gives_its_json() {
-    compare(Wanted::Json, |fixture| Some(fixture.json.to_owned()));
+    compare(OutputFormat::Json, |fixture| Some(fixture.json.to_owned()));
 }
 
 #[test]
 fn every_body_gives_its_text_or_a_reason() {
-    compare(Wanted::Text, |fixture| fixture.text.clone());
+    compare(OutputFormat::Text, |fixture| fixture.text.clone());
 }
 
-fn compare(wanted: Wanted, expected: impl Fn(&Fixture) -> Option<String>) {
+fn compare(wanted: OutputFormat, expected: impl Fn(&Fixture) -> Option<String>) {
     let mut wrong = Vec::new();
     for fixture in fixtures() {
         let got = read(&fixture.body, fixture.body_type, wanted)
@@ -75,7 +75,7 @@ fn mono_reads_what_is_written() {
 
     let text = "a & <b> \r\n\t Zoë 𝄞 ]]> ";
     let mut bodies =
-        vec![("System.String", write(text.as_bytes(), Target::XmlString), serde_json::to_string(text).unwrap())];
+        vec![("System.String", write(text.as_bytes(), TargetFormat::XmlString), serde_json::to_string(text).unwrap())];
     for (name, class) in [
         ("xml object", "Shop.Parcel"),
         ("xml array", "System.Int32[]"),
@@ -85,7 +85,7 @@ fn mono_reads_what_is_written() {
         ("xml double", "System.Double"),
     ] {
         let fixture = fixtures().find(|fixture| fixture.name == name).expect(name);
-        bodies.push((class, write(fixture.json.as_bytes(), Target::Xml), fixture.json.to_owned()));
+        bodies.push((class, write(fixture.json.as_bytes(), TargetFormat::Xml), fixture.json.to_owned()));
     }
     let mut lines = String::new();
     for (class, body, _) in &bodies {
@@ -100,7 +100,7 @@ fn mono_reads_what_is_written() {
     let answers: Vec<_> = output.lines().map(|line| BASE64_STANDARD.decode(line).expect("Base64")).collect();
     assert_eq!(answers.len(), bodies.len());
     for (answer, (class, _, json)) in answers.iter().zip(&bodies) {
-        let again = read(answer, 0, Wanted::Json).expect(class);
+        let again = read(answer, 0, OutputFormat::Json).expect(class);
         assert_eq!(String::from_utf8_lossy(&again.body), *json, "{class}");
     }
 }

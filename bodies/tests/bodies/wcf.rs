@@ -67,7 +67,7 @@ fn a_session_keeps_its_strings_and_loses_no_envelope() {
 }
 
 #[test]
-fn damaged_and_forged_records_are_unread() {
+fn damaged_and_forged_records_are_refused() {
     let cases: [(&[u8], &str); 9] = [
         (b"\x40\x07a/><b c\x01", "a name that XML does not allow"),
         (b"\x02\x07--><a/>", "comment"),

@@ -6,7 +6,7 @@ use test_support::body_encoders::utf16;
 use crate::{assert_unread, converted};
 
 #[test]
-fn the_rule_gives_the_same_json_after_the_way_back() {
+fn json_survives_a_round_trip_through_xml() {
     for (xml, json) in [
         ("<a/>\0\0", r#"{"a":null}"#),
         ("<a><b>1</b><c/><b>2</b></a>", r#"{"a":{"b":["1","2"],"c":null}}"#),

@@ -44,7 +44,7 @@ fn main() {
             connector.push(runtime.block_on(by_connector));
         }
         for (way, costs) in [("lapin", direct), ("connector", connector)] {
-            let median = |of: fn(&Cost) -> f64| {
+            let median = |of: fn(&PublishCost) -> f64| {
                 let mut values: Vec<_> = costs.iter().map(of).collect();
                 values.sort_by(f64::total_cmp);
                 values[REPEATS / 2]
@@ -55,14 +55,14 @@ fn main() {
     }
 }
 
-struct Cost {
+struct PublishCost {
     rate: f64,
     client: f64,
     broker: f64,
 }
 
 /// Measures publishing in a spawned task, as in the bridge, because waiting is cheaper on the runtime's main thread.
-async fn measure(broker: &PrivateBroker, queue: &'static str, way: impl Fn(String) -> JoinHandle<()>) -> Cost {
+async fn measure(broker: &PrivateBroker, queue: &'static str, way: impl Fn(String) -> JoinHandle<()>) -> PublishCost {
     let connection = Connection::connect(&broker.uri(), ConnectionProperties::default()).await.unwrap();
     let channel = connection.create_channel().await.unwrap();
     let mut arguments = FieldTable::default();
@@ -76,7 +76,7 @@ async fn measure(broker: &PrivateBroker, queue: &'static str, way: impl Fn(Strin
     let elapsed = started.elapsed();
     let each =
         |before: Duration, after: Duration| after.saturating_sub(before).as_secs_f64() * 1e6 / f64::from(MESSAGES);
-    Cost {
+    PublishCost {
         rate: f64::from(MESSAGES) / elapsed.as_secs_f64(),
         client: each(client, own_cpu_time()),
         broker: each(served, broker.cpu_time().unwrap()),

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_confirm_is_decided_after_the_round_in_which_earlier_ones_may_still_show() {
+    fn a_confirm_without_a_return_is_decided_once_earlier_returns_are_ruled_out() {
         let mut rounds = RoundRunner::new();
         assert_eq!(rounds.round(&[("a", positive(None))], 1), []);
         assert_eq!(rounds.round(&[], 1), [taken("a")]);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_return_that_came_with_a_neighbour_finds_its_message() {
+    fn a_return_attached_to_another_confirm_is_matched_to_its_message() {
         // The broker sent: return of b, confirm of a, confirm of b.
         let mut rounds = RoundRunner::new();
         assert_eq!(rounds.round(&[("b", positive(None)), ("a", positive(Some("b")))], 1), []);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_confirm_is_not_taken_and_its_foreign_return_is_kept() {
+    fn a_nack_is_reported_and_keeps_the_return_of_another_message() {
         let mut rounds = RoundRunner::new();
         let nack = Confirm { positive: false, returned: Some(message("b")) };
         assert_eq!(rounds.round(&[("a", nack)], 1), [("a".to_owned(), PublishOutcome::Nacked)]);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn verdicts_are_right_and_complete_in_every_interleaving() {
+    fn outcomes_are_correct_and_complete_in_every_interleaving() {
         for seed in 0..3000 {
             Model::new(seed).run();
         }

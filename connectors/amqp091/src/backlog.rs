@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reused_channel_number_has_its_own_account() {
+    fn a_reused_channel_number_is_counted_separately() {
         let backlog = Backlog::default();
         let old = backlog.account(1);
         backlog.add(1, LIMIT);

@@ -119,7 +119,7 @@ mod tests {
         "530 NOT_ALLOWED - number of channels opened for this user has reached the maximum allowed user limit of (2)";
 
     #[test]
-    fn a_connection_that_met_a_limit_comes_again_with_the_channels_it_had() {
+    fn a_reconnect_after_a_channel_limit_allows_the_previous_channel_count() {
         let first = ChannelLimiter::default();
         let (one, two) = (first.place().unwrap().opened(), first.place().unwrap().opened());
         let refused = first.place().unwrap();
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn where_no_channel_was_allowed_one_asks_for_all() {
+    fn with_a_limit_of_zero_only_one_channel_probes_the_broker() {
         let channels = ChannelLimiter::within(ChannelLimit::of(SAID, 0));
         let first = channels.place().unwrap();
         let Err(OpenError::Other(reason)) = channels.place() else { panic!("two ask") };

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flush_waits_for_the_burst_and_another_burst_waits_for_nothing() {
+    fn a_flush_waits_for_the_burst_but_a_nested_burst_does_not_block() {
         let cork = WriteCork::default();
         let mut stream = cork.on(Vec::<u8>::new());
         let flush = cork.around(|| {

@@ -82,7 +82,7 @@ mod tests {
 
     /// RabbitMQ validates the expiration; other brokers may not.
     #[test]
-    fn an_expiration_that_is_no_number_is_none() {
+    fn a_non_numeric_expiration_is_ignored() {
         for (text, expected) in [("1500", Some(1500)), ("", None), ("soon", None), ("-1", None), ("1.5", None)] {
             let message = with(BasicProperties::default().with_expiration(text.into()));
             assert_eq!(message.expiration, expected, "{text}");
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_set_is_absent() {
+    fn unset_properties_are_absent() {
         let address = Address { exchange: "exchange".to_owned(), routing_key: "key".to_owned() };
         let bare = IncomingMessage {
             durable: false,

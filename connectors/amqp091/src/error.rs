@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_user_is_left_out_of_the_brokers_words() {
+    fn the_user_name_is_removed_from_broker_errors() {
         for (text, expected) in [
             (
                 "access to vhost '/' refused for user 'alice': limit (1)",

@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_written_then_confirmed_and_its_places_are_used_again() {
+    fn a_message_is_written_then_confirmed_and_its_slots_are_reused() {
         let (mut flight, other) = (TestFlight::new(()), FakeLapin::default());
         for subject in 0..10 {
             let (written, confirmed) = start(&mut flight, &other, subject);
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_confirmed_before_it_was_seen_as_written_is_seen_in_the_next_round() {
+    fn a_confirm_that_precedes_write_completion_is_still_reported() {
         let (mut flight, other) = (TestFlight::new(()), FakeLapin::default());
         let early = start(&mut flight, &other, 0);
         let late = start(&mut flight, &other, 1);
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn confirms_are_seen_in_the_order_in_which_they_came() {
+    fn confirms_are_reported_in_arrival_order() {
         let (mut flight, other) = (TestFlight::new(()), FakeLapin::default());
         let messages: Vec<_> = (0..4).map(|subject| start(&mut flight, &other, subject)).collect();
         for (written, _) in &messages {
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_have_their_subject_and_the_rest_is_given_back() {
+    fn failures_identify_their_message_and_abandon_returns_the_rest() {
         let (mut flight, other) = (TestFlight::new(()), FakeLapin::default());
         let messages: Vec<_> = (0..4).map(|subject| start(&mut flight, &other, subject)).collect();
         other.resolve(messages[0].0, Err("not written"));

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn properties_are_found_again_and_their_body_too() {
+    fn packed_properties_and_body_round_trip() {
         // Two flags: message-id and app-id.
         let properties = [&[0, 0x88][..], b"\x02id", b"\x04shop"].concat();
         let payload = [&[0, 60, 0, 0, 0, 0, 0, 0, 0, 0, 0, 4][..], &properties].concat();

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_uri_goes_before_the_settings_and_the_usual_values() {
+    fn the_uri_overrides_settings_and_defaults() {
         let by = |uri: &str| told(&uri.parse().unwrap(), Duration::from_secs(10));
         let all = by("amqps://alice:p%40ss@localhost/%2f?heartbeat=7&auth_mechanism=external");
         let AMQPUserInfo { username, password } = all.authority.userinfo;

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_guilty_that_closes_the_channel_alone_and_twice() {
+    fn a_message_is_poison_after_closing_the_channel_twice_on_its_own() {
         let routes = RouteFailures::default();
         assert!(!routes.is_poison_message("orders", 50, "first"));
         assert_eq!((routes.cautious("orders"), routes.cautious("other")), (50, 0));

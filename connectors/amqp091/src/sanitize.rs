@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn harmless_frames_pass_unchanged_however_they_are_cut() {
+    fn valid_frames_pass_unchanged_however_they_are_split() {
         let table = [short("Grüße".as_bytes()), list(MAX_DEPTH), short(b"n"), b"I\0\0\0\x07".to_vec()].concat();
         let deliver = [&BASIC_DELIVER[..], &short(b"tag"), &[0; 9], &short(b"exchange"), &short(b"key")].concat();
         let input = [
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_deep_becomes_bytes() {
+    fn values_nested_too_deeply_become_byte_arrays() {
         let output = screened(&header(&[short(b"deep"), list(20_000)].concat()));
         let plain = header(&[short(b"deep"), list(20_000)].concat());
         let changed: Vec<_> = (0..plain.len()).filter(|at| plain[*at] != output[*at]).collect();
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_holds_too_much_becomes_bytes_and_its_neighbours_stay() {
+    fn an_oversized_list_becomes_a_byte_array_and_other_headers_are_unchanged() {
         let long_list = [vec![b'A'], long(&[b'V'; MAX_VALUES])].concat();
         let table = [short(b"a"), long_list, short(b"b"), vec![b't', 1], short(b"c"), list(2)].concat();
         let output = screened(&header(&table));
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_beyond_the_bound_are_one_byte_array() {
+    fn headers_beyond_the_limit_become_one_byte_array() {
         let table: Vec<_> =
             (0..40_000_u16).flat_map(|n| [short(&n.to_string().into_bytes()), vec![b'V']].concat()).collect();
         let mut output = screened(&header(&table));
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_are_not_utf_8_become_readable() {
+    fn invalid_utf_8_is_replaced_with_question_marks() {
         let deliver = [&BASIC_DELIVER[..], &short(b"tag"), &[0; 9], &short(b"e"), &short(b"k\xFFy\xC3")].concat();
         let output = screened(&frame(1, &deliver));
         assert!(output.ends_with(b"k?y?\xCE"), "{output:?}");
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_read_ends_the_connection() {
+    fn a_malformed_frame_fails_the_connection() {
         let cut = [short(b"list"), vec![b'A', 0, 0, 1, 0, b'V']].concat();
         let unknown = [short(b"what"), vec![b'?', 0, 0, 1, 0, b'V']].concat();
         for table in [cut, unknown, vec![9, 1]] {

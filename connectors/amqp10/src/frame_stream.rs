@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn answers_that_nobody_reads_are_bounded() {
+    async fn unwritten_flow_frames_are_bounded() {
         let mut wire = FrameStream::new(Box::new(tokio::io::empty()), Duration::from_secs(1));
         let flow = Flow {
             next_incoming_id: None,

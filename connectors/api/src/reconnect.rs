@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn delays_grow_to_a_bound_and_differ() {
+    fn delays_grow_to_a_limit_with_jitter() {
         for failures in 1..40 {
             let whole = Exponential::BROKER.delay(failures);
             let drawn: Vec<_> = (0..50).map(|_| delay(failures)).collect();

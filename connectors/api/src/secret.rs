@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_not_printed() {
+    fn debug_output_hides_the_secret() {
         let secret = Secret::new("hunter2");
         assert_eq!((format!("{:?}", Some(&secret)), secret.expose()), ("Some(…)".to_owned(), "hunter2"));
     }

@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn all_parts_are_read() {
+    fn all_uri_components_are_parsed() {
         let uri = parse("amqps://us%65r:p%40ss%2fw@rabbit.example:1234/v%2Fhost?heartbeat=7&auth_mechanism=external");
         assert!(uri.is_tls() && uri.mechanism() == Some(Mechanism::External));
         assert_eq!((uri.user(), uri.password().unwrap().expose()), (Some("user"), "p@ss/w"));
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_has_the_usual_value() {
+    fn omitted_components_use_defaults() {
         let uri = parse("amqp://localhost");
         assert_eq!((uri.user(), uri.password(), uri.heartbeat(), uri.port()), (None, None, None, 5672));
         assert_eq!(uri.virtual_host(), "/");
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_address_is_a_host() {
+    fn an_ipv6_host_is_parsed() {
         let uri = parse("amqp://[::1]:5673/%2f");
         assert_eq!((uri.host(), uri.port()), ("::1", 5673));
         assert_eq!(uri.to_string(), "amqp://[::1]:5673/%2f");
@@ -436,7 +436,7 @@ mod tests {
 
     /// The password is typed without percent-encoding.
     #[test]
-    fn no_character_of_a_password_makes_it_appear() {
+    fn a_password_is_never_printed_whatever_characters_it_contains() {
         for letter in (0..=255).map(char::from).chain(['€', '\u{2028}']) {
             for text in [
                 format!("amqp://someone:hunter{letter}secret@rabbit.example/%2f"),
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_character_that_must_be_encoded_is_named_with_its_code() {
+    fn an_unencoded_character_error_gives_its_percent_encoding() {
         for (uri, part, code) in [
             ("amqp://alice:100%@host/", "password", "%25"),
             ("amqp://alice:a%zz@host/", "password", "%25"),
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_password_of_ones_own_is_a_secret() {
+    fn only_a_non_default_password_counts_as_a_secret() {
         for (uri, holds) in [
             ("amqp://guest:guest@localhost", false),
             ("amqp://localhost", false),
@@ -503,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn what_other_clients_write_is_honoured_or_ignored_with_a_warning() {
+    fn parameters_of_other_clients_are_applied_or_ignored_with_a_warning() {
         let uri = parse(
             "amqps://localhost/%2f?connection_timeout=60000&frame_max=8192&cacertfile=/etc/ca.pem&locale=en_US&verify=verify_none&password=hunter2&hunter2=x",
         );

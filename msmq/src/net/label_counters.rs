@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_that_is_new_is_shown_once_it_is_counted() {
+    fn an_optional_label_appears_once_it_is_counted() {
         let counters = LabelCounters::new(["a", "b"]).and_later(["c"]);
         assert_eq!(counters.read(), [("a", 0), ("b", 0)]);
         counters.count("c");

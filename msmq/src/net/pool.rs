@@ -333,7 +333,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_begin_as_windows_has_them_and_double_up_to_the_cap() {
+    fn retry_delays_double_up_to_the_cap() {
         let schedule = RetrySchedule {
             first: Duration::from_secs(5),
             longest: Duration::from_secs(60),

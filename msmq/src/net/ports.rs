@@ -168,13 +168,13 @@ mod tests {
     }
 
     #[test]
-    fn the_unspecified_address_is_all_that_the_machine_has() {
+    fn the_unspecified_address_binds_all_available_address_families() {
         assert_eq!(opened(&["[::]:1801"]), [["[::]:1801"], ["0.0.0.0:1801"]]);
         assert_eq!(opened(&["0.0.0.0:1801"]), [["0.0.0.0:1801"], ["0.0.0.0:1801"]]);
     }
 
     #[test]
-    fn it_leaves_ipv4_to_an_address_of_its_own_with_the_same_port() {
+    fn the_ipv6_wildcard_is_ipv6_only_when_an_ipv4_address_shares_its_port() {
         for both in [["0.0.0.0:1801", "[::]:1801"], ["10.0.0.1:1801", "[::]:1801"]] {
             assert_eq!(opened(&both), [vec![both[0], "[::]:1801 only"], vec![both[0]]]);
         }
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_is_not_there_is_an_error() {
+    fn an_unavailable_address_is_an_error() {
         let missing = |address: SocketAddr, _| {
             Err::<((), SocketAddr), _>(match address {
                 SocketAddr::V4(_) => Errno::ADDRINUSE.into(),
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn both_addresses_together_are_no_conflict() {
+    async fn ipv4_and_ipv6_listeners_can_share_a_port() {
         let [(first, at)] = open_tcp(&addresses(&["127.0.0.1:0"])).unwrap().try_into().unwrap();
         drop(first);
         let port = at.port();
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn ipv4_addresses_have_one_spelling() {
+    fn ipv4_mapped_addresses_are_canonicalized() {
         for (came, known) in [
             ("[::ffff:10.0.0.1]:1801", "10.0.0.1:1801"),
             ("10.0.0.1:1801", "10.0.0.1:1801"),

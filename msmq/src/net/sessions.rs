@@ -297,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_machine_with_two_kinds_of_addresses_is_no_twin_of_itself() {
+    fn a_dual_stack_peer_is_not_a_duplicate_identity() {
         let from = |address: &str| {
             let address = address.parse().unwrap();
             Peer { address, local: address, queue_manager: Guid::from_wire([7; 16]) }

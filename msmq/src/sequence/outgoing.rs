@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn each_message_names_the_one_before_it_that_is_not_acknowledged() {
+    fn the_previous_number_is_that_of_the_preceding_unacknowledged_message() {
         let mut sequence = sequence();
         assert_eq!(pass(&mut sequence, &[10, 12, 20], 0), [(0, 11), (11, 13), (13, 21)]);
         assert_eq!(order_ack(&mut sequence, 12, 1), [10, 12]);
@@ -306,14 +306,14 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgment_beyond_a_restored_life_puts_all_of_it_in_doubt() {
+    fn an_acknowledgment_beyond_a_restored_epoch_puts_the_whole_epoch_in_doubt() {
         let (mut sequence, id) = (restored(), TxSequenceId { timestamp: STAMP, ordinal: 5 });
         assert_eq!((sequence.on_order_ack(id, 0, at(1)), in_doubt(&sequence)), (vec![], vec![]));
         assert_eq!((sequence.on_order_ack(id, 4, at(1)), in_doubt(&sequence)), (vec![], vec![1, 2, 3]));
     }
 
     #[test]
-    fn an_acknowledgment_for_a_lost_life_puts_only_earlier_lives_in_doubt() {
+    fn an_acknowledgment_for_a_lost_epoch_puts_only_earlier_epochs_in_doubt() {
         for (timestamp, ordinal, expected) in [
             (STAMP + 50, 5, vec![1, 2, 3]),
             (STAMP + 200, 5, vec![1, 2, 3]),
@@ -327,14 +327,14 @@ mod tests {
     }
 
     #[test]
-    fn abandoning_concerns_only_what_was_sent() {
+    fn abandoning_affects_only_sent_messages() {
         let mut sequence = restored();
         sequence.abandon_unacknowledged();
         assert_eq!(in_doubt(&sequence), [1, 2]);
     }
 
     #[test]
-    fn an_acknowledgment_takes_nothing_that_was_not_sent() {
+    fn an_acknowledgment_never_covers_unsent_messages() {
         let mut sequence = sequence();
         assert_eq!(order_ack(&mut sequence, 1000, 0), Vec::<u64>::new());
         pass(&mut sequence, &[1, 2], 0);
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_sequence_waits_for_the_last_one() {
+    fn a_new_sequence_waits_until_the_previous_one_is_acknowledged() {
         const WRAP: u64 = u32::MAX as u64;
         let mut sequence = sequence();
         assert_eq!(pass(&mut sequence, &[WRAP - 1, WRAP, WRAP + 1], 0), [(0, u32::MAX)]);
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn the_timer_runs_while_something_is_missing_and_keeps_its_place_over_sessions() {
+    fn the_resend_timer_runs_while_unacknowledged_and_keeps_its_backoff_across_sessions() {
         let mut sequence = sequence();
         assert_eq!(sequence.due(), None);
         pass(&mut sequence, &[1, 2, 3], 0);
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_in_the_queue_any_more_is_not_waited_for() {
+    fn removed_messages_need_no_acknowledgment() {
         let mut sequence = sequence();
         pass(&mut sequence, &[1, 2, 3], 0);
         assert_eq!(pass(&mut sequence, &[1, 3], 30), [(0, 2), (2, 4)]);
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_purged_does_not_hold_up_the_next_sequence() {
+    fn purged_messages_do_not_block_the_next_sequence() {
         let mut sequence = OutgoingSequence::new(SequenceNumbering::new(Epochs::new([(1, STAMP), (10, STAMP + 9)]), 5));
         assert_eq!(pass(&mut sequence, &[8, 9, 10], 0), [(0, 8), (8, 9)]);
         // An operator removes 9 from the queue.
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_whose_fate_is_known_is_not_sent_again() {
+    fn a_finished_message_is_not_resent() {
         let mut sequence = sequence();
         pass(&mut sequence, &[1, 2], 0);
         sequence.finish(2, at(1));
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_is_faster_than_the_order_acknowledgment_causes_no_resend() {
+    fn a_final_acknowledgment_before_the_order_acknowledgment_causes_no_resend() {
         let mut sequence = sequence();
         pass(&mut sequence, &[1, 2], 0);
         sequence.finish(1, at(20));
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_are_on_their_way_than_can_be_remembered() {
+    fn unacknowledged_messages_are_limited() {
         let mut sequence = sequence();
         let queue: Vec<u64> = (1..=MOST_SENT as u64 + 1).collect();
         assert_eq!(pass(&mut sequence, &queue, 0).len(), MOST_SENT);

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_owed_behind_a_message_that_is_not_settled() {
+    fn acknowledgments_stop_at_the_first_unsettled_message() {
         let mut inbound = ReceiveWindow::default();
         let numbers: Vec<u64> = [true, false, true, true].map(|recoverable| inbound.receive(recoverable)).into();
         assert_eq!(numbers, [1, 2, 3, 4]);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_are_not_open_change_nothing() {
+    fn settling_an_unknown_or_settled_number_has_no_effect() {
         let mut inbound = ReceiveWindow::default();
         inbound.receive(true);
         for number in [0, 2, u64::MAX] {
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn one_acknowledgment_reaches_32_recoverable_messages() {
+    fn one_acknowledgment_covers_32_recoverable_messages() {
         let mut inbound = ReceiveWindow::default();
         for _ in 0..70 {
             let number = inbound.receive(true);

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_of_the_other_side_are_kept_in_their_legal_ranges() {
+    fn peer_timeouts_are_clamped_to_their_valid_ranges() {
         let none = Timeouts::new(0, 0, false);
         assert_eq!(none.ack_wait(), Duration::from_secs(20));
         assert_eq!(none.express_ack_delay(), Duration::from_secs(10));

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sid_is_bytes_and_text() {
+    fn a_sid_converts_between_bytes_and_text() {
         for (text, bytes) in [
             ("S-1-1-0", &[1, 1, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0][..]),
             ("S-1-5-32-544", &[1, 2, 0, 0, 0, 0, 0, 5, 32, 0, 0, 0, 0x20, 2, 0, 0]),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_sid_is_told_so() {
+    fn invalid_sids_are_rejected() {
         for text in ["", "S", "S-1", "S-1-", "S-1-5-", "S-1-5--1", "S-1-5-+1", "S-256-5", "S-1-5-4294967296", "T-1-5-1"]
         {
             assert!(text.parse::<Sid>().unwrap_err().to_string().contains("S-1-5-21"), "{text}");

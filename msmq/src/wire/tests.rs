@@ -46,7 +46,7 @@ mod decoding {
     use super::*;
 
     #[test]
-    fn a_body_is_not_copied() {
+    fn decoding_does_not_copy_the_body() {
         let frame = frame(&message());
         let decoded = UserMessage::decode(&frame).unwrap();
         let (whole, body) = (frame.bytes().as_ptr_range(), decoded.properties.body.as_ptr_range());
@@ -56,7 +56,7 @@ mod decoding {
 
     /// The declared packet size must not cause an allocation.
     #[test]
-    fn nothing_is_reserved_for_a_claim() {
+    fn the_declared_packet_size_allocates_no_memory() {
         let mut head = BytesMut::from(&message().to_packet().unwrap()[..16]);
         head[8..12].copy_from_slice(&MAX_PACKET_SIZE.to_le_bytes());
         let capacity = head.capacity();
@@ -65,7 +65,7 @@ mod decoding {
     }
 
     #[test]
-    fn the_head_is_judged_before_the_rest_comes() {
+    fn the_base_header_is_validated_before_the_rest_arrives() {
         let head = message().to_packet().unwrap().slice(..16);
         let cut = |changes: &[(usize, u8)], limit| {
             let mut head = BytesMut::from(&head[..]);
@@ -84,7 +84,7 @@ mod decoding {
     }
 
     #[test]
-    fn delivery_modes_that_are_none_close_the_session() {
+    fn invalid_delivery_modes_close_the_session() {
         const FLAGS_AT: usize = 16 + 44;
         let mut message = message();
         message.delivery = DeliveryMode::Transactional(TransactionHeader {
@@ -117,7 +117,7 @@ mod decoding {
     }
 
     #[test]
-    fn texts_end_with_a_nul_and_names_at_their_only_one() {
+    fn texts_are_nul_terminated_and_names_contain_no_other_nul() {
         let message = message();
         let packet = message.to_packet().unwrap();
         let label = frame_part(&message, "MessagePropertiesHeader") + MessageProperties::FIXED_SIZE;
@@ -148,7 +148,7 @@ mod decoding {
     }
 
     #[test]
-    fn lists_are_made_as_they_are_read() {
+    fn address_lists_round_trip() {
         let names = [
             ListName::Direct(WideText::from_text(r"OS:a\q")),
             ListName::Public(guid(SOURCE)),
@@ -167,7 +167,7 @@ mod decoding {
     }
 
     #[test]
-    fn a_sender_is_who_the_header_says_or_nobody_at_all() {
+    fn the_sender_id_is_decoded_according_to_its_type() {
         const SID: &[u8] = &[1, 1, 0, 0, 0, 0, 0, 5, 18, 0, 0, 0];
         let sender = |flags, id: &'static [u8]| {
             let sender_id = SecurityItem::new(Bytes::from_static(id));
@@ -188,7 +188,7 @@ mod encoding {
     use super::*;
 
     #[test]
-    fn what_can_not_be_on_the_wire_is_refused() {
+    fn values_that_cannot_be_encoded_are_refused() {
         let refused = |change: &dyn Fn(&mut UserMessage)| {
             let mut message = message();
             change(&mut message);
@@ -225,7 +225,7 @@ mod encoding {
 
     /// A newly built message has no padding; the encoder adds it.
     #[test]
-    fn flags_sizes_and_paddings_are_made_for_what_is_there() {
+    fn encoding_derives_flags_sizes_and_padding_from_the_content() {
         let mut made = message();
         made.base.flags = 0xFFFF;
         made.user.flags = 0xFFFF_FFFF;
@@ -243,7 +243,7 @@ mod encoding {
     }
 
     #[test]
-    fn a_priority_is_three_bits() {
+    fn priority_is_clamped_to_three_bits() {
         let mut base = message().base;
         assert_eq!(base.priority(), 3);
         base.flags |= 0xFF00;
@@ -269,7 +269,7 @@ mod meaning {
 
     /// A-37: queue, label, size and class must all match; anything else is an ordinary message.
     #[test]
-    fn transactional_acknowledgments_are_told_from_messages() {
+    fn transactional_acknowledgments_are_distinguished_from_messages() {
         const LABEL: &str = UserMessage::ORDERING_LABEL;
         let by_id = || PrivateOnDestination(UserMessage::ORDER_QUEUE_ID);
         let by_address = || direct(r"TCP:10.1.2.3\private$\ORDER_QUEUE$");
@@ -291,7 +291,7 @@ mod meaning {
     }
 
     #[test]
-    fn private_numbers_are_completed_by_their_machine() {
+    fn private_queue_numbers_resolve_to_names_with_their_machine_guid() {
         let names = |admin: QueueField, response: QueueField| {
             let mut message = message();
             (message.user.admin, message.user.response) = (admin, response);
@@ -312,7 +312,7 @@ mod meaning {
     }
 
     #[test]
-    fn a_direct_name_is_shown_as_it_came_and_read_when_it_is_one() {
+    fn a_direct_name_is_displayed_verbatim_and_parsed_if_valid() {
         let mut message = message();
         message.user.destination = direct(r"os:HOST\PRIVATE$\Orders");
         assert_eq!(message.destination_text().unwrap(), r"DIRECT=OS:HOST\private$\Orders");
@@ -326,7 +326,7 @@ mod meaning {
     }
 
     #[test]
-    fn a_name_finds_its_field() {
+    fn format_names_map_to_queue_fields() {
         let field = |text: &str| QueueField::naming(&text.parse().unwrap(), guid(DESTINATION));
         assert_eq!(field(r"DIRECT=OS:h\q"), Some(direct(r"OS:h\q")));
         assert_eq!(field(&format!("PUBLIC={SOURCE}")), Some(QueueField::Public(guid(SOURCE))));
@@ -339,7 +339,7 @@ mod meaning {
     }
 
     #[test]
-    fn a_ping_is_answered_with_its_own_flag_and_cookie() {
+    fn a_ping_response_echoes_the_flag_and_cookie() {
         let request = Ping { flags: 0xFFFF, cookie: 7, queue_manager: guid(SOURCE) };
         let response = request.response(guid(DESTINATION), true);
         assert_eq!(response, Ping { flags: 3, cookie: 7, queue_manager: guid(DESTINATION) });

@@ -15,13 +15,13 @@ use tokio::net::UdpSocket;
 
 use crate::{OURS, THEIRS, packet};
 
-const EVERYWHERE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
+const ALL_ADDRESSES: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
 
 /// A handler that records the peer of each message.
 #[derive(Clone, Default)]
-struct Guests(Arc<Mutex<Vec<Peer>>>);
+struct PeerRecorder(Arc<Mutex<Vec<Peer>>>);
 
-impl SessionHandler for Guests {
+impl SessionHandler for PeerRecorder {
     fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(self.clone())
     }
@@ -31,7 +31,7 @@ impl SessionHandler for Guests {
     }
 }
 
-impl MessageHandler for Guests {
+impl MessageHandler for PeerRecorder {
     fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
         self.0.lock().unwrap().push(arrival.peer);
         verdict.stored();
@@ -46,9 +46,9 @@ fn loopbacks() -> Vec<IpAddr> {
 
 #[tokio::test]
 async fn senders_of_both_families_are_known_by_their_own_addresses() {
-    let listener = Listener::bind(EVERYWHERE).await.unwrap();
+    let listener = Listener::bind(ALL_ADDRESSES).await.unwrap();
     let port = listener.address().port();
-    let (guests, sessions) = (Guests::default(), Sessions::new(SessionLimits::new(10)));
+    let (guests, sessions) = (PeerRecorder::default(), Sessions::new(SessionLimits::new(10)));
     let settings = LinkSettings {
         session: SessionSettings::new(THEIRS),
         max_packet: 4 << 20,
@@ -73,7 +73,7 @@ async fn senders_of_both_families_are_known_by_their_own_addresses() {
 
 #[tokio::test]
 async fn pings_of_both_families_are_answered() {
-    let responder = PingResponder::bind(EVERYWHERE).await.unwrap();
+    let responder = PingResponder::bind(ALL_ADDRESSES).await.unwrap();
     let port = responder.address().port();
     let (_switch, stop) = StopSwitch::new();
     tokio::spawn(responder.run(Clock::start(), THEIRS, Sessions::new(SessionLimits::new(1)), stop));

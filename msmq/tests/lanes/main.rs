@@ -4,7 +4,7 @@
 //! The tests use real loopback sockets and virtual time, which advances when all tasks are idle.
 #![cfg(test)]
 
-mod calling;
+mod connecting;
 mod listening;
 mod peer;
 mod ping;
@@ -34,7 +34,7 @@ const THEIRS: Guid = Guid::from_wire(*b"the one we call.");
 const FIRST_WAIT: Duration = Duration::from_secs(5);
 
 /// A queue manager that opens outgoing sessions.
-struct Caller {
+struct LocalQueueManager {
     lanes: SessionPool,
     sessions: Sessions,
     clock: Clock,
@@ -42,7 +42,7 @@ struct Caller {
     _switch: StopSwitch,
 }
 
-impl Caller {
+impl LocalQueueManager {
     fn new() -> Self {
         Self::asking(None)
     }
@@ -110,12 +110,12 @@ impl MessageHandler for TestHandler {
 }
 
 /// A test sender that uses each message's ordinal as its token.
-struct Sender {
+struct TestSender {
     acknowledged: mpsc::UnboundedSender<u64>,
     tokens: mpsc::UnboundedReceiver<u64>,
 }
 
-impl Sender {
+impl TestSender {
     fn new() -> Self {
         let (acknowledged, tokens) = mpsc::unbounded_channel();
         Self { acknowledged, tokens }

@@ -17,20 +17,20 @@ use crate::THEIRS;
 const TIMEOUT: Duration = Duration::from_mins(10);
 
 /// An address with no listener, whose port the system never assigns automatically.
-pub(crate) const NOWHERE: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1));
+pub(crate) const CLOSED_ADDRESS: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1));
 
 /// The listening socket of the scripted peer.
-pub(crate) struct Place(TcpListener);
+pub(crate) struct PeerListener(TcpListener);
 
 /// A connection accepted by the scripted peer.
-pub(crate) struct Peer {
+pub(crate) struct ScriptedPeer {
     stream: TcpStream,
     cutter: FrameSplitter,
     input: BytesMut,
     window: u16,
 }
 
-impl Place {
+impl PeerListener {
     pub(crate) async fn new() -> Self {
         Self(TcpListener::bind("127.0.0.1:0").await.unwrap())
     }
@@ -40,15 +40,15 @@ impl Place {
     }
 
     /// Accepts the next connection.
-    pub(crate) async fn connection(&self) -> Peer {
+    pub(crate) async fn connection(&self) -> ScriptedPeer {
         let (stream, _) = timeout(TIMEOUT, self.0.accept()).await.expect("nobody calls").unwrap();
         // Nagle's algorithm would delay small segments in real time.
         stream.set_nodelay(true).unwrap();
-        Peer { stream, cutter: FrameSplitter::new(MAX_PACKET_SIZE), input: BytesMut::new(), window: 64 }
+        ScriptedPeer { stream, cutter: FrameSplitter::new(MAX_PACKET_SIZE), input: BytesMut::new(), window: 64 }
     }
 
     /// Accepts the next connection and completes the handshake with this window size.
-    pub(crate) async fn session(&self, window: u16) -> Peer {
+    pub(crate) async fn session(&self, window: u16) -> ScriptedPeer {
         let mut peer = self.connection().await;
         peer.window = window;
         let request = peer.request().await;
@@ -67,7 +67,7 @@ impl Place {
     }
 }
 
-impl Peer {
+impl ScriptedPeer {
     /// Reads the next packet, or returns `None` at the end of the connection.
     pub(crate) async fn packet(&mut self) -> Option<Packet> {
         loop {
@@ -145,4 +145,4 @@ impl Peer {
 }
 
 /// A GUID other than that of the expected peer.
-pub(crate) const STRANGER: Guid = Guid::from_wire(*b"somebody else...");
+pub(crate) const UNEXPECTED_GUID: Guid = Guid::from_wire(*b"somebody else...");

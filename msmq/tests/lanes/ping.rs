@@ -7,8 +7,8 @@ use msmq::net::{Clock, PeerLocation, PingResponder, SessionLimits, Sessions, Sto
 use msmq::wire::{Guid, OperatingSystem, Ping};
 use tokio::net::UdpSocket;
 
-use crate::peer::{NOWHERE, Place};
-use crate::{Caller, OURS, THEIRS};
+use crate::peer::{CLOSED_ADDRESS, PeerListener};
+use crate::{LocalQueueManager, OURS, THEIRS};
 
 /// Starts a ping responder that answers according to its session limits. Returns its port and stop switch.
 async fn responder(places: SessionLimits) -> (u16, StopSwitch) {
@@ -34,10 +34,10 @@ async fn question(socket: &UdpSocket) -> (Ping, SocketAddr) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_would_accept_is_called_and_told_that_it_was_asked() {
-    let place = Place::new().await;
+async fn a_positive_ping_response_leads_to_a_connection_that_reports_the_ping() {
+    let place = PeerListener::new().await;
     let (port, _switch) = responder(SessionLimits::new(1)).await;
-    let caller = Caller::asking(Some(port));
+    let caller = LocalQueueManager::asking(Some(port));
     let script = async {
         let mut peer = place.connection().await;
         let request = peer.request().await;
@@ -49,10 +49,10 @@ async fn a_machine_that_would_accept_is_called_and_told_that_it_was_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_would_refuse_is_not_called() {
-    let place = Place::new().await;
+async fn a_refusing_ping_response_prevents_the_connection() {
+    let place = PeerListener::new().await;
     let (port, _switch) = responder(SessionLimits { open: 0, pending: 1 }).await;
-    let caller = Caller::asking(Some(port));
+    let caller = LocalQueueManager::asking(Some(port));
     let failure = caller.open(place.address()).await.unwrap_err();
     let address = place.address();
     let expected = format!("not connecting to {address}: its ping response indicates that it would refuse a session");
@@ -61,10 +61,10 @@ async fn a_machine_that_would_refuse_is_not_called() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_does_not_answer_is_asked_twice_for_a_second_each() {
-    let place = Place::new().await;
+async fn a_silent_machine_is_pinged_twice_for_a_second_each() {
+    let place = PeerListener::new().await;
     let (port, socket) = silent().await;
-    let caller = Caller::asking(Some(port));
+    let caller = LocalQueueManager::asking(Some(port));
     let before = caller.clock.now();
     let failure = caller.open(place.address()).await.unwrap_err();
     let waited = caller.clock.now() - before;
@@ -82,10 +82,10 @@ async fn a_machine_that_does_not_answer_is_asked_twice_for_a_second_each() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_answer_to_the_question_counts() {
-    let place = Place::new().await;
+async fn only_the_matching_ping_response_counts() {
+    let place = PeerListener::new().await;
     let (port, socket) = silent().await;
-    let caller = Caller::asking(Some(port));
+    let caller = LocalQueueManager::asking(Some(port));
     let script = async {
         let (first, _) = question(&socket).await;
         let (second, from) = question(&socket).await;
@@ -108,9 +108,9 @@ async fn only_the_answer_to_the_question_counts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_port_where_nobody_listens_is_said_at_once() {
-    let (place, port) = (Place::new().await, NOWHERE.port());
-    let caller = Caller::asking(Some(port));
+async fn a_closed_ping_port_is_reported_immediately() {
+    let (place, port) = (PeerListener::new().await, CLOSED_ADDRESS.port());
+    let caller = LocalQueueManager::asking(Some(port));
     let before = caller.clock.now();
     let reason = caller.open(place.address()).await.unwrap_err().reason;
     assert!(reason.contains(&format!("a ping to UDP 127.0.0.1:{port} failed")), "{reason}");
@@ -119,12 +119,12 @@ async fn a_port_where_nobody_listens_is_said_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_address_of_a_machine_is_asked_before_it_is_called() {
+async fn each_address_is_pinged_before_connecting() {
     // The addresses differ only in their TCP port. The first answers pings but refuses connections.
-    let place = Place::new().await;
+    let place = PeerListener::new().await;
     let (port, _switch) = responder(SessionLimits::new(1)).await;
-    let caller = Caller::asking(Some(port));
-    let located = PeerLocation { addresses: vec![NOWHERE, place.address()], server: Guid::NULL };
+    let caller = LocalQueueManager::asking(Some(port));
+    let located = PeerLocation { addresses: vec![CLOSED_ADDRESS, place.address()], server: Guid::NULL };
     let opening = caller.lanes.open("there", Guid::NULL, || std::future::ready(Ok(located)));
     let (_peer, outcome) = tokio::join!(place.session(64), opening);
     assert!(outcome.is_ok(), "{outcome:?}");

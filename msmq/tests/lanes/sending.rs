@@ -6,15 +6,15 @@ use std::time::Duration;
 use msmq::net::{SendRequest, SessionHandle};
 use test_support::thread_log;
 
-use crate::peer::{Peer, Place};
-use crate::{Caller, Sender, packet_with};
+use crate::peer::{PeerListener, ScriptedPeer};
+use crate::{LocalQueueManager, TestSender, packet_with};
 
 /// More messages than a session buffers while its window is full.
 const MANY: u32 = 100;
 
 /// Opens a session and returns the local queue manager, the session handle and the peer.
-async fn lane(window: u16) -> (Caller, SessionHandle, Peer) {
-    let (place, caller) = (Place::new().await, Caller::new());
+async fn lane(window: u16) -> (LocalQueueManager, SessionHandle, ScriptedPeer) {
+    let (place, caller) = (PeerListener::new().await, LocalQueueManager::new());
     let (peer, lane) = tokio::join!(place.session(window), caller.open(place.address()));
     (caller, lane.unwrap(), peer)
 }
@@ -22,7 +22,7 @@ async fn lane(window: u16) -> (Caller, SessionHandle, Peer) {
 #[tokio::test(start_paused = true)]
 async fn messages_go_out_in_order_and_their_tokens_come_back() {
     let (_caller, lane, mut peer) = lane(64).await;
-    let mut sender = Sender::new();
+    let mut sender = TestSender::new();
     for ordinal in 1..=3 {
         sender.send(&lane, ordinal).await;
     }
@@ -37,9 +37,9 @@ async fn messages_go_out_in_order_and_their_tokens_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lane_whose_session_ends_gives_back_what_it_has_not_taken_over() {
+async fn a_closed_session_returns_the_messages_that_it_has_not_taken_over() {
     let (_caller, lane, mut peer) = lane(2).await;
-    let mut sender = Sender::new();
+    let mut sender = TestSender::new();
     sender.send(&lane, 1).await;
     assert_eq!(peer.ordinal().await, 1);
     peer.acknowledge(1, 1).await;
@@ -74,7 +74,7 @@ async fn an_acknowledgment_of_what_was_never_sent_ends_the_session_with_one_line
         (1, 2, "the peer acknowledged recoverable message 2, which was never sent"),
     ] {
         let (_caller, lane, mut peer) = lane(64).await;
-        let sender = Sender::new();
+        let sender = TestSender::new();
         sender.send(&lane, 1).await;
         assert_eq!(peer.ordinal().await, 1);
         peer.acknowledge_storage(number, stored).await;
@@ -95,7 +95,7 @@ async fn several_senders_share_a_window_of_one() {
         .map(|number| {
             let lane = lane.clone();
             tokio::spawn(async move {
-                let mut sender = Sender::new();
+                let mut sender = TestSender::new();
                 let mine = || (1..=EACH).map(|count| number * 100 + count);
                 for ordinal in mine() {
                     sender.send(&lane, ordinal).await;
@@ -127,7 +127,7 @@ async fn several_senders_share_a_window_of_one() {
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_read_fills_its_own_buffers_and_not_our_memory() {
     let (_caller, lane, peer) = lane(64).await;
-    let sender = Sender::new();
+    let sender = TestSender::new();
     let packet = packet_with(1, vec![0; 3 << 20].into());
     let tasks: Vec<_> = (0..60)
         .map(|_| (lane.clone(), SendRequest { packet: packet.clone(), ..sender.consignment(1) }))
@@ -143,7 +143,7 @@ async fn a_peer_that_does_not_read_fills_its_own_buffers_and_not_our_memory() {
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_falls_silent_loses_the_session_after_twice_the_ack_timeout() {
     let (_caller, lane, mut peer) = lane(64).await;
-    let sender = Sender::new();
+    let sender = TestSender::new();
     sender.send(&lane, 1).await;
     assert_eq!(peer.ordinal().await, 1);
     lane.closed().await;
@@ -154,7 +154,7 @@ async fn a_peer_that_falls_silent_loses_the_session_after_twice_the_ack_timeout(
 #[tokio::test(start_paused = true)]
 async fn messages_and_acknowledgments_go_both_ways_on_one_session() {
     let (caller, lane, mut peer) = lane(64).await;
-    let mut sender = Sender::new();
+    let mut sender = TestSender::new();
     peer.write(&crate::packet(900)).await;
     sender.send(&lane, 1).await;
     assert_eq!(peer.ordinal().await, 1);

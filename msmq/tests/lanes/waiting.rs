@@ -9,13 +9,13 @@ use std::time::Duration;
 use msmq::net::{MessageHandler, ReceivedMessage, SessionHandler, SettlementHandle};
 use msmq::wire::Packet;
 
-use crate::peer::Place;
-use crate::{Caller, Sender, packet};
+use crate::peer::PeerListener;
+use crate::{LocalQueueManager, TestSender, packet};
 
 #[derive(Clone, Default)]
-struct Undecided(Arc<Mutex<Vec<SettlementHandle>>>);
+struct NeverSettlingHandler(Arc<Mutex<Vec<SettlementHandle>>>);
 
-impl SessionHandler for Undecided {
+impl SessionHandler for NeverSettlingHandler {
     fn begin(&self) -> Box<dyn MessageHandler> {
         Box::new(self.clone())
     }
@@ -25,19 +25,19 @@ impl SessionHandler for Undecided {
     }
 }
 
-impl MessageHandler for Undecided {
+impl MessageHandler for NeverSettlingHandler {
     fn receive(&mut self, _: ReceivedMessage, verdict: SettlementHandle) {
         self.0.lock().unwrap().push(verdict);
     }
 }
 
 #[tokio::test]
-async fn rule_11_a_link_that_does_not_read_lives_as_long_as_its_peer() {
-    let held = Undecided::default();
-    let (caller, place) = (Caller::with(None, Arc::new(held.clone())), Place::new().await);
+async fn rule_11_a_session_that_stops_reading_stays_open_as_long_as_its_peer() {
+    let held = NeverSettlingHandler::default();
+    let (caller, place) = (LocalQueueManager::with(None, Arc::new(held.clone())), PeerListener::new().await);
     let (lane, mut peer) = tokio::join!(caller.open(place.address()), place.session(64));
     let lane = lane.unwrap();
-    Sender::new().send(&lane, 1).await;
+    TestSender::new().send(&lane, 1).await;
     assert_eq!(peer.ordinal().await, 1);
     peer.write(&(1..=140).flat_map(packet).collect::<Vec<u8>>()).await;
 

@@ -8,7 +8,9 @@ use msmq::wire::{
 };
 use test_support::packets::{encode, frame, message};
 
-use crate::script::{OURS, SECOND, Script, THEIRS, ack_bytes, establish_bytes, golden, header, parameters_bytes};
+use crate::script::{
+    OURS, SECOND, ScriptedSession, THEIRS, ack_bytes, establish_bytes, golden, header, parameters_bytes,
+};
 
 /// Returns one packet of each type, with its name.
 fn packets() -> [(&'static str, Bytes); 4] {
@@ -22,23 +24,25 @@ fn packets() -> [(&'static str, Bytes); 4] {
 
 #[test]
 fn each_state_accepts_its_own_packets_and_no_others() {
-    type Make = fn() -> Script;
-    let states: [(&str, &[&str], Make); 6] = [
-        ("waiting for EstablishConnection", &["EstablishConnection"], Script::acceptor),
+    type SessionFactory = fn() -> ScriptedSession;
+    let states: [(&str, &[&str], SessionFactory); 6] = [
+        ("waiting for EstablishConnection", &["EstablishConnection"], ScriptedSession::acceptor),
         ("waiting for ConnectionParameters", &["ConnectionParameters"], || {
-            let mut script = Script::acceptor();
+            let mut script = ScriptedSession::acceptor();
             script.establish(OURS);
             script
         }),
         // A request is not a valid response, but it has the expected packet type.
-        ("waiting for the answer to EstablishConnection", &["EstablishConnection"], || Script::initiator(THEIRS)),
+        ("waiting for the answer to EstablishConnection", &["EstablishConnection"], || {
+            ScriptedSession::initiator(THEIRS)
+        }),
         ("waiting for the answer to ConnectionParameters", &["ConnectionParameters"], || {
-            let mut script = Script::initiator(THEIRS);
+            let mut script = ScriptedSession::initiator(THEIRS);
             script.answer(|answer| answer);
             script
         }),
-        ("open", &["SessionAck", "UserMessage"], Script::open_acceptor),
-        ("open", &["SessionAck", "UserMessage"], || Script::open_initiator(THEIRS)),
+        ("open", &["SessionAck", "UserMessage"], ScriptedSession::open_acceptor),
+        ("open", &["SessionAck", "UserMessage"], || ScriptedSession::open_initiator(THEIRS)),
     ];
     for (state, accepted, make) in states {
         for (packet, bytes) in packets() {
@@ -66,7 +70,9 @@ fn a_malformed_packet_ends_the_session_in_any_state() {
     bytes[label_length] = 0xFF;
     let bytes = Bytes::from(bytes);
     let malformed = Packet::decode(&frame(bytes.clone())).expect_err("a label of 255 characters");
-    for mut script in [Script::acceptor(), Script::initiator(THEIRS), Script::open_acceptor()] {
+    for mut script in
+        [ScriptedSession::acceptor(), ScriptedSession::initiator(THEIRS), ScriptedSession::open_acceptor()]
+    {
         script.said();
         script.comes(bytes.clone());
         assert_eq!(script.cause(), CloseCause::Malformed(malformed));
@@ -75,8 +81,8 @@ fn a_malformed_packet_ends_the_session_in_any_state() {
 }
 
 #[test]
-fn a_stream_that_cannot_be_cut_is_reported_by_the_driver() {
-    let mut script = Script::open_acceptor();
+fn a_stream_that_cannot_be_split_into_frames_is_reported_by_the_driver() {
+    let mut script = ScriptedSession::open_acceptor();
     script.messages(2, true);
     script.take_received();
     script.settle();
@@ -87,11 +93,11 @@ fn a_stream_that_cannot_be_cut_is_reported_by_the_driver() {
 }
 
 #[test]
-fn soap_sections_are_passed_over() {
+fn soap_sections_are_skipped() {
     let mut message = message(DeliveryMode::Recoverable);
     let section = SoapSection { reserved: 0, text: Some(WideText::from_text("<a/>")), padding: Padding::default() };
     message.soap = Some(SoapHeader { header: section.clone(), body: section });
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.comes(encode(&message));
     let [received] = script.take_received().try_into().unwrap();
     assert_eq!((received.properties.body, received.soap), (message.properties.body, message.soap));
@@ -112,7 +118,7 @@ fn unreadable(recoverable: bool) -> Bytes {
 #[test]
 fn a_driver_that_keeps_unreadable_messages_gets_them_back_and_they_are_acknowledged_in_their_place() {
     for recoverable in [false, true] {
-        let mut script = Script::open_acceptor();
+        let mut script = ScriptedSession::open_acceptor();
         script.message(true);
         script.take_received();
         let bytes = unreadable(recoverable);
@@ -136,7 +142,7 @@ fn a_driver_that_keeps_unreadable_messages_gets_them_back_and_they_are_acknowled
 
 #[test]
 fn an_acknowledgment_on_an_unreadable_message_counts() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.send_all(&[true]);
     script.said();
     let mut readable = message(DeliveryMode::Recoverable);
@@ -154,7 +160,7 @@ fn an_acknowledgment_on_an_unreadable_message_counts() {
 
 #[test]
 fn before_the_session_is_open_nothing_unreadable_is_kept() {
-    for mut script in [Script::acceptor(), Script::initiator(THEIRS)] {
+    for mut script in [ScriptedSession::acceptor(), ScriptedSession::initiator(THEIRS)] {
         script.said();
         assert!(script.session.handle_readable_frame(script.now, frame(unreadable(true))).is_ok());
         assert!(matches!(script.cause(), CloseCause::Malformed(_)));
@@ -175,7 +181,7 @@ fn acknowledgments_of_what_was_never_sent_end_the_session_and_acknowledge_nothin
         (header(3, 0xFFFF, 0b1, 0, 0), CloseCause::FalseAck { what: "recoverable message", number: 0xFFFF }),
     ];
     for (lie, cause) in lies {
-        let mut script = Script::open_acceptor();
+        let mut script = ScriptedSession::open_acceptor();
         script.send_all(&[true, false, true]);
         script.message(true);
         script.take_received();
@@ -188,14 +194,14 @@ fn acknowledgments_of_what_was_never_sent_end_the_session_and_acknowledge_nothin
 }
 
 #[test]
-fn a_lying_count_in_an_acknowledgment_ends_the_session() {
+fn a_wrong_count_in_an_acknowledgment_ends_the_session() {
     for (sent, recoverable_sent, cause) in [
         (1, 1, CloseCause::Counts { what: "messages", theirs: 1, ours: 2 }),
         (3, 1, CloseCause::Counts { what: "messages", theirs: 3, ours: 2 }),
         (2, 0, CloseCause::Counts { what: "recoverable messages", theirs: 0, ours: 1 }),
         (2, 2, CloseCause::Counts { what: "recoverable messages", theirs: 2, ours: 1 }),
     ] {
-        let mut script = Script::open_acceptor();
+        let mut script = ScriptedSession::open_acceptor();
         script.message(true);
         script.message(false);
         script.take_received();
@@ -210,20 +216,20 @@ fn a_lying_count_in_an_acknowledgment_ends_the_session() {
 }
 
 #[test]
-fn a_message_is_delivered_before_its_lying_header_ends_the_session() {
-    let mut script = Script::open_acceptor();
+fn a_message_is_delivered_before_its_invalid_header_ends_the_session() {
+    let mut script = ScriptedSession::open_acceptor();
     script.message_with(true, &header(0, 0, 0, 0, 0));
     assert_eq!(script.take_received().len(), 1, "MS-MQMQ note 14");
     assert_eq!(script.cause(), CloseCause::Counts { what: "messages", theirs: 0, ours: 1 });
 
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.message_with(true, &header(0, 0, 0, 1, 1));
     assert!(script.session.is_open(), "the carrying message is counted (A-27)");
 }
 
 #[test]
-fn after_the_end_nothing_happens() {
-    let mut script = Script::open_acceptor();
+fn a_closed_session_ignores_all_input() {
+    let mut script = ScriptedSession::open_acceptor();
     script.message(true);
     script.take_received();
     script.send_all(&[true]);

@@ -4,7 +4,7 @@ use test_support::oracles::session;
 use test_support::packets::SeededRng;
 
 #[test]
-fn the_corpus_holds() {
+fn the_corpus_satisfies_the_invariants() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/session");
     let files: Vec<_> = std::fs::read_dir(folder).expect("the corpus").map(|file| file.unwrap().path()).collect();
     assert!(!files.is_empty());
@@ -15,7 +15,7 @@ fn the_corpus_holds() {
 }
 
 #[test]
-fn operations_made_by_chance_hold() {
+fn random_operations_satisfy_the_invariants() {
     for seed in 0..800 {
         let mut chance = SeededRng::new(seed);
         let length = chance.between(4, 300);

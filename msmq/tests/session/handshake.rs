@@ -5,7 +5,7 @@ use msmq::wire::{EstablishConnection, Guid, OperatingSystem, Packet};
 use test_support::packets::{frame, guid, start};
 
 use crate::script::{
-    MILLISECOND, OURS, SECOND, SETTINGS, Script, THEIRS, establish_bytes, golden, header, parameters_bytes,
+    MILLISECOND, OURS, SECOND, SETTINGS, ScriptedSession, THEIRS, establish_bytes, golden, header, parameters_bytes,
 };
 
 #[test]
@@ -14,7 +14,7 @@ fn the_captured_session_replayed_to_an_acceptor() {
         panic!("frame 3")
     };
     let local = request.server;
-    let mut script = Script::new(|now| Session::acceptor(SessionSettings::new(local), now));
+    let mut script = ScriptedSession::new(|now| Session::acceptor(SessionSettings::new(local), now));
 
     script.comes(golden("frame3_establish_request"));
     let said = script.said();
@@ -55,7 +55,8 @@ fn the_captured_session_replayed_to_an_initiator() {
     let Packet::Establish(answer) = Packet::decode(&frame(golden("frame4_establish_response"))).unwrap() else {
         panic!("frame 4")
     };
-    let mut script = Script::new(|now| Session::initiator(SessionSettings::new(answer.client), answer.server, now));
+    let mut script =
+        ScriptedSession::new(|now| Session::initiator(SessionSettings::new(answer.client), answer.server, now));
     script.said();
     script.comes(golden("frame4_establish_response"));
     assert!(matches!(script.said().as_slice(), [Packet::Parameters(_)]));
@@ -68,8 +69,8 @@ fn the_captured_session_replayed_to_an_initiator() {
 }
 
 #[test]
-fn an_initiator_introduces_itself_at_once() {
-    let mut script = Script::initiator(THEIRS);
+fn an_initiator_sends_its_request_immediately() {
+    let mut script = ScriptedSession::initiator(THEIRS);
     let timestamp = script.now.as_timestamp();
     let said = script.said();
     let [Packet::Establish(request)] = said.as_slice() else { panic!("{said:?}") };
@@ -80,9 +81,9 @@ fn an_initiator_introduces_itself_at_once() {
 }
 
 #[test]
-fn an_acceptor_answers_to_its_own_name_and_to_none() {
+fn an_acceptor_accepts_its_own_guid_and_the_null_guid() {
     for server in [OURS, Guid::NULL] {
-        let mut script = Script::acceptor();
+        let mut script = ScriptedSession::acceptor();
         script.establish(server);
         let said = script.said();
         let [Packet::Establish(answer)] = said.as_slice() else { panic!("{said:?}") };
@@ -94,8 +95,8 @@ fn an_acceptor_answers_to_its_own_name_and_to_none() {
 }
 
 #[test]
-fn an_acceptor_refuses_who_looks_for_somebody_else() {
-    let mut script = Script::acceptor();
+fn an_acceptor_refuses_a_request_for_another_guid() {
+    let mut script = ScriptedSession::acceptor();
     script.establish(guid(9));
     let said = script.said();
     let [Packet::Establish(answer)] = said.as_slice() else { panic!("{said:?}") };
@@ -107,16 +108,17 @@ fn an_acceptor_refuses_who_looks_for_somebody_else() {
 }
 
 #[test]
-fn an_acceptor_without_room_answers_with_a_refusal() {
-    let mut script = Script::new(|now| Session::refusing_acceptor(SETTINGS, "1024 sessions are open".into(), now));
+fn an_acceptor_at_capacity_responds_with_a_refusal() {
+    let mut script =
+        ScriptedSession::new(|now| Session::refusing_acceptor(SETTINGS, "1024 sessions are open".into(), now));
     script.establish(OURS);
     assert!(matches!(script.said().as_slice(), [Packet::Establish(answer)] if answer.internal.refused));
     assert_eq!(script.cause(), CloseCause::Local("1024 sessions are open".into()));
 }
 
 #[test]
-fn an_initiator_is_told_of_a_refusal() {
-    let mut script = Script::initiator(THEIRS);
+fn an_initiator_reports_a_refusal() {
+    let mut script = ScriptedSession::initiator(THEIRS);
     script.answer(|mut answer| {
         answer.internal.refused = true;
         answer.server = guid(9);
@@ -125,7 +127,7 @@ fn an_initiator_is_told_of_a_refusal() {
     assert_eq!(script.cause(), CloseCause::Refused, "whatever else the refusal says (A-45)");
     assert!(script.said().is_empty());
 
-    let mut script = Script::initiator(THEIRS);
+    let mut script = ScriptedSession::initiator(THEIRS);
     script.answer(|answer| answer);
     let said = script.said();
     let &[Packet::Parameters(mut parameters)] = said.as_slice() else { panic!("{said:?}") };
@@ -135,8 +137,8 @@ fn an_initiator_is_told_of_a_refusal() {
 }
 
 #[test]
-fn an_acceptor_is_told_that_its_caller_gave_up() {
-    let mut script = Script::acceptor();
+fn an_acceptor_reports_that_the_initiator_aborted() {
+    let mut script = ScriptedSession::acceptor();
     let mut request = EstablishConnection::request(THEIRS, OURS, 1, false);
     request.internal.refused = true;
     script.comes(establish_bytes(&request));
@@ -145,15 +147,15 @@ fn an_acceptor_is_told_that_its_caller_gave_up() {
 }
 
 #[test]
-fn an_initiator_wants_its_own_name_back_and_the_one_it_called() {
-    let mut script = Script::initiator(THEIRS);
+fn an_initiator_checks_both_guids_in_the_response() {
+    let mut script = ScriptedSession::initiator(THEIRS);
     script.answer(|mut answer| {
         answer.client = guid(9);
         answer
     });
     assert_eq!(script.cause(), CloseCause::WrongClient { own: OURS, got: guid(9) });
 
-    let mut script = Script::initiator(THEIRS);
+    let mut script = ScriptedSession::initiator(THEIRS);
     script.answer(|mut answer| {
         answer.server = guid(9);
         answer
@@ -161,7 +163,7 @@ fn an_initiator_wants_its_own_name_back_and_the_one_it_called() {
     assert_eq!(script.cause(), CloseCause::WrongAnswer { wanted: THEIRS, got: guid(9) });
 
     // For a direct format name any server GUID is accepted.
-    let mut script = Script::initiator(Guid::NULL);
+    let mut script = ScriptedSession::initiator(Guid::NULL);
     script.answer(|mut answer| {
         answer.server = guid(9);
         answer
@@ -175,7 +177,7 @@ fn an_initiator_wants_its_own_name_back_and_the_one_it_called() {
 fn the_initiator_measures_the_round_trip_within_limits() {
     for (round_trip, expected) in [(0, 500), (62, 500), (63, 504), (1_000, 8_000), (15_000, 120_000), (15_001, 120_000)]
     {
-        let mut script = Script::initiator(THEIRS);
+        let mut script = ScriptedSession::initiator(THEIRS);
         script.later(round_trip * MILLISECOND);
         script.answer(|mut answer| {
             answer.timestamp = 0; // The repeated time stamp may lie.
@@ -189,9 +191,9 @@ fn the_initiator_measures_the_round_trip_within_limits() {
 }
 
 #[test]
-fn parameters_are_repeated_as_they_came_but_kept_within_limits() {
+fn parameters_are_echoed_unchanged_but_clamped_for_use() {
     for (ack_timeout, kept) in [(0, 20), (19_999, 20), (30_000, 30), (u32::MAX, 120)] {
-        let mut script = Script::acceptor();
+        let mut script = ScriptedSession::acceptor();
         script.establish(OURS);
         script.said();
         script.parameters(u32::MAX, ack_timeout, 7);
@@ -214,7 +216,7 @@ fn parameters_are_repeated_as_they_came_but_kept_within_limits() {
 #[test]
 fn our_own_settings_are_kept_within_limits() {
     let settings = SessionSettings { window: 0, ack_timeout: SECOND, ..SETTINGS };
-    let mut script = Script::new(|now| Session::initiator(settings, THEIRS, now));
+    let mut script = ScriptedSession::new(|now| Session::initiator(settings, THEIRS, now));
     script.answer(|answer| answer);
     let said = script.said();
     let [Packet::Parameters(parameters)] = said.as_slice() else { panic!("{said:?}") };
@@ -222,8 +224,8 @@ fn our_own_settings_are_kept_within_limits() {
 }
 
 #[test]
-fn the_window_of_the_answer_counts_and_nothing_else_of_it() {
-    let mut script = Script::initiator(THEIRS);
+fn only_the_window_of_the_parameters_response_is_used() {
+    let mut script = ScriptedSession::initiator(THEIRS);
     script.answer(|answer| answer);
     script.said();
     script.parameters(1, 120_000, 5);
@@ -238,19 +240,23 @@ fn the_window_of_the_answer_counts_and_nothing_else_of_it() {
 fn a_handshake_takes_no_longer_than_its_timer_in_any_state() {
     let limit = SETTINGS.initialization_timeout;
     let waiting_for_parameters = {
-        let mut script = Script::acceptor();
+        let mut script = ScriptedSession::acceptor();
         script.later(limit / 2);
         script.establish(OURS);
         script
     };
     let waiting_for_answered_parameters = {
-        let mut script = Script::initiator(THEIRS);
+        let mut script = ScriptedSession::initiator(THEIRS);
         script.later(limit / 2);
         script.answer(|answer| answer);
         script
     };
-    let scripts =
-        [Script::acceptor(), Script::initiator(THEIRS), waiting_for_parameters, waiting_for_answered_parameters];
+    let scripts = [
+        ScriptedSession::acceptor(),
+        ScriptedSession::initiator(THEIRS),
+        waiting_for_parameters,
+        waiting_for_answered_parameters,
+    ];
     for mut script in scripts {
         script.said();
         let start = start();
@@ -264,7 +270,7 @@ fn a_handshake_takes_no_longer_than_its_timer_in_any_state() {
 
 #[test]
 fn the_handshake_timer_ends_with_the_handshake() {
-    for mut script in [Script::open_acceptor(), Script::open_initiator(THEIRS)] {
+    for mut script in [ScriptedSession::open_acceptor(), ScriptedSession::open_initiator(THEIRS)] {
         script.wait(SETTINGS.initialization_timeout * 2);
         assert!(script.session.is_open());
         script.ack(header(0, 0, 0, 0, 0));

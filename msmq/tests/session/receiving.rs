@@ -4,7 +4,7 @@ use msmq::session::{CloseCause, Event, SessionMessageCounts, SessionSettings, Se
 use msmq::wire::{DeliveryMode, MessageClass, Packet, SessionHeader};
 use test_support::packets::{encode, message, transactional};
 
-use crate::script::{MILLISECOND, SECOND, SETTINGS, Script, header};
+use crate::script::{MILLISECOND, SECOND, SETTINGS, ScriptedSession, header};
 
 fn bits(count: u32) -> u32 {
     ((1_u64 << count) - 1) as u32
@@ -13,7 +13,7 @@ fn bits(count: u32) -> u32 {
 #[test]
 fn nothing_is_acknowledged_before_its_receipt_is_back() {
     for recoverable in [false, true] {
-        let mut script = Script::open_acceptor();
+        let mut script = ScriptedSession::open_acceptor();
         script.messages(40, recoverable);
         assert_eq!(script.take_received().len(), 40);
         script.wait(15 * SECOND);
@@ -29,8 +29,8 @@ fn nothing_is_acknowledged_before_its_receipt_is_back() {
 }
 
 #[test]
-fn receipts_may_come_back_in_any_order_but_only_an_unbroken_row_is_acknowledged() {
-    let mut script = Script::open_acceptor();
+fn receipts_may_settle_in_any_order_but_only_a_contiguous_prefix_is_acknowledged() {
+    let mut script = ScriptedSession::open_acceptor();
     script.messages(6, true);
     script.take_received();
     script.settle_at(&[5, 1, 3, 2]);
@@ -45,7 +45,7 @@ fn receipts_may_come_back_in_any_order_but_only_an_unbroken_row_is_acknowledged(
 
 #[test]
 fn an_express_message_that_is_not_settled_holds_back_the_recoverable_ones_after_it() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.message(false);
     script.messages(2, true);
     script.take_received();
@@ -57,8 +57,8 @@ fn an_express_message_that_is_not_settled_holds_back_the_recoverable_ones_after_
 }
 
 #[test]
-fn behind_a_lost_receipt_nothing_is_acknowledged_ever() {
-    let mut script = Script::open_acceptor();
+fn nothing_after_a_lost_receipt_is_acknowledged() {
+    let mut script = ScriptedSession::open_acceptor();
     script.messages(3, true);
     script.take_received();
     script.settle();
@@ -73,7 +73,7 @@ fn behind_a_lost_receipt_nothing_is_acknowledged_ever() {
 
 #[test]
 fn a_rejected_message_is_acknowledged_like_a_stored_one() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.messages(2, true);
     script.take_received();
     let receipt = script.receipts.pop_front().unwrap();
@@ -89,10 +89,10 @@ fn a_rejected_message_is_acknowledged_like_a_stored_one() {
 
 #[test]
 fn a_receipt_of_another_session_acknowledges_nothing() {
-    let mut other = Script::open_acceptor();
+    let mut other = ScriptedSession::open_acceptor();
     other.message(true);
     other.take_received();
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.message(true);
     script.take_received();
     script.receipts = other.receipts;
@@ -104,7 +104,7 @@ fn a_receipt_of_another_session_acknowledges_nothing() {
 
 #[test]
 fn a_recoverable_message_is_acknowledged_after_the_recoverable_time_out() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.message(true);
     script.take_received();
     script.settle_all();
@@ -118,7 +118,7 @@ fn a_recoverable_message_is_acknowledged_after_the_recoverable_time_out() {
 
 #[test]
 fn an_express_message_is_acknowledged_after_half_of_the_time_out() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.message(false);
     script.take_received();
     script.settle_all();
@@ -129,8 +129,8 @@ fn an_express_message_is_acknowledged_after_half_of_the_time_out() {
 }
 
 #[test]
-fn a_recoverable_message_hurries_the_express_ones_before_it_and_later_ones_do_not_put_it_off() {
-    let mut script = Script::open_acceptor();
+fn a_recoverable_message_shortens_the_ack_timer_and_later_ones_do_not_extend_it() {
+    let mut script = ScriptedSession::open_acceptor();
     script.message(false);
     script.wait(SECOND);
     script.message(true);
@@ -144,8 +144,8 @@ fn a_recoverable_message_hurries_the_express_ones_before_it_and_later_ones_do_no
 }
 
 #[test]
-fn the_recoverable_time_out_never_outlasts_half_of_the_senders_patience() {
-    let mut script = Script::acceptor();
+fn the_recoverable_timeout_never_exceeds_half_of_the_ack_timeout() {
+    let mut script = ScriptedSession::acceptor();
     script.establish(crate::script::OURS);
     script.parameters(120_000, 20_000, 64);
     script.said();
@@ -160,7 +160,7 @@ fn the_recoverable_time_out_never_outlasts_half_of_the_senders_patience() {
 #[test]
 fn half_the_smaller_window_is_acknowledged_at_once() {
     for (own, peer, half) in [(64, 64, 32), (64, 20, 10), (10, 64, 5), (3, 64, 1), (1, 64, 1), (64, 0, 1)] {
-        let mut script = Script::open(SessionSettings { window: own, ..SETTINGS }, peer);
+        let mut script = ScriptedSession::open(SessionSettings { window: own, ..SETTINGS }, peer);
         script.messages(half, false);
         script.take_received();
         for _ in 1..half {
@@ -176,7 +176,7 @@ fn half_the_smaller_window_is_acknowledged_at_once() {
 
 #[test]
 fn a_batch_of_receipts_costs_one_packet_for_32_recoverable_messages() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.messages(70, true);
     script.take_received();
     script.settle_all();
@@ -191,7 +191,7 @@ fn a_batch_of_receipts_costs_one_packet_for_32_recoverable_messages() {
 
 #[test]
 fn thirty_two_recoverable_messages_are_acknowledged_at_once_in_any_window() {
-    let mut script = Script::open(SessionSettings { window: 1000, ..SETTINGS }, 1000);
+    let mut script = ScriptedSession::open(SessionSettings { window: 1000, ..SETTINGS }, 1000);
     script.messages(31, true);
     script.take_received();
     script.settle_all();
@@ -206,7 +206,7 @@ fn thirty_two_recoverable_messages_are_acknowledged_at_once_in_any_window() {
 
 #[test]
 fn an_acknowledgment_goes_before_a_message_when_its_timer_is_mostly_over() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.message(true);
     script.take_received();
     script.settle_all();
@@ -225,7 +225,7 @@ fn an_acknowledgment_goes_before_a_message_when_its_timer_is_mostly_over() {
 
 #[test]
 fn an_acknowledgment_that_is_due_goes_before_a_message() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.messages(33, true);
     script.take_received();
     script.settle_all();
@@ -243,8 +243,8 @@ fn an_acknowledgment_that_is_due_goes_before_a_message() {
 
 /// A receiver closes the session when the counts differ from its own (3.1.5.5.5).
 #[test]
-fn the_receiver_finds_the_counts_of_each_acknowledgment_right_when_it_comes() {
-    let mut script = Script::open_acceptor();
+fn the_counts_in_each_acknowledgment_match_those_of_the_receiver() {
+    let mut script = ScriptedSession::open_acceptor();
     let (mut all, mut recoverable) = (0, 0);
     let mut acknowledgments = 0;
     for round in 0..50_u64 {
@@ -272,8 +272,8 @@ fn the_receiver_finds_the_counts_of_each_acknowledgment_right_when_it_comes() {
 }
 
 #[test]
-fn a_message_that_the_window_has_no_room_for_takes_no_acknowledgment_along() {
-    let mut script = Script::open(SessionSettings { window: 2, ..SETTINGS }, 2);
+fn a_message_blocked_by_the_window_triggers_no_acknowledgment() {
+    let mut script = ScriptedSession::open(SessionSettings { window: 2, ..SETTINGS }, 2);
     script.send_all(&[true, true]);
     script.said();
     script.message(true);
@@ -286,7 +286,7 @@ fn a_message_that_the_window_has_no_room_for_takes_no_acknowledgment_along() {
 /// Rule 2: an order acknowledgment covers only settled messages, without a gap.
 #[test]
 fn rule_2_an_order_acknowledgment_follows_the_session_acknowledgment_of_all_that_is_settled() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.messages(33, true);
     script.take_received();
     script.settle_all();
@@ -300,8 +300,8 @@ fn rule_2_an_order_acknowledgment_follows_the_session_acknowledgment_of_all_that
 }
 
 #[test]
-fn nothing_settled_nothing_to_say() {
-    let mut script = Script::open_acceptor();
+fn no_acknowledgment_is_sent_while_nothing_is_settled() {
+    let mut script = ScriptedSession::open_acceptor();
     script.message(true);
     for token in 1..=6 {
         script.wait(90 * MILLISECOND);
@@ -312,8 +312,8 @@ fn nothing_settled_nothing_to_say() {
 }
 
 #[test]
-fn what_settles_after_the_timer_is_acknowledged_at_once_and_to_the_last() {
-    let mut script = Script::open(SessionSettings { window: 200, ..SETTINGS }, 200);
+fn messages_settled_after_the_timer_are_all_acknowledged_immediately() {
+    let mut script = ScriptedSession::open(SessionSettings { window: 200, ..SETTINGS }, 200);
     script.messages(70, true);
     script.take_received();
     script.wait(SECOND);
@@ -332,8 +332,8 @@ fn what_settles_after_the_timer_is_acknowledged_at_once_and_to_the_last() {
 }
 
 #[test]
-fn an_acknowledgment_says_how_much_went_out_before_it() {
-    let mut script = Script::open_acceptor();
+fn an_acknowledgment_counts_the_messages_sent_before_it() {
+    let mut script = ScriptedSession::open_acceptor();
     script.send_all(&[true, false, true]);
     script.messages(32, false);
     script.take_received();
@@ -346,7 +346,7 @@ fn an_acknowledgment_says_how_much_went_out_before_it() {
 
 #[test]
 fn every_packet_that_is_not_internal_counts() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     let classes = [MessageClass::NORMAL, MessageClass::ORDER_ACK, MessageClass::ACK_RECEIVE, MessageClass(0x1234)];
     for class in classes {
         let mut message = message(DeliveryMode::Express);
@@ -360,8 +360,8 @@ fn every_packet_that_is_not_internal_counts() {
 }
 
 #[test]
-fn what_is_settled_is_acknowledged_before_the_end() {
-    let mut script = Script::open_acceptor();
+fn settled_messages_are_acknowledged_before_closing() {
+    let mut script = ScriptedSession::open_acceptor();
     script.messages(34, true);
     script.message(false);
     script.message(true);
@@ -377,7 +377,7 @@ fn what_is_settled_is_acknowledged_before_the_end() {
 
 #[test]
 fn both_counters_wrap() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     let (mut covered, mut on_disk) = (0_u64, 0_u64);
     for round in 1..=2100_u64 {
         script.messages(32, true);
@@ -399,7 +399,7 @@ fn both_counters_wrap() {
 
 #[test]
 fn message_65536_is_number_zero_with_its_bit() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     for _ in 0..2047 {
         script.messages(32, true);
         script.take_received();
@@ -420,7 +420,7 @@ fn message_65536_is_number_zero_with_its_bit() {
 
 #[test]
 fn a_flood_beyond_all_windows_ends_the_session() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.messages(0x7FFF, false);
     assert!(script.session.is_open());
     script.message(false);
@@ -429,7 +429,7 @@ fn a_flood_beyond_all_windows_ends_the_session() {
 
 #[test]
 fn a_header_on_a_message_acknowledges_after_the_message_is_counted() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.send_all(&[false, true]);
     script.said();
     script.message_with(true, &header(2, 1, 1, 1, 1));

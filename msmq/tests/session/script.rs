@@ -10,7 +10,7 @@ use msmq::wire::{
     ConnectionParameters, EstablishConnection, Guid, Packet, SessionAck, SessionHeader, UserMessage,
     append_session_header,
 };
-use test_support::packets::{Packets, frame, guid, start};
+use test_support::packets::{PacketTemplates, frame, guid, start};
 
 pub(crate) const OURS: Guid = guid(1);
 pub(crate) const THEIRS: Guid = guid(2);
@@ -19,11 +19,11 @@ pub(crate) const MILLISECOND: Duration = Duration::from_millis(1);
 pub(crate) const SETTINGS: SessionSettings = SessionSettings::new(OURS);
 
 /// A session under test and its recorded output.
-pub(crate) struct Script {
+pub(crate) struct ScriptedSession {
     pub(crate) session: Session,
     pub(crate) now: Moment,
     pub(crate) receipts: VecDeque<Receipt>,
-    packets: Packets,
+    packets: PacketTemplates,
     events: VecDeque<Event>,
     ids: u32,
 }
@@ -41,14 +41,14 @@ pub(crate) fn header(ack: u16, base: u16, bits: u32, sent: u16, recoverable_sent
     }
 }
 
-impl Script {
+impl ScriptedSession {
     pub(crate) fn new(make: impl FnOnce(Moment) -> Session) -> Self {
         let now = start();
         Self {
             session: make(now),
             now,
             receipts: VecDeque::new(),
-            packets: Packets::new(),
+            packets: PacketTemplates::new(),
             events: VecDeque::new(),
             ids: 0,
         }

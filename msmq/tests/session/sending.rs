@@ -3,11 +3,11 @@
 use msmq::session::{CloseCause, Event, SendToken, SessionMessageCounts, SessionSettings};
 use msmq::wire::{Guid, Packet, SessionHeader};
 
-use crate::script::{SETTINGS, Script, THEIRS, header};
+use crate::script::{SETTINGS, ScriptedSession, THEIRS, header};
 
 #[test]
 fn messages_go_out_as_they_are_and_in_order() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.send_all(&[true, false, true]);
     let ids: Vec<u32> = script
         .said()
@@ -23,7 +23,7 @@ fn messages_go_out_as_they_are_and_in_order() {
 
 #[test]
 fn nothing_is_sent_before_the_session_is_open_or_after_its_end() {
-    let mut script = Script::initiator(THEIRS);
+    let mut script = ScriptedSession::initiator(THEIRS);
     assert!(!script.send(1, true));
     script.answer(|answer| answer);
     assert!(!script.send(1, true));
@@ -35,7 +35,7 @@ fn nothing_is_sent_before_the_session_is_open_or_after_its_end() {
 
 #[test]
 fn express_messages_are_acknowledged_by_the_count_and_recoverable_ones_by_their_bit() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.send_all(&[false, true, false, true, true]);
     script.ack(header(3, 0, 0, 0, 0));
     assert_eq!(script.acknowledged(), [1, 3]);
@@ -50,7 +50,7 @@ fn express_messages_are_acknowledged_by_the_count_and_recoverable_ones_by_their_
 
 #[test]
 fn a_base_without_a_bit_acknowledges_nothing() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.send_all(&[true, true]);
     script.ack(header(2, 2, 0, 0, 0));
     assert!(script.acknowledged().is_empty());
@@ -62,7 +62,7 @@ fn the_window_is_the_smaller_one() {
     for (own, peer, room) in
         [(64, 64, 64), (64, 10, 10), (10, 64, 10), (0, 64, 1), (64, 0, 1), (u16::MAX, u16::MAX, 0x7FFF)]
     {
-        let mut script = Script::open(SessionSettings { window: own, ..SETTINGS }, peer);
+        let mut script = ScriptedSession::open(SessionSettings { window: own, ..SETTINGS }, peer);
         assert_eq!(script.session.window_left(), room, "windows of {own} and {peer}");
         for token in 0..room as u64 {
             assert!(script.send(token, token % 2 == 0));
@@ -73,8 +73,8 @@ fn the_window_is_the_smaller_one() {
 }
 
 #[test]
-fn the_driver_is_told_once_when_there_is_room_again() {
-    let mut script = Script::open(SETTINGS, 2);
+fn the_driver_is_notified_once_when_the_window_reopens() {
+    let mut script = ScriptedSession::open(SETTINGS, 2);
     script.send_all(&[false, false]);
     let smaller = |header: SessionHeader| SessionHeader { window_size: 2, ..header };
     script.ack(smaller(header(1, 0, 0, 0, 0)));
@@ -93,8 +93,8 @@ fn the_driver_is_told_once_when_there_is_room_again() {
 }
 
 #[test]
-fn every_header_brings_the_window_of_the_other_side() {
-    let mut script = Script::open_acceptor();
+fn every_header_updates_the_peer_window() {
+    let mut script = ScriptedSession::open_acceptor();
     script.send_all(&[false; 10]);
     script.ack(SessionHeader { window_size: 1, ..header(0, 0, 0, 0, 0) });
     assert_eq!(script.session.window_left(), 0, "MS-MQMQ note 15");
@@ -110,8 +110,8 @@ fn every_header_brings_the_window_of_the_other_side() {
 }
 
 #[test]
-fn a_message_holds_its_place_until_both_acknowledgments_have_come() {
-    let mut script = Script::open(SETTINGS, 4);
+fn a_message_occupies_the_window_until_both_acknowledgments_arrive() {
+    let mut script = ScriptedSession::open(SETTINGS, 4);
     let four = |header: SessionHeader| SessionHeader { window_size: 4, ..header };
     script.send_all(&[true; 4]);
     script.ack(four(header(4, 0, 0, 0, 0)));
@@ -129,8 +129,8 @@ fn a_message_holds_its_place_until_both_acknowledgments_have_come() {
 }
 
 #[test]
-fn an_old_header_takes_nothing_back() {
-    let mut script = Script::open_acceptor();
+fn a_stale_header_revokes_no_acknowledgment() {
+    let mut script = ScriptedSession::open_acceptor();
     script.send_all(&[false, false, false]);
     script.ack(header(3, 0, 0, 0, 0));
     script.ack(header(1, 0, 0, 0, 0));
@@ -140,7 +140,7 @@ fn an_old_header_takes_nothing_back() {
 
 #[test]
 fn both_counters_wrap() {
-    let mut script = Script::open_initiator(Guid::NULL);
+    let mut script = ScriptedSession::open_initiator(Guid::NULL);
     let mut token = 0;
     for round in 1..=2100_u64 {
         let first = token + 1;
@@ -160,7 +160,7 @@ fn both_counters_wrap() {
 
 #[test]
 fn bits_across_the_wrap_find_their_messages() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     let mut token = 0_u64;
     while token < 65_533 {
         token += 1;

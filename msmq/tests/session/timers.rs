@@ -3,13 +3,13 @@
 use msmq::session::{CloseCause, Settled};
 use msmq::wire::Guid;
 
-use crate::script::{MILLISECOND, SECOND, SETTINGS, Script, THEIRS, header};
+use crate::script::{MILLISECOND, SECOND, SETTINGS, ScriptedSession, THEIRS, header};
 
 #[test]
 fn silence_after_a_message_ends_the_session_later_for_direct_names() {
     for (server, patience) in [(THEIRS, 20), (Guid::NULL, 40)] {
         for recoverable in [true, false] {
-            let mut script = Script::open_initiator(server);
+            let mut script = ScriptedSession::open_initiator(server);
             script.wait(7 * SECOND);
             assert!(script.send(1, recoverable));
             script.wait(SECOND);
@@ -23,9 +23,9 @@ fn silence_after_a_message_ends_the_session_later_for_direct_names() {
 }
 
 #[test]
-fn the_acceptor_too_knows_whether_it_was_called_by_a_direct_name() {
+fn the_acceptor_also_detects_a_direct_name_session() {
     for (server, patience) in [(crate::script::OURS, 20), (Guid::NULL, 40)] {
-        let mut script = Script::acceptor();
+        let mut script = ScriptedSession::acceptor();
         script.establish(server);
         script.parameters(500, 20_000, 64);
         script.event();
@@ -37,8 +37,8 @@ fn the_acceptor_too_knows_whether_it_was_called_by_a_direct_name() {
 }
 
 #[test]
-fn any_packet_is_a_sign_of_life_for_one_more_round() {
-    let mut script = Script::open_initiator(THEIRS);
+fn any_packet_extends_the_ack_wait_by_one_period() {
+    let mut script = ScriptedSession::open_initiator(THEIRS);
     assert!(script.send(1, true));
     script.wait(15 * SECOND);
     script.message(false);
@@ -49,8 +49,8 @@ fn any_packet_is_a_sign_of_life_for_one_more_round() {
 }
 
 #[test]
-fn an_acknowledgment_starts_the_wait_for_the_rest_anew() {
-    let mut script = Script::open_initiator(THEIRS);
+fn an_acknowledgment_restarts_the_wait_for_the_remaining_messages() {
+    let mut script = ScriptedSession::open_initiator(THEIRS);
     script.send_all(&[true, true]);
     script.wait(15 * SECOND);
     script.ack(header(2, 1, 1, 0, 0));
@@ -65,7 +65,7 @@ fn an_acknowledgment_starts_the_wait_for_the_rest_anew() {
 
 #[test]
 fn a_message_that_is_covered_but_not_on_disk_is_still_waited_for() {
-    let mut script = Script::open_initiator(THEIRS);
+    let mut script = ScriptedSession::open_initiator(THEIRS);
     script.send_all(&[true, false]);
     script.ack(header(2, 0, 0, 0, 0));
     script.wait(60 * SECOND);
@@ -75,8 +75,8 @@ fn a_message_that_is_covered_but_not_on_disk_is_still_waited_for() {
 }
 
 #[test]
-fn nobody_waits_when_everything_is_acknowledged() {
-    let mut script = Script::open_initiator(THEIRS);
+fn the_ack_timer_stops_when_everything_is_acknowledged() {
+    let mut script = ScriptedSession::open_initiator(THEIRS);
     script.send_all(&[true, false]);
     script.wait(SECOND);
     script.ack(header(2, 1, 1, 0, 0));
@@ -93,7 +93,7 @@ fn nobody_waits_when_everything_is_acknowledged() {
 
 #[test]
 fn an_idle_session_is_closed() {
-    for mut script in [Script::open_acceptor(), Script::open_initiator(THEIRS)] {
+    for mut script in [ScriptedSession::open_acceptor(), ScriptedSession::open_initiator(THEIRS)] {
         script.wait_almost(SETTINGS.cleanup_timeout);
         assert!(script.session.is_open());
         script.wait(MILLISECOND);
@@ -103,7 +103,7 @@ fn an_idle_session_is_closed() {
 
 #[test]
 fn a_message_either_way_is_activity_and_an_acknowledgment_is_not() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.wait(299 * SECOND);
     script.message(false);
     script.take_received();
@@ -124,7 +124,7 @@ fn a_message_either_way_is_activity_and_an_acknowledgment_is_not() {
 
 #[test]
 fn an_early_call_of_the_timer_changes_nothing() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     script.messages(2, true);
     script.take_received();
     script.settle_all();

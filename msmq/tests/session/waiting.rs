@@ -4,11 +4,11 @@
 
 use msmq::session::CloseCause;
 
-use crate::script::{MILLISECOND, SECOND, SETTINGS, Script, THEIRS, header};
+use crate::script::{MILLISECOND, SECOND, SETTINGS, ScriptedSession, THEIRS, header};
 
 /// Returns a session that has received one unsettled message per flag, recoverable if `true`.
-fn holding(recoverable: &[bool]) -> Script {
-    let mut script = Script::open_acceptor();
+fn holding(recoverable: &[bool]) -> ScriptedSession {
+    let mut script = ScriptedSession::open_acceptor();
     for recoverable in recoverable {
         script.message(*recoverable);
     }
@@ -35,8 +35,8 @@ fn rule_11_a_session_with_unsettled_messages_says_so_every_ten_seconds_and_is_no
 }
 
 #[test]
-fn rule_11_a_sender_lives_on_empty_acknowledgments_and_no_longer() {
-    let mut script = Script::open_initiator(THEIRS);
+fn rule_11_empty_acknowledgments_keep_a_sender_session_open() {
+    let mut script = ScriptedSession::open_initiator(THEIRS);
     script.send_all(&[true, false]);
     for _ in 0..360 {
         script.wait(10 * SECOND);
@@ -89,7 +89,7 @@ fn no_more_than_64_recoverable_messages_are_passed() {
 
 #[test]
 fn the_recoverable_message_with_number_zero_is_not_passed() {
-    let mut script = Script::open_acceptor();
+    let mut script = ScriptedSession::open_acceptor();
     for _ in 0..0xFFFF {
         script.message(true);
         script.take_received();

@@ -15,20 +15,20 @@ pub(crate) const DESTINATIONS: usize = 4;
 
 /// A simulated message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Letter {
+pub(crate) struct SimulatedMessage {
     pub(crate) ordinal: u32,
     pub(crate) destination: usize,
     pub(crate) recoverable: bool,
 }
 
 #[derive(Default)]
-pub(crate) struct Disk {
+pub(crate) struct SimulatedDisk {
     /// Unacknowledged recoverable messages for each destination, in order of creation.
-    pub(crate) outgoing: [VecDeque<Letter>; DESTINATIONS],
+    pub(crate) outgoing: [VecDeque<SimulatedMessage>; DESTINATIONS],
     /// The first ordinal that has not been reserved.
     next_ordinal: u32,
     /// Received messages in the order in which they became safe, on disk or at the broker. They survive crashes.
-    pub(crate) inbox: Vec<(MessageId, Letter)>,
+    pub(crate) inbox: Vec<(MessageId, SimulatedMessage)>,
     /// The IDs of all received messages, for duplicate detection.
     history: BTreeSet<MessageId>,
     /// History entries that a crash loses: the broker confirmed these messages, and no row has been written since.
@@ -37,7 +37,7 @@ pub(crate) struct Disk {
 
 /// The point at which a received message is settled.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Acknowledge {
+pub(crate) enum AckMode {
     /// When it is on disk.
     Stored,
     /// When it is on disk or confirmed by the broker, whichever is first.
@@ -48,37 +48,37 @@ pub(crate) enum Acknowledge {
 
 /// The simulated latency of a store and its broker.
 #[derive(Clone, Copy)]
-pub(crate) struct Pace {
+pub(crate) struct WriteLatency {
     pub(crate) usual: Duration,
     pub(crate) worst: Duration,
     pub(crate) slow_percent: u64,
-    pub(crate) acknowledge: Acknowledge,
+    pub(crate) acknowledge: AckMode,
     /// The percentage of confirms that take minutes.
     pub(crate) outage_percent: u64,
 }
 
 /// The write queues of a machine between two crashes, one per destination. Each completes its writes in order after a
 /// delay, so a session's messages can become durable out of order, but only across destinations.
-pub(crate) struct Writers {
-    pace: Pace,
+pub(crate) struct WriteQueues {
+    pace: WriteLatency,
     queues: [WriteQueue; DESTINATIONS],
 }
 
 #[derive(Default)]
 struct WriteQueue {
-    waiting: VecDeque<(Moment, Write)>,
+    waiting: VecDeque<(Moment, PendingWrite)>,
     last_due: Moment,
 }
 
-pub(crate) enum Write {
+pub(crate) enum PendingWrite {
     /// Stores a received message.
-    Arrival { id: MessageId, letter: Letter, slip: Slip, has_row: bool },
+    Arrival { id: MessageId, letter: SimulatedMessage, slip: PendingReceipt, has_row: bool },
     /// Removes an outgoing message that was acknowledged.
-    Removal(Letter),
+    Removal(SimulatedMessage),
 }
 
 /// The data needed to settle a received message with its session.
-pub(crate) struct Slip {
+pub(crate) struct PendingReceipt {
     pub(crate) connection: u64,
     /// The index of the message on its connection.
     pub(crate) place: usize,
@@ -86,15 +86,15 @@ pub(crate) struct Slip {
 }
 
 /// The result of a write.
-pub(crate) enum Written {
+pub(crate) enum WriteResult {
     /// The message was stored for the first time, or refused.
-    Settled(Letter, Slip),
+    Settled(SimulatedMessage, PendingReceipt),
     /// The message is a duplicate.
-    Duplicate(Slip),
+    Duplicate(PendingReceipt),
     Removed,
 }
 
-impl Disk {
+impl SimulatedDisk {
     /// The number of ordinals that one write reserves.
     const BLOCK: u32 = 8;
 
@@ -113,11 +113,11 @@ impl Disk {
     }
 
     /// Makes a write durable, updating the message and the history atomically.
-    pub(crate) fn commit(&mut self, write: Write) -> Written {
+    pub(crate) fn commit(&mut self, write: PendingWrite) -> WriteResult {
         match write {
-            Write::Arrival { id, letter, slip, has_row } => {
+            PendingWrite::Arrival { id, letter, slip, has_row } => {
                 if !self.history.insert(id) {
-                    return Written::Duplicate(slip);
+                    return WriteResult::Duplicate(slip);
                 }
                 if has_row {
                     self.unwritten.clear();
@@ -127,34 +127,34 @@ impl Disk {
                 if !letter.is_refused() {
                     self.inbox.push((id, letter));
                 }
-                Written::Settled(letter, slip)
+                WriteResult::Settled(letter, slip)
             }
-            Write::Removal(letter) => {
+            PendingWrite::Removal(letter) => {
                 self.outgoing[letter.destination].retain(|waiting| *waiting != letter);
-                Written::Removed
+                WriteResult::Removed
             }
         }
     }
 }
 
-impl Writers {
-    pub(crate) fn new(pace: Pace) -> Self {
+impl WriteQueues {
+    pub(crate) fn new(pace: WriteLatency) -> Self {
         Self { pace, queues: Default::default() }
     }
 
-    pub(crate) fn submit(&mut self, now: Moment, mut write: Write, chance: &mut SeededRng) {
+    pub(crate) fn submit(&mut self, now: Moment, mut write: PendingWrite, chance: &mut SeededRng) {
         let limit = if chance.percent(self.pace.slow_percent) { self.pace.worst } else { self.pace.usual };
         let mut wait = Duration::from_millis(chance.below(limit.as_millis() as u64 + 1));
-        if let Write::Arrival { has_row, .. } = &mut write {
+        if let PendingWrite::Arrival { has_row, .. } = &mut write {
             let limit = if chance.percent(self.pace.outage_percent) { 240_000 } else { 200 };
             let (confirm, late_row) = (Duration::from_millis(chance.below(limit)), Duration::from_millis(100) + wait);
             (wait, *has_row) = match self.pace.acknowledge {
-                Acknowledge::Stored => (wait, true),
-                Acknowledge::Safe if late_row < confirm => (late_row, true),
-                Acknowledge::Safe | Acknowledge::Confirmed => (confirm, false),
+                AckMode::Stored => (wait, true),
+                AckMode::Safe if late_row < confirm => (late_row, true),
+                AckMode::Safe | AckMode::Confirmed => (confirm, false),
             };
         }
-        let (Write::Arrival { letter, .. } | Write::Removal(letter)) = &write;
+        let (PendingWrite::Arrival { letter, .. } | PendingWrite::Removal(letter)) = &write;
         let queue = &mut self.queues[letter.destination];
         queue.last_due = queue.last_due.max(now + wait);
         queue.waiting.push_back((queue.last_due, write));
@@ -165,14 +165,14 @@ impl Writers {
     }
 
     /// Takes the next write that is due at `now`.
-    pub(crate) fn take_due(&mut self, now: Moment) -> Option<Write> {
+    pub(crate) fn take_due(&mut self, now: Moment) -> Option<PendingWrite> {
         let queue =
             self.queues.iter_mut().min_by_key(|queue| queue.next_due().map_or((true, now), |due| (false, due)))?;
         queue.waiting.pop_front_if(|(due, _)| *due <= now).map(|(_, write)| write)
     }
 
     /// Returns a random part of the pending writes, which become durable in a crash without being reported.
-    pub(crate) fn take_some(&mut self, chance: &mut SeededRng) -> Vec<Write> {
+    pub(crate) fn take_some(&mut self, chance: &mut SeededRng) -> Vec<PendingWrite> {
         let mut durable = Vec::new();
         for WriteQueue { waiting, .. } in &mut self.queues {
             let count = chance.below(waiting.len() as u64 + 1) as usize;
@@ -188,12 +188,15 @@ impl Writers {
         let chosen = chance.below(busy.len() as u64) as usize;
         let WriteQueue { waiting, .. } = busy.into_iter().nth(chosen)?;
         let at = chance.below(waiting.len() as u64) as usize;
-        let (_, Write::Arrival { slip: Slip { connection: failed, .. }, .. }) = waiting.get(at)? else { return None };
+        let (_, PendingWrite::Arrival { slip: PendingReceipt { connection: failed, .. }, .. }) = waiting.get(at)?
+        else {
+            return None;
+        };
         let failed = *failed;
         let mut place = 0;
         waiting.retain(|(_, write)| {
             place += 1;
-            place <= at || !matches!(write, Write::Arrival { slip, .. } if slip.connection == failed)
+            place <= at || !matches!(write, PendingWrite::Arrival { slip, .. } if slip.connection == failed)
         });
         Some(failed)
     }
@@ -205,7 +208,7 @@ impl WriteQueue {
     }
 }
 
-impl Letter {
+impl SimulatedMessage {
     /// Returns whether the receiver refuses this message. One of the queues refuses every fourth.
     pub(crate) const fn is_refused(self) -> bool {
         self.destination == 3 && self.ordinal.is_multiple_of(4)

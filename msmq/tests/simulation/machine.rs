@@ -10,30 +10,32 @@ use msmq::session::{CloseCause, Event, Outgoing, SendToken, Session, SessionSett
 use msmq::wire::{BaseHeader, FrameSplitter, MAX_PACKET_SIZE, Packet, SessionHeader};
 use test_support::packets::{SeededRng, frame};
 
-use crate::disk::{DESTINATIONS, Disk, Letter, Pace, Slip, Write, Writers, Written};
-use crate::ledger::Ledger;
+use crate::audit::DeliveryAudit;
+use crate::disk::{
+    DESTINATIONS, PendingReceipt, PendingWrite, SimulatedDisk, SimulatedMessage, WriteLatency, WriteQueues, WriteResult,
+};
 
-pub(crate) struct Machine {
+pub(crate) struct SimulatedMachine {
     pub(crate) settings: SessionSettings,
     /// The messages to send, as (time, destination, recoverable).
     pub(crate) plan: VecDeque<(Moment, usize, bool)>,
-    pub(crate) disk: Disk,
+    pub(crate) disk: SimulatedDisk,
     /// `None` while the machine is down.
-    pub(crate) memory: Option<Memory>,
+    pub(crate) memory: Option<VolatileState>,
     pub(crate) up_at: Option<Moment>,
     /// The number of crashes so far.
     pub(crate) life: u64,
-    pace: Pace,
+    pace: WriteLatency,
 }
 
 /// The state that is lost in a crash.
-pub(crate) struct Memory {
-    queues: [Queue; DESTINATIONS],
+pub(crate) struct VolatileState {
+    queues: [OutgoingQueue; DESTINATIONS],
     ordinals: Range<u32>,
-    writers: Writers,
+    writers: WriteQueues,
     /// Whether the next receipt is dropped.
     loses_receipt: bool,
-    ends: BTreeMap<u64, End>,
+    ends: BTreeMap<u64, ConnectionEndpoint>,
     /// The connection used for sending. All queues share its window.
     lane: Option<u64>,
     /// The number of failures since the last success.
@@ -44,48 +46,48 @@ pub(crate) struct Memory {
 
 /// The outgoing queue of one destination.
 #[derive(Default)]
-struct Queue {
-    letters: VecDeque<Letter>,
+struct OutgoingQueue {
+    letters: VecDeque<SimulatedMessage>,
     /// The number of leading messages already sent on the current connection.
     sent: usize,
 }
 
 /// This machine's end of a connection.
-struct End {
+struct ConnectionEndpoint {
     session: Session,
     cutter: FrameSplitter,
     buffer: BytesMut,
-    received: Vec<Received>,
+    received: Vec<ReceivedState>,
 }
 
 /// A message received on a connection.
-struct Received {
+struct ReceivedState {
     recoverable: bool,
     /// Whether its receipt has been settled.
     settled: bool,
 }
 
 /// The ledgers for both directions, as seen from one machine.
-pub(crate) struct Ledgers<'a> {
-    pub(crate) sending: &'a mut Ledger,
-    pub(crate) receiving: &'a mut Ledger,
+pub(crate) struct DeliveryAudits<'a> {
+    pub(crate) sending: &'a mut DeliveryAudit,
+    pub(crate) receiving: &'a mut DeliveryAudit,
 }
 
 /// Output of a machine to the network.
-pub(crate) enum Said {
+pub(crate) enum NetworkOutput {
     Packet(u64, Bytes),
     Closed(u64, CloseCause),
 }
 
-impl Machine {
+impl SimulatedMachine {
     pub(crate) fn new(
         settings: SessionSettings,
         plan: VecDeque<(Moment, usize, bool)>,
-        pace: Pace,
+        pace: WriteLatency,
         now: Moment,
     ) -> Self {
-        let memory = Some(Memory::new(&Disk::default(), pace, now));
-        Self { settings, plan, disk: Disk::default(), memory, up_at: None, life: 0, pace }
+        let memory = Some(VolatileState::new(&SimulatedDisk::default(), pace, now));
+        Self { settings, plan, disk: SimulatedDisk::default(), memory, up_at: None, life: 0, pace }
     }
 
     /// Returns the time of the machine's next scheduled action, other than connecting.
@@ -112,10 +114,10 @@ impl Machine {
     }
 
     /// Runs all actions that are due at `now`.
-    pub(crate) fn advance(&mut self, now: Moment, ledgers: &mut Ledgers<'_>) {
+    pub(crate) fn advance(&mut self, now: Moment, ledgers: &mut DeliveryAudits<'_>) {
         if self.up_at.is_some_and(|at| at <= now) {
             self.up_at = None;
-            self.memory = Some(Memory::new(&self.disk, self.pace, now));
+            self.memory = Some(VolatileState::new(&self.disk, self.pace, now));
         }
         let Some(memory) = &mut self.memory else { return };
         while let Some((_, destination, recoverable)) = self.plan.pop_front_if(|(at, ..)| *at <= now) {
@@ -123,7 +125,7 @@ impl Machine {
                 memory.ordinals = self.disk.reserve_ordinals();
             }
             let ordinal = memory.ordinals.next().expect("some were reserved");
-            let letter = Letter { ordinal, destination, recoverable };
+            let letter = SimulatedMessage { ordinal, destination, recoverable };
             ledgers.sending.made(letter, self.life);
             memory.queues[destination].letters.push_back(letter);
             // A recoverable message is on disk before the application's send returns.
@@ -131,15 +133,15 @@ impl Machine {
         }
         while let Some(write) = memory.writers.take_due(now) {
             let (slip, settled) = match self.disk.commit(write) {
-                Written::Settled(letter, slip) => {
+                WriteResult::Settled(letter, slip) => {
                     ledgers.receiving.settled(letter);
                     (slip, if letter.is_refused() { Settled::Rejected } else { Settled::Stored })
                 }
-                Written::Duplicate(slip) => {
+                WriteResult::Duplicate(slip) => {
                     ledgers.receiving.duplicates += 1;
                     (slip, Settled::Stored)
                 }
-                Written::Removed => continue,
+                WriteResult::Removed => continue,
             };
             if std::mem::take(&mut memory.loses_receipt) {
                 if let Some(end) = memory.ends.get_mut(&slip.connection) {
@@ -166,7 +168,7 @@ impl Machine {
     pub(crate) fn connect(&mut self, connection: u64, session: Session) {
         if let Some(memory) = &mut self.memory {
             let (cutter, buffer) = (FrameSplitter::new(MAX_PACKET_SIZE), BytesMut::new());
-            memory.ends.insert(connection, End { session, cutter, buffer, received: Vec::new() });
+            memory.ends.insert(connection, ConnectionEndpoint { session, cutter, buffer, received: Vec::new() });
         }
     }
 
@@ -228,15 +230,20 @@ impl Machine {
     }
 
     /// Crashes the machine, which stays down until `until`. Returns its connections.
-    pub(crate) fn crash(&mut self, until: Moment, ledgers: &mut Ledgers<'_>, chance: &mut SeededRng) -> Vec<u64> {
+    pub(crate) fn crash(
+        &mut self,
+        until: Moment,
+        ledgers: &mut DeliveryAudits<'_>,
+        chance: &mut SeededRng,
+    ) -> Vec<u64> {
         let Some(mut memory) = self.memory.take() else { return Vec::new() };
         self.up_at = Some(until);
         self.life += 1;
         for write in memory.writers.take_some(chance) {
             match self.disk.commit(write) {
-                Written::Settled(letter, _) => ledgers.receiving.settled(letter),
-                Written::Duplicate(_) => ledgers.receiving.duplicates += 1,
-                Written::Removed => {}
+                WriteResult::Settled(letter, _) => ledgers.receiving.settled(letter),
+                WriteResult::Duplicate(_) => ledgers.receiving.duplicates += 1,
+                WriteResult::Removed => {}
             }
         }
         ledgers.receiving.forgotten.extend(self.disk.forget().iter().map(|id| id.ordinal));
@@ -244,7 +251,12 @@ impl Machine {
     }
 
     /// Fills the send window and handles session events until none are left. Returns the output for the network.
-    pub(crate) fn speaks(&mut self, now: Moment, ledgers: &mut Ledgers<'_>, chance: &mut SeededRng) -> Vec<Said> {
+    pub(crate) fn speaks(
+        &mut self,
+        now: Moment,
+        ledgers: &mut DeliveryAudits<'_>,
+        chance: &mut SeededRng,
+    ) -> Vec<NetworkOutput> {
         let mut said = Vec::new();
         let Some(memory) = &mut self.memory else { return said };
         loop {
@@ -256,16 +268,16 @@ impl Machine {
                     quiet = false;
                     let closed = memory.react(now, connection, event, ledgers, chance);
                     let Some(end) = memory.ends.get_mut(&connection) else { continue };
-                    said.extend(end.packets().map(|it| Said::Packet(connection, it)));
+                    said.extend(end.packets().map(|it| NetworkOutput::Packet(connection, it)));
                     if let Some(cause) = closed {
                         let is_waiting = end.received.iter().any(|message| !message.settled);
                         assert!(!(is_waiting && matches!(cause, CloseCause::Idle(_))), "idle with unsettled messages");
                         memory.leave(now, connection);
-                        said.push(Said::Closed(connection, cause));
+                        said.push(NetworkOutput::Closed(connection, cause));
                     }
                 }
                 if let Some(end) = memory.ends.get_mut(&connection) {
-                    said.extend(end.packets().map(|it| Said::Packet(connection, it)));
+                    said.extend(end.packets().map(|it| NetworkOutput::Packet(connection, it)));
                 }
             }
             if quiet && said.len() == before {
@@ -275,7 +287,7 @@ impl Machine {
     }
 }
 
-impl End {
+impl ConnectionEndpoint {
     /// Returns the packets to transmit, checking that each acknowledgment is correct under every interpretation.
     fn packets(&mut self) -> impl Iterator<Item = Bytes> {
         std::iter::from_fn(|| {
@@ -307,13 +319,13 @@ impl End {
     }
 }
 
-impl Memory {
+impl VolatileState {
     /// Creates the state after a start, with the outgoing queues loaded from disk.
-    fn new(disk: &Disk, pace: Pace, now: Moment) -> Self {
+    fn new(disk: &SimulatedDisk, pace: WriteLatency, now: Moment) -> Self {
         Self {
-            queues: disk.outgoing.each_ref().map(|letters| Queue { letters: letters.clone(), sent: 0 }),
+            queues: disk.outgoing.each_ref().map(|letters| OutgoingQueue { letters: letters.clone(), sent: 0 }),
             ordinals: 0..0,
-            writers: Writers::new(pace),
+            writers: WriteQueues::new(pace),
             loses_receipt: false,
             ends: BTreeMap::new(),
             lane: None,
@@ -327,7 +339,7 @@ impl Memory {
         now: Moment,
         connection: u64,
         event: Event,
-        ledgers: &mut Ledgers<'_>,
+        ledgers: &mut DeliveryAudits<'_>,
         chance: &mut SeededRng,
     ) -> Option<CloseCause> {
         match event {
@@ -336,11 +348,11 @@ impl Memory {
             }
             Event::Writable => {}
             Event::Received { message, receipt, .. } => {
-                let (id, letter) = (message.id(), Letter::read(&message));
+                let (id, letter) = (message.id(), SimulatedMessage::read(&message));
                 let received = &mut self.ends.get_mut(&connection).expect("it has said so").received;
-                let slip = Slip { connection, place: received.len(), receipt };
-                received.push(Received { recoverable: letter.recoverable, settled: false });
-                self.writers.submit(now, Write::Arrival { id, letter, slip, has_row: false }, chance);
+                let slip = PendingReceipt { connection, place: received.len(), receipt };
+                received.push(ReceivedState { recoverable: letter.recoverable, settled: false });
+                self.writers.submit(now, PendingWrite::Arrival { id, letter, slip, has_row: false }, chance);
             }
             Event::Acknowledged(SendToken(token)) => {
                 assert_eq!(self.lane, Some(connection), "an acknowledgment from a session that was given up");
@@ -349,7 +361,7 @@ impl Memory {
                 let letter = queues.find_map(|queue| queue.take(token)).expect("acknowledged once, after it was sent");
                 ledgers.sending.acknowledged(letter);
                 if letter.recoverable {
-                    self.writers.submit(now, Write::Removal(letter), chance);
+                    self.writers.submit(now, PendingWrite::Removal(letter), chance);
                 }
             }
             Event::Closed(cause) => return Some(cause),
@@ -396,8 +408,8 @@ impl Memory {
     }
 }
 
-impl Queue {
-    fn take(&mut self, token: u64) -> Option<Letter> {
+impl OutgoingQueue {
+    fn take(&mut self, token: u64) -> Option<SimulatedMessage> {
         let at = self.letters.iter().take(self.sent).position(|letter| u64::from(letter.ordinal) == token)?;
         self.sent -= 1;
         self.letters.remove(at)

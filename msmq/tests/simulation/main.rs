@@ -22,33 +22,33 @@ mod wire;
 
 mod disk;
 
-mod ledger;
+mod audit;
 
 mod machine;
 
 mod network;
 
-mod orders;
+mod transactional;
 
 use std::ops::Range;
 
-use network::Network;
-use orders::Orders;
+use network::NetworkSimulation;
+use transactional::TransactionalSimulation;
 
 #[test]
 fn nothing_acknowledged_is_lost_and_everything_recoverable_arrives() {
     let seeds = seeds(4_000);
-    let networks = on_all_processors(&seeds, |seed| Network::new(seed).run());
+    let networks = on_all_processors(&seeds, |seed| NetworkSimulation::new(seed).run());
     let report = networks.into_iter().fold(network::Report::default(), network::Report::plus);
     println!("{report:#?}");
     assert_everything_happened(&report.counts(), seeds.end - seeds.start);
 }
 
 #[test]
-fn transactional_messages_are_taken_once_and_in_order_and_each_sender_is_told() {
+fn transactional_messages_are_accepted_once_in_order_and_acknowledged() {
     let seeds = seeds(4_000);
-    let orders = on_all_processors(&seeds, |seed| Orders::new(seed).run());
-    let report = orders.into_iter().fold(orders::Report::default(), orders::Report::plus);
+    let orders = on_all_processors(&seeds, |seed| TransactionalSimulation::new(seed).run());
+    let report = orders.into_iter().fold(transactional::Report::default(), transactional::Report::plus);
     println!("{report:#?}");
     assert_everything_happened(&report.counts(), seeds.end - seeds.start);
 }
@@ -56,8 +56,8 @@ fn transactional_messages_are_taken_once_and_in_order_and_each_sender_is_told() 
 #[test]
 fn one_seed() {
     let seed = number_from("MQBRIDGE_SEED").unwrap_or(1);
-    println!("{:#?}", told(seed, |seed| Network::new(seed).run()));
-    println!("{:#?}", told(seed, |seed| Orders::new(seed).run()));
+    println!("{:#?}", told(seed, |seed| NetworkSimulation::new(seed).run()));
+    println!("{:#?}", told(seed, |seed| TransactionalSimulation::new(seed).run()));
 }
 
 fn seeds(usual: u64) -> Range<u64> {
@@ -86,13 +86,13 @@ fn assert_everything_happened(counts: &[(&'static str, u64)], seeds: u64) {
 }
 
 fn told<R>(seed: u64, run: impl FnOnce(u64) -> R) -> R {
-    let _told = TellSeed(seed);
+    let _told = PrintSeedOnPanic(seed);
     run(seed)
 }
 
-struct TellSeed(u64);
+struct PrintSeedOnPanic(u64);
 
-impl Drop for TellSeed {
+impl Drop for PrintSeedOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("the seed was {}", self.0);

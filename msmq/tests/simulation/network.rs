@@ -9,28 +9,28 @@ use msmq::session::{CloseCause, Session, SessionSettings};
 use msmq::wire::Guid;
 use test_support::packets::{SeededRng, guid, start};
 
-use crate::disk::{Acknowledge, DESTINATIONS, Pace};
-use crate::ledger::Ledger;
-use crate::machine::{Ledgers, Machine, Said};
-use crate::wire::{Arrival, Wire};
+use crate::audit::DeliveryAudit;
+use crate::disk::{AckMode, DESTINATIONS, WriteLatency};
+use crate::machine::{DeliveryAudits, NetworkOutput, SimulatedMachine};
+use crate::wire::{SimulatedStream, StreamEvent};
 
 /// Once the faults are over, the next acknowledgment must come within this.
 const TIMEOUT: Duration = Duration::from_mins(10);
 /// More steps than any run needs.
-const MOST_STEPS: usize = 200_000;
+const MAX_STEPS: usize = 200_000;
 
-pub(crate) struct Network {
+pub(crate) struct NetworkSimulation {
     chance: SeededRng,
     now: Moment,
-    machines: [Machine; 2],
+    machines: [SimulatedMachine; 2],
     /// Whether each machine opens connections. The first always does.
     calls: [bool; 2],
     /// Whether sessions are requested by the peer's GUID.
     by_identifier: bool,
     /// The two directions of each connection.
-    connections: BTreeMap<u64, [Wire; 2]>,
+    connections: BTreeMap<u64, [SimulatedStream; 2]>,
     /// One ledger for the messages that each machine sends.
-    ledgers: [Ledger; 2],
+    ledgers: [DeliveryAudit; 2],
     latency: Duration,
     next_fault: Option<Moment>,
     /// The average time between faults, in milliseconds.
@@ -59,7 +59,7 @@ crate::report::report! {
     late_handshakes: "the end of the Session Initialization Timer",
 }
 
-impl Network {
+impl NetworkSimulation {
     pub(crate) fn new(seed: u64) -> Self {
         let mut chance = SeededRng::new(seed);
         let fault_pace = [100, 1000, 10_000][chance.below(3) as usize];
@@ -71,14 +71,14 @@ impl Network {
                 initialization_timeout: Duration::from_secs(chance.between(20, 60)),
                 ..SessionSettings::new(guid(last))
             };
-            let pace = Pace {
+            let pace = WriteLatency {
                 usual: Duration::from_millis(chance.below(200)),
                 worst: Duration::from_secs(chance.between(1, 70)),
                 slow_percent: if chance.percent(20) { 5 } else { 0 },
-                acknowledge: [Acknowledge::Stored, Acknowledge::Safe, Acknowledge::Confirmed][chance.below(3) as usize],
+                acknowledge: [AckMode::Stored, AckMode::Safe, AckMode::Confirmed][chance.below(3) as usize],
                 outage_percent: if chance.percent(30) { 5 } else { 0 },
             };
-            Machine::new(settings, plan(&mut chance), pace, start())
+            SimulatedMachine::new(settings, plan(&mut chance), pace, start())
         });
         let plans_end = machines.iter().filter_map(|machine| machine.plan.back()).map(|(at, ..)| *at).max();
         let latency = if chance.percent(10) { chance.below(3000) } else { chance.below(50) };
@@ -103,8 +103,8 @@ impl Network {
     }
 
     pub(crate) fn run(mut self) -> Report {
-        for step in 0..MOST_STEPS {
-            if self.now >= self.faults_end && self.machines.iter().all(Machine::is_done) {
+        for step in 0..MAX_STEPS {
+            if self.now >= self.faults_end && self.machines.iter().all(SimulatedMachine::is_done) {
                 for from in 0..2 {
                     self.ledgers[from].audit(&self.machines[1 - from].disk.inbox, self.machines[from].life);
                     assert!(self.machines[from].disk.outgoing.iter().all(VecDeque::is_empty), "still on disk");
@@ -126,13 +126,13 @@ impl Network {
                 self.last_progress = self.now;
             }
         }
-        panic!("no end after {MOST_STEPS} steps");
+        panic!("no end after {MAX_STEPS} steps");
     }
 
     fn next_moment(&self) -> Option<Moment> {
-        let machines = self.machines.iter().filter_map(Machine::next_moment);
+        let machines = self.machines.iter().filter_map(SimulatedMachine::next_moment);
         let calls = (0..2).filter_map(|at| self.call_moment(at));
-        let wires = self.connections.values().flatten().filter_map(Wire::next_arrival);
+        let wires = self.connections.values().flatten().filter_map(SimulatedStream::next_arrival);
         let end = (self.now < self.faults_end).then_some(self.faults_end);
         machines.chain(calls).chain(wires).chain(self.next_fault).chain(end).min()
     }
@@ -159,8 +159,8 @@ impl Network {
             for from in 0..2 {
                 let wires = self.connections.get_mut(&connection);
                 match wires.and_then(|wires| wires[from].take(self.now)) {
-                    Some(Arrival::Bytes(bytes)) => self.machines[1 - from].hears(self.now, connection, &bytes),
-                    Some(Arrival::End) => {
+                    Some(StreamEvent::Bytes(bytes)) => self.machines[1 - from].hears(self.now, connection, &bytes),
+                    Some(StreamEvent::End) => {
                         self.machines[1 - from].hears_end(self.now, connection);
                         if let Some(wires) = self.connections.get_mut(&connection) {
                             wires[1 - from].finish();
@@ -184,11 +184,11 @@ impl Network {
     fn with_ledgers<T>(
         &mut self,
         at: usize,
-        act: impl FnOnce(&mut Machine, Moment, &mut Ledgers<'_>, &mut SeededRng) -> T,
+        act: impl FnOnce(&mut SimulatedMachine, Moment, &mut DeliveryAudits<'_>, &mut SeededRng) -> T,
     ) -> T {
         let [first, second] = &mut self.ledgers;
         let (sending, receiving) = if at == 0 { (first, second) } else { (second, first) };
-        act(&mut self.machines[at], self.now, &mut Ledgers { sending, receiving }, &mut self.chance)
+        act(&mut self.machines[at], self.now, &mut DeliveryAudits { sending, receiving }, &mut self.chance)
     }
 
     /// Opens a connection for machine `wanting`.
@@ -211,13 +211,13 @@ impl Network {
         self.machines[called].connect(connection, acceptor);
     }
 
-    fn said(&mut self, at: usize, said: Vec<Said>) {
+    fn said(&mut self, at: usize, said: Vec<NetworkOutput>) {
         for said in said {
-            let (Said::Packet(connection, _) | Said::Closed(connection, _)) = &said;
+            let (NetworkOutput::Packet(connection, _) | NetworkOutput::Closed(connection, _)) = &said;
             let Some(wires) = self.connections.get_mut(connection) else { continue };
             match said {
-                Said::Packet(_, packet) => wires[at].put(self.now, packet, self.latency, &mut self.chance),
-                Said::Closed(_, cause) => {
+                NetworkOutput::Packet(_, packet) => wires[at].put(self.now, packet, self.latency, &mut self.chance),
+                NetworkOutput::Closed(_, cause) => {
                     wires[at].finish();
                     self.report.note(&cause);
                 }

@@ -9,15 +9,15 @@ use msmq::Moment;
 use test_support::packets::SeededRng;
 
 #[derive(Default)]
-pub(crate) struct Wire {
+pub(crate) struct SimulatedStream {
     flying: VecDeque<(Moment, Bytes)>,
     last_arrival: Moment,
-    end: End,
+    end: CloseState,
 }
 
 /// Whether and how this direction has closed.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum End {
+enum CloseState {
     /// Still open.
     #[default]
     Open,
@@ -28,14 +28,14 @@ enum End {
 }
 
 /// An event at the receiving end of a simulated connection.
-pub(crate) enum Arrival {
+pub(crate) enum StreamEvent {
     Bytes(Bytes),
     End,
 }
 
-impl Wire {
+impl SimulatedStream {
     pub(crate) fn put(&mut self, now: Moment, mut bytes: Bytes, latency: Duration, chance: &mut SeededRng) {
-        if self.end != End::Open {
+        if self.end != CloseState::Open {
             return;
         }
         while !bytes.is_empty() {
@@ -49,8 +49,8 @@ impl Wire {
 
     /// Closes this direction after the bytes in flight have arrived.
     pub(crate) fn finish(&mut self) {
-        if self.end == End::Open {
-            self.end = End::Told;
+        if self.end == CloseState::Open {
+            self.end = CloseState::Told;
         }
     }
 
@@ -61,24 +61,24 @@ impl Wire {
         if let Some((_, last)) = self.flying.back_mut() {
             last.truncate(chance.between(1, last.len() as u64) as usize);
         }
-        self.end = if chance.percent(20) { End::Silent } else { End::Told };
+        self.end = if chance.percent(20) { CloseState::Silent } else { CloseState::Told };
     }
 
     pub(crate) fn next_arrival(&self) -> Option<Moment> {
         match self.flying.front() {
             Some((arrival, _)) => Some(*arrival),
-            None => (self.end == End::Told).then_some(self.last_arrival),
+            None => (self.end == CloseState::Told).then_some(self.last_arrival),
         }
     }
 
-    pub(crate) fn take(&mut self, now: Moment) -> Option<Arrival> {
+    pub(crate) fn take(&mut self, now: Moment) -> Option<StreamEvent> {
         if self.next_arrival()? > now {
             return None;
         }
         let Some((_, bytes)) = self.flying.pop_front() else {
-            self.end = End::Silent;
-            return Some(Arrival::End);
+            self.end = CloseState::Silent;
+            return Some(StreamEvent::End);
         };
-        Some(Arrival::Bytes(bytes))
+        Some(StreamEvent::Bytes(bytes))
     }
 }

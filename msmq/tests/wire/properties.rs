@@ -40,7 +40,7 @@ proptest! {
 
     /// The frame splitter and the decoder agree on where a message with a session header ends.
     #[test]
-    fn a_message_is_cut_where_it_ends(message in strategies::user_message(), next in any::<[u8; 24]>()) {
+    fn a_message_is_split_off_at_its_end(message in strategies::user_message(), next in any::<[u8; 24]>()) {
         let bytes = encoded(&Packet::User(Box::new(message)));
         let mut stream = BytesMut::from(&bytes[..]);
         stream.extend_from_slice(&next);
@@ -102,13 +102,13 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_a_name_or_none(text in strategies::text_like_a_name()) {
+    fn any_text_parses_as_a_name_or_is_rejected(text in strategies::text_like_a_name()) {
         wire::format_name(text.as_bytes());
     }
 }
 
 /// Valid packets: the captures and the vectors that decode.
-static RIGHT_PACKETS: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
+static VALID_PACKETS: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
     let golden = files(&home.join("tests/fixtures/golden"), "hex").into_iter().map(|file| {
         let text = std::fs::read_to_string(file).unwrap();
@@ -141,7 +141,7 @@ fn from_hex(text: &str) -> Bytes {
 
 /// A way to corrupt a packet.
 #[derive(Clone, Debug)]
-enum Harm {
+enum Corruption {
     Flip(prop::sample::Index, u8),
     Overwrite(prop::sample::Index, u32),
     Cut(prop::sample::Index),
@@ -149,19 +149,19 @@ enum Harm {
     Remove(prop::sample::Index),
 }
 
-fn harm() -> impl Strategy<Value = Harm> {
+fn harm() -> impl Strategy<Value = Corruption> {
     prop_oneof![
-        4 => (any::<prop::sample::Index>(), 1_u8..).prop_map(|(at, bits)| Harm::Flip(at, bits)),
+        4 => (any::<prop::sample::Index>(), 1_u8..).prop_map(|(at, bits)| Corruption::Flip(at, bits)),
         2 => (any::<prop::sample::Index>(), prop_oneof![
             Just(0), Just(1), Just(0x7FFF), Just(0xFFFF), Just(0x7FFF_FFFF), Just(0x8000_0000), Just(0xFFFF_FFFF), any::<u32>()
-        ]).prop_map(|(at, number)| Harm::Overwrite(at, number)),
-        1 => any::<prop::sample::Index>().prop_map(Harm::Cut),
-        1 => (any::<prop::sample::Index>(), any::<u8>()).prop_map(|(at, byte)| Harm::Insert(at, byte)),
-        1 => any::<prop::sample::Index>().prop_map(Harm::Remove),
+        ]).prop_map(|(at, number)| Corruption::Overwrite(at, number)),
+        1 => any::<prop::sample::Index>().prop_map(Corruption::Cut),
+        1 => (any::<prop::sample::Index>(), any::<u8>()).prop_map(|(at, byte)| Corruption::Insert(at, byte)),
+        1 => any::<prop::sample::Index>().prop_map(Corruption::Remove),
     ]
 }
 
-impl Harm {
+impl Corruption {
     fn apply(&self, packet: &mut Vec<u8>) {
         if packet.is_empty() {
             return;
@@ -187,11 +187,11 @@ proptest! {
     /// Each case corrupts every packet. Half of the time the size is corrected so that the packet passes the frame
     /// splitter.
     #[test]
-    fn a_harmed_packet_is_refused_or_means_something(
+    fn a_corrupted_packet_is_refused_or_decodes_consistently(
         harms in prop::collection::vec(harm(), 1..4),
         size_is_right: bool,
     ) {
-        for packet in RIGHT_PACKETS.iter().filter(|packet| packet.len() < 4096) {
+        for packet in VALID_PACKETS.iter().filter(|packet| packet.len() < 4096) {
             let mut packet = packet.to_vec();
             for harm in &harms {
                 harm.apply(&mut packet);
@@ -214,9 +214,9 @@ proptest! {
 
 /// Corrupts every length field in one valid packet of each layout.
 #[test]
-fn a_wrong_length_is_refused_or_means_something() {
+fn a_wrong_length_is_refused_or_decodes_consistently() {
     let (mut shapes, mut tried) = (Vec::new(), 0);
-    for packet in RIGHT_PACKETS.iter() {
+    for packet in VALID_PACKETS.iter() {
         let Ok(Packet::User(message)) = decoded(packet) else { continue };
         let fields = length_fields(&message);
         let shape: Vec<_> = fields.iter().map(|(field, ..)| *field).collect();
@@ -245,7 +245,7 @@ fn a_wrong_length_is_refused_or_means_something() {
 
 /// Replays the fuzzer's seed inputs and past findings.
 #[test]
-fn the_corpora_hold() {
+fn the_corpora_satisfy_the_invariants() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
     let mut count = 0;
     for (target, oracle) in

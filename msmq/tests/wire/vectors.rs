@@ -52,22 +52,22 @@ const ANOTHER_FIELD: [(&str, &str); 34] = [
     ("bad-soap-length-header-zero", "SoapHeader.BodySectionID"),
 ];
 
-struct Vector {
+struct TestVector {
     name: String,
     packet: Bytes,
     is_datagram: bool,
     expect: Value,
 }
 
-impl Vector {
+impl TestVector {
     fn verdict(&self) -> &str {
         self.expect["verdict"].as_str().unwrap()
     }
 }
 
-fn vectors() -> Vec<Vector> {
+fn vectors() -> Vec<TestVector> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/vectors");
-    let mut vectors: Vec<Vector> = std::fs::read_dir(folder)
+    let mut vectors: Vec<TestVector> = std::fs::read_dir(folder)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "json"))
@@ -75,7 +75,7 @@ fn vectors() -> Vec<Vector> {
             let mut json: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
             let packet = from_hex(json["packet"].as_str().unwrap());
             assert_eq!(json["packet_length"], packet.len(), "{}", path.display());
-            Vector {
+            TestVector {
                 name: json["name"].as_str().unwrap().to_owned(),
                 packet,
                 is_datagram: json["transport"] == "udp",
@@ -94,24 +94,24 @@ fn from_hex(text: &str) -> Bytes {
 
 /// The result of splitting and decoding received bytes.
 #[derive(Debug)]
-enum Outcome {
+enum DecodeOutcome {
     Decoded(Box<Packet>),
     Malformed(Malformed),
     Incomplete,
 }
 
-fn receive(packet: &Bytes) -> Outcome {
+fn receive(packet: &Bytes) -> DecodeOutcome {
     let mut buffer = BytesMut::from(&packet[..]);
     match FrameSplitter::new(MAX_PACKET_SIZE).cut(&mut buffer) {
-        Ok(None) => Outcome::Incomplete,
+        Ok(None) => DecodeOutcome::Incomplete,
         Ok(Some(frame)) => match Packet::decode(&frame) {
             Ok(decoded) => {
                 assert!(buffer.is_empty(), "the packet takes all its bytes");
-                Outcome::Decoded(Box::new(decoded))
+                DecodeOutcome::Decoded(Box::new(decoded))
             }
-            Err(error) => Outcome::Malformed(error),
+            Err(error) => DecodeOutcome::Malformed(error),
         },
-        Err(error) => Outcome::Malformed(error),
+        Err(error) => DecodeOutcome::Malformed(error),
     }
 }
 
@@ -134,10 +134,10 @@ fn every_vector_gets_its_verdict() {
         }
         let outcome = receive(&vector.packet);
         let right = match vector.verdict() {
-            "accept" | "reject" => matches!(outcome, Outcome::Decoded(_)),
-            "either" => matches!(outcome, Outcome::Decoded(_) | Outcome::Malformed(_)),
-            "malformed" => matches!(outcome, Outcome::Malformed(_)),
-            "incomplete" => matches!(outcome, Outcome::Incomplete),
+            "accept" | "reject" => matches!(outcome, DecodeOutcome::Decoded(_)),
+            "either" => matches!(outcome, DecodeOutcome::Decoded(_) | DecodeOutcome::Malformed(_)),
+            "malformed" => matches!(outcome, DecodeOutcome::Malformed(_)),
+            "incomplete" => matches!(outcome, DecodeOutcome::Incomplete),
             _ => false,
         };
         assert!(right, "{name} is {outcome:?}");
@@ -154,7 +154,7 @@ fn every_packet_encodes_to_its_own_bytes() {
         let mut encoded = BytesMut::new();
         if vector.is_datagram {
             encoded.extend_from_slice(&Ping::decode(&vector.packet).unwrap().encode());
-        } else if let Outcome::Decoded(packet) = receive(&vector.packet) {
+        } else if let DecodeOutcome::Decoded(packet) = receive(&vector.packet) {
             packet.encode(&mut encoded).unwrap();
         }
         assert_eq!(encoded, vector.packet, "{}", vector.name);
@@ -167,7 +167,7 @@ fn every_packet_encodes_to_its_own_bytes() {
 fn malformed_packets_are_refused_for_the_field_that_is_wrong() {
     let malformed = vectors().into_iter().filter(|vector| vector.verdict() == "malformed");
     for vector in malformed {
-        let Outcome::Malformed(error) = receive(&vector.packet) else {
+        let DecodeOutcome::Malformed(error) = receive(&vector.packet) else {
             panic!("{} is not malformed", vector.name);
         };
         if let Some((name, field)) = ANOTHER_FIELD.iter().find(|(name, _)| *name == vector.name) {
@@ -189,7 +189,11 @@ fn the_beginning_of_a_packet_waits_for_the_rest() {
         let step = 1 + vector.packet.len() / 2000;
         for length in (0..vector.packet.len()).step_by(step) {
             let outcome = receive(&vector.packet.slice(..length));
-            assert!(matches!(outcome, Outcome::Incomplete), "{} after {length} bytes is {outcome:?}", vector.name);
+            assert!(
+                matches!(outcome, DecodeOutcome::Incomplete),
+                "{} after {length} bytes is {outcome:?}",
+                vector.name
+            );
         }
     }
 }
@@ -210,7 +214,7 @@ proptest! {
 
     /// Packets are recovered unchanged however TCP segments the stream.
     #[test]
-    fn a_stream_is_cut_between_packets(sizes in prop::collection::vec(1_usize..6000, 1..400)) {
+    fn a_stream_is_split_between_packets(sizes in prop::collection::vec(1_usize..6000, 1..400)) {
         let (sent, stream) = &*STREAM;
         let cutter = FrameSplitter::new(MAX_PACKET_SIZE);
         let (mut buffer, mut received, mut at) = (BytesMut::new(), Vec::new(), 0);

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_bridge_whose_heart_has_stopped_is_dead() {
+    async fn livez_fails_when_the_heartbeat_stops() {
         let (_folder, bridge, _store) = start().await;
         let view = bridge.view();
         assert_eq!(livez(&view).await, (200, "alive\n".to_owned()));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_bridge_whose_store_is_not_written_any_more_is_dead() {
+    async fn livez_fails_when_the_store_writer_ends() {
         let (_folder, bridge, store) = start().await;
         let view = bridge.view();
         assert_eq!(livez(&view).await.0, 200);

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_is_silent_or_slow_is_cut_off() {
+    async fn idle_and_slow_clients_are_disconnected() {
         let (address, _running) = serve().await;
         for beginning in ["", "GET /livez HTTP/1.1\r\nHost: "] {
             let mut silent = TcpStream::connect(address).await.unwrap();
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn many_silent_connections_keep_nobody_out() {
+    async fn idle_connections_do_not_block_new_clients() {
         let (address, _running) = serve().await;
         let mut silent = Vec::new();
         for _ in 0..3 * MAX_CONNECTIONS {

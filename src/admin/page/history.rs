@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_is_kept_and_no_more() {
+    fn the_history_keeps_one_hour() {
         let mut history = History::new(at(3));
         for slot in 1..=1000 {
             history.record(at(slot * 10), &report(&[("orders", slot * 50, slot * 20, slot * 30)]));
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_of_the_time_that_has_really_passed() {
+    fn rates_use_the_actual_elapsed_time() {
         let mut history = History::new(at(5));
         history.record(at(10), &report(&[("orders", 10, 0, 10)]));
         history.record(at(19), &report(&[("orders", 500, 0, 10)]));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn routes_come_and_go() {
+    fn the_history_handles_added_and_removed_routes() {
         let mut history = History::new(at(0));
         history.record(at(10), &report(&[("a", 10, 0, 0)]));
         history.record(at(20), &report(&[("a", 20, 0, 0), ("b", 100, 0, 0)]));
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_standstill_leaves_gaps_and_takes_no_memory() {
+    fn a_long_pause_leaves_gaps_and_uses_no_extra_memory() {
         let mut history = History::new(at(0));
         history.record(at(10), &report(&[("a", 10, 0, 0)]));
         history.record(at(10_000_000), &report(&[("a", 20, 0, 7)]));
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_a_bound_for_ever_new_names() {
+    fn the_number_of_series_is_limited() {
         let mut history = History::new(at(0));
         for slot in 1..30 {
             let names: Vec<String> = (0..100).map(|number| format!("{slot}-{number}")).collect();

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_that_would_not_go_out_again_does_not_come_in() {
+    fn a_record_with_an_overlong_reason_is_refused() {
         let with = |words: usize| RecordReason { reason: "x".repeat(words), ..RecordReason::default() };
         let record =
             |reason| Record { priority: 3, received_at: 9, marks: 0, reason: Some(reason), frame: vec![0].into() };
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_comes_back_and_a_damaged_one_does_not() {
+    fn a_record_round_trips_and_a_damaged_one_is_refused() {
         let reason = RecordReason { origin: "q".to_owned(), class: 0xC004, reason: "\"why\"\n".to_owned(), at: 7 };
         for reason in [None, Some(reason)] {
             let record = Record { priority: 7, received_at: 9, marks: 0xF, reason, frame: vec![0, 255, 10].into() };

@@ -47,7 +47,7 @@ mod tests {
     use crate::mqqb::wire::{DebugHeader, Frame};
 
     #[test]
-    fn a_report_says_which_message_where_and_when() {
+    fn a_trace_report_has_the_message_id_destination_and_time() {
         let source: Guid = "c778ca24-7c5a-4060-80c0-aeee428d53ae".parse().unwrap();
         let id = MessageId { source, ordinal: 0x2A };
         let to: FormatName = r"DIRECT=OS:bridge01\private$\orders".parse().unwrap();

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_is_written_after_100_ms_or_when_a_sender_waits_and_nothing_moves() {
+    fn the_oldest_message_is_written_after_100_ms_or_when_a_waiting_sender_is_stalled() {
         assert_eq!(written_at([(1, 1); 10]), Some(4));
         assert_eq!(written_at([(1, 32); 10]), Some(1));
         assert_eq!(written_at((1..10).map(|tick| (tick, tick + 63))), Some(4), "it moves, but too slowly");

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn content_counts_and_delivery_state_does_not() {
+    fn the_fingerprint_depends_on_content_but_not_on_delivery_state() {
         let redelivered = after(|message| {
             (message.redelivered, message.expiration) = (true, Some(5));
             for name in ["x-delivery-count", "x-acquired-count", "x-opt-locked-until", REPUBLISHED] {

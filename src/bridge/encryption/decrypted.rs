@@ -47,7 +47,7 @@ mod tests {
     use crate::mqqb::wire::{Guid, MessageId, QueueField, UserMessage};
 
     #[test]
-    fn a_body_is_given_once_and_not_after_its_message_is_safe() {
+    fn a_decrypted_body_is_returned_once_and_dropped_when_its_message_is_released() {
         let id = MessageId { source: Guid::NULL, ordinal: 1 };
         let body = ClearBody::of(&UserMessage::new(id, 0, Guid::NULL, QueueField::PrivateOnDestination(1)));
         let (bodies, first, second) =

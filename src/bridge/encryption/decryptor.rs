@@ -345,7 +345,7 @@ mod tests {
 
     /// An RSA operation that started before its key was removed is neither joined nor cached.
     #[tokio::test]
-    async fn what_a_retired_key_has_opened_goes_with_it() {
+    async fn retiring_a_private_key_evicts_the_session_keys_it_decrypted() {
         let (old, new) =
             (PrivateKey::generate(&mut rand::rng()).unwrap(), PrivateKey::generate(&mut rand::rng()).unwrap());
         let opener = opener(&old);
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn suspects_share_a_fifth_of_a_processor_and_keep_nobody_else_waiting() {
+    async fn suspect_senders_share_a_fifth_of_a_cpu_and_do_not_delay_others() {
         let key = PrivateKey::generate(&mut rand::rng()).unwrap();
         let (clock, opener) = (Clock::start(), opener(&key));
         let open = async |requester| {
@@ -420,7 +420,7 @@ mod tests {
 
     /// This holds however long the throttled queue is, and whichever sender used the key first.
     #[tokio::test]
-    async fn nobody_waits_for_a_suspect_that_has_the_same_key() {
+    async fn a_sender_does_not_wait_for_a_suspect_sender_with_the_same_key() {
         let key = PrivateKey::generate(&mut rand::rng()).unwrap();
         let opener = opener(&key);
         let message = sealed(1, &sealing_key(&key));

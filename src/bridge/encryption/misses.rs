@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_that_misses_often_is_named_first_among_many_others() {
+    fn the_machine_with_the_most_cache_misses_is_reported_first() {
         let (misses, address) = (KeyCacheMisses::new(), IpAddr::from([192, 0, 2, 1]));
         assert_eq!(misses.most(), None);
         let frequent = Guid::derived(Guid::NULL, "frequent");

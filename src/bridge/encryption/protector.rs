@@ -221,7 +221,7 @@ mod tests {
 
     /// The error must tell the operator which machine lacks which key.
     #[test]
-    fn a_machine_without_the_key_is_named() {
+    fn the_missing_key_error_names_the_machine() {
         let key = |bits| {
             let file = format!("{}/tests/fixtures/vectors/keys/qm-local-{bits}.pem", env!("CARGO_MANIFEST_DIR"));
             PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap().public().clone()

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_gets_some_at_once_and_then_one_a_second() {
+    fn an_address_gets_a_burst_and_then_one_token_per_second() {
         let allowances = RsaRateLimiter::new();
         let (one, other) = ("192.0.2.1", "192.0.2.2");
         assert_eq!(left(&allowances, one, at(0)), 64);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn that_nothing_is_left_is_news_once() {
+    fn exhaustion_is_reported_once() {
         let allowances = RsaRateLimiter::new();
         let spent = |now| {
             let address = "192.0.2.1".parse().unwrap();
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_of_ipv6_is_one_address() {
+    fn an_ipv6_network_shares_one_limit() {
         let allowances = RsaRateLimiter::new();
         assert_eq!(left(&allowances, "2001:db8:0:1::1", at(0)), 64);
         assert_eq!(left(&allowances, "2001:db8:0:1:ffff::2", at(0)), 0);

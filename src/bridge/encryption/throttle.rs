@@ -173,7 +173,7 @@ mod tests {
 
     /// The limit holds across concurrent sessions.
     #[tokio::test(start_paused = true)]
-    async fn attempts_at_once_are_no_more_than_may_fail() {
+    async fn concurrent_attempts_are_limited_to_the_remaining_failure_allowance() {
         let attempts = DecryptionThrottle::new(Clock::start());
         let all = futures_util::future::join_all((0..26).map(|_| async {
             let attempt = attempts.begin(address(1)).await;
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_goes_away_keeps_nobody_waiting() {
+    async fn a_cancelled_attempt_does_not_delay_others() {
         let attempts = DecryptionThrottle::new(Clock::start());
         for _ in 0..16 {
             fail(&attempts, address(1)).await;

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_copy_or_a_wrong_clock_skips_a_billion_ids_and_never_all_the_way_round() {
+    fn an_old_copy_or_a_wrong_clock_skips_a_billion_ids_without_wrapping() {
         let watermark = Watermark { time: START, next_id: 7, is_final: true, life: 0 };
         let hour = Duration::from_hours(1);
         for now in (10..2000).map(|hours| START + hour * hours).chain([START - hour]) {

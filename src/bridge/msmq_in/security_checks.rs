@@ -456,7 +456,7 @@ mod tests {
 
     /// While the CPU pool is busy, cheap verifications run inline and expensive ones wait without blocking.
     #[tokio::test]
-    async fn what_takes_long_is_not_done_where_others_wait() {
+    async fn expensive_signature_checks_run_on_the_cpu_pool() {
         let cpu_pool = CpuPool::new(2);
         let checker = SecurityChecker::new(None, cpu_pool.clone(), Clock::start(), Arc::default());
         for (bits, body, extension, is_short) in [

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_is_known_again_whatever_its_sender_writes_anew() {
+    fn the_fingerprint_ignores_fields_that_change_on_a_resend() {
         let message = transactional(9, 8, 1_700_000_000);
         let (machine, other) = (Guid::from_wire([7; 16]), Guid::from_wire([8; 16]));
         let first = unreadable(&message.to_packet().unwrap());
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_makes_the_bridge_forget_the_packets_of_others() {
+    fn one_address_cannot_evict_the_packet_counts_of_another() {
         let sightings = UnreadablePacketCounts::default();
         let address = |last| IpAddr::V4(Ipv4Addr::new(10, 0, 0, last));
         assert!(!sightings.note(address(1), [1; 32]));
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sequence_does_not_move_to_where_broken_bytes_would_lead_it() {
+    fn an_implausible_sequence_position_is_detected() {
         const NOW: u64 = 1_700_000_100;
         assert!(has_plausible_sequence(&transactional(9, 8, 1_700_000_000), NOW));
         assert!(!has_plausible_sequence(&transactional(9, 9, 1_700_000_000), NOW));

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_queue_is_looked_through_when_something_has_expired_and_not_all_the_time() {
+    fn an_expiry_scan_runs_only_after_a_deadline_and_is_rate_limited() {
         let at = |seconds| Moment::from_start(Duration::from_secs(seconds));
         let mut sweeps = ExpiryScanSchedule::default();
         assert!(!sweeps.is_due(100, at(0)));

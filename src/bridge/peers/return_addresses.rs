@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn where_a_machine_has_moved_to_is_known_after_a_restart() {
+    async fn a_changed_address_survives_a_restart() {
         let (_directory, store) = store();
         let addresses = ReturnAddresses::load(&store).unwrap();
         let session = addresses.heard(peer(1, 1), None);
@@ -249,7 +249,7 @@ mod tests {
 
     /// Two machines alternate under one GUID: the latest sender wins, and each session causes one write.
     #[tokio::test]
-    async fn sessions_that_take_turns_write_once_each() {
+    async fn alternating_sessions_write_their_address_once_each() {
         let (_directory, store) = store();
         let addresses = ReturnAddresses::load(&store).unwrap();
         let mut first = addresses.heard(peer(1, 1), None);
@@ -269,7 +269,7 @@ mod tests {
 
     /// A peer that keeps claiming new GUIDs gets half of the free entries, and then evicts only its own.
     #[test]
-    fn an_address_pushes_out_its_own_machines_and_not_those_of_others() {
+    fn an_address_evicts_only_its_own_machines() {
         let mut book = AddressCache::new(100);
         let mut enter = |machine: u32, host| book.enter(guid(machine), LastKnownAddress::new(ip(host), Some(ip(host))));
         for honest in 0..10 {

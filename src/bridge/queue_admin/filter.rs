@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_condition_reads_back_what_it_shows() {
+    fn a_condition_round_trips_through_text() {
         for text in [
             r"message_id=c778ca24-7c5a-4060-80c0-aeee428d53ae\17",
             "label=a=b",

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_is_cut_between_characters() {
+    fn truncation_respects_character_boundaries() {
         let narrow = "aü🦀".as_bytes();
         for (limit, wanted) in [(0, ""), (1, "a"), (2, "a"), (3, "aü"), (4, "aü"), (6, "aü")] {
             assert_eq!(shown(narrow, BYTES, limit), (BodyForm::Text, wanted.to_owned(), true), "{limit}");

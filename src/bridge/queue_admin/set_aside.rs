@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_a_message_is_shown_that_nobody_asked_for() {
+    fn label_and_body_are_hidden_unless_requested() {
         let row = row(&stored(&message()), Disclosure::Nothing, &RouteTable::default());
         assert_eq!((row.label, row.body), (None, None));
         assert_eq!(row.at.as_deref(), Some("2025-11-30T05:20:00Z"));
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn label_and_beginning_are_shown_where_they_may_be() {
+    fn label_and_body_prefix_are_shown_when_requested() {
         let row = row(&stored(&message()), Disclosure::Beginning(5), &RouteTable::default());
         assert_eq!(row.label.as_deref(), Some("Mr Smith"));
         let body = row.body.expect("it is in clear");

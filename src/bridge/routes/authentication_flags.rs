@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn four_bits_are_enough_and_come_back() {
+    fn flags_round_trip_through_four_bits() {
         assert_eq!(AuthenticationFlags::from_bits(AuthenticationFlags::KEEP_EXPIRED), AuthenticationFlags::default());
         for bits in (0..16).filter(|bits| *bits != AuthenticationFlags::KEEP_EXPIRED) {
             let marks = AuthenticationFlags::from_bits(bits);

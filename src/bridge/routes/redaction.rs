@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_label_is_left_whatever_it_contains() {
+    fn labels_are_redacted_whatever_they_contain() {
         for label in
             ["secret", "a\"secret", "a\\\", exchange \"secret", "a' in exchange 'secret", "a) secret", "secret\\"]
         {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_without_content_stays() {
+    fn a_reason_without_message_content_is_unchanged() {
         for reason in [
             "404 NOT_FOUND - no exchange 'shop' in vhost '/'; create the exchange in RabbitMQ, or set declare = true in the route",
             "the broker has confirmed nothing for 30 s (confirm_timeout)",
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_a_body_is_left() {
+    fn body_fragments_are_redacted() {
         let reason = "its body can't be converted: its XML has the encoding \"secret\", which is unknown";
         assert_eq!(conceal_stored(reason, None, None), reason.replace("secret", HIDDEN));
     }

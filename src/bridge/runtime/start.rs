@@ -387,7 +387,7 @@ mod tests {
 
     /// Separate pools could together occupy the CPU core that is meant to stay free.
     #[tokio::test]
-    async fn opening_and_sealing_share_one_pool_of_processors() {
+    async fn decryption_and_encryption_share_one_cpu_pool() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("mqbridge.toml");
         std::fs::write(&file, "[queue_manager]\nname = \"bridge01\"\nstate_dir = \"state\"\n").unwrap();

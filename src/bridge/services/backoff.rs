@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_double_up_to_ten_seconds_and_begin_again() {
+    fn delays_double_up_to_ten_seconds_and_can_be_reset() {
         let mut backoff = Backoff::new();
         let waits: Vec<_> = (0..9).map(|_| backoff.step(1.0).as_millis()).collect();
         assert_eq!(waits, [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000]);

@@ -62,7 +62,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_mins(1);
 
     #[tokio::test]
-    async fn work_has_its_processor_to_its_end_whoever_has_gone() {
+    async fn a_job_keeps_its_permit_when_the_caller_is_cancelled() {
         let cpu_pool = CpuPool::new(1);
         let (begun, has_begun) = tokio::sync::oneshot::channel();
         let (end, ending) = mpsc::channel();

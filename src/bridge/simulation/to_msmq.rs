@@ -212,14 +212,14 @@ fn after_a_restore_nothing_is_stuck_and_no_new_message_is_dropped() {
 }
 
 #[test]
-fn two_bridges_hand_over_without_repeats() {
+fn two_bridges_hand_over_without_duplicates() {
     for settle_after in [NEVER_DUE, None] {
         simulate(Scenario { bridges: 2, faults: &[Fault::Restart, Fault::Reload], settle_after, ..ONE_BRIDGE });
     }
 }
 
 #[test]
-fn two_failing_bridges_repeat_only_what_was_in_doubt() {
+fn two_failing_bridges_duplicate_only_in_doubt_messages() {
     use Fault::{BrokerCut, Crash, DiskLost, Reload, Restart, Restore, SessionCut, WindowsOff};
     let cluster = Scenario { bridges: 2, settle_after: None, allows_repeats: true, ..ONE_BRIDGE };
     simulate(Scenario {

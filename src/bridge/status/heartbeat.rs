@@ -58,7 +58,7 @@ mod tests {
     use crate::net::StopSwitch;
 
     #[tokio::test(start_paused = true)]
-    async fn a_bridge_is_taken_for_dead_when_what_messages_pass_is_stuck_and_not_before() {
+    async fn the_heartbeat_is_missed_only_when_the_message_path_is_stuck() {
         let clock = Clock::start();
         let heartbeat = Heartbeat::new(clock.now());
         let (_running, stop) = StopSwitch::new();

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_large_bodies_wait_for_a_processor() {
+    async fn only_large_bodies_wait_for_the_cpu_pool() {
         let cpu_pool = CpuPool::new(1);
         let convert = |size| ConversionResult::run(vec![b'a'; size].into(), 30, OutputFormat::Json, &cpu_pool);
         let busy = cpu_pool.stop().await;

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn hex_text_and_raw_bytes_are_told_apart() {
+    fn hex_text_and_raw_bytes_are_both_detected() {
         let text = format!("# frame 1\n{PING} # the cookie\n\n");
         assert_eq!(kinds(text.as_bytes()), [(0, 24, json!("Ping"))]);
         let raw = Bytes::from(dump::hex_text(PING.as_bytes()).unwrap().unwrap());
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_follow_one_another() {
+    fn consecutive_packets_are_decoded() {
         let ping = Bytes::from(dump::hex_text(PING.as_bytes()).unwrap().unwrap());
         let packet = parameters();
         let file = [&packet[..], &ping, &packet, &packet[..20]].concat();
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_packet_is_shown_with_its_place() {
+    fn a_malformed_packet_is_shown_with_its_offset() {
         let mut unknown_type = BytesMut::from(&parameters()[..]);
         unknown_type[18] = 4;
         let file = [&parameters()[..], &unknown_type, &parameters(), b"GET / HTTP/1.1\r\n"].concat();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_byte_and_nothing_are_no_packets() {
+    fn odd_hex_digits_and_empty_input_are_errors() {
         assert_eq!(decode_file(b"10 C").unwrap_err(), DecodeInputError::OddDigits(3));
         assert_eq!(decode_file(b"# nothing\n").unwrap_err(), DecodeInputError::Empty);
     }

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read_back_in_order_and_is_the_owner_s_alone() {
+    fn an_export_reads_back_in_order_and_has_mode_0600() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("x");
         assert_eq!(export(&path, 5).unwrap(), (5, 500));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_byte_is_lost_or_changed_it_is_noticed_before_anything_is_made_of_it() {
+    fn any_truncation_or_changed_byte_fails_the_check() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("x");
         export(&path, 2).unwrap();

@@ -100,7 +100,7 @@ mod tests {
 
     /// The fields of an imported message come from a file and can contain anything.
     #[test]
-    fn no_text_of_a_message_can_forge_a_line() {
+    fn message_text_cannot_inject_lines() {
         let message = PeekRow {
             label: Some("a\nb".to_owned()),
             class: Some("NACK_DELETED".to_owned()),

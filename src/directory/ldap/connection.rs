@@ -463,7 +463,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_yes_begins_tls() {
+    fn the_starttls_result_code_is_parsed_strictly() {
         // { messageID 1, [APPLICATION 24] { resultCode, matchedDN "", diagnosticMessage "" } }
         assert_eq!(result_code(&[0x02, 1, 1, 0x78, 7, 0x0A, 1, 0, 4, 0, 4, 0]), Some(0));
         assert_eq!(result_code(&[0x02, 1, 1, 0x78, 0x84, 0, 0, 0, 7, 0x0A, 1, 52, 4, 0, 4, 0]), Some(52));
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn what_active_directory_says_of_a_login_is_translated() {
+    fn active_directory_login_error_codes_are_explained() {
         let text = "80090308: LdapErr: DSID-0C09050F, comment: AcceptSecurityContext error, data 775, v4563\0";
         assert_eq!(meaning_of_login(text), Some("the account is locked out"));
         assert_eq!(meaning_of_login("data"), None);

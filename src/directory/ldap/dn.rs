@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_says_where_an_object_is() {
+    fn a_distinguished_name_yields_its_name_parent_and_domain() {
         let dn = r"CN=a\,b\2c\C3\BC\\,CN=msmq, CN=WIN01,CN=Computers,DC=Corp, DC=example";
         assert_eq!(own_name(dn).as_deref(), Some(r"a,b,ü\"));
         let computer = parent(dn).and_then(parent);

@@ -65,21 +65,21 @@ mod tests {
     use crate::mqqb::wire::{Guid, Sid};
 
     #[test]
-    fn a_guid_is_searched_in_the_byte_order_of_the_wire() {
+    fn a_guid_filter_uses_wire_byte_order() {
         let guid: Guid = "c778ca24-7c5a-4060-80c0-aeee428d53ae".parse().unwrap();
         let expected = r"(objectGUID=\24\ca\78\c7\5a\7c\60\40\80\c0\ae\ee\42\8d\53\ae)";
         assert_eq!(bytes("objectGUID", &guid.to_wire()), expected);
     }
 
     #[test]
-    fn a_sid_is_searched_as_its_bytes() {
+    fn a_sid_filter_uses_the_binary_form() {
         let sid: Sid = "S-1-5-32-544".parse().unwrap();
         let expected = r"(objectSid=\01\02\00\00\00\00\00\05\20\00\00\00\20\02\00\00)";
         assert_eq!(bytes("objectSid", sid.as_wire()), expected);
     }
 
     #[test]
-    fn names_stay_names() {
+    fn special_characters_in_filter_values_are_escaped() {
         let hostile = "a)(objectClass=*\\\u{0}ü/";
         let filter = text("cn", hostile);
         assert_eq!(filter, r"(cn=a\29\28objectClass\3d\2a\5c\00\c3\bc\2f)");

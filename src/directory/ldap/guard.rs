@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_as_servers_send_them_are_let_through() {
+    fn valid_server_messages_are_accepted() {
         // { messageID 1, bindResponse { success, "", "" } }, in the short form and in the one of Active Directory.
         let result = [0x0A, 1, 0, 0x04, 0, 0x04, 0];
         assert_eq!(check(&[&[SEQUENCE, 12, 0x02, 1, 1, 0x61, 7][..], &result].concat()), Ok(()));
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_is_refused_by_its_length() {
+    fn an_oversized_message_is_refused_by_its_declared_length() {
         let head = |length: u32| [&[SEQUENCE, 0x84][..], &length.to_be_bytes()].concat();
         let most = u32::try_from(MAX_MESSAGE).unwrap() - 6;
         assert_eq!(announced(&head(most)), Ok(Some(MAX_MESSAGE)));
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn malformed_messages_are_refused() {
         for (other, why) in [
             (vec![], "nothing"),
             (vec![SEQUENCE, 0], "empty"),
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_reason_is_there_when_the_end_is() {
+    async fn the_failure_reason_is_available_when_the_stream_ends() {
         for (sent, reason) in [
             (nested(100_000), Some("the server sent a message nested more than 32 levels deep")),
             (vec![SEQUENCE, 0x84, 0x7F, 0xFF, 0xFF, 0xFF], Some("the server sent a message of 2147483653 bytes")),
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn either_end_ends_the_other_and_so_does_the_guard() {
+    async fn closing_either_side_or_dropping_the_validator_closes_the_stream() {
         let (mut server, ours) = tokio::io::duplex(64);
         let (_guard, library) = ResponseValidator::new(ours).unwrap();
         let mut library = UnixStream::from_std(library).unwrap();
@@ -395,13 +395,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_bytes_do_no_harm(bytes in prop::collection::vec(any::<u8>(), 0..2000)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..2000)) {
             let _ = (announced(&bytes), check(&bytes), check_elements(&bytes));
         }
 
         /// ldap3 can parse everything that the check accepts.
         #[test]
-        fn whoever_reads_agrees(elements in elements(), damage in prop::option::of((any::<prop::sample::Index>(), any::<u8>()))) {
+        fn input_that_passes_validation_is_parsed_by_the_library(elements in elements(), damage in prop::option::of((any::<prop::sample::Index>(), any::<u8>()))) {
             let mut bytes = elements;
             if let Some((place, byte)) = damage {
                 let place = place.index(bytes.len());

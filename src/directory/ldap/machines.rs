@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_computer_is_what_its_account_is_called() {
+    fn a_computer_is_searched_by_its_account_name() {
         assert_eq!(called("Bridge01"), r"(sAMAccountName=Bridge01\24)");
         assert_eq!(
             called("bridge01.corp.example"),

@@ -169,7 +169,7 @@ mod tests {
     const DN: &str = "CN=orders,CN=msmq,CN=WIN01,CN=Computers,DC=corp,DC=example";
 
     #[test]
-    fn a_long_name_is_in_two_places() {
+    fn a_long_queue_name_is_joined_from_two_attributes() {
         let long = "orders-of-the-department-for-everything-that-has-a-name-longer-than-most-others";
         let front = front(long).unwrap();
         assert_eq!(front.len(), 55);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_set_has_the_default_of_msmq() {
+    fn missing_attributes_use_the_msmq_defaults() {
         let guid = Guid::derived(Guid::NULL, "x");
         let entry = Entry::of(
             DN,
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_send_is_never_guessed() {
+    fn a_missing_or_damaged_security_descriptor_is_an_error() {
         let of = |value: &[&[u8]]| access(&Entry::of(DN, &[("nTSecurityDescriptor", value)]));
         let reason = of(&[]).unwrap_err().reason;
         assert!(reason.contains(DN) && reason.contains("may not be read"), "{reason}");

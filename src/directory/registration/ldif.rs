@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_that_are_no_plain_text_are_base64() {
+    fn values_that_are_not_plain_text_are_base64_encoded() {
         for (value, written) in [
             (&b"orders"[..], "a: orders\n"),
             (b"", "a: \n"),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lines_are_folded_and_unfold_to_the_same() {
+    fn long_lines_are_folded_reversibly() {
         let value = vec![0xA5; 1000];
         let folded = line("mSMQEncryptKey", &value);
         assert!(folded.lines().all(|line| line.len() <= WIDTH));

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_is_that_of_the_table_of_the_specification() {
+    fn the_name_hash_matches_the_specification() {
         // For a single unit below 256, the high byte selects table entry 0, which is 0, so the hash is the low byte's
         // entry.
         for (unit, value) in [(1_u8, 0x82E0_FE45_u32), (14, 0x990C_1663), (0x20, hash(" "))] {
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_name_is_cut_and_nothing_of_it_is_lost() {
+    fn a_long_name_is_split_without_loss() {
         let short = "q".repeat(63);
         assert_eq!(queue_names(&short), (short.clone(), None));
         let long = "Q".repeat(64);

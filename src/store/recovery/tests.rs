@@ -174,7 +174,7 @@ impl Sample {
 }
 
 #[test]
-fn every_intact_message_survives_300_seeded_damages() {
+fn every_intact_message_survives_300_seeded_corruptions() {
     let samples = Sample::both().map(|sample| (sample.written_blocks(), sample));
     let (mut noticed, seeds) = ([0; 5], std::env::var("MQBRIDGE_SEEDS").map_or(300, |seeds| seeds.parse().unwrap()));
     for seed in 0..seeds {
@@ -204,7 +204,7 @@ fn every_intact_message_survives_300_seeded_damages() {
 
 /// Random damage seldom hits the few pages that everything else depends on.
 #[test]
-fn a_zeroed_page_without_messages_loses_and_repeats_nothing() {
+fn a_zeroed_page_without_messages_causes_no_loss_or_duplicates() {
     for sample in Sample::both() {
         let with_messages: BTreeSet<_> = sample.blocks.values().flatten().collect();
         let mut noticed = BTreeSet::new();
@@ -291,7 +291,7 @@ fn with_two_epochs(path: &Path, queue: &str) {
 }
 
 #[test]
-fn an_old_copy_is_reported_as_a_repeat_unless_it_would_take_the_sequence_number_of_another_message() {
+fn an_old_copy_is_reported_as_a_duplicate_unless_its_sequence_number_would_collide() {
     for (queue, expected) in [(QUEUES[0], (1, 0)), (QUEUES[1], (0, 1))] {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("store.redb");
@@ -302,7 +302,7 @@ fn an_old_copy_is_reported_as_a_repeat_unless_it_would_take_the_sequence_number_
 }
 
 #[test]
-fn a_queue_whose_name_is_nowhere_in_the_store_has_it_from_the_file_beside_it_or_gets_a_new_one() {
+fn a_lost_queue_name_is_recovered_from_the_sidecar_file_or_generated() {
     for (has_names, expected) in [(true, QUEUES[0]), (false, r"private$\salvaged-1")] {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("store.redb");

@@ -14,17 +14,17 @@ use msmq::wire::{
     UndecodableMessage, append_session_header,
 };
 
-use crate::packets::{Packets, guid, start};
+use crate::packets::{PacketTemplates, guid, start};
 
 /// The message limit for one run. Beyond it the sequence numbers wrap, which the checks below do not model.
-const MOST_MESSAGES: usize = 60_000;
+const MAX_MESSAGES: usize = 60_000;
 /// The maximum number of unacknowledged messages on either side.
-const MOST_UNACKNOWLEDGED: usize = 0x7FFF;
+const MAX_UNACKNOWLEDGED: usize = 0x7FFF;
 
 /// Runs the operations of the input.
 pub fn session(input: &[u8]) {
-    let mut input = Input(input);
-    let mut driver = Driver::new(&mut input);
+    let mut input = FuzzInput(input);
+    let mut driver = SessionChecker::new(&mut input);
     while let Some(operation) = input.byte() {
         driver.operate(operation, &mut input);
         if operation & 0x80 == 0 {
@@ -37,9 +37,9 @@ pub fn session(input: &[u8]) {
 }
 
 /// The remaining input. Reads past its end return zero.
-struct Input<'a>(&'a [u8]);
+struct FuzzInput<'a>(&'a [u8]);
 
-impl<'a> Input<'a> {
+impl<'a> FuzzInput<'a> {
     fn byte(&mut self) -> Option<u8> {
         let (first, rest) = self.0.split_first()?;
         self.0 = rest;
@@ -62,11 +62,11 @@ impl<'a> Input<'a> {
 }
 
 /// The session under test, and a model of its expected state.
-struct Driver {
+struct SessionChecker {
     session: Session,
     now: Moment,
     window: u16,
-    packets: Packets,
+    packets: PacketTemplates,
     receipts: Vec<(usize, Receipt)>,
     /// For each received message, whether it is recoverable and whether it is settled.
     received: Vec<(bool, bool)>,
@@ -75,7 +75,7 @@ struct Driver {
     row: usize,
     recoverable_row: usize,
     /// The messages handed to the session for sending.
-    sent: Vec<Sent>,
+    sent: Vec<SentMessage>,
     recoverable_sent: usize,
     /// The number of messages transmitted, and the number of recoverable ones among them.
     left: usize,
@@ -87,14 +87,14 @@ struct Driver {
     closed: bool,
 }
 
-struct Sent {
+struct SentMessage {
     /// The message's number among the recoverable messages, if it is recoverable.
     recoverable: Option<usize>,
     acknowledged: bool,
 }
 
-impl Driver {
-    fn new(input: &mut Input<'_>) -> Self {
+impl SessionChecker {
+    fn new(input: &mut FuzzInput<'_>) -> Self {
         let role = input.small();
         let window = input.number();
         let settings = SessionSettings { window, ..SessionSettings::new(guid(1)) };
@@ -109,7 +109,7 @@ impl Driver {
             session,
             now,
             window,
-            packets: Packets::new(),
+            packets: PacketTemplates::new(),
             receipts: Vec::new(),
             received: Vec::new(),
             recoverable_received: 0,
@@ -121,7 +121,7 @@ impl Driver {
             recoverable_left: 0,
             acknowledged: 0,
             claimed: 0,
-            claimed_recoverable: vec![false; MOST_MESSAGES + 1],
+            claimed_recoverable: vec![false; MAX_MESSAGES + 1],
             closed: false,
         };
         driver.drain();
@@ -132,7 +132,7 @@ impl Driver {
     }
 
     /// Completes the handshake, so that the fuzzer need not discover it.
-    fn shake_hands(&mut self, role: u8, input: &mut Input<'_>) {
+    fn shake_hands(&mut self, role: u8, input: &mut FuzzInput<'_>) {
         let request = EstablishConnection::request(guid(1), guid(2), 0, false);
         let establish = match role % 2 {
             0 => request.response(guid(2), false),
@@ -143,7 +143,7 @@ impl Driver {
         self.drain();
     }
 
-    fn operate(&mut self, operation: u8, input: &mut Input<'_>) {
+    fn operate(&mut self, operation: u8, input: &mut FuzzInput<'_>) {
         match operation & 0x7F {
             0..14 => self.messages(operation & 1 != 0, usize::from(input.small() & 0x1F) + 1, None),
             14 | 15 => self.messages(operation & 1 != 0, usize::from(input.small()) + 1, None),
@@ -197,7 +197,7 @@ impl Driver {
 
     /// Builds a session header from the peer. It correctly acknowledges the last few messages, unless the input asks
     /// for a wrong one.
-    fn header(&mut self, input: &mut Input<'_>) -> SessionHeader {
+    fn header(&mut self, input: &mut FuzzInput<'_>) -> SessionHeader {
         let lies = input.small();
         let received = self.received.len();
         let recoverable = self.recoverable_received;
@@ -218,7 +218,7 @@ impl Driver {
 
     fn messages(&mut self, recoverable: bool, count: usize, header: Option<SessionHeader>) {
         for _ in 0..count {
-            if self.received.len() >= MOST_MESSAGES {
+            if self.received.len() >= MAX_MESSAGES {
                 return;
             }
             let mut bytes = self.packets.message(self.received.len() as u32, recoverable);
@@ -296,7 +296,7 @@ impl Driver {
     }
 
     fn send(&mut self, recoverable: bool) {
-        if self.sent.len() >= MOST_MESSAGES {
+        if self.sent.len() >= MAX_MESSAGES {
             return;
         }
         let room = self.session.window_left();
@@ -307,7 +307,7 @@ impl Driver {
         if sent {
             self.recoverable_sent += usize::from(recoverable);
             let recoverable = recoverable.then_some(self.recoverable_sent);
-            self.sent.push(Sent { recoverable, acknowledged: false });
+            self.sent.push(SentMessage { recoverable, acknowledged: false });
         }
     }
 
@@ -392,10 +392,10 @@ impl Driver {
     }
 
     fn check(&self) {
-        assert!(self.session.unsettled() <= MOST_UNACKNOWLEDGED);
-        assert!(self.session.window_left() <= usize::from(self.window.clamp(1, MOST_UNACKNOWLEDGED as u16)));
+        assert!(self.session.unsettled() <= MAX_UNACKNOWLEDGED);
+        assert!(self.session.window_left() <= usize::from(self.window.clamp(1, MAX_UNACKNOWLEDGED as u16)));
         assert_eq!(self.session.deadline().is_none(), self.session.is_closed());
-        assert!(self.sent.len() - self.acknowledged <= MOST_UNACKNOWLEDGED);
+        assert!(self.sent.len() - self.acknowledged <= MAX_UNACKNOWLEDGED);
     }
 }
 

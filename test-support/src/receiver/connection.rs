@@ -12,8 +12,8 @@ use mqbridge::mqqb::Moment;
 use mqbridge::mqqb::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
 use mqbridge::mqqb::wire::{FrameSplitter, MAX_PACKET_SIZE};
 
-use super::state::{SequenceKey, State};
-use super::{OrderAcks, POLL, guid};
+use super::state::{ReceiverState, SequenceKey};
+use super::{OrderAckMode, POLL, guid};
 
 /// MS-MQQB 3.1.3.2.
 const ORDER_ACK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -47,7 +47,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn serve(mut self, state: &Mutex<State>, is_on: &AtomicBool) {
+    pub(super) fn serve(mut self, state: &Mutex<ReceiverState>, is_on: &AtomicBool) {
         let (began, mut buffer) = (Instant::now(), vec![0; 1 << 17]);
         while is_on.load(Ordering::SeqCst) && !self.session.is_closed() && self.read(&mut buffer) {
             {
@@ -77,7 +77,7 @@ impl Connection {
         }
     }
 
-    fn receive(&mut self, state: &mut State, now: Moment) {
+    fn receive(&mut self, state: &mut ReceiverState, now: Moment) {
         let cutter = FrameSplitter::new(MAX_PACKET_SIZE);
         // A paused receiver still completes handshakes, so that it counts as reachable.
         while !(self.session.is_open() && state.is_paused()) {
@@ -106,11 +106,11 @@ impl Connection {
         }
     }
 
-    fn acknowledge(&mut self, state: &mut State, now: Moment) {
+    fn acknowledge(&mut self, state: &mut ReceiverState, now: Moment) {
         let is_due = self.order_ack_due.is_some_and(|due| match state.order_acks {
-            OrderAcks::AtOnce => true,
-            OrderAcks::Timer => due <= now,
-            OrderAcks::Withheld => false,
+            OrderAckMode::AtOnce => true,
+            OrderAckMode::Timer => due <= now,
+            OrderAckMode::Withheld => false,
         });
         if is_due {
             (self.order_ack_due, self.last_order_ack) = (None, now);

@@ -17,7 +17,7 @@ use mqbridge::mqqb::wire::Guid;
 use testkit::PortBlock;
 
 use self::connection::Connection;
-use self::state::State;
+use self::state::ReceiverState;
 
 pub const DESTINATION: &str = r"DIRECT=OS:win01\private$\in";
 /// How often idle threads check timers and settings.
@@ -29,7 +29,7 @@ fn guid() -> Guid {
 
 /// When order acknowledgments are sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum OrderAcks {
+pub enum OrderAckMode {
     /// After each read from the socket. Final acknowledgments precede them.
     #[default]
     AtOnce,
@@ -39,21 +39,21 @@ pub enum OrderAcks {
     Withheld,
 }
 
-pub struct Receiver {
-    state: Arc<Mutex<State>>,
+pub struct ReferenceReceiver {
+    state: Arc<Mutex<ReceiverState>>,
     running: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
     ports: PortBlock,
 }
 
-impl Receiver {
-    pub fn start(order_acks: OrderAcks) -> Self {
+impl ReferenceReceiver {
+    pub fn start(order_acks: OrderAckMode) -> Self {
         let mut receiver = Self { state: Arc::default(), running: None, ports: PortBlock::claim().unwrap() };
         receiver.state().order_acks = order_acks;
         receiver.switch_on();
         receiver
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub fn state(&self) -> MutexGuard<'_, ReceiverState> {
         self.state.lock().unwrap()
     }
 
@@ -76,7 +76,7 @@ impl Receiver {
         self.running = Some((switch, thread::spawn(move || listen(&listener, &state, &is_on))));
     }
 
-    /// Closes the port and all connections without acknowledging anything more. [`State`] survives.
+    /// Closes the port and all connections without acknowledging anything more. [`ReceiverState`] survives.
     pub fn switch_off(&mut self) {
         if let Some((is_on, listening)) = self.running.take() {
             is_on.store(false, Ordering::SeqCst);
@@ -85,13 +85,13 @@ impl Receiver {
     }
 }
 
-impl Drop for Receiver {
+impl Drop for ReferenceReceiver {
     fn drop(&mut self) {
         self.switch_off();
     }
 }
 
-fn listen(listener: &TcpListener, state: &Mutex<State>, is_on: &AtomicBool) {
+fn listen(listener: &TcpListener, state: &Mutex<ReceiverState>, is_on: &AtomicBool) {
     thread::scope(|scope| {
         while is_on.load(Ordering::SeqCst) {
             match listener.accept() {

@@ -10,7 +10,7 @@ use mqbridge::mqqb::wire::{
     TxSequenceId, UserHeader, UserMessage, WideText,
 };
 
-use super::{OrderAcks, guid};
+use super::{OrderAckMode, guid};
 
 /// Windows' default `RemoveDuplicateSize` (product note 25).
 const HISTORY_SIZE: usize = 10_000;
@@ -19,8 +19,8 @@ const HISTORY_SIZE: usize = 10_000;
 pub(super) type SequenceKey = (Guid, String);
 
 #[derive(Default)]
-pub struct State {
-    pub order_acks: OrderAcks,
+pub struct ReceiverState {
+    pub order_acks: OrderAckMode,
     /// Contrary to 3.1.5.8.6, a message of an earlier sequence gets no order acknowledgment.
     pub ignores_obsolete: bool,
     /// No packets are read while `highest` is at least this.
@@ -37,12 +37,12 @@ pub struct State {
     pub final_acks_sent: usize,
     /// Acknowledgments that wait for a session with a queue manager. The receiver opens no sessions.
     pub(super) outboxes: HashMap<Guid, VecDeque<Outgoing>>,
-    history: History,
+    history: DuplicateHistory,
     sequences: HashMap<SequenceKey, Sequence>,
     last_ordinal: u32,
 }
 
-impl State {
+impl ReceiverState {
     pub(super) fn is_paused(&self) -> bool {
         self.pause_at.is_some_and(|limit| self.highest >= limit)
     }
@@ -80,7 +80,7 @@ impl State {
         let order = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };
         let mut acks: Vec<_> =
             sequence.finals.drain(..).map(|body| (MessageClass::ACK_RECEIVE, body.encode())).collect();
-        let index = if self.order_acks == OrderAcks::AtOnce { acks.len() } else { 0 };
+        let index = if self.order_acks == OrderAckMode::AtOnce { acks.len() } else { 0 };
         acks.insert(index, (MessageClass::ORDER_ACK, order.encode()));
         for (class, body) in acks {
             self.last_ordinal += 1;
@@ -105,13 +105,13 @@ fn ack_packet(ordinal: u32, class: MessageClass, body: Bytes) -> Outgoing {
 
 /// `MessageIDHistoryTable` (3.1.5.8.1, 3.1.5.8.2). Neither the queue nor the content of a message counts.
 #[derive(Default)]
-struct History {
+struct DuplicateHistory {
     last_seen: HashMap<MessageId, u64>,
     by_age: BTreeMap<u64, MessageId>,
     clock: u64,
 }
 
-impl History {
+impl DuplicateHistory {
     /// Returns whether the id is new.
     fn insert(&mut self, id: MessageId) -> bool {
         self.clock += 1;

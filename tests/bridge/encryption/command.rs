@@ -6,8 +6,8 @@ use std::process::{Command, Output};
 use connector_api::{Body, Value};
 use test_support::vectors::key;
 
-use super::resealing::route;
-use super::setup::{ALL_KEYS, Setup};
+use super::fixture::{ALL_KEYS, Setup};
+use super::reencryption::route;
 
 fn send(setup: &Setup, more: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
@@ -25,7 +25,7 @@ fn pair(first: &Path, second: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_can_be_sent_signed_and_encrypted_by_hand() {
+async fn send_signs_and_encrypts_a_message() {
     let setup = Setup::start(&route(""), ALL_KEYS).await;
     let files = tempfile::tempdir().unwrap();
     let receiver = files.path().join("bridge01.pem");
@@ -46,7 +46,7 @@ async fn a_message_can_be_sent_signed_and_encrypted_by_hand() {
 
 /// The receiving route requires encryption, so a delivery proves that the message was encrypted.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_encrypted_by_hand_is_encrypted_on_its_way() {
+async fn send_encrypts_the_body_on_the_wire() {
     let strict = route("").replace("ignore_expiry", "ciphers = [\"rc4\"]\nprivacy = \"required\"\nignore_expiry");
     let setup = Setup::start(&strict, ALL_KEYS).await;
     let files = tempfile::tempdir().unwrap();
@@ -62,7 +62,7 @@ async fn what_is_encrypted_by_hand_is_encrypted_on_its_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_that_are_none_are_named() {
+async fn invalid_key_files_are_reported() {
     let setup = Setup::start(&route(""), ALL_KEYS).await;
     let private = vector("user-a-1024.pem");
     let other = pair(&private, &vector("user-b-1024-internal.der"));

@@ -8,7 +8,7 @@ use mqbridge::security::{BadJwe, DecryptedJwe, Jwe, Keyring, PrivateKey, PublicK
 use proptest::prelude::*;
 use test_support::vectors::{any_cipher, key, keyring};
 
-use super::setup::{ALL_KEYS, Setup, route_out};
+use super::fixture::{ALL_KEYS, Setup, route_out};
 use super::until;
 
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";
@@ -40,7 +40,7 @@ fn base64url(bytes: &[u8]) -> String {
 
 /// Covers the compact and JSON serializations, with and without a key identifier.
 #[test]
-fn what_another_library_has_made_opens() {
+fn a_jwe_from_another_library_is_decrypted() {
     let vectors: serde_json::Value = serde_json::from_str(&fixture("vectors.json")).unwrap();
     let ours = keyring();
     for vector in vectors["vectors"].as_array().unwrap() {
@@ -63,7 +63,7 @@ fn what_another_library_has_made_opens() {
 }
 
 #[test]
-fn what_is_for_the_bridge_and_stays_closed_says_why() {
+fn an_undecryptable_jwe_for_the_bridge_reports_the_reason() {
     let ours = keyring();
     let name = key("qm-local-2048").public().fingerprint().unwrap();
     let algorithm = |alg: &str, enc: &str| BadJwe::Algorithm(alg.to_owned(), enc.to_owned());
@@ -95,7 +95,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn nothing_that_calls_itself_a_jwe_panics(
+    fn malformed_jwes_never_panic(
         parts in prop::collection::vec("[A-Za-z0-9_-]{0,24}", 4),
         json in "[{}\\[\\]\":,a-z]{0,60}",
     ) {
@@ -127,7 +127,7 @@ fn vector(name: &str) -> IncomingMessage {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_private_message_from_linux_is_one_in_clear_to_its_route() {
+async fn a_jwe_for_the_bridge_is_decrypted_by_its_route() {
     let mut setup = Setup::start(&route_out(HERE, ""), ALL_KEYS).await;
     setup.machine.switch_on().await;
     let ours = key("qm-local-2048");
@@ -146,7 +146,7 @@ async fn a_private_message_from_linux_is_one_in_clear_to_its_route() {
 
 /// The JWE's inner content type determines the body type, as the AMQP content type does for a plaintext body.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_inner_content_type_is_the_body_s() {
+async fn the_inner_content_type_determines_the_body_type() {
     let route = route_out(HERE, "").replace("[security]", "carry_headers = true\n[security]");
     let mut setup = Setup::start(&route, ALL_KEYS).await;
     setup.machine.switch_on().await;
@@ -167,7 +167,7 @@ async fn the_inner_content_type_is_the_body_s() {
 
 /// The body is encrypted both in the broker and on the MSMQ session.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_private_message_is_encrypted_again_for_its_machine() {
+async fn a_jwe_is_reencrypted_for_the_destination_machine() {
     let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
     setup.system.put("out", sealed(SECRET, key("qm-local-2048").public()));
     setup.wait_for_stored(1).await;
@@ -180,7 +180,7 @@ async fn a_private_message_is_encrypted_again_for_its_machine() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_can_t_be_opened_is_refused_and_stops_nothing() {
+async fn an_undecryptable_jwe_is_refused_without_blocking_the_route() {
     let mut setup = Setup::start(&route_out(HERE, ""), ALL_KEYS).await;
     setup.machine.switch_on().await;
     let damaged = IncomingMessage {
@@ -195,7 +195,7 @@ async fn one_that_can_t_be_opened_is_refused_and_stops_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transparent_route_opens_nothing() {
+async fn a_transparent_route_does_not_decrypt_a_jwe() {
     let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
     setup.machine.switch_on().await;
     let message = sealed(SECRET, key("qm-local-2048").public());

@@ -2,10 +2,10 @@
 //! and the keys of the test vectors.
 
 mod command;
+mod fixture;
 mod jose;
 mod outgoing;
-mod passing;
-mod resealing;
-mod setup;
+mod reencryption;
+mod transparent;
 
 use test_support::wait::{eventually, pass, until};

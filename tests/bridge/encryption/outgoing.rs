@@ -8,11 +8,11 @@ use mqbridge::security::{
     SignatureVersion,
 };
 use test_support::flaky_directory::Outage;
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::thread_log;
 use test_support::vectors::{ANY_HASH, any_cipher, key, keyring};
 
-use super::setup::{ALL_KEYS, QUEUE, Setup, route_out};
+use super::fixture::{ALL_KEYS, QUEUE, Setup, route_out};
 use super::{eventually, pass, until};
 
 const SECRET: &str = "CANARY-91c4: nobody but the receiver reads this";
@@ -43,7 +43,7 @@ fn assert_signed_by_the_bridge(setup: &Setup, message: &UserMessage) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_receiver_alone_reads_what_is_encrypted_for_it_and_knows_who_sent_it() {
+async fn only_the_recipient_decrypts_the_body_and_the_signature_verifies() {
     for (cipher, provider, form) in [
         (Cipher::Aes256, Provider::Aes, "property"),
         (Cipher::Aes192, Provider::Aes, "wire"),
@@ -94,7 +94,7 @@ async fn signing_and_encrypting_are_independent() {
 
 /// The other machine would refuse the message, and it would be lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_signed_or_encrypted_for_one_machine_is_not_moved_to_another() {
+async fn signed_or_encrypted_messages_cannot_be_moved_to_another_machine() {
     for (security, why) in [("sign = true", "its signature covers"), ("encrypt = \"aes256\"", "it is encrypted")] {
         let mut setup = Setup::start(&route_out(HERE, security), ALL_KEYS).await;
         setup.put(SECRET);
@@ -120,7 +120,7 @@ async fn what_is_signed_or_encrypted_for_one_machine_is_not_moved_to_another() {
 
 /// Messages that were stored before the key change keep their old signature.
 #[tokio::test(flavor = "multi_thread")]
-async fn another_key_signs_from_the_moment_that_it_is_put_in() {
+async fn a_new_signing_key_takes_effect_immediately() {
     let mut setup = Setup::start(&route_out(HERE, "sign = true"), ALL_KEYS).await;
     setup.put(SECRET);
     setup.wait_for_stored(1).await;
@@ -141,7 +141,7 @@ async fn another_key_signs_from_the_moment_that_it_is_put_in() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_key_is_found_by_every_name_of_a_queue() {
-    let guid = Machine::new("win-a").guid;
+    let guid = FakeQueueManager::new("win-a").guid;
     for name in [HERE.to_owned(), format!("PRIVATE={guid}\\0000000a"), format!("PUBLIC={QUEUE}")] {
         let security = "sign = true\nencrypt = \"aes256\"";
         let mut setup = Setup::start(&route_out(&name, security), ALL_KEYS).await;
@@ -155,7 +155,7 @@ async fn the_key_is_found_by_every_name_of_a_queue() {
 
 /// RC2 and RC4 use the stronger of the two legacy providers that has a key; AES uses the AES provider.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_provider_follows_from_the_cipher_and_the_keys_that_there_are() {
+async fn the_provider_depends_on_the_cipher_and_the_available_keys() {
     for (keys, cipher, provider) in [
         ("key_files = { base = \"win-a.pem\" }", "rc2", Provider::Base),
         ("key_files = { base = \"win-a.pem\", enhanced = \"win-a.pem\" }", "rc4", Provider::Enhanced),
@@ -171,7 +171,7 @@ async fn the_provider_follows_from_the_cipher_and_the_keys_that_there_are() {
 
 /// A missing key is not the message's error, so the route reports it and waits.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_goes_in_clear_to_a_machine_without_the_key() {
+async fn no_plaintext_is_sent_when_the_machine_has_no_key() {
     const OLD_KEYS: &str = "key_files = { base = \"win-a.pem\", enhanced = \"win-a.pem\" }";
     const NO_MACHINE: &str = "the directory has no machine for";
     for (destination, keys, missing) in [
@@ -194,7 +194,7 @@ async fn nothing_goes_in_clear_to_a_machine_without_the_key() {
 }
 
 #[tokio::test]
-async fn a_route_goes_on_by_itself_once_the_key_is_there() {
+async fn a_route_resumes_when_the_key_becomes_available() {
     let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
     setup.machine.switch_on().await;
     for body in ["1", "2", "3"] {
@@ -214,7 +214,7 @@ async fn a_route_goes_on_by_itself_once_the_key_is_there() {
 
 /// RabbitMQ closes the channel when a delivery stays unacknowledged for 30 minutes.
 #[tokio::test]
-async fn what_has_waited_for_long_goes_back_until_the_key_is_there() {
+async fn deliveries_waiting_for_a_key_are_requeued_after_settle_after() {
     let route = route_out(HERE, "encrypt = \"aes256\"").replace("[to]", "settle_after = \"1s\"\n[to]");
     let mut setup = Setup::start(&route, "").await;
     setup.machine.switch_on().await;
@@ -238,7 +238,7 @@ async fn what_has_waited_for_long_goes_back_until_the_key_is_there() {
 
 /// The bridge counts the waiting time itself: the broker does not expire messages that it has already delivered.
 #[tokio::test(flavor = "multi_thread")]
-async fn waiting_for_a_key_takes_from_the_time_of_a_message() {
+async fn waiting_for_a_key_counts_against_the_time_limit() {
     let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
     setup.machine.switch_on().await;
     setup.put_with("1", |message| message.expiration = Some(100_000));
@@ -252,7 +252,7 @@ async fn waiting_for_a_key_takes_from_the_time_of_a_message() {
 
 /// When each message names its own destination, one missing key must not block messages for other machines.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reply_to_a_machine_without_a_key_is_refused_alone() {
+async fn a_reply_to_a_machine_without_a_key_is_refused_without_blocking_others() {
     let mut setup = Setup::start(&route_out("{reply_to}", "encrypt = \"aes256\""), ALL_KEYS).await;
     setup.machine.switch_on().await;
     setup.put_with(SECRET, |message| message.reply_to = Some(r"DIRECT=OS:nobody\private$\q".to_owned()));
@@ -265,7 +265,7 @@ async fn a_reply_to_a_machine_without_a_key_is_refused_alone() {
 
 /// A missing signing certificate is not the message's error either.
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_wait_while_there_is_nothing_to_sign_with() {
+async fn messages_wait_while_the_signing_certificate_is_missing() {
     for destination in [HERE, "{reply_to}"] {
         let mut setup = Setup::start(&route_out(destination, "sign = true"), ALL_KEYS).await;
         setup.machine.switch_on().await;
@@ -281,7 +281,7 @@ async fn messages_wait_while_there_is_nothing_to_sign_with() {
 
 /// The destination is a local queue under a name that can be recognized as local only at run time.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_route_that_leads_nowhere_waits_to_be_corrected() {
+async fn a_route_to_a_local_queue_waits_to_be_corrected() {
     let setup = Setup::start(&route_out(&format!("PRIVATE={}\\0000000a", Setup::own()), ""), "").await;
     setup.put("1");
     setup.wait_for_failure("is a queue of this machine").await;
@@ -290,7 +290,7 @@ async fn a_route_that_leads_nowhere_waits_to_be_corrected() {
 
 /// Failed directory lookups are retried, and message order is preserved.
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_wait_while_the_directory_can_t_be_asked() {
+async fn messages_wait_while_the_directory_is_unavailable() {
     let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
     setup.machine.switch_on().await;
     setup.put("1");
@@ -311,7 +311,7 @@ async fn messages_wait_while_the_directory_can_t_be_asked() {
 
 /// Stopping the bridge during the wait requeues the message in the broker.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bridge_that_stops_meanwhile_leaves_its_messages_where_they_were() {
+async fn a_stop_during_a_key_lookup_leaves_messages_in_the_broker() {
     let setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
     setup.directory.set(Outage::Down);
     setup.put(SECRET);

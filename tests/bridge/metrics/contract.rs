@@ -6,19 +6,19 @@ use std::path::Path;
 
 use mqbridge::bridge::RefusalCode;
 use serde_json::Value;
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::setup::{Setup, inward, route};
 
-use super::endpoint::{Metrics, Served};
+use super::endpoint::{HttpEndpoint, ScrapedMetrics};
 
 /// Returns the metrics of a newly started bridge with a directory and a route in each direction.
-async fn fresh() -> Metrics {
-    let machine = Machine::new("win01");
+async fn fresh() -> ScrapedMetrics {
+    let machine = FakeQueueManager::new("win01");
     let back = route(&machine.queue("replies"), "", "");
     let setup = Setup::new("", &[("in", inward("orders", "x", "")), ("back", back)]);
     setup.know(&[&machine]);
     let bridge = setup.start().await;
-    Served::of(&bridge).await.scrape().await
+    HttpEndpoint::of(&bridge).await.scrape().await
 }
 
 fn file(name: &str) -> String {
@@ -62,7 +62,7 @@ async fn every_metric_is_documented_with_its_type_and_labels_and_every_documente
 
 /// Metric names and labels are a stable interface.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_names_that_were_promised_are_there() {
+async fn released_metric_names_and_labels_are_stable() {
     let labels = fresh().await.labels();
     for promised in [
         "received_messages_total{route,kind}",
@@ -91,7 +91,7 @@ async fn the_names_that_were_promised_are_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_that_can_be_counted_is_there_as_zero() {
+async fn all_counters_are_exported_as_zero_at_startup() {
     let metrics = fresh().await;
     for RefusalCode { reason, class } in RefusalCode::ALL {
         for route in ["", "in"] {
@@ -168,7 +168,7 @@ fn metrics_in(expression: &str) -> Vec<(String, Vec<(String, String)>)> {
 }
 
 /// Labels with a fixed set of values, as opposed to values from the configuration.
-const OF_OURS: [&str; 7] = ["cause", "class", "direction", "kind", "reason", "result", "role"];
+const FIXED_VALUE_LABELS: [&str; 7] = ["cause", "class", "direction", "kind", "reason", "result", "role"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dashboard_and_alerts_use_metrics_and_labels_that_exist_and_the_dashboard_shows_all() {
@@ -192,7 +192,7 @@ async fn dashboard_and_alerts_use_metrics_and_labels_that_exist_and_the_dashboar
             let unknown = selected.iter().find(|(label, _)| !known.contains(label) && !own.contains(label));
             assert_eq!(unknown, None, "{expression}");
             // A misspelled value of a fixed label would silently select nothing.
-            for (label, value) in selected.iter().filter(|(label, _)| OF_OURS.contains(&label.as_str())) {
+            for (label, value) in selected.iter().filter(|(label, _)| FIXED_VALUE_LABELS.contains(&label.as_str())) {
                 for word in value.split('|') {
                     let sample = format!("{label}=\"{word}\"");
                     let mut series = metrics.series().filter(|series| series.starts_with(&format!("{family}{{")));
@@ -209,7 +209,7 @@ async fn dashboard_and_alerts_use_metrics_and_labels_that_exist_and_the_dashboar
 }
 
 #[test]
-fn every_alert_says_what_it_means_and_what_to_do_and_is_tested_both_ways() {
+fn every_alert_has_a_description_a_remedy_and_tests() {
     let text = file("config/prometheus/alerts.yml");
     let alerts: Vec<_> = text.split("      - alert: ").skip(1).collect();
     let documented: Vec<_> = table("| Alert |").into_iter().map(|cells| cells[1].clone()).collect();

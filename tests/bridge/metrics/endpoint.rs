@@ -15,19 +15,19 @@ use tokio::time::timeout;
 
 use super::TIMEOUT;
 
-pub(crate) struct Served {
+pub(crate) struct HttpEndpoint {
     pub(crate) address: SocketAddr,
     _running: StopSwitch,
 }
 
 /// A parsed `/metrics` response.
-pub(crate) struct Metrics {
+pub(crate) struct ScrapedMetrics {
     pub(crate) text: String,
     /// Sample values, keyed by series name with labels.
     samples: BTreeMap<String, f64>,
 }
 
-impl Served {
+impl HttpEndpoint {
     pub(crate) async fn of(bridge: &RunningBridge) -> Self {
         Self::with_page(bridge, None).await
     }
@@ -50,15 +50,15 @@ impl Served {
         (head.to_owned(), body.to_owned())
     }
 
-    pub(crate) async fn scrape(&self) -> Metrics {
+    pub(crate) async fn scrape(&self) -> ScrapedMetrics {
         let (head, text) = self.ask("/metrics").await;
         assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
         assert!(head.contains("content-type: text/plain; version=0.0.4"), "{head}");
-        Metrics::read(text)
+        ScrapedMetrics::read(text)
     }
 
     /// Scrapes until each series has its expected value.
-    pub(crate) async fn wait_for(&self, wanted: &[(&str, f64)]) -> Metrics {
+    pub(crate) async fn wait_for(&self, wanted: &[(&str, f64)]) -> ScrapedMetrics {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let metrics = self.scrape().await;
@@ -73,7 +73,7 @@ impl Served {
     }
 }
 
-impl Metrics {
+impl ScrapedMetrics {
     pub(crate) fn read(text: String) -> Self {
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         let sample = |line: &str| {

@@ -4,9 +4,9 @@
 
 mod contract;
 mod endpoint;
-mod moving;
 mod prometheus;
 mod stalls;
 mod traffic;
+mod updates;
 
 use test_support::wait::{TIMEOUT, eventually};

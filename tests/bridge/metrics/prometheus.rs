@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use connector_api::Address;
-use connector_api::memory::Treatment;
+use connector_api::memory::PublishResponse;
 use serde_json::Value;
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
-use test_support::transactional_sender::Sender;
+use test_support::transactional_sender::TransactionalSender;
 use testkit::{PrivatePrometheus, require};
 
 use super::contract::expressions_of_dashboard;
-use super::endpoint::Served;
+use super::endpoint::HttpEndpoint;
 use super::traffic::{express, message, send};
 
 /// Returns whether Prometheus is installed, and records a skip if it is not.
@@ -30,8 +30,8 @@ fn promtool(directory: &Path, arguments: &[&str], input: Option<&Path>) -> Strin
 }
 
 /// Starts a bridge with routes in both directions and generates varied traffic.
-async fn busy() -> (Setup, RunningBridge, Served, Sender) {
-    let mut machine = Machine::new("win01");
+async fn busy() -> (Setup, RunningBridge, HttpEndpoint, TransactionalSender) {
+    let mut machine = FakeQueueManager::new("win01");
     let routes = [
         ("in", inward("orders", "x", "")),
         ("payments", inward("payments", "x", "transactional = true")),
@@ -40,16 +40,16 @@ async fn busy() -> (Setup, RunningBridge, Served, Sender) {
     let setup = Setup::new("", &routes);
     setup.know(&[&machine]);
     let bridge = setup.start().await;
-    let served = Served::of(&bridge).await;
+    let served = HttpEndpoint::of(&bridge).await;
     machine.switch_on().await;
     send(bridge.address, &[express("orders", 1), message("orders", 2), message("nowhere", 3), message("payments", 4)])
         .await;
-    let mut sender = Sender::new("win09", r"OS:bridge01\private$\payments");
+    let mut sender = TransactionalSender::new("win09", r"OS:bridge01\private$\payments");
     sender.connect(bridge.address).await;
     sender.send_numbers(1..=2).await;
     setup.system.put("out", incoming("one"));
     machine.wait_for(1).await;
-    setup.system.treat(Address { exchange: "x".to_owned(), routing_key: "x".to_owned() }, Treatment::Refuse);
+    setup.system.treat(Address { exchange: "x".to_owned(), routing_key: "x".to_owned() }, PublishResponse::Refuse);
     send(bridge.address, &[message("orders", 5)]).await;
     served
         .wait_for(&[
@@ -103,7 +103,7 @@ fn firing(prometheus: &PrivatePrometheus) -> Vec<String> {
 
 /// Uses the shipped alert rules with shortened waiting times.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_real_server_reads_the_bridge_and_sounds_the_alarm_when_the_broker_goes_away() {
+async fn prometheus_scrapes_the_bridge_and_alerts_on_a_broker_outage() {
     if !is_there() {
         return;
     }

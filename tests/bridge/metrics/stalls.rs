@@ -21,12 +21,12 @@ use mqbridge::net::{Clock, StopSwitch};
 use mqbridge::telemetry::log::{self, Record, Sink};
 use serde_json::{Value, json};
 use test_support::bridge::{send_as, settings};
-use test_support::machine::Machine;
-use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
+use test_support::machine::FakeQueueManager;
+use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 use test_support::wait::{TIMEOUT, pass, until};
 
-use super::endpoint::Served;
+use super::endpoint::HttpEndpoint;
 use super::traffic::{message, send};
 
 const TRANSACTIONAL: &str = "delivery = \"transactional\"";
@@ -34,16 +34,16 @@ const TRANSACTIONAL: &str = "delivery = \"transactional\"";
 const SAMPLE: Duration = Duration::from_secs(2);
 
 /// A bridge with its control socket and its status page.
-struct Observed {
+struct MonitoredBridge {
     setup: Setup,
     bridge: RunningBridge,
-    served: Served,
+    served: HttpEndpoint,
     _socket: StopSwitch,
 }
 
-struct NoLog;
+struct NullLogSink;
 
-impl Sink for NoLog {
+impl Sink for NullLogSink {
     fn put(&self, _: Record) -> bool {
         true
     }
@@ -51,17 +51,17 @@ impl Sink for NoLog {
     fn flush(&self, _: Duration) {}
 }
 
-impl Observed {
+impl MonitoredBridge {
     async fn start(setup: Setup) -> Self {
         let bridge = setup.start().await;
         let (view, config) = (bridge.bridge.view(), settings(setup.path()).0);
         std::fs::create_dir_all(&config.queue_manager.state_dir).unwrap();
-        let (_, log) = log::layer(&config.log, &[], NoLog, Timestamp::now);
+        let (_, log) = log::layer(&config.log, &[], NullLogSink, Timestamp::now);
         let desk = ControlHandler::new(Arc::clone(&view), tokio::sync::mpsc::channel(1).0, log);
         let (switch, stop) = StopSwitch::new();
         tokio::spawn(ControlSocket::bind(&config.admin.socket).unwrap().run(desk, stop));
         let options = PageOptions { disclosure: Disclosure::Nothing, hosts: Hosts::new(config.queue_manager, vec![]) };
-        let served = Served::with_page(&bridge, Some(Arc::new(Page::new(view, Clock::start(), options)))).await;
+        let served = HttpEndpoint::with_page(&bridge, Some(Arc::new(Page::new(view, Clock::start(), options)))).await;
         until("it is ready", || bridge.report().ready).await;
         Self { setup, bridge, served, _socket: switch }
     }
@@ -110,10 +110,10 @@ impl Observed {
 
 #[tokio::test]
 async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
-    let mut receiver = Receiver::start(OrderAcks::Withheld);
+    let mut receiver = ReferenceReceiver::start(OrderAckMode::Withheld);
     let setup = Setup::new("", &[("back", route(DESTINATION, "", TRANSACTIONAL))]);
     std::fs::write(setup.path().join("directory.toml"), receiver.directory()).unwrap();
-    let observed = Observed::start(setup).await;
+    let observed = MonitoredBridge::start(setup).await;
     for number in 1..=3_u32 {
         let body = Bytes::copy_from_slice(&number.to_be_bytes());
         observed.setup.system.put("out", IncomingMessage::new(incoming("").address, body));
@@ -139,7 +139,7 @@ async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
 
     // A new session makes the bridge resend everything immediately.
     receiver.switch_off();
-    receiver.state().order_acks = OrderAcks::AtOnce;
+    receiver.state().order_acks = OrderAckMode::AtOnce;
     receiver.switch_on();
     pass(Duration::from_mins(6)).await;
     observed.wait_for_queue("all have left", |queue| queue.queue_messages == 0 && queue.state != "failing").await;
@@ -151,11 +151,11 @@ async fn a_healthy_session_without_order_acknowledgments_is_a_stall() {
 
 #[tokio::test]
 async fn an_unreachable_machine_is_a_stall_although_its_messages_expire() {
-    let machine = Machine::new("win01");
+    let machine = FakeQueueManager::new("win01");
     let destination = machine.queue("q");
     let setup = Setup::new("", &[("back", route(&destination, "", ""))]);
     setup.know(&[&machine]);
-    let observed = Observed::start(setup).await;
+    let observed = MonitoredBridge::start(setup).await;
     observed.setup.system.put("out", IncomingMessage { expiration: Some(3_600_000), ..incoming("expires") });
     observed.setup.system.put("out", incoming("stays"));
     observed.wait_for_queue("both wait", |queue| queue.queue_messages == 2).await;
@@ -175,10 +175,10 @@ async fn an_unreachable_machine_is_a_stall_although_its_messages_expire() {
 
 #[tokio::test]
 async fn destinations_that_senders_name_share_one_series() {
-    let machine = Machine::new("win01");
+    let machine = FakeQueueManager::new("win01");
     let setup = Setup::new("", &[("in", inward("orders", "x", ""))]);
     setup.know(&[&machine]);
-    let observed = Observed::start(setup).await;
+    let observed = MonitoredBridge::start(setup).await;
     let messages = [1, 2].map(|ordinal| {
         let mut message = message("orders", ordinal);
         let admin: FormatName = machine.queue(&format!("admin{ordinal}")).parse().unwrap();
@@ -201,13 +201,13 @@ async fn destinations_that_senders_name_share_one_series() {
 }
 
 #[tokio::test]
-async fn a_queue_that_moves_is_no_stall_nor_is_waiting_for_final_acknowledgments() {
-    let mut machine = Machine::new("win01");
+async fn neither_a_slow_queue_nor_pending_final_acknowledgments_are_a_stall() {
+    let mut machine = FakeQueueManager::new("win01");
     machine.switch_on().await;
     let destination = machine.queue("q");
     let setup = Setup::new("", &[("back", route(&destination, "", TRANSACTIONAL))]);
     setup.know(&[&machine]);
-    let observed = Observed::start(setup).await;
+    let observed = MonitoredBridge::start(setup).await;
     for number in 0..8 {
         observed.setup.system.put("out", incoming(&number.to_string()));
     }

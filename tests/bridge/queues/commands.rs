@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use test_support::process::{self, NO_BROKER, Setup, mqbridge, route, until};
 
-struct Bridge {
+struct QueueCommandFixture {
     process: process::BridgeProcess,
     setup: Setup,
 }
 
-impl Bridge {
+impl QueueCommandFixture {
     fn start() -> Self {
         let setup = Setup::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
         let bridge = Self { process: setup.start(), setup };
@@ -61,8 +61,8 @@ const ORDERS: &str = r"private$\orders";
 const LATER: &str = r"private$\orders;later";
 
 #[test]
-fn an_operator_sees_moves_exports_purges_and_imports() {
-    let bridge = Bridge::start();
+fn queue_commands_list_move_export_purge_and_import() {
+    let bridge = QueueCommandFixture::start();
     bridge.send("300", "order");
     bridge.send("2", "invoice");
     let queues = bridge.json(&["queue", "list", "--json"]);
@@ -151,8 +151,8 @@ fn records(file: &Path) -> Vec<String> {
 }
 
 #[test]
-fn what_is_wrong_is_said_in_a_sentence() {
-    let bridge = Bridge::start();
+fn invalid_queue_commands_print_a_clear_error() {
+    let bridge = QueueCommandFixture::start();
     for (arguments, code, part) in [
         (
             &["queue", "peek", r"private$\ordres"][..],

@@ -3,7 +3,7 @@
 use connector_api::Address;
 use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::orders_route::{ORDERS, arrived, asking, classes, marked, message, orders, send, treat};
 use test_support::setup::Setup;
 
@@ -17,9 +17,9 @@ fn lasting(seconds: u32, mut message: UserMessage) -> UserMessage {
 }
 
 #[tokio::test]
-async fn a_waiting_message_expires_and_its_sender_is_told() {
+async fn a_waiting_message_expires_and_its_sender_is_notified() {
     for trouble in ["down", "blocked", "full", "restart"] {
-        let mut machine = Machine::new("admin");
+        let mut machine = FakeQueueManager::new("admin");
         machine.switch_on().await;
         let setup = Setup::new("", &[orders("", "")]);
         setup.know(&[&machine]);
@@ -49,7 +49,7 @@ async fn a_waiting_message_expires_and_its_sender_is_told() {
 }
 
 #[tokio::test]
-async fn a_backlog_of_several_batches_expires_by_the_steady_clock() {
+async fn a_backlog_of_several_batches_expires_by_the_monotonic_clock() {
     let setup = Setup::new("", &[orders("", "")]);
     setup.system.disconnect("down");
     let running = setup.start().await;

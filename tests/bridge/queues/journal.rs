@@ -9,7 +9,7 @@ use super::{eventually, until};
 const JOURNAL: &str = r"private$\orders;journal";
 
 #[tokio::test]
-async fn what_the_broker_has_confirmed_is_kept_and_can_be_replayed() {
+async fn confirmed_messages_are_journaled_and_can_be_replayed() {
     let setup = Setup::new("", &[orders("journal = true", "")]);
     treat(&setup, PublishResponse::Nack);
     let running = setup.start().await;
@@ -34,7 +34,7 @@ async fn what_the_broker_has_confirmed_is_kept_and_can_be_replayed() {
 }
 
 #[tokio::test]
-async fn a_full_journal_keeps_no_more_and_holds_nothing_up() {
+async fn a_full_journal_skips_copies_without_blocking_the_route() {
     let setup = Setup::new("", &[orders("journal = true\njournal_quota = \"1 MiB\"", "")]);
     let running = setup.start().await;
     let large = |ordinal| {

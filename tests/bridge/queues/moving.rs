@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use connector_api::memory::PublishResponse;
 use mqbridge::bridge::{MoveRequest, QueueError};
 use mqbridge::mqqb::wire::{Frame, UserMessage};
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::orders_route::{FAILED, ORDERS, arrived, between, marked, message, orders, route, send, to, treat};
 use test_support::setup::{Setup, incoming};
 
@@ -17,7 +17,7 @@ const LATER: &str = r"private$\orders;later";
 
 /// An operator repeatedly moves messages while the forwarder has hundreds in flight.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_moved_while_it_is_forwarded_is_neither_lost_nor_doubled() {
+async fn moving_during_forwarding_neither_loses_nor_duplicates_messages() {
     let setup = Setup::new("", &[orders("", "max_in_flight = 100")]);
     setup.system.confirm_after(Duration::from_millis(5));
     let running = setup.start().await;
@@ -63,7 +63,7 @@ async fn what_is_moved_while_it_is_forwarded_is_neither_lost_nor_doubled() {
 }
 
 #[tokio::test]
-async fn what_was_published_without_a_confirm_is_marked_after_it_was_moved_away_and_back() {
+async fn an_unconfirmed_message_is_marked_redelivered_after_being_moved_and_back() {
     let setup = Setup::new("", &[orders("", "max_in_flight = 2")]);
     setup.system.confirm_after(Duration::from_secs(60));
     let running = setup.start().await;
@@ -81,7 +81,7 @@ async fn what_was_published_without_a_confirm_is_marked_after_it_was_moved_away_
 
 /// A replay terminates even if its messages fail again and return to the source queue.
 #[tokio::test]
-async fn a_move_takes_what_was_there_when_it_began() {
+async fn a_move_covers_only_the_messages_present_at_its_start() {
     let setup = Setup::new("", &[orders("", "")]);
     treat(&setup, PublishResponse::Refuse);
     let running = setup.start().await;
@@ -148,7 +148,7 @@ async fn a_stop_ends_a_slow_move_and_loses_nothing() {
 
 /// Protects an operator from replaying dead letters into the wrong route by mistake.
 #[tokio::test]
-async fn dead_letters_go_back_only_to_where_they_came_from_unless_that_is_asked_for() {
+async fn dead_letters_return_only_to_their_original_queue_unless_overridden() {
     let rest = "[on_failure]\nrefused = \"dead-letter\"";
     let setup = Setup::new("", &[orders("", rest), route("invoices", "", rest)]);
     treat(&setup, PublishResponse::Refuse);
@@ -173,7 +173,7 @@ async fn dead_letters_go_back_only_to_where_they_came_from_unless_that_is_asked_
 
 /// The broker may still accept an unconfirmed message, so it must not be moved.
 #[tokio::test]
-async fn what_a_broker_has_and_does_not_answer_stays_and_the_command_says_why() {
+async fn unconfirmed_messages_are_not_moved_and_the_command_reports_why() {
     let setup = Setup::new("", &[orders("", "")]);
     setup.system.confirm_after(Duration::from_secs(60));
     let running = setup.start().await;
@@ -191,7 +191,7 @@ async fn what_a_broker_has_and_does_not_answer_stays_and_the_command_says_why() 
 }
 
 #[tokio::test]
-async fn what_is_imported_as_a_dead_letter_can_be_replayed() {
+async fn imported_dead_letters_can_be_replayed() {
     let setup = Setup::new("", &[orders("", "")]);
     setup.system.disconnect("away");
     let running = setup.start().await;
@@ -209,7 +209,7 @@ async fn what_is_imported_as_a_dead_letter_can_be_replayed() {
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused_with_a_sentence() {
+async fn invalid_moves_are_refused_with_a_clear_error() {
     let setup = Setup::new(
         "",
         &[orders("", ""), ("back", test_support::setup::route(r"DIRECT=OS:gone.invalid\private$\q", "", ""))],
@@ -253,8 +253,8 @@ async fn what_makes_no_sense_is_refused_with_a_sentence() {
 }
 
 #[tokio::test]
-async fn what_waits_for_a_machine_goes_to_it_by_another_address_or_becomes_a_dead_letter_and_comes_back() {
-    let mut machine = Machine::new("win01");
+async fn outgoing_messages_can_be_redirected_dead_lettered_and_replayed() {
+    let mut machine = FakeQueueManager::new("win01");
     let gone = r"DIRECT=OS:gone.invalid\private$\q";
     let setup = Setup::new("", &[("back", test_support::setup::route(gone, "", ""))]);
     setup.know(&[&machine]);
@@ -283,9 +283,9 @@ async fn what_waits_for_a_machine_goes_to_it_by_another_address_or_becomes_a_dea
 
 /// An operator repeatedly moves messages while the outgoing queue's sender has some in flight.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_moved_while_it_is_sent_to_a_machine_is_neither_lost_nor_doubled() {
+async fn moving_during_sending_neither_loses_nor_duplicates_messages() {
     const DEAD: &str = r"system$;deadletter";
-    let mut machine = Machine::new("win01");
+    let mut machine = FakeQueueManager::new("win01");
     machine.switch_on().await;
     let setup = Setup::new("", &[("back", test_support::setup::route(&machine.queue("q"), "", ""))]);
     setup.know(&[&machine]);

@@ -5,12 +5,12 @@ use std::time::Duration;
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
 use mqbridge::mqqb::wire::{MessageClass, WideText};
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::orders_route::{
     FAILED, ORDERS, address, arrived, asking, classes, message, orders, ordinal, send, treat,
 };
 use test_support::setup::Setup;
-use test_support::transactional_sender::Sender;
+use test_support::transactional_sender::TransactionalSender;
 
 use super::until;
 
@@ -36,12 +36,12 @@ fn taken(setup: &Setup, name: &str) -> Vec<u32> {
 }
 
 #[tokio::test]
-async fn a_message_refused_in_the_middle_of_a_full_head_goes_to_the_exchange_and_the_others_go_on() {
+async fn a_message_refused_within_a_full_window_goes_to_the_exchange_and_the_others_continue() {
     for setting in SETTINGS {
         let setup = setup(setting, "transactional = true", "", "{label}");
         setup.system.confirm_after(Duration::from_millis(5));
         let running = setup.start().await;
-        let mut sender = Sender::new("win01", r"OS:bridge01\private$\orders");
+        let mut sender = TransactionalSender::new("win01", r"OS:bridge01\private$\orders");
         sender.connect(running.address).await;
         let mut messages: Vec<_> = (1..=64).map(|number| sender.message(number - 1, number)).collect();
         messages[31].properties.label = Some(WideText::from_text("bad"));
@@ -63,9 +63,9 @@ async fn a_message_refused_in_the_middle_of_a_full_head_goes_to_the_exchange_and
 }
 
 #[tokio::test]
-async fn a_passing_failure_of_the_exchange_is_retried_and_the_sender_is_told_afterwards() {
+async fn a_transient_exchange_failure_is_retried_before_the_sender_is_notified() {
     for (setting, from) in [("stored", "journal = true"), ("safe", ""), ("confirmed", "")] {
-        let mut machine = Machine::new("admin");
+        let mut machine = FakeQueueManager::new("admin");
         machine.switch_on().await;
         let setup = setup(setting, from, "", "x");
         setup.know(&[&machine]);
@@ -89,7 +89,7 @@ async fn a_passing_failure_of_the_exchange_is_retried_and_the_sender_is_told_aft
 }
 
 #[tokio::test]
-async fn what_the_exchange_does_not_take_either_is_kept_on_disk_with_both_reasons() {
+async fn a_message_the_exchange_also_refuses_is_stored_with_both_reasons() {
     for (setting, treatment) in
         SETTINGS.into_iter().zip([PublishResponse::Refuse, PublishResponse::Unroutable, PublishResponse::Refuse])
     {
@@ -120,7 +120,7 @@ async fn unroutable_messages_in_a_row_share_their_round_trips() {
 }
 
 #[tokio::test]
-async fn only_with_confirmed_dead_letters_go_to_the_exchange() {
+async fn dead_letters_go_to_the_exchange_only_in_confirmed_mode() {
     for (setting, expected) in [("safe", (vec![], 1)), ("confirmed", (vec![1], 0))] {
         let setup = setup(setting, "", "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"", "x");
         let running = setup.start().await;

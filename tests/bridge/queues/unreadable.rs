@@ -6,7 +6,7 @@ use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
 use mqbridge::net::{PeerLocation, SendRequest, SessionHandle};
 use test_support::orders_route::{ORDERS, arrived, message, orders};
 use test_support::setup::{RunningBridge, Setup};
-use test_support::transactional_sender::Sender;
+use test_support::transactional_sender::TransactionalSender;
 use tokio::sync::mpsc;
 
 use super::until;
@@ -24,7 +24,7 @@ fn spoilt(message: &UserMessage) -> Bytes {
 }
 
 /// Sends packets on a new session until all are acknowledged or it closes. Returns the number acknowledged.
-async fn offer(sender: &Sender, running: &RunningBridge, packets: &[Bytes]) -> usize {
+async fn offer(sender: &TransactionalSender, running: &RunningBridge, packets: &[Bytes]) -> usize {
     let (lanes, _switch) = sender.machine.call(running.address).await;
     let located = PeerLocation { addresses: vec![running.address], server: Guid::NULL };
     let lane: SessionHandle = lanes.open("bridge", Guid::NULL, || std::future::ready(Ok(located))).await.unwrap();
@@ -44,10 +44,10 @@ async fn offer(sender: &Sender, running: &RunningBridge, packets: &[Bytes]) -> u
 }
 
 #[tokio::test]
-async fn at_its_third_coming_an_unreadable_packet_is_kept_and_what_is_behind_it_goes_on() {
+async fn an_unreadable_packet_is_set_aside_on_its_third_arrival_and_later_ones_proceed() {
     let setup = Setup::new("", &[orders("", "")]);
     let running = setup.start().await;
-    let (sender, other) = (Sender::new("win01", ""), Sender::new("win02", ""));
+    let (sender, other) = (TransactionalSender::new("win01", ""), TransactionalSender::new("win02", ""));
     let packet = spoilt(&message(7));
     let packets = [message(1).to_packet().unwrap(), packet.clone(), message(2).to_packet().unwrap()];
     assert!(offer(&sender, &running, &packets).await < 2, "the session ends with it");
@@ -87,7 +87,7 @@ async fn an_operator_moves_imports_and_purges_unreadable_packets() {
     let setup = Setup::new("", &[orders("", "")]);
     let running = setup.start().await;
     assert!(running.peek(UNREADABLE).is_empty(), "it is there before it is needed");
-    let sender = Sender::new("win01", "");
+    let sender = TransactionalSender::new("win01", "");
     let packet = spoilt(&message(7));
     for _ in 0..3 {
         offer(&sender, &running, std::slice::from_ref(&packet)).await;
@@ -104,10 +104,10 @@ async fn an_operator_moves_imports_and_purges_unreadable_packets() {
 }
 
 #[tokio::test]
-async fn the_sequence_of_an_unreadable_message_moves_on_and_nothing_final_is_said_of_it() {
+async fn an_unreadable_message_advances_its_sequence_without_a_final_acknowledgment() {
     let setup = Setup::new("", &[orders("transactional = true", "")]);
     let running = setup.start().await;
-    let sender = Sender::new("win01", r"OS:bridge01\private$\orders");
+    let sender = TransactionalSender::new("win01", r"OS:bridge01\private$\orders");
     let mut packets: Vec<_> = (1..=3).map(|number| sender.message(number - 1, number).to_packet().unwrap()).collect();
     packets[1] = spoilt(&sender.message(1, 2));
     let mut acknowledged = [0; 3];
@@ -125,10 +125,10 @@ async fn the_sequence_of_an_unreadable_message_moves_on_and_nothing_final_is_sai
 }
 
 #[tokio::test]
-async fn without_room_for_it_an_unreadable_packet_stays_with_its_sender() {
+async fn an_unreadable_packet_stays_with_its_sender_when_there_is_no_space() {
     let setup = Setup::new("[store]\ndead_letter_quota = \"1 MiB\"", &[orders("", "")]);
     let running = setup.start().await;
-    let sender = Sender::new("win01", "");
+    let sender = TransactionalSender::new("win01", "");
     let large = |ordinal| {
         let mut message = message(ordinal);
         message.properties.set_body(vec![ordinal as u8; 700 << 10].into(), 0);
@@ -148,13 +148,13 @@ async fn without_room_for_it_an_unreadable_packet_stays_with_its_sender() {
 
 /// A peer that claims another machine's GUID must not make the bridge skip that machine's messages.
 #[tokio::test]
-async fn a_strangers_unreadable_packet_does_not_end_the_sequence_of_another_machine() {
+async fn an_impostors_unreadable_packet_does_not_affect_another_machines_sequence() {
     let setup = Setup::new("", &[orders("transactional = true", "")]);
     let running = setup.start().await;
-    let mut sender = Sender::new("win01", r"OS:bridge01\private$\orders");
+    let mut sender = TransactionalSender::new("win01", r"OS:bridge01\private$\orders");
     sender.connect(running.address).await;
     sender.send_numbers(1..=2).await;
-    let stranger = Sender::new("win02", "");
+    let stranger = TransactionalSender::new("win02", "");
     let mut forged = sender.message(0, 1);
     if let DeliveryMode::Transactional(header) = &mut forged.delivery {
         header.sequence_id.timestamp += 1000;

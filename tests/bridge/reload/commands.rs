@@ -43,7 +43,7 @@ pub(crate) fn count(bridge: &BridgeProcess, event: &str) -> usize {
 
 /// `check` reports connector-specific configuration errors just as `run` does.
 #[test]
-fn what_a_connector_refuses_is_a_fault_of_the_configuration() {
+fn settings_rejected_by_a_connector_are_configuration_errors() {
     let setup = setup("");
     replace(&setup, "127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4095");
     for command in ["check", "run"] {
@@ -88,7 +88,7 @@ fn the_smallest_frame_size_starts_with_a_warning() {
 
 /// The routes directory can be missing while it is being replaced, or while its volume is unmounted.
 #[test]
-fn a_directory_of_routes_that_is_away_removes_none() {
+fn a_missing_routes_directory_removes_no_route() {
     let setup = setup("");
     let bridge = setup.start();
     let (routes, away) = (setup.path().join("routes"), setup.path().join("away"));
@@ -109,7 +109,7 @@ fn a_directory_of_routes_that_is_away_removes_none() {
 }
 
 #[test]
-fn it_says_what_has_changed() {
+fn reload_reports_the_changes() {
     let setup = setup("");
     let bridge = setup.start();
     let (code, out, err) = reload(&setup, &[]);
@@ -150,7 +150,7 @@ fn it_says_what_has_changed() {
 
 /// All errors are reported together and nothing is applied, not even valid routes, keys or the log level.
 #[test]
-fn a_faulty_configuration_changes_nothing_and_all_is_said() {
+fn an_invalid_configuration_changes_nothing_and_all_errors_are_reported() {
     let setup = setup("[keys]\nformer_key_files = [\"former.pem\"]\n[directory]\nkind = \"file\"");
     fs::write(setup.path().join("directory.toml"), "").unwrap();
     let former = setup.path().join("former.pem");
@@ -209,7 +209,7 @@ fn a_faulty_configuration_changes_nothing_and_all_is_said() {
 }
 
 #[test]
-fn what_came_of_it_is_counted_for_the_metrics() {
+fn reload_results_are_counted_in_the_metrics() {
     let setup = setup("[http]\nlisten=\"127.0.0.1:0\"");
     let bridge = setup.start();
     let listening = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
@@ -236,7 +236,7 @@ fn what_came_of_it_is_counted_for_the_metrics() {
 }
 
 #[test]
-fn a_main_file_that_is_no_toml_says_so_without_the_bridge() {
+fn invalid_toml_in_the_main_file_is_reported_by_the_command_itself() {
     let setup = setup("");
     let bridge = setup.start();
     let text = fs::read_to_string(setup.config()).unwrap();
@@ -255,7 +255,7 @@ fn a_main_file_that_is_no_toml_says_so_without_the_bridge() {
 }
 
 #[test]
-fn the_log_shows_more_until_the_next_reload() {
+fn a_log_level_override_lasts_until_the_next_reload() {
     let setup = setup("");
     let mut bridge = setup.start();
     // Wait for the one-time broker warning, so that it does not appear later when the log must be empty.

@@ -19,7 +19,7 @@ use test_support::sender::{deliver, message, message_to};
 use super::commands::{count, reload, replace, setup, write};
 
 #[test]
-fn each_change_has_its_line() {
+fn each_change_is_logged() {
     let setup = setup("");
     let bridge = setup.start();
     deliver(bridge.address, &[message("orders", 1), message("steady", 1)]);
@@ -51,7 +51,7 @@ fn each_change_has_its_line() {
 
 /// One reload serves all requests made before it began, and the last reload sees the last change.
 #[test]
-fn many_signals_are_few_readings_and_the_last_change_counts() {
+fn reload_signals_are_coalesced_and_the_last_change_is_applied() {
     let setup = setup("");
     let bridge = setup.start();
     let hang_up = || kill_process(Pid::from_raw(bridge.pid().cast_signed()).unwrap(), Signal::HUP).unwrap();
@@ -144,7 +144,7 @@ fn a_file_that_a_connector_names_counts_as_part_of_it() {
 
 /// Trusted certificates count as part of the route or connector that references them.
 #[test]
-fn certificates_that_are_others_now_count_as_changes_of_what_names_them() {
+fn changed_certificates_count_as_changes_of_their_route_or_connector() {
     let authorities = Pki::new();
     authorities.issue("old", &AUTHORITY, None);
     authorities.issue("new", &CertificateRequest { subject: "another root", key: "qm-local-4096", ..AUTHORITY }, None);
@@ -186,7 +186,7 @@ fn from(sid: [u8; 4], ordinal: u32) -> UserMessage {
 
 /// A queue's access list in the directory takes effect on reload, even if the route is unchanged.
 #[test]
-fn who_may_send_by_the_directory_is_read_anew() {
+fn directory_access_lists_are_reloaded() {
     let setup = setup("[directory]\nkind = \"file\"");
     let directory = |setup: &Setup, access: &str| {
         let path: &Path = setup.path();

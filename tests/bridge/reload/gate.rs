@@ -12,7 +12,7 @@ use tokio::sync::{Barrier, watch};
 
 /// What all connectors of a setup share.
 #[derive(Debug)]
-pub(crate) struct Gate {
+pub(crate) struct ConnectorGate {
     pub(crate) is_open: watch::Sender<bool>,
     /// How often each route has started.
     begun: Mutex<BTreeMap<String, usize>>,
@@ -22,12 +22,12 @@ pub(crate) struct Gate {
 }
 
 #[derive(Debug)]
-pub(crate) struct Gated {
+pub(crate) struct GatedConnector {
     pub(crate) inner: MemoryConnector,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) gate: Arc<ConnectorGate>,
 }
 
-impl Gate {
+impl ConnectorGate {
     pub(crate) fn open() -> Arc<Self> {
         Arc::new(Self {
             is_open: watch::Sender::new(true),
@@ -47,7 +47,7 @@ impl Gate {
     }
 }
 
-impl Connector for Gated {
+impl Connector for GatedConnector {
     fn name(&self) -> &str {
         self.inner.name()
     }

@@ -4,8 +4,8 @@
 
 mod commands;
 mod events;
-mod flowing;
+mod fixture;
 mod gate;
 mod ports;
-mod setup;
-mod standing;
+mod state;
+mod under_load;

@@ -12,10 +12,10 @@ use testkit::PortBlock;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use super::setup::{RunningBridge, Setup, send};
+use super::fixture::{RunningBridge, Setup, send};
 
 const CONFIRMED: &str = "acknowledge = \"confirmed\"";
-const PLACE: &str = "[on_failure]\nrefused = \"exchange:refused\"";
+const REFUSAL_EXCHANGE: &str = "[on_failure]\nrefused = \"exchange:refused\"";
 const CUT_OFF: &str = "none reaches its broker";
 
 async fn closed_because(running: &RunningBridge, why: &str) {
@@ -35,12 +35,12 @@ async fn answers_ping(port: u16, patience: Duration) -> bool {
 }
 
 #[tokio::test]
-async fn the_ports_close_while_the_broker_is_away_and_open_again_once_they_are_free() {
+async fn the_ports_close_during_a_broker_outage_and_reopen_once_they_are_free() {
     let (setup, ports) = (Setup::new(""), PortBlock::claim().unwrap());
     let (file, ping) = (setup.path().join("mqbridge.toml"), ports.port(1));
     let text = std::fs::read_to_string(&file).unwrap().replace(":0\"", &format!(":{}\"", ports.port(0)));
     std::fs::write(file, text.replace("ping = []", &format!("ping = [\"127.0.0.1:{ping}\"]"))).unwrap();
-    setup.route("orders", "orders", CONFIRMED, PLACE);
+    setup.route("orders", "orders", CONFIRMED, REFUSAL_EXCHANGE);
     let running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
     send(&mut dialed, "orders", [1]).await;
@@ -65,7 +65,7 @@ async fn the_ports_close_while_the_broker_is_away_and_open_again_once_they_are_f
 #[tokio::test]
 async fn the_ports_follow_reloads_and_keep_the_number_that_the_system_chose() {
     let setup = Setup::new("");
-    setup.route("orders", "orders", CONFIRMED, PLACE);
+    setup.route("orders", "orders", CONFIRMED, REFUSAL_EXCHANGE);
     setup.route("prices", "prices", "", "");
     let mut running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
@@ -85,10 +85,10 @@ async fn the_ports_follow_reloads_and_keep_the_number_that_the_system_chose() {
 }
 
 #[test]
-fn a_bridge_that_starts_without_its_broker_says_that_its_ports_are_closed_and_stops_in_order() {
+fn a_bridge_without_its_broker_starts_with_closed_ports_and_stops_cleanly() {
     let ports = PortBlock::claim().unwrap();
     let nobody = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
-    let route = process::route("orders", "orders", "x", CONFIRMED, PLACE);
+    let route = process::route("orders", "orders", "x", CONFIRMED, REFUSAL_EXCHANGE);
     let setup = process::Setup::new(&format!("amqp://{nobody}"), "", &[("orders", &route)]);
     let bridge = setup.start();
     assert!(bridge.wait_for_event("ports_closed")["reason"].as_str().unwrap().contains(CUT_OFF));

@@ -8,7 +8,7 @@ use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, UserMessage, WideText,
 };
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::relay::relay;
 use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 
@@ -45,8 +45,8 @@ fn classes(messages: &[UserMessage]) -> Vec<MessageClass> {
     messages.iter().map(|message| message.properties.class).collect()
 }
 
-async fn setup(process: &str, from: &str) -> (Machine, Setup, RunningBridge) {
-    let mut machine = Machine::new("admin");
+async fn setup(process: &str, from: &str) -> (FakeQueueManager, Setup, RunningBridge) {
+    let mut machine = FakeQueueManager::new("admin");
     machine.switch_on().await;
     let setup = Setup::new(process, &[("in", inward("orders", "orders", from))]);
     setup.know(&[&machine]);
@@ -55,7 +55,7 @@ async fn setup(process: &str, from: &str) -> (Machine, Setup, RunningBridge) {
 }
 
 #[tokio::test]
-async fn reached_its_queue_and_was_received() {
+async fn arrival_and_receipt_are_acknowledged() {
     let (machine, setup, bridge) = setup("", "").await;
     // The broker rejects publishes for now.
     let address = Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() };
@@ -120,9 +120,9 @@ async fn refusals_are_answered_with_their_class() {
 /// Outgoing messages request acknowledgments as configured. The bridge accepts them, and forwards them if their queue
 /// has a route.
 #[tokio::test]
-async fn acknowledgments_for_what_was_sent_are_taken() {
+async fn acknowledgments_for_sent_messages_are_accepted() {
     for forwarded in [false, true] {
-        let mut machine = Machine::new("acknowledging");
+        let mut machine = FakeQueueManager::new("acknowledging");
         machine.switch_on().await;
         let mut routes = vec![("back", route(&machine.queue("q"), "", "ack = [\"reach\", \"receive\"]"))];
         if forwarded {
@@ -152,7 +152,7 @@ async fn acknowledgments_for_what_was_sent_are_taken() {
 /// An acknowledgment is stored in the same transaction as the change that it reports.
 #[tokio::test]
 async fn an_acknowledgment_that_can_t_be_delivered_waits() {
-    let mut machine = Machine::new("late");
+    let mut machine = FakeQueueManager::new("late");
     let setup = Setup::new("", &[("in", inward("orders", "orders", ""))]);
     setup.know(&[&machine]);
     let bridge = setup.start().await;
@@ -172,7 +172,7 @@ async fn an_acknowledgment_that_can_t_be_delivered_waits() {
 /// One address that requests acknowledgments to many destinations gets only half of the destination limit. Senders at
 /// other addresses still get both immediate and later acknowledgments.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_who_names_a_thousand_administration_queues_leaves_places_to_others() {
+async fn one_peer_cannot_exhaust_the_destination_limit_with_administration_queues() {
     const SHARE: usize = 500;
     let (machine, _site, bridge) = setup("", "").await;
     let orders = r"OS:bridge01\private$\orders";

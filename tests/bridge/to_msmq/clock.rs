@@ -6,7 +6,7 @@ use std::time::Duration;
 use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::MessageClass;
 use mqbridge::net::Clock;
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::setup::{RunningBridge, Setup, incoming, route};
 use tokio::time::Instant;
 
@@ -28,7 +28,7 @@ fn messages(bridge: &RunningBridge, queue: &str) -> u64 {
 
 /// Resends follow the monotonic clock, and the transactional sequence continues.
 #[tokio::test]
-async fn resend_timers_and_sequences_do_not_look_at_the_wall() {
+async fn resend_timers_and_sequences_ignore_the_wall_clock() {
     let (machine, mut setup) = setup("timers", "", "dead_letter = true").await;
     let (clock, set) = clock();
     setup.clock = Some(clock);
@@ -67,8 +67,8 @@ async fn resend_timers_and_sequences_do_not_look_at_the_wall() {
 /// Time limits follow the wall clock, so a jump forward expires all messages with less than a day left. After the clock
 /// is corrected, new messages expire on time.
 #[tokio::test]
-async fn limits_in_time_hold_again_when_the_clock_is_right_again() {
-    let mut machine = Machine::new("limits");
+async fn time_limits_apply_again_after_the_clock_is_corrected() {
+    let mut machine = FakeQueueManager::new("limits");
     let to = "time_to_reach_queue = \"1h\"\ndead_letter = true";
     let mut setup = Setup::new("", &[("back", route(&machine.queue("q"), "settle_after = \"1s\"", to))]);
     setup.know(&[&machine]);

@@ -7,7 +7,7 @@ use test_support::setup::RunningBridge;
 
 use super::acknowledgments::send_as;
 use super::transactional::{final_ack, order_ack, put};
-use super::{leading_away, leading_to, pass, until};
+use super::{bridge_to_offline_machine, bridge_to_online_machine, pass, until};
 
 const CONFIRMED: &str = "acknowledge = \"confirmed\"\nsettle_after = \"1s\"";
 
@@ -17,7 +17,7 @@ async fn wait_for_state(bridge: &RunningBridge, state: &str) {
 
 #[tokio::test]
 async fn nothing_is_consumed_while_the_destination_is_off() {
-    let (mut machine, setup, bridge) = leading_away("outages", CONFIRMED, "").await;
+    let (mut machine, setup, bridge) = bridge_to_offline_machine("outages", CONFIRMED, "").await;
     for round in 0..2 {
         wait_for_state(&bridge, "failing").await;
         put(&setup, round..round + 1);
@@ -38,7 +38,7 @@ async fn nothing_is_consumed_while_the_destination_is_off() {
 
 #[tokio::test]
 async fn a_destination_that_acknowledges_nothing_costs_one_redelivery_and_its_refusal_reaches_the_broker() {
-    let (machine, setup, bridge) = leading_to("stalled", CONFIRMED, "delivery = \"transactional\"").await;
+    let (machine, setup, bridge) = bridge_to_online_machine("stalled", CONFIRMED, "delivery = \"transactional\"").await;
     put(&setup, 0..2);
     let messages = machine.wait_for(2).await;
     pass(Duration::from_secs(121)).await;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::setup::{Setup, incoming, route};
 
-use super::{TIMEOUT, body, eventually, leading_away, leading_to, until};
+use super::{TIMEOUT, body, bridge_to_offline_machine, bridge_to_online_machine, eventually, until};
 
 /// Returns the message bodies in order of first arrival.
 fn first_arrivals(messages: &[UserMessage]) -> Vec<u32> {
@@ -21,7 +21,7 @@ fn numbered(numbers: std::ops::Range<u32>) -> impl Iterator<Item = IncomingMessa
 
 #[tokio::test]
 async fn order_is_kept_through_sessions_that_break_in_the_middle() {
-    let (mut machine, setup, bridge) = leading_to("breaking", "", "").await;
+    let (mut machine, setup, bridge) = bridge_to_online_machine("breaking", "", "").await;
     for message in numbered(0..500) {
         setup.system.put("out", message);
     }
@@ -43,7 +43,7 @@ async fn order_is_kept_through_sessions_that_break_in_the_middle() {
 
 #[tokio::test]
 async fn a_bridge_that_is_killed_loses_nothing_and_sends_nothing_twice_that_was_acknowledged() {
-    let mut machine = Machine::new("kills");
+    let mut machine = FakeQueueManager::new("kills");
     machine.switch_on().await;
     let setup = Setup::new("", &[("back", route(&machine.queue("q"), "", ""))]);
     setup.know(&[&machine]);
@@ -65,7 +65,7 @@ async fn a_bridge_that_is_killed_loses_nothing_and_sends_nothing_twice_that_was_
 /// Two messages with the same ID are distinct unless the broker flags the second as redelivered.
 #[tokio::test]
 async fn an_identifier_that_an_application_uses_twice_loses_nothing() {
-    let (machine, setup, bridge) = leading_to("twice", "", "").await;
+    let (machine, setup, bridge) = bridge_to_online_machine("twice", "", "").await;
     let constant = |body| IncomingMessage { message_id: Some("constant".to_owned()), ..incoming(body) };
     setup.system.put("out", constant("1"));
     setup.system.put("out", constant("2"));
@@ -79,8 +79,9 @@ async fn an_identifier_that_an_application_uses_twice_loses_nothing() {
 
 /// The outage outlasts `settle_after`, so the bridge acknowledges the deliveries, which are already on disk.
 #[tokio::test]
-async fn deliveries_are_settled_while_the_destination_is_away() {
-    let (mut machine, setup, bridge) = leading_away("away", "settle_after = \"1s\"\nprefetch = 10", "").await;
+async fn deliveries_are_settled_while_the_destination_is_offline() {
+    let (mut machine, setup, bridge) =
+        bridge_to_offline_machine("away", "settle_after = \"1s\"\nprefetch = 10", "").await;
     for message in numbered(0..30) {
         setup.system.put("out", message);
     }
@@ -99,9 +100,9 @@ async fn deliveries_are_settled_while_the_destination_is_away() {
 }
 
 #[tokio::test]
-async fn what_expires_on_the_way_becomes_a_dead_letter_when_the_route_says_so() {
+async fn an_expired_outgoing_message_is_dead_lettered_if_configured() {
     for (dead_letter, kept) in [(true, 2), (false, 0)] {
-        let machine = Machine::new("expiring");
+        let machine = FakeQueueManager::new("expiring");
         let to = format!("dead_letter = {dead_letter}\ntime_to_reach_queue = \"1s\"");
         let setup = Setup::new("", &[("back", route(&machine.queue("q"), "settle_after = \"10m\"", &to))]);
         setup.know(&[&machine]);
@@ -125,7 +126,7 @@ async fn what_expires_on_the_way_becomes_a_dead_letter_when_the_route_says_so() 
 /// reports the reason and resumes when the machine recovers.
 #[tokio::test]
 async fn machines_that_misbehave_are_waited_for() {
-    let mut machine = Machine::new("misbehaving");
+    let mut machine = FakeQueueManager::new("misbehaving");
     let setup = Setup::new("handshake_timeout = \"1s\"", &[("back", route(&machine.queue("q"), "", ""))]);
     setup.know(&[&machine]);
     let bridge = setup.start().await;
@@ -155,7 +156,7 @@ async fn machines_that_misbehave_are_waited_for() {
 /// A private format name has only the machine's GUID, so the bridge can reach it once that machine opens a session.
 #[tokio::test]
 async fn a_session_that_the_other_side_opened_is_used() {
-    let machine = Machine::new("calling");
+    let machine = FakeQueueManager::new("calling");
     let setup = Setup::new("", &[("back", route(&format!("PRIVATE={}\\0000000a", machine.guid), "", ""))]);
     let bridge = setup.start().await;
     setup.system.put("out", incoming("1"));
@@ -174,8 +175,8 @@ async fn a_session_that_the_other_side_opened_is_used() {
 /// A peer can claim any GUID, so messages for a machine in the directory go only to its directory address.
 #[tokio::test]
 async fn an_impostor_gets_nothing() {
-    let mut machine = Machine::new("claimed");
-    let mut impostor = Machine::new("impostor");
+    let mut machine = FakeQueueManager::new("claimed");
+    let mut impostor = FakeQueueManager::new("impostor");
     impostor.guid = machine.guid;
     machine.address.set_ip([127, 0, 0, 2].into());
     let setup = Setup::new("", &[("back", route("{reply_to}", "", ""))]);
@@ -194,8 +195,8 @@ async fn an_impostor_gets_nothing() {
 
 /// Public and private format names are resolved through the directory. Destinations on one machine share a session.
 #[tokio::test]
-async fn the_directory_says_where_numbered_queues_are() {
-    let mut machine = Machine::new("numbered");
+async fn guid_format_names_are_resolved_through_the_directory() {
+    let mut machine = FakeQueueManager::new("numbered");
     machine.switch_on().await;
     let setup = Setup::new("", &[("back", route("{reply_to}", "", ""))]);
     setup.know(&[&machine]);

@@ -5,7 +5,7 @@ use test_support::corpus;
 use test_support::oracles::frameworks::frameworks;
 
 #[test]
-fn the_corpus_does_no_harm() {
+fn the_fuzz_corpus_does_not_panic() {
     let corpus = corpus::read("frameworks");
     assert!(corpus.len() > 30);
     for input in corpus {
@@ -21,7 +21,7 @@ proptest! {
 
     /// Mutated corpus files reach deeper into the parser than random bytes.
     #[test]
-    fn nothing_that_is_almost_a_list_does_harm(
+    fn mutated_header_lists_do_not_panic(
         file in prop::sample::select(corpus::read("frameworks")),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         cut in any::<prop::sample::Index>(),

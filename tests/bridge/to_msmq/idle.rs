@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserMessage};
 use mqbridge::store::{Medium, Store, StoreOptions};
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 
 use super::acknowledgments::{message, send};
@@ -16,7 +16,7 @@ use super::{body, eventually, pass, until};
 const ORDERS: &str = r"OS:bridge01\private$\orders";
 
 /// Returns a message that requests acknowledgments to the queue `admin` on `machine`.
-fn asking(machine: &Machine, admin: &str, ordinal: u32) -> UserMessage {
+fn asking(machine: &FakeQueueManager, admin: &str, ordinal: u32) -> UserMessage {
     let mut message = message(ORDERS, ordinal);
     let admin: FormatName = machine.queue(admin).parse().unwrap();
     message.user.admin = QueueField::naming(&admin, Guid::NULL).unwrap();
@@ -40,10 +40,10 @@ async fn settled(bridge: &RunningBridge, with_messages: usize) {
 
 /// Otherwise single-use response queues would eventually exhaust the destination limit.
 #[tokio::test]
-async fn a_queue_that_is_empty_and_not_used_for_an_hour_is_dropped_and_made_anew_when_it_is_needed() {
-    let mut machine = Machine::new("win01");
+async fn an_idle_queue_is_removed_after_an_hour_and_recreated_on_demand() {
+    let mut machine = FakeQueueManager::new("win01");
     machine.switch_on().await;
-    let away = Machine::new("win02");
+    let away = FakeQueueManager::new("win02");
     let setup = Setup::new("", &[("in", inward("orders", "x", "")), ("back", route(&away.queue("q"), "", ""))]);
     setup.know(&[&machine, &away]);
     let bridge = setup.start().await;
@@ -84,7 +84,7 @@ async fn a_queue_that_is_empty_and_not_used_for_an_hour_is_dropped_and_made_anew
 #[tokio::test]
 async fn a_full_queue_whose_machine_comes_back_after_an_hour_gets_everything() {
     const COUNT: usize = 40;
-    let mut away = Machine::new("win02");
+    let mut away = FakeQueueManager::new("win02");
     let setup = Setup::new("", &[("back", route(&away.queue("q"), "", "quota = \"1 MiB\""))]);
     setup.know(&[&away]);
     let bridge = setup.start().await;
@@ -116,8 +116,8 @@ async fn a_full_queue_whose_machine_comes_back_after_an_hour_gets_everything() {
 }
 
 #[tokio::test]
-async fn a_queue_that_was_made_anew_is_counted_from_the_beginning() {
-    let mut machine = Machine::new("win01");
+async fn a_recreated_queue_restarts_its_counters() {
+    let mut machine = FakeQueueManager::new("win01");
     machine.switch_on().await;
     let setup = Setup::new("", &[("in", inward("orders", "x", ""))]);
     setup.know(&[&machine]);
@@ -143,12 +143,12 @@ async fn a_queue_that_was_made_anew_is_counted_from_the_beginning() {
 
 /// An in-memory disk whose syncs can be made to fail.
 #[derive(Debug, Default)]
-struct Moody {
+struct FlakyDisk {
     data: Mutex<Vec<u8>>,
     failures: AtomicI32,
 }
 
-impl Medium for Moody {
+impl Medium for FlakyDisk {
     fn length(&self) -> io::Result<u64> {
         Ok(self.data.lock().unwrap().len() as u64)
     }
@@ -179,12 +179,12 @@ impl Medium for Moody {
 }
 
 #[tokio::test]
-async fn a_queue_that_could_not_be_dropped_has_one_courier() {
-    let mut machine = Machine::new("win01");
+async fn a_queue_that_could_not_be_removed_keeps_exactly_one_sender_task() {
+    let mut machine = FakeQueueManager::new("win01");
     machine.switch_on().await;
     let setup = Setup::new("", &[("in", inward("orders", "x", ""))]);
     setup.know(&[&machine]);
-    let medium = Arc::new(Moody::default());
+    let medium = Arc::new(FlakyDisk::default());
     let options = StoreOptions { quota: 1 << 30, history_lifetime: Duration::from_mins(30), history_rows: 1000 };
     let bridge = setup.start_on(Store::open_on(medium.clone(), options).unwrap()).await;
     send(bridge.address, &[asking(&machine, "once", 1)]).await;

@@ -4,12 +4,12 @@ use std::collections::HashSet;
 
 use connector_api::{IncomingMessage, Value};
 use mqbridge::mqqb::wire::{MessageClass, UserHeader, UserMessage};
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::setup::{Setup, incoming, route};
 
 use super::acknowledgments::send_as;
 use super::transactional::{depth, final_ack, order_ack, put};
-use super::{body, leading_away, leading_to, until};
+use super::{body, bridge_to_offline_machine, bridge_to_online_machine, until};
 
 const SENDER: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 
@@ -28,7 +28,8 @@ fn with_original_id(messages: &[UserMessage]) -> usize {
 
 #[tokio::test]
 async fn copies_of_a_message_get_different_ids_only_on_one_machine() {
-    let (mut one, mut other, mut alias) = (Machine::new("one"), Machine::new("other"), Machine::new("alias"));
+    let (mut one, mut other, mut alias) =
+        (FakeQueueManager::new("one"), FakeQueueManager::new("other"), FakeQueueManager::new("alias"));
     alias.address = one.address;
     one.switch_on().await;
     other.switch_on().await;
@@ -57,7 +58,7 @@ async fn copies_of_a_message_get_different_ids_only_on_one_machine() {
 #[tokio::test]
 async fn the_parts_of_a_split_message_all_arrive() {
     for (setting, kept) in [("", 1), ("message_id = \"new\"", 0)] {
-        let (machine, setup, bridge) = leading_to("split", "", setting).await;
+        let (machine, setup, bridge) = bridge_to_online_machine("split", "", setting).await;
         for part in ["1", "2", "2", "3"] {
             let mut message = from_msmq(7, part);
             message.headers.set("msmq-redelivered", Value::Bool(true));
@@ -72,7 +73,7 @@ async fn the_parts_of_a_split_message_all_arrive() {
 
 #[tokio::test]
 async fn a_redelivery_with_a_reused_id_and_another_body_is_sent() {
-    let (machine, setup, bridge) = leading_to("reused", "", "").await;
+    let (machine, setup, bridge) = bridge_to_online_machine("reused", "", "").await;
     let order =
         |body, redelivered| IncomingMessage { message_id: Some("order-17".into()), redelivered, ..incoming(body) };
     setup.system.put("out", order("created", false));
@@ -85,7 +86,7 @@ async fn a_redelivery_with_a_reused_id_and_another_body_is_sent() {
 
 #[tokio::test]
 async fn by_default_a_refusal_leaves_a_dead_letter_before_and_after_the_order_acknowledgment() {
-    let (machine, setup, bridge) = leading_to("refusing", "", "delivery = \"transactional\"").await;
+    let (machine, setup, bridge) = bridge_to_online_machine("refusing", "", "delivery = \"transactional\"").await;
     put(&setup, 0..2);
     let messages = machine.wait_for(2).await;
     let refusal = |at: usize| final_ack(machine.guid, &setup, &messages[at], MessageClass::NACK_ACCESS_DENIED);
@@ -98,7 +99,8 @@ async fn by_default_a_refusal_leaves_a_dead_letter_before_and_after_the_order_ac
 #[tokio::test]
 async fn by_default_a_clock_jump_leaves_dead_letters() {
     for (delivery, queue) in [("transactional", "system$;deadxact"), ("recoverable", "system$;deadletter")] {
-        let (_machine, setup, bridge) = leading_away("jump", "", &format!("delivery = {delivery:?}")).await;
+        let (_machine, setup, bridge) =
+            bridge_to_offline_machine("jump", "", &format!("delivery = {delivery:?}")).await;
         put(&setup, 0..3);
         until("they are stored", || depth(&bridge, "outgoing:") == 3).await;
         setup.set_forward(5 * 86_400);
@@ -111,7 +113,7 @@ async fn by_default_a_clock_jump_leaves_dead_letters() {
 /// Otherwise short-lived messages would fill the dead-letter queue of the Windows machine.
 #[tokio::test]
 async fn by_default_windows_is_not_asked_to_keep_dead_letters() {
-    let (machine, setup, bridge) = leading_to("plain", "", "").await;
+    let (machine, setup, bridge) = bridge_to_online_machine("plain", "", "").await;
     put(&setup, 0..1);
     assert!(!machine.wait_for(1).await[0].user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL));
     bridge.bridge.stop().await.unwrap();
@@ -119,7 +121,7 @@ async fn by_default_windows_is_not_asked_to_keep_dead_letters() {
 
 #[tokio::test]
 async fn neither_a_reconnect_nor_a_stop_settles_early() {
-    let (_machine, setup, bridge) = leading_away("off", "settle_after = \"20m\"", "").await;
+    let (_machine, setup, bridge) = bridge_to_offline_machine("off", "settle_after = \"20m\"", "").await;
     put(&setup, 0..10);
     until("they are stored", || depth(&bridge, "outgoing:") == 10).await;
     setup.system.drop_connections("cut");

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use connector_api::IncomingMessage;
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::setup::{Setup, incoming, route};
 use test_support::thread_log;
 
-use super::{body, eventually, leading_away, pass, until};
+use super::{body, bridge_to_offline_machine, eventually, pass, until};
 
 /// A RabbitMQ quorum queue drops a message after 20 requeues. The bridge therefore requeues excess messages once and
 /// stops consuming until it has free space.
 #[tokio::test]
-async fn what_there_is_no_room_for_goes_back_once_however_long_the_destination_is_away() {
-    let mut machine = Machine::new("weekend");
+async fn excess_deliveries_are_requeued_only_once_during_an_outage() {
+    let mut machine = FakeQueueManager::new("weekend");
     let to = route(&machine.queue("q"), "settle_after = \"1s\"", "quota = \"1 MiB\"");
     let setup = Setup::new("", &[("back", to)]);
     setup.know(&[&machine]);
@@ -40,9 +40,10 @@ async fn what_there_is_no_room_for_goes_back_once_however_long_the_destination_i
 }
 
 #[tokio::test]
-async fn deliveries_that_a_blocked_route_cannot_hold_come_again_in_order() {
+async fn deliveries_requeued_by_a_blocked_route_are_redelivered_in_order() {
     thread_log::install();
-    let (mut machine, setup, bridge) = leading_away("large", "settle_after = \"20m\"", "quota = \"4 MiB\"").await;
+    let (mut machine, setup, bridge) =
+        bridge_to_offline_machine("large", "settle_after = \"20m\"", "quota = \"4 MiB\"").await;
     let large = "x".repeat(2_000_000);
     for number in 0..24 {
         setup.system.put("out", incoming(&format!("{number:02}{large}")));

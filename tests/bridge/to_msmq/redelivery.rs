@@ -3,20 +3,20 @@
 use std::collections::HashSet;
 use std::ops::Range;
 
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::setup::{Setup, incoming};
 use test_support::thread_log;
 
 use super::acknowledgments::send_as;
 use super::transactional::{depth, header, order_ack, setup};
-use super::{body, leading_to, until};
+use super::{body, bridge_to_online_machine, until};
 
 fn put(setup: &Setup, numbers: Range<u32>) {
     numbers.for_each(|number| setup.system.put("out", incoming(&number.to_string())));
 }
 
 /// Returns the bodies that a receiver would accept: one for each sequence number.
-fn accepted(machine: &Machine) -> Vec<u32> {
+fn accepted(machine: &FakeQueueManager) -> Vec<u32> {
     let mut seen = HashSet::new();
     let mut messages = machine.inbox.messages();
     messages.retain(|message| seen.insert((header(message).sequence_id.timestamp, header(message).sequence_number)));
@@ -24,7 +24,7 @@ fn accepted(machine: &Machine) -> Vec<u32> {
 }
 
 #[tokio::test]
-async fn reconnects_repeat_nothing_whether_or_not_the_broker_flags_redeliveries() {
+async fn reconnects_cause_no_duplicates_with_or_without_the_redelivered_flag() {
     for (is_on, is_hidden) in [(false, false), (false, true), (true, false), (true, true)] {
         let (mut machine, setup) = setup("reconnects", "", "").await;
         if !is_on {
@@ -50,7 +50,7 @@ async fn reconnects_repeat_nothing_whether_or_not_the_broker_flags_redeliveries(
 }
 
 #[tokio::test]
-async fn a_crash_that_loses_settlements_repeats_nothing() {
+async fn a_crash_that_loses_settlements_causes_no_duplicates() {
     let (machine, setup) = setup("crash", "", "").await;
     setup.system.lose_settlements(true);
     let bridge = setup.start().await;
@@ -73,7 +73,7 @@ async fn a_crash_that_loses_settlements_repeats_nothing() {
 
 #[tokio::test]
 async fn a_stop_waits_for_an_order_acknowledgment_that_comes_through_the_port() {
-    let (machine, setup, bridge) = leading_to("draining", "", "delivery = \"transactional\"").await;
+    let (machine, setup, bridge) = bridge_to_online_machine("draining", "", "delivery = \"transactional\"").await;
     put(&setup, 0..3);
     let acknowledgment = [order_ack(machine.guid, &setup, &machine.wait_for(3).await[2])];
     let (stopped, ()) =
@@ -83,7 +83,7 @@ async fn a_stop_waits_for_an_order_acknowledgment_that_comes_through_the_port() 
 }
 
 #[tokio::test]
-async fn after_a_crash_messages_that_another_bridge_has_taken_are_not_sent() {
+async fn after_a_crash_messages_consumed_by_another_bridge_are_not_sent() {
     thread_log::install();
     let (mut machine, setup) = setup("takeover", "", "").await;
     machine.switch_off().await;

@@ -6,7 +6,7 @@ use test_support::setup::RunningBridge;
 
 use super::acknowledgments::send_as;
 use super::transactional::{depth, final_ack, header, order_ack, put, setup};
-use super::{body, leading_away, until};
+use super::{body, bridge_to_offline_machine, until};
 
 const DEADXACT: &str = "system$;deadxact";
 
@@ -18,9 +18,10 @@ async fn shift(bridge: &RunningBridge, from: &str, to: &str, limit: Option<u64>)
 }
 
 #[tokio::test]
-async fn expired_messages_get_their_time_again() {
+async fn replayed_expired_messages_get_a_fresh_time_limit() {
     for (delivery, dead) in [("transactional", DEADXACT), ("recoverable", "system$;deadletter")] {
-        let (mut machine, setup, bridge) = leading_away("renewed", "", &format!("delivery = {delivery:?}")).await;
+        let (mut machine, setup, bridge) =
+            bridge_to_offline_machine("renewed", "", &format!("delivery = {delivery:?}")).await;
         put(&setup, 0..3);
         until("they are stored", || depth(&bridge, "outgoing:") == 3).await;
         setup.set_forward(5 * 86_400);
@@ -34,7 +35,7 @@ async fn expired_messages_get_their_time_again() {
 }
 
 #[tokio::test]
-async fn a_refused_message_gets_a_new_place_and_can_be_refused_again() {
+async fn a_replayed_message_gets_a_new_sequence_position_and_can_be_refused_again() {
     let (machine, setup) = setup("again", "", "dead_letter = true").await;
     let bridge = setup.start().await;
     put(&setup, 0..1);

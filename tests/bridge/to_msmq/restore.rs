@@ -5,7 +5,7 @@ use std::fs;
 use std::ops::Range;
 
 use connector_api::IncomingMessage;
-use test_support::receiver::{DESTINATION, OrderAcks, Receiver};
+use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::setup::{RunningBridge, Setup, incoming, route};
 use test_support::thread_log;
 
@@ -21,19 +21,21 @@ fn logged<const N: usize>(events: [&str; N]) -> [usize; N] {
     events.map(|event| lines.iter().filter(|line| line.contains(event)).count())
 }
 
-struct Rig {
+struct RestoreFixture {
     setup: Setup,
-    windows: Receiver,
+    windows: ReferenceReceiver,
     copy: BTreeMap<&'static str, Vec<u8>>,
 }
 
-impl Rig {
+impl RestoreFixture {
     fn new(delivery: &str, settle_after: &str) -> Self {
         thread_log::install();
         let to = format!("delivery = \"{delivery}\"\ndead_letter = false");
         let back = route(DESTINATION, &format!("settle_after = \"{settle_after}\""), &to);
-        let (setup, windows) =
-            (Setup::new("shutdown_timeout = \"1s\"", &[("back", back)]), Receiver::start(OrderAcks::AtOnce));
+        let (setup, windows) = (
+            Setup::new("shutdown_timeout = \"1s\"", &[("back", back)]),
+            ReferenceReceiver::start(OrderAckMode::AtOnce),
+        );
         fs::write(setup.path().join("directory.toml"), windows.directory()).unwrap();
         Self { setup, windows, copy: BTreeMap::new() }
     }
@@ -91,7 +93,7 @@ impl Rig {
 #[tokio::test]
 async fn new_messages_arrive_after_a_restore_and_after_a_lost_store() {
     for delivery in ["recoverable", "transactional"] {
-        let mut rig = Rig::new(delivery, "20m");
+        let mut rig = RestoreFixture::new(delivery, "20m");
         rig.run(1..2).await;
         rig.copy();
         rig.run(2..5).await;
@@ -108,7 +110,7 @@ async fn new_messages_arrive_after_a_restore_and_after_a_lost_store() {
 #[tokio::test]
 async fn restored_messages_of_an_obsolete_sequence_are_set_aside_and_block_nothing() {
     for (is_silent, is_settled, count) in [(false, true, 300), (false, false, 1), (true, true, 1)] {
-        let mut rig = Rig::new("transactional", if is_settled { "1s" } else { "20m" });
+        let mut rig = RestoreFixture::new("transactional", if is_settled { "1s" } else { "20m" });
         rig.windows.state().ignores_obsolete = is_silent;
         rig.copy_with_waiting(count, is_settled).await;
         rig.run(1000..1001).await;
@@ -125,7 +127,7 @@ async fn restored_messages_of_an_obsolete_sequence_are_set_aside_and_block_nothi
 /// A hard link restores the identical watermark file, as a disk snapshot would.
 #[tokio::test]
 async fn after_a_snapshot_the_order_acknowledgment_shows_that_a_sequence_is_obsolete() {
-    let mut rig = Rig::new("transactional", "1s");
+    let mut rig = RestoreFixture::new("transactional", "1s");
     rig.copy_with_waiting(1, true).await;
     let (watermark, link) = (rig.setup.path().join("store.watermark"), rig.setup.path().join("link"));
     fs::hard_link(&watermark, &link).unwrap();
@@ -139,7 +141,7 @@ async fn after_a_snapshot_the_order_acknowledgment_shows_that_a_sequence_is_obso
 /// RabbitMQ deleted the message after the backup was made, so only the restored store has it.
 #[tokio::test]
 async fn a_restored_message_that_never_arrived_is_sent() {
-    let mut rig = Rig::new("transactional", "20m");
+    let mut rig = RestoreFixture::new("transactional", "20m");
     rig.copy_with_waiting(1, false).await;
     assert_eq!(rig.setup.system.drain("out").len(), 1);
     rig.restore(&STATE);
@@ -148,8 +150,8 @@ async fn a_restored_message_that_never_arrived_is_sent() {
 }
 
 #[tokio::test]
-async fn restored_messages_whose_sequence_has_gone_on_are_set_aside_too() {
-    let mut rig = Rig::new("transactional", "1s");
+async fn restored_messages_whose_sequence_has_advanced_are_set_aside() {
+    let mut rig = RestoreFixture::new("transactional", "1s");
     rig.windows.switch_off();
     let bridge = rig.setup.start().await;
     rig.put(1..3);
@@ -167,14 +169,14 @@ async fn restored_messages_whose_sequence_has_gone_on_are_set_aside_too() {
 
 #[tokio::test]
 async fn after_a_plain_restart_late_order_acknowledgments_are_waited_for() {
-    let mut rig = Rig::new("transactional", "1s");
+    let mut rig = RestoreFixture::new("transactional", "1s");
     rig.copy_with_waiting(1, true).await;
-    rig.windows.state().order_acks = OrderAcks::Withheld;
+    rig.windows.state().order_acks = OrderAckMode::Withheld;
     let bridge = rig.setup.start().await;
     rig.put(2..3);
     until("one is sent, one waits", || rig.accepted() == [1] && depth(&bridge, "outgoing:") == 2).await;
     tokio::time::sleep(std::time::Duration::from_secs(7)).await;
-    rig.windows.state().order_acks = OrderAcks::AtOnce;
+    rig.windows.state().order_acks = OrderAckMode::AtOnce;
     rig.send(&bridge, 3..4).await;
     assert_eq!(
         (rig.accepted(), depth(&bridge, "system$;deadxact"), logged(["store_restored"])),
@@ -205,7 +207,7 @@ async fn a_gap_in_time_skips_ids_and_begins_another_sequence() {
 #[tokio::test]
 async fn messages_of_a_copy_are_marked_as_redelivered_and_those_of_the_original_are_not() {
     for is_restored in [false, true] {
-        let mut rig = Rig::new("recoverable", "20m");
+        let mut rig = RestoreFixture::new("recoverable", "20m");
         fs::write(rig.setup.path().join("routes/in.toml"), test_support::setup::inward("orders", "orders", ""))
             .unwrap();
         rig.setup.system.disconnect("away");
@@ -228,7 +230,7 @@ async fn messages_of_a_copy_are_marked_as_redelivered_and_those_of_the_original_
 
 #[tokio::test]
 async fn a_watermark_that_cannot_be_written_is_a_warning_and_ids_stay_unique() {
-    let rig = Rig::new("recoverable", "20m");
+    let rig = RestoreFixture::new("recoverable", "20m");
     rig.run(1..4).await;
     fs::create_dir(rig.setup.path().join("store.watermark.new")).unwrap();
     rig.run(4..7).await;

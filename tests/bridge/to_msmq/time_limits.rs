@@ -1,7 +1,7 @@
 //! Translation of the AMQP `expiration` property into MSMQ time limits.
 
 use connector_api::IncomingMessage;
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::setup::{Setup, incoming, route};
 
 use super::body;
@@ -12,8 +12,8 @@ const EXPIRATION: u64 = 90_000;
 /// RabbitMQ drops expired messages itself and never reduces `expiration`, so the full time limit starts when the bridge
 /// receives the delivery.
 #[tokio::test]
-async fn the_time_begins_when_the_delivery_is_taken() {
-    let mut machine = Machine::new("limits-begin");
+async fn the_time_limit_starts_when_the_delivery_is_received() {
+    let mut machine = FakeQueueManager::new("limits-begin");
     let setup = Setup::new("", &[("back", route(&machine.queue("q"), "settle_after = \"1s\"", "dead_letter = true"))]);
     setup.know(&[&machine]);
     let put = |body: &str| setup.system.put("out", IncomingMessage { expiration: Some(EXPIRATION), ..incoming(body) });

@@ -9,7 +9,7 @@ use mqbridge::mqqb::wire::{
     DeliveryMode, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader, UserHeader,
     UserMessage, WideText,
 };
-use test_support::machine::Machine;
+use test_support::machine::FakeQueueManager;
 use test_support::setup::{RunningBridge, Setup, incoming, route};
 
 use super::acknowledgments::send_as;
@@ -20,8 +20,8 @@ const NEGATIVE: MessageClass = MessageClass::NACK_ACCESS_DENIED;
 
 /// Returns a machine that receives transactional messages without acknowledging them, and a bridge setup with a route
 /// to it.
-pub(crate) async fn setup(name: &str, process: &str, to: &str) -> (Machine, Setup) {
-    let mut machine = Machine::new(name);
+pub(crate) async fn setup(name: &str, process: &str, to: &str) -> (FakeQueueManager, Setup) {
+    let mut machine = FakeQueueManager::new(name);
     machine.switch_on().await;
     let dead_letter = if to.contains("dead_letter") { "" } else { "dead_letter = false" };
     let to = format!("delivery = \"transactional\"\n{dead_letter}\n{to}");
@@ -177,7 +177,7 @@ async fn everything_without_an_order_acknowledgment_is_sent_again_on_the_next_se
 }
 
 #[tokio::test]
-async fn a_receiver_that_says_nothing_gets_everything_again_when_the_time_has_come() {
+async fn unacknowledged_messages_are_resent_when_the_timer_expires() {
     let (machine, setup) = setup("mute", "", "").await;
     let bridge = setup.start().await;
     put(&setup, 0..3);
@@ -245,7 +245,7 @@ async fn advance(seconds: u64) {
 }
 
 #[tokio::test]
-async fn acknowledgments_of_strangers_for_other_queues_and_of_the_past_change_nothing() {
+async fn untrusted_misaddressed_and_outdated_acknowledgments_are_ignored() {
     let (machine, setup) = setup("doubted", "", "dead_letter = true").await;
     let bridge = setup.start().await;
     put(&setup, 0..3);
@@ -297,7 +297,7 @@ async fn acknowledgments_of_strangers_for_other_queues_and_of_the_past_change_no
 /// After a restart, the bridge trusts acknowledgments from a peer whose address matches the destination's directory
 /// entry.
 #[tokio::test]
-async fn after_a_restart_the_address_says_who_may_acknowledge() {
+async fn after_a_restart_acknowledgments_are_trusted_by_address() {
     for known in [false, true] {
         let (machine, setup) = setup("moved", "", "dead_letter = true").await;
         let bridge = setup.start().await;
@@ -319,14 +319,14 @@ async fn after_a_restart_the_address_says_who_may_acknowledge() {
 
 /// Covers each combination of route settings, acknowledgment class, acknowledgment order, and a crash in between.
 #[tokio::test]
-async fn a_final_acknowledgment_decides_whenever_it_comes() {
+async fn a_final_acknowledgment_settles_the_message_whenever_it_arrives() {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    enum When {
+    enum FinalAckTiming {
         AfterTheOrderAck,
         BeforeIt,
         Together,
     }
-    use When::{AfterTheOrderAck, BeforeIt, Together};
+    use FinalAckTiming::{AfterTheOrderAck, BeforeIt, Together};
     for (keep, class, expected) in [
         ("dead_letter = true", POSITIVE, [0, 0, 0, 0]),
         ("dead_letter = true", NEGATIVE, [0, 0, 0, 1]),
@@ -381,7 +381,7 @@ async fn a_final_acknowledgment_decides_whenever_it_comes() {
 /// A crash at any step neither loses nor renumbers a message. New messages after the restart use a new sequence, which
 /// starts once the previous one is acknowledged.
 #[tokio::test]
-async fn a_bridge_that_dies_sends_again_under_the_same_numbers() {
+async fn after_a_crash_messages_are_resent_with_the_same_sequence_numbers() {
     let (mut machine, setup) = setup("dying", "", "").await;
     let mut bridge = setup.start().await;
     put(&setup, 0..4);
@@ -451,7 +451,7 @@ async fn a_store_that_was_restored_from_a_copy_begins_another_sequence() {
 }
 
 #[tokio::test]
-async fn the_gap_of_a_message_that_has_expired_is_bridged() {
+async fn the_sequence_skips_an_expired_message() {
     let (mut machine, setup) = setup("gaps", "", "dead_letter = true").await;
     machine.switch_off().await;
     let bridge = setup.start().await;
@@ -472,9 +472,9 @@ async fn the_gap_of_a_message_that_has_expired_is_bridged() {
 }
 
 #[tokio::test]
-async fn copies_of_what_was_sent_are_kept_as_far_as_there_is_room() {
+async fn sent_messages_are_journaled_up_to_the_quota() {
     for (quota, kept) in [("1 GiB", 3), ("1 MiB", 1)] {
-        let mut machine = Machine::new("journaled");
+        let mut machine = FakeQueueManager::new("journaled");
         machine.switch_on().await;
         let process = format!("[store]\njournal_quota = \"{quota}\"");
         let setup = Setup::new(&process, &[("back", route(&machine.queue("q"), "", "journal = true"))]);
@@ -493,7 +493,7 @@ async fn copies_of_what_was_sent_are_kept_as_far_as_there_is_room() {
 }
 
 #[tokio::test]
-async fn a_dead_letter_without_room_stays_where_it_is() {
+async fn a_message_stays_in_place_when_the_dead_letter_queue_is_full() {
     let process = "[store]\ndead_letter_quota = \"1 MiB\"";
     let (machine, setup) = setup("crowded", process, "dead_letter = true").await;
     let bridge = setup.start().await;
@@ -511,7 +511,7 @@ async fn a_dead_letter_without_room_stays_where_it_is() {
 /// Messages that await a final acknowledgment count against the destination's quota, so an absent reader cannot fill
 /// the disk.
 #[tokio::test]
-async fn messages_that_nobody_reads_keep_to_the_quota_of_their_destination() {
+async fn unread_messages_count_against_the_quota_of_their_destination() {
     let (machine, setup) = setup("unread", "", "dead_letter = true\nquota = \"1 MiB\"").await;
     let bridge = setup.start().await;
     for number in 0..20 {

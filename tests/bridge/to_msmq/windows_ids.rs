@@ -5,7 +5,7 @@ use mqbridge::mqqb::wire::{MessageId, UserMessage};
 use test_support::setup::{Setup, incoming, inward};
 
 use super::acknowledgments::{message, send};
-use super::{body, eventually, leading_to};
+use super::{body, bridge_to_online_machine, eventually};
 
 const SOURCE: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 
@@ -18,7 +18,7 @@ fn correlation(message: &UserMessage) -> MessageId {
 }
 
 #[test]
-fn every_spelling_is_read_and_one_is_written() {
+fn every_id_format_is_parsed_and_one_is_written() {
     for (printed, ordinal) in ORDINALS {
         for source in [SOURCE.to_owned(), format!("{{{}}}", SOURCE.to_uppercase())] {
             for text in [format!(r"{source}\{printed}"), format!(" {source} \\ {printed}\r\n")] {
@@ -36,7 +36,7 @@ fn every_spelling_is_read_and_one_is_written() {
 
 #[tokio::test]
 async fn identifiers_keep_their_value_on_the_way_to_msmq() {
-    let (machine, setup, bridge) = leading_to("ids", "", "").await;
+    let (machine, setup, bridge) = bridge_to_online_machine("ids", "", "").await;
     for (printed, ordinal) in ORDINALS {
         // Use a distinct source GUID for each case, so that none is dropped as a duplicate.
         let source = format!("{{{ordinal:08X}-7C5A-4060-80C0-{:012X}}}", printed.len());
@@ -66,7 +66,7 @@ async fn identifiers_keep_their_value_on_the_way_to_msmq() {
 
 /// An endpoint on RabbitMQ matches replies by the exact text of its request ID.
 #[tokio::test]
-async fn a_framework_gets_its_own_spelling_back() {
+async fn a_framework_gets_its_original_id_text_back() {
     let route = inward("orders", "orders", "") + "unpack = \"nservicebus\"\n";
     let setup = Setup::new("", &[("in", route)]);
     let bridge = setup.start().await;

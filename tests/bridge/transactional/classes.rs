@@ -11,13 +11,13 @@ use mqbridge::mqqb::wire::{
     UserMessage,
 };
 use test_support::setup::{RunningBridge, Setup, inward};
-use test_support::transactional_sender::{Sender, final_body};
+use test_support::transactional_sender::{TransactionalSender, final_body};
 
-use super::acknowledged::QUEUE;
+use super::sequencing::QUEUE;
 use super::{eventually, until};
 
 /// A scenario that triggers one message class.
-struct Situation {
+struct AckClassScenario {
     /// The class value from the specification. `name` is the name of its constant.
     class: u16,
     name: &'static str,
@@ -29,12 +29,12 @@ struct Situation {
     /// Modifies the test message, which requests all acknowledgments.
     message: fn(UserMessage) -> UserMessage,
     /// What happens to the message after it is sent.
-    meanwhile: Meanwhile,
-    told: Told,
+    meanwhile: ScenarioEvent,
+    told: ExpectedAcks,
 }
 
 #[derive(PartialEq, Eq)]
-enum Meanwhile {
+enum ScenarioEvent {
     Nothing,
     /// The broker responds to the publish this way.
     Treated(PublishResponse),
@@ -46,7 +46,7 @@ enum Meanwhile {
 
 /// The acknowledgments that the sender should receive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Told {
+enum ExpectedAcks {
     /// An administration acknowledgment, plus a final acknowledgment for a transactional message.
     Both,
     /// Only an administration acknowledgment. The scenario applies only to non-transactional messages.
@@ -63,8 +63,8 @@ enum Told {
     Report,
 }
 
-const fn situation(class: u16, name: &'static str, when: &'static str, told: Told) -> Situation {
-    Situation {
+const fn situation(class: u16, name: &'static str, when: &'static str, told: ExpectedAcks) -> AckClassScenario {
+    AckClassScenario {
         class,
         name,
         when,
@@ -72,41 +72,41 @@ const fn situation(class: u16, name: &'static str, when: &'static str, told: Tol
         from: "",
         rest: "",
         message: |message| message,
-        meanwhile: Meanwhile::Nothing,
+        meanwhile: ScenarioEvent::Nothing,
         told,
     }
 }
 
 const TO_NOTHING: &str = r"OS:bridge01\private$\nothing";
 
-const TABLE: &[Situation] = &[
-    situation(0x0001, "REPORT", "it is traced", Told::Report),
-    situation(0x0002, "ACK_REACH_QUEUE", "it is on disk", Told::Arrival),
-    situation(0x00FF, "ORDER_ACK", "it is on disk, and transactional", Told::Order),
-    situation(0x4000, "ACK_RECEIVE", "the broker has confirmed it", Told::Both),
-    Situation {
+const TABLE: &[AckClassScenario] = &[
+    situation(0x0001, "REPORT", "it is traced", ExpectedAcks::Report),
+    situation(0x0002, "ACK_REACH_QUEUE", "it is on disk", ExpectedAcks::Arrival),
+    situation(0x00FF, "ORDER_ACK", "it is on disk, and transactional", ExpectedAcks::Order),
+    situation(0x4000, "ACK_RECEIVE", "the broker has confirmed it", ExpectedAcks::Both),
+    AckClassScenario {
         message: |message| addressed(message, TO_NOTHING),
-        ..situation(0x8000, "NACK_BAD_DST_Q", "no route has its queue", Told::HeldBack)
+        ..situation(0x8000, "NACK_BAD_DST_Q", "no route has its queue", ExpectedAcks::HeldBack)
     },
-    Situation {
+    AckClassScenario {
         message: |message| addressed(message, r"OS:elsewhere\private$\orders"),
         // A transactional message would stay with its sender instead.
-        ..situation(0x8000, "NACK_BAD_DST_Q", "it is for another machine", Told::Plain)
+        ..situation(0x8000, "NACK_BAD_DST_Q", "it is for another machine", ExpectedAcks::Plain)
     },
-    Situation {
+    AckClassScenario {
         rest: "[on_failure]\nunroutable = \"dead-letter\"",
-        meanwhile: Meanwhile::Treated(PublishResponse::Unroutable),
-        ..situation(0x8000, "NACK_BAD_DST_Q", "the broker has no queue for it", Told::HeldBack)
+        meanwhile: ScenarioEvent::Treated(PublishResponse::Unroutable),
+        ..situation(0x8000, "NACK_BAD_DST_Q", "the broker has no queue for it", ExpectedAcks::HeldBack)
     },
-    Situation {
+    AckClassScenario {
         message: |mut message| {
             message.user.sent_time -= 100;
             message.user.time_to_be_received = 10;
             message
         },
-        ..situation(0x8002, "NACK_REACH_QUEUE_TIMEOUT", "its time was over when it came", Told::Both)
+        ..situation(0x8002, "NACK_REACH_QUEUE_TIMEOUT", "its time was over when it came", ExpectedAcks::Both)
     },
-    Situation {
+    AckClassScenario {
         message: |mut message| {
             message.user.sent_time -= 100;
             message.base.time_to_reach_queue = 10;
@@ -116,35 +116,35 @@ const TABLE: &[Situation] = &[
             0x8002,
             "NACK_REACH_QUEUE_TIMEOUT",
             "it came too late; its sender has given it up, too",
-            Told::Plain,
+            ExpectedAcks::Plain,
         )
     },
-    Situation {
+    AckClassScenario {
         process: "max_message = \"8 KiB\"",
         message: large,
-        ..situation(0x8003, "NACK_Q_EXCEED_QUOTA", "it is too large", Told::Both)
+        ..situation(0x8003, "NACK_Q_EXCEED_QUOTA", "it is too large", ExpectedAcks::Both)
     },
-    Situation {
+    AckClassScenario {
         from: "quota = \"1 MiB\"\non_quota = \"refuse\"",
         message: large,
-        ..situation(0x8003, "NACK_Q_EXCEED_QUOTA", "its queue is full", Told::Both)
+        ..situation(0x8003, "NACK_Q_EXCEED_QUOTA", "its queue is full", ExpectedAcks::Both)
     },
-    Situation {
+    AckClassScenario {
         from: "senders = [\"S-1-5-21-1-2-3-4\"]",
-        ..situation(0x8004, "NACK_ACCESS_DENIED", "its sender is not let in", Told::HeldBack)
+        ..situation(0x8004, "NACK_ACCESS_DENIED", "its sender is not let in", ExpectedAcks::HeldBack)
     },
-    Situation {
+    AckClassScenario {
         message: |mut message| {
             message.user.flags |= 0x1E;
             message
         },
-        ..situation(0x8005, "NACK_HOP_COUNT_EXCEEDED", "thirty routing servers have passed it on", Told::Both)
+        ..situation(0x8005, "NACK_HOP_COUNT_EXCEEDED", "thirty routing servers have passed it on", ExpectedAcks::Both)
     },
-    Situation {
+    AckClassScenario {
         from: "authenticate = \"required\"",
-        ..situation(0x8006, "NACK_BAD_SIGNATURE", "it is not signed and has to be", Told::HeldBack)
+        ..situation(0x8006, "NACK_BAD_SIGNATURE", "it is not signed and has to be", ExpectedAcks::HeldBack)
     },
-    Situation {
+    AckClassScenario {
         message: |mut message| {
             let security = message.security.get_or_insert_default();
             security.signature.data = Bytes::from_static(&[1; 128]);
@@ -152,44 +152,49 @@ const TABLE: &[Situation] = &[
             message.properties.hash_algorithm = 0x800C;
             message
         },
-        ..situation(0x8006, "NACK_BAD_SIGNATURE", "its signature is none", Told::HeldBack)
+        ..situation(0x8006, "NACK_BAD_SIGNATURE", "its signature is none", ExpectedAcks::HeldBack)
     },
-    Situation {
+    AckClassScenario {
         from: "privacy = \"required\"",
-        ..situation(0x8007, "NACK_BAD_ENCRYPTION", "it is not encrypted and has to be", Told::HeldBack)
+        ..situation(0x8007, "NACK_BAD_ENCRYPTION", "it is not encrypted and has to be", ExpectedAcks::HeldBack)
     },
-    Situation {
+    AckClassScenario {
         from: "transactional = false",
-        ..situation(0x8009, "NACK_NOT_TRANSACTIONAL_Q", "its queue is not transactional", Told::TransactionalOnly)
+        ..situation(
+            0x8009,
+            "NACK_NOT_TRANSACTIONAL_Q",
+            "its queue is not transactional",
+            ExpectedAcks::TransactionalOnly,
+        )
     },
-    Situation {
+    AckClassScenario {
         from: "transactional = true",
-        ..situation(0x800A, "NACK_NOT_TRANSACTIONAL_MSG", "its queue is transactional", Told::Plain)
+        ..situation(0x800A, "NACK_NOT_TRANSACTIONAL_MSG", "its queue is transactional", ExpectedAcks::Plain)
     },
-    Situation {
-        meanwhile: Meanwhile::Purged,
-        ..situation(0xC001, "NACK_Q_PURGED", "an operator has purged its queue", Told::Both)
+    AckClassScenario {
+        meanwhile: ScenarioEvent::Purged,
+        ..situation(0xC001, "NACK_Q_PURGED", "an operator has purged its queue", ExpectedAcks::Both)
     },
-    Situation {
+    AckClassScenario {
         message: |mut message| {
             message.user.time_to_be_received = 3600;
             message
         },
-        meanwhile: Meanwhile::Expires,
-        ..situation(0xC002, "NACK_RECEIVE_TIMEOUT", "its time was over in its queue", Told::Both)
+        meanwhile: ScenarioEvent::Expires,
+        ..situation(0xC002, "NACK_RECEIVE_TIMEOUT", "its time was over in its queue", ExpectedAcks::Both)
     },
-    Situation {
+    AckClassScenario {
         rest: "[on_failure]\nrefused = \"dead-letter\"",
-        meanwhile: Meanwhile::Treated(PublishResponse::Refuse),
-        ..situation(0xC004, "NACK_RECEIVE_REJECTED", "the broker has refused it", Told::Both)
+        meanwhile: ScenarioEvent::Treated(PublishResponse::Refuse),
+        ..situation(0xC004, "NACK_RECEIVE_REJECTED", "the broker has refused it", ExpectedAcks::Both)
     },
-    Situation {
+    AckClassScenario {
         rest: "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"",
         message: |mut message| {
             message.properties.extension = Bytes::from(vec![b'x'; 2048]);
             message
         },
-        ..situation(0xC004, "NACK_RECEIVE_REJECTED", "its extension has no form in AMQP", Told::Both)
+        ..situation(0xC004, "NACK_RECEIVE_REJECTED", "its extension has no form in AMQP", ExpectedAcks::Both)
     },
 ];
 
@@ -224,7 +229,7 @@ const NEVER: [(u16, &str, &str); 5] = [
 ];
 
 #[test]
-fn every_class_is_provoked_or_has_a_reason_never_to_be_sent() {
+fn every_class_has_a_scenario_or_a_reason_never_to_be_sent() {
     let provoked: BTreeSet<_> = TABLE.iter().map(|row| (row.class, row.name)).collect();
     let never: BTreeSet<_> = NEVER.iter().map(|(class, name, _)| (*class, *name)).collect();
     assert!(provoked.is_disjoint(&never));
@@ -233,15 +238,17 @@ fn every_class_is_provoked_or_has_a_reason_never_to_be_sent() {
 }
 
 #[tokio::test]
-async fn each_class_comes_over_the_wire_when_it_should() {
+async fn each_class_is_sent_in_its_scenario() {
     // Run the scenarios concurrently, because they mostly wait.
     futures_util::future::join_all(TABLE.iter().map(async |row| {
         match row.told {
-            Told::Both | Told::HeldBack => tokio::join!(provoke(row, false), provoke(row, true)).1,
-            Told::Plain => provoke(row, false).await,
-            Told::TransactionalOnly | Told::Arrival | Told::Order | Told::Report => provoke(row, true).await,
+            ExpectedAcks::Both | ExpectedAcks::HeldBack => tokio::join!(provoke(row, false), provoke(row, true)).1,
+            ExpectedAcks::Plain => provoke(row, false).await,
+            ExpectedAcks::TransactionalOnly | ExpectedAcks::Arrival | ExpectedAcks::Order | ExpectedAcks::Report => {
+                provoke(row, true).await
+            }
         }
-        if row.told == Told::HeldBack {
+        if row.told == ExpectedAcks::HeldBack {
             hold_back(row).await;
         }
     }))
@@ -249,7 +256,7 @@ async fn each_class_comes_over_the_wire_when_it_should() {
 }
 
 /// Runs a scenario and checks the resulting acknowledgments.
-async fn provoke(row: &Situation, transactional: bool) {
+async fn provoke(row: &AckClassScenario, transactional: bool) {
     let what = format!(
         "0x{:04X} {} of a message that is {}transactional: {}",
         row.class,
@@ -257,7 +264,7 @@ async fn provoke(row: &Situation, transactional: bool) {
         if transactional { "" } else { "not " },
         row.when
     );
-    let scene = Scene::play(row, transactional, true).await;
+    let scene = ScenarioRun::play(row, transactional, true).await;
     let classes = |came: &[UserMessage]| came.iter().map(|it| it.properties.class).collect::<Vec<_>>();
     let administration = || {
         let came = scene.received(UserKind::Message);
@@ -265,19 +272,19 @@ async fn provoke(row: &Situation, transactional: bool) {
     };
     let is_this = |came: &UserMessage| came.properties.class.0 == row.class;
     match row.told {
-        Told::Order => {
+        ExpectedAcks::Order => {
             let came = eventually(&what, || scene.received(UserKind::OrderAck).pop()).await;
             assert!(is_this(&came), "{what}: {}", came.properties.class);
         }
-        Told::Report => {
+        ExpectedAcks::Report => {
             let report = eventually(&what, || scene.received(UserKind::Message).into_iter().find(is_this)).await;
             assert!(report.properties.label.unwrap().to_text().contains("received by"));
         }
-        Told::Arrival => {
+        ExpectedAcks::Arrival => {
             until(&what, || administration().iter().any(is_this)).await;
         }
-        Told::Both | Told::Plain | Told::TransactionalOnly | Told::HeldBack => {
-            let reached = [0xC000, 0x4000].contains(&(row.class & 0xC000)) || row.meanwhile != Meanwhile::Nothing;
+        ExpectedAcks::Both | ExpectedAcks::Plain | ExpectedAcks::TransactionalOnly | ExpectedAcks::HeldBack => {
+            let reached = [0xC000, 0x4000].contains(&(row.class & 0xC000)) || row.meanwhile != ScenarioEvent::Nothing;
             let wanted: Vec<_> =
                 reached.then_some(MessageClass::ACK_REACH_QUEUE).into_iter().chain([MessageClass(row.class)]).collect();
             until(&what, || administration().len() >= wanted.len()).await;
@@ -293,8 +300,8 @@ async fn provoke(row: &Situation, transactional: bool) {
 }
 
 /// Checks that without `insecure_nacks` only the final acknowledgment is sent.
-async fn hold_back(row: &Situation) {
-    let scene = Scene::play(row, true, false).await;
+async fn hold_back(row: &AckClassScenario) {
+    let scene = ScenarioRun::play(row, true, false).await;
     let last = eventually(row.name, || scene.received(UserKind::FinalAck).pop()).await;
     assert_eq!(last.properties.class.0, row.class);
     // An expired message is always acknowledged, so it serves as an end marker in the same queue.
@@ -310,31 +317,31 @@ async fn hold_back(row: &Situation) {
     scene.running.bridge.stop().await.unwrap();
 }
 
-struct Scene {
-    sender: Sender,
+struct ScenarioRun {
+    sender: TransactionalSender,
     sent: UserMessage,
     running: RunningBridge,
     _site: Setup,
 }
 
-impl Scene {
-    async fn play(row: &Situation, transactional: bool, insecure_nacks: bool) -> Self {
+impl ScenarioRun {
+    async fn play(row: &AckClassScenario, transactional: bool, insecure_nacks: bool) -> Self {
         let from = if row.from.contains("transactional") { "" } else { "transactional = \"both\"\n" };
         let process = format!("insecure_nacks = {insecure_nacks}\n{}", row.process);
         let text = inward("orders", "orders", &format!("{from}{}", row.from)) + row.rest + "\n";
         let setup = Setup::new(&process, &[("in", text)]);
-        let mut sender = Sender::new("win01", QUEUE);
+        let mut sender = TransactionalSender::new("win01", QUEUE);
         sender.machine.switch_on().await;
         setup.know(&[&sender.machine]);
         let reports = Guid::from_random([5; 16]);
         setup.know_queue(&sender.machine, "reports", reports);
         match &row.meanwhile {
-            Meanwhile::Nothing => {}
-            Meanwhile::Treated(treatment) => {
+            ScenarioEvent::Nothing => {}
+            ScenarioEvent::Treated(treatment) => {
                 let address = Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() };
                 setup.system.treat(address, treatment.clone());
             }
-            Meanwhile::Expires | Meanwhile::Purged => setup.system.disconnect("away"),
+            ScenarioEvent::Expires | ScenarioEvent::Purged => setup.system.disconnect("away"),
         }
         let running = setup.start().await;
         sender.connect(running.address).await;
@@ -345,18 +352,18 @@ impl Scene {
         message.properties.ack_request = AckRequest(0x0F);
         let admin: FormatName = sender.machine.queue("acks").parse().unwrap();
         message.user.admin = QueueField::naming(&admin, Guid::NULL).unwrap();
-        if row.told == Told::Report {
+        if row.told == ExpectedAcks::Report {
             message.base.flags |= BaseHeader::TRACE;
             message.debug = Some(DebugHeader { queue: Some(reports), ..DebugHeader::default() });
         }
         sender.send(std::slice::from_ref(&message)).await;
         match row.meanwhile {
-            Meanwhile::Nothing | Meanwhile::Treated(_) => {}
-            Meanwhile::Expires => {
+            ScenarioEvent::Nothing | ScenarioEvent::Treated(_) => {}
+            ScenarioEvent::Expires => {
                 setup.set_forward(2 * 3600);
                 setup.system.reconnect();
             }
-            Meanwhile::Purged => {
+            ScenarioEvent::Purged => {
                 let mut purge = running.bridge.view().internal().begin_purge(r"private$\orders").unwrap();
                 while purge.step().await.unwrap() {}
             }

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, UserMessage};
 use mqbridge::net::Clock;
 use test_support::setup::{Setup, inward};
-use test_support::transactional_sender::Sender;
+use test_support::transactional_sender::TransactionalSender;
 
-use super::acknowledged::{QUEUE, arrived, numbers, read};
+use super::sequencing::{QUEUE, arrived, numbers, read};
 use super::until;
 
 const DAY: i64 = 86_400;
@@ -37,10 +37,10 @@ fn setup() -> (Setup, WallClock) {
 }
 
 #[tokio::test]
-async fn sequences_and_sessions_go_on() {
+async fn sequences_and_sessions_survive_clock_jumps() {
     let (setup, wall) = setup();
     let bridge = setup.start().await;
-    let mut sender = Sender::new("win01", QUEUE);
+    let mut sender = TransactionalSender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
     // Jump forward, back by two days, and to the correct time, with messages sent before and after each jump.
     for (first, days) in [(1, 1), (11, -1), (21, 0)] {
@@ -72,10 +72,10 @@ async fn sequences_and_sessions_go_on() {
 }
 
 #[tokio::test]
-async fn limits_in_time_are_judged_by_the_clock_as_it_is_and_senders_are_told() {
+async fn time_limits_follow_the_wall_clock_and_senders_are_notified() {
     let (setup, wall) = setup();
     let bridge = setup.start().await;
-    let mut sender = Sender::new("win01", QUEUE);
+    let mut sender = TransactionalSender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
     let for_an_hour = |number| {
         let mut message: UserMessage = sender.message(number - 1, number);
@@ -106,10 +106,10 @@ async fn limits_in_time_are_judged_by_the_clock_as_it_is_and_senders_are_told() 
 }
 
 #[tokio::test]
-async fn a_repeat_is_known_by_a_clock_that_was_set_back() {
+async fn a_duplicate_is_detected_after_the_clock_is_set_back() {
     let (setup, wall) = setup();
     let bridge = setup.start().await;
-    let mut sender = Sender::new("win01", QUEUE);
+    let mut sender = TransactionalSender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
     let mut plain = sender.message(0, 1);
     plain.delivery = DeliveryMode::Recoverable;

@@ -1,16 +1,16 @@
 //! Receiving transactional messages: exactly once, in order, and with the outcome acknowledged to the sender. The tests
 //! use an in-memory broker and fake machines on loopback addresses.
 
-mod acknowledged;
-mod asked;
-mod busy;
+mod ack_modes;
+mod ack_requests;
 mod classes;
 mod clock;
+mod counter_wraparound;
 mod names;
+mod recovery;
 mod refused;
-mod settings;
-mod surviving;
-mod whereabouts;
-mod wrapping;
+mod sender_addresses;
+mod sequencing;
+mod under_load;
 
 use test_support::wait::{TIMEOUT, eventually, until};

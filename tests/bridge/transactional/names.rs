@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use mqbridge::bridge::ReloadInput;
 use mqbridge::mqqb::wire::Guid;
 use test_support::setup::{RunningBridge, Setup};
-use test_support::transactional_sender::Sender;
+use test_support::transactional_sender::TransactionalSender;
 
-use super::acknowledged::{QUEUE, arrived, called, numbers, read, setup};
+use super::sequencing::{QUEUE, arrived, called, numbers, read, setup};
 use super::until;
 
 /// Changes `accept_as` and reloads the configuration the way the daemon does.
@@ -24,10 +24,10 @@ async fn rename(setup: &Setup, bridge: &RunningBridge, accept_as: &str) {
 
 /// A refusal would make the sender delete the message. Once the name is configured, the sender's resend is accepted.
 #[tokio::test]
-async fn a_message_for_another_name_waits_with_its_sender_until_the_name_is_ours() {
+async fn a_message_for_an_unknown_name_stays_with_its_sender_until_the_name_is_configured() {
     let (setup, bridge) = setup("accept_as = []", "transactional = true").await;
-    let mut sender = Sender::new("win01", r"OS:shop.corp.example\private$\orders");
-    let known = Sender::new("win01", QUEUE);
+    let mut sender = TransactionalSender::new("win01", r"OS:shop.corp.example\private$\orders");
+    let known = TransactionalSender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
     sender.send_numbers(1..=2).await;
     let mut routed = sender.message(2, 3);
@@ -54,9 +54,9 @@ async fn a_message_for_another_name_waits_with_its_sender_until_the_name_is_ours
 
 /// Windows also accepts its own fully qualified DNS name.
 #[tokio::test]
-async fn the_machine_is_known_with_any_domain_behind_its_name() {
+async fn the_machine_name_is_accepted_with_any_domain_suffix() {
     let (setup, bridge) = setup("", "transactional = true").await;
-    let mut sender = Sender::new("win01", r"OS:bridge01.corp.example\private$\orders");
+    let mut sender = TransactionalSender::new("win01", r"OS:bridge01.corp.example\private$\orders");
     sender.connect(bridge.address).await;
     sender.send_numbers(1..=2).await;
     sender.wait_for_order(2).await;
@@ -67,7 +67,7 @@ async fn the_machine_is_known_with_any_domain_behind_its_name() {
 /// A bridge with fresh state, or another bridge with the same name, accepts any first sequence number: the sender has
 /// no older message.
 #[tokio::test]
-async fn a_sender_goes_on_before_a_bridge_that_does_not_know_it() {
+async fn a_sender_resumes_its_sequence_with_a_bridge_that_does_not_know_it() {
     let (setup, bridge, mut sender) = called("", "transactional = true").await;
     sender.send(&[sender.message(100, 101), sender.message(101, 102), sender.message(103, 104)]).await;
     sender.wait_for_order(102).await;

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
-use test_support::transactional_sender::Sender;
+use test_support::transactional_sender::TransactionalSender;
 
-use super::acknowledged::{QUEUE, arrived, called, numbers, read, setup};
+use super::sequencing::{QUEUE, arrived, called, numbers, read, setup};
 use super::{eventually, until};
 
 /// Final acknowledgments are never withheld, even for classes whose administration acknowledgment is.
 #[tokio::test]
-async fn every_refusal_is_final_and_those_behind_it_go_on() {
+async fn every_refusal_gets_a_final_acknowledgment_and_later_messages_proceed() {
     for (from, spoil, class) in [
         ("transactional = true\nauthenticate = \"required\"", None, MessageClass::NACK_BAD_SIGNATURE),
         ("transactional = true\nsenders = [\"S-1-5-21-1-2-3-4\"]", None, MessageClass::NACK_ACCESS_DENIED),
@@ -18,7 +18,7 @@ async fn every_refusal_is_final_and_those_behind_it_go_on() {
         ("transactional = true", Some(r"OS:bridge01\private$\nothing"), MessageClass::NACK_BAD_DST_Q),
     ] {
         let (setup, bridge) = setup("", from).await;
-        let mut sender = Sender::new("win01", spoil.unwrap_or(QUEUE));
+        let mut sender = TransactionalSender::new("win01", spoil.unwrap_or(QUEUE));
         sender.connect(bridge.address).await;
         sender.send_numbers(1..=3).await;
         sender.wait_for_order(3).await;
@@ -38,7 +38,7 @@ async fn every_refusal_is_final_and_those_behind_it_go_on() {
 
 /// Some messages need a security check and others are refused immediately, but all are sequenced in arrival order.
 #[tokio::test]
-async fn a_refusal_does_not_overtake_what_is_examined() {
+async fn a_refusal_does_not_overtake_a_pending_security_check() {
     let (setup, bridge, sender) =
         called("max_message = \"8 KiB\"", "transactional = true\nauthenticate = \"optional\"").await;
     let spoilt = |number: u32| {
@@ -79,9 +79,9 @@ async fn a_refusal_does_not_overtake_what_is_examined() {
 }
 
 #[tokio::test]
-async fn a_message_without_a_transaction_is_refused_by_a_queue_that_wants_one() {
+async fn a_transactional_queue_refuses_non_transactional_messages() {
     let (setup, bridge) = setup("", "transactional = true").await;
-    let mut sender = Sender::new("win01", QUEUE);
+    let mut sender = TransactionalSender::new("win01", QUEUE);
     sender.machine.switch_on().await;
     setup.know(&[&sender.machine]);
     bridge.crash().await;
@@ -101,7 +101,7 @@ async fn a_message_without_a_transaction_is_refused_by_a_queue_that_wants_one() 
 
 /// The sender discards a message that missed its time to reach the queue, and skips its sequence number.
 #[tokio::test]
-async fn what_came_too_late_to_reach_its_queue_has_no_turn() {
+async fn a_message_past_its_time_to_reach_queue_does_not_advance_the_sequence() {
     let (setup, bridge, sender) = called("", "transactional = true").await;
     let late = |mut message: UserMessage, reach: bool| {
         message.user.sent_time -= 100;
@@ -128,7 +128,7 @@ async fn what_came_too_late_to_reach_its_queue_has_no_turn() {
 }
 
 #[tokio::test]
-async fn a_full_queue_refuses_for_good_when_it_is_told_to() {
+async fn a_full_queue_refuses_permanently_if_configured() {
     let (setup, bridge, sender) = called("", "transactional = true\nquota = \"1 MiB\"\non_quota = \"refuse\"").await;
     setup.system.disconnect("away");
     let large = |previous, number| {
@@ -149,7 +149,7 @@ async fn a_full_queue_refuses_for_good_when_it_is_told_to() {
 /// A full queue in hold mode accepts nothing after the first held message, and accepts all of them in order once it has
 /// space.
 #[tokio::test]
-async fn a_full_queue_that_holds_loses_no_turn() {
+async fn a_full_queue_in_hold_mode_keeps_the_sequence_intact() {
     let (setup, bridge, mut sender) = called("", "transactional = true\nquota = \"1 MiB\"").await;
     setup.system.disconnect("away");
     let mut large = sender.message(0, 1);
@@ -173,10 +173,10 @@ async fn a_full_queue_that_holds_loses_no_turn() {
 /// Refusals for one peer that claims many GUIDs use at most half of the destination limit, so other machines still get
 /// their acknowledgments.
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_in_the_names_of_many_machines_leave_room_for_others() {
+async fn refusals_for_many_claimed_guids_do_not_exhaust_the_destination_limit() {
     const SHARE: usize = 500;
     let (setup, bridge) = setup("", "transactional = true").await;
-    let mut stranger = Sender::new("stranger", r"OS:bridge01\private$\nothing");
+    let mut stranger = TransactionalSender::new("stranger", r"OS:bridge01\private$\nothing");
     stranger.connect(bridge.address).await;
     let forged = |number: usize| {
         let mut message: UserMessage = stranger.message(0, 1);
@@ -186,7 +186,7 @@ async fn refusals_in_the_names_of_many_machines_leave_room_for_others() {
     let messages: Vec<_> = (0..2 * SHARE + 50).map(forged).collect();
     stranger.send(&messages).await;
     until("its share is taken", || bridge.report().outgoing.len() >= SHARE).await;
-    let mut sender = Sender::new("win01", QUEUE);
+    let mut sender = TransactionalSender::new("win01", QUEUE);
     sender.connect(bridge.address).await;
     sender.send_numbers(1..=2).await;
     sender.wait_for_order(2).await;
@@ -201,9 +201,9 @@ async fn refusals_in_the_names_of_many_machines_leave_room_for_others() {
 
 /// Acknowledgments go to the address that the machine's own messages came from, even if another peer claims its GUID.
 #[tokio::test]
-async fn what_others_send_in_its_name_does_not_say_where_a_machine_is() {
+async fn an_impostor_does_not_change_the_last_known_address() {
     let (setup, bridge) = setup("", "transactional = true").await;
-    let (machine, mut other) = (Sender::new("win01", QUEUE), Sender::new("other", QUEUE));
+    let (machine, mut other) = (TransactionalSender::new("win01", QUEUE), TransactionalSender::new("other", QUEUE));
     other.connect(bridge.address).await;
     let mut message: UserMessage = other.message(0, 1);
     message.user.source_queue_manager = machine.machine.guid;

@@ -5,13 +5,13 @@ use test_support::process::{BridgeProcess, mqbridge, until};
 use test_support::vectors::key;
 use testkit::Domain;
 
-use super::machine::{Machine, object_guid, value};
-use super::world::{domain, somebody_signs};
+use super::helpers::{domain, ensure_registered_certificate};
+use super::machine::{BridgeInstallation, object_guid, value};
 
 /// A bridge `NAME` with the foreign computers `NAME-a` and `NAME-b`. All three have a public queue `orders`.
-fn bridge_with_two_computers(domain: &Domain, name: &str) -> Machine {
-    somebody_signs(domain);
-    let machine = Machine::new(domain, name, Domain::ADMINISTRATOR);
+fn bridge_with_two_computers(domain: &Domain, name: &str) -> BridgeInstallation {
+    ensure_registered_certificate(domain);
+    let machine = BridgeInstallation::new(domain, name, Domain::ADMINISTRATOR);
     let mut sections = "[log]\nformat = \"json\"\n".to_owned();
     for (letter, private) in KEYS {
         machine.write(&format!("{letter}.pub"), &key(private).public().to_pem().unwrap());
@@ -33,7 +33,7 @@ fn manager_dn(name: &str, letter: &str) -> String {
 }
 
 /// Checks with `ldapsearch` the attributes that a sender reads (MS-MQBR 3.1.5.1, MS-MQQB 3.1.7.1.5).
-fn assert_registered(domain: &Domain, machine: &Machine, name: &str) {
+fn assert_registered(domain: &Domain, machine: &BridgeInstallation, name: &str) {
     for (letter, private) in KEYS {
         let manager = manager_dn(name, letter);
         let keys = read_public_keys(&value(domain, &manager, "mSMQEncryptKey")[0]).unwrap().keys;
@@ -46,7 +46,7 @@ fn assert_registered(domain: &Domain, machine: &Machine, name: &str) {
     }
 }
 
-fn start(machine: &Machine) -> BridgeProcess {
+fn start(machine: &BridgeInstallation) -> BridgeProcess {
     BridgeProcess::start(&machine.path("mqbridge.toml"))
 }
 
@@ -92,7 +92,7 @@ fn foreign_computers_are_registered_and_served_under_the_guids_of_the_domain() {
 }
 
 #[test]
-fn the_ldif_registers_them_too_and_another_key_is_replaced_only_on_request() {
+fn the_ldif_registers_foreign_computers_and_a_different_key_is_replaced_only_on_request() {
     let Some(domain) = domain() else { return };
     let machine = bridge_with_two_computers(&domain, "byldif");
     domain.ldapmodify(&machine.run(&["directory", "register", "--ldif", "--create-computer"]).out).unwrap();

@@ -9,19 +9,19 @@ use test_support::process::{BridgeProcess, mqbridge, until};
 use testkit::Domain;
 
 /// A bridge installation in a temporary folder.
-pub(crate) struct Machine {
+pub(crate) struct BridgeInstallation {
     home: tempfile::TempDir,
     name: String,
 }
 
 /// The exit code and output of a command.
-pub(crate) struct Outcome {
+pub(crate) struct CommandOutput {
     pub(crate) code: Option<i32>,
     pub(crate) out: String,
     pub(crate) err: String,
 }
 
-impl Machine {
+impl BridgeInstallation {
     /// Creates an installation with an identity, a key and the public queue `orders`. It binds to `domain` as `login`.
     pub(crate) fn new(domain: &Domain, name: &str, login: &str) -> Self {
         let machine = Self { home: tempfile::tempdir().unwrap(), name: name.to_owned() };
@@ -79,20 +79,20 @@ impl Machine {
     }
 
     /// Runs a command of the bridge.
-    pub(crate) fn run(&self, arguments: &[&str]) -> Outcome {
+    pub(crate) fn run(&self, arguments: &[&str]) -> CommandOutput {
         let output = mqbridge(arguments).arg("--config").arg(self.path("mqbridge.toml")).output().unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-        Outcome { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
+        CommandOutput { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
     }
 
     /// Runs `directory register --apply` as the domain administrator.
-    pub(crate) fn register(&self, more: &[&str]) -> Outcome {
+    pub(crate) fn register(&self, more: &[&str]) -> CommandOutput {
         let password = self.path("login.password");
         let login = ["--bind-dn", Domain::ADMINISTRATOR, "--password-file", password.to_str().unwrap()];
         self.run(&[&["directory", "register", "--apply"], &login[..], more].concat())
     }
 
-    pub(crate) fn verify(&self) -> Outcome {
+    pub(crate) fn verify(&self) -> CommandOutput {
         self.run(&["directory", "verify"])
     }
 

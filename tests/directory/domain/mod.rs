@@ -3,8 +3,8 @@
 //! The tests are skipped if this machine cannot run one.
 
 mod foreign;
+mod helpers;
 mod machine;
 mod provision;
 mod registering;
 mod sending;
-mod world;

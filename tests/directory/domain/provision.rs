@@ -7,7 +7,7 @@ use std::time::Duration;
 use mqbridge::directory::digest;
 use testkit::{Domain, PrivateDomain, require};
 
-use super::world::{base64, domain, escaped};
+use super::helpers::{base64, domain, escaped};
 
 #[test]
 fn a_user_is_found_by_the_digest_of_a_registered_certificate() {
@@ -37,7 +37,7 @@ fn a_user_is_found_by_the_digest_of_a_registered_certificate() {
 }
 
 #[test]
-fn a_domain_keeps_its_entries_over_a_crash_and_leaves_nothing_behind() {
+fn a_domain_keeps_its_entries_across_a_crash_and_cleans_up_afterwards() {
     let Some(()) = require("samba", PrivateDomain::install_if_missing()) else { return };
     let controller = PrivateDomain::running().unwrap();
     let domain = controller.domain().clone();

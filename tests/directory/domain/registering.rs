@@ -13,8 +13,8 @@ use mqbridge::security::Groups;
 use mqbridge::store::{Store, StoreOptions};
 use testkit::Domain;
 
-use super::machine::{Machine, fixture, object_guid, value};
-use super::world::{base64, domain, hexadecimal, somebody_signs};
+use super::helpers::{base64, domain, ensure_registered_certificate, hexadecimal};
+use super::machine::{BridgeInstallation, fixture, object_guid, value};
 
 fn assert_contains(text: &str, words: &[&str]) {
     for word in words {
@@ -32,10 +32,10 @@ fn site(domain: &Domain) -> String {
 }
 
 #[test]
-fn what_is_printed_is_accepted_unchanged_and_reads_back_equal() {
+fn the_printed_ldif_is_accepted_unchanged_and_reads_back_equal() {
     let Some(domain) = domain() else { return };
-    somebody_signs(&domain);
-    let machine = Machine::new(&domain, "brldif", "Administrator@test.lan");
+    ensure_registered_certificate(&domain);
+    let machine = BridgeInstallation::new(&domain, "brldif", "Administrator@test.lan");
     let site = site(&domain);
     let printed = machine.run(&["directory", "register", "--ldif", "--create-computer", "--site", &site]);
     assert_eq!((printed.code, printed.err.as_str()), (Some(0), ""));
@@ -78,9 +78,9 @@ fn what_is_printed_is_accepted_unchanged_and_reads_back_equal() {
 #[test]
 fn the_documented_steps_with_ldif_end_in_a_passing_verify() {
     let Some(domain) = domain() else { return };
-    somebody_signs(&domain);
+    ensure_registered_certificate(&domain);
     domain.add_user("printer").unwrap();
-    let machine = Machine::new(&domain, "brsteps", "printer@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brsteps", "printer@test.lan");
     let ldif = |more: &[&str]| machine.run(&[&["directory", "register", "--ldif", "--create-computer"], more].concat());
     let printed = ldif(&[]);
     assert_eq!((printed.code, printed.err.as_str()), (Some(0), ""));
@@ -106,7 +106,7 @@ fn the_documented_steps_with_ldif_end_in_a_passing_verify() {
 fn applying_twice_changes_nothing_the_second_time() {
     let Some(domain) = domain() else { return };
     domain.add_user("twice").unwrap();
-    let machine = Machine::new(&domain, "brtwice", "twice@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brtwice", "twice@test.lan");
     let before = machine.guid();
     let refused = machine.register(&[]);
     assert_eq!(refused.code, Some(1));
@@ -150,10 +150,10 @@ fn applying_twice_changes_nothing_the_second_time() {
 }
 
 #[test]
-fn verify_finds_what_is_wrong() {
+fn verify_reports_each_mismatch() {
     let Some(domain) = domain() else { return };
-    somebody_signs(&domain);
-    let machine = Machine::new(&domain, "brwrong", "Administrator@test.lan");
+    ensure_registered_certificate(&domain);
+    let machine = BridgeInstallation::new(&domain, "brwrong", "Administrator@test.lan");
     let absent = "is not registered, or may not be read by this account";
     let computer = machine.computer_dn();
     assert_contains(&machine.verify().out, &[&format!("NO  the computer {computer} {absent}")]);
@@ -207,7 +207,7 @@ fn verify_finds_what_is_wrong() {
 #[test]
 fn the_guid_is_not_adopted_while_a_message_waits() {
     let Some(domain) = domain() else { return };
-    let machine = Machine::new(&domain, "brwaits", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brwaits", "Administrator@test.lan");
     let before = machine.guid();
     let options =
         StoreOptions { quota: 1 << 30, history_lifetime: std::time::Duration::from_secs(60), history_rows: 100 };
@@ -215,7 +215,7 @@ fn the_guid_is_not_adopted_while_a_message_waits() {
     let store = open();
     let queue = store.queue("orders").unwrap();
     let (told, outcome) = std::sync::mpsc::sync_channel(1);
-    let message = super::world::message(queue);
+    let message = super::helpers::message(queue);
     store.submit(message, move |result| drop(told.send(result)));
     outcome.recv().unwrap().unwrap();
     // A running bridge holds the lock on the store.
@@ -233,7 +233,7 @@ fn the_guid_is_not_adopted_while_a_message_waits() {
 #[test]
 fn the_keys_are_published_in_the_form_of_the_independent_vectors() {
     let Some(domain) = domain() else { return };
-    let machine = Machine::new(&domain, "brkeys", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brkeys", "Administrator@test.lan");
     for bits in ["512", "1024", "2048"] {
         machine.write(&format!("{bits}.pem"), &fs::read_to_string(fixture(&format!("qm-local-{bits}.pem"))).unwrap());
     }
@@ -254,7 +254,7 @@ fn the_keys_are_published_in_the_form_of_the_independent_vectors() {
 #[tokio::test]
 async fn the_bridge_finds_its_own_queues_and_everyone_may_send() {
     let Some(domain) = domain() else { return };
-    let machine = Machine::new(&domain, "brnames", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brnames", "Administrator@test.lan");
     let long = format!("long{}", "q".repeat(90));
     let names = ["orders", "a #1 <b>", "grün", long.as_str()];
     for (number, name) in names.iter().enumerate().skip(1) {
@@ -280,9 +280,9 @@ async fn the_bridge_finds_its_own_queues_and_everyone_may_send() {
 }
 
 #[test]
-fn a_certificate_joins_those_that_the_computer_has() {
+fn a_new_certificate_is_appended_to_those_of_the_computer() {
     let Some(domain) = domain() else { return };
-    let machine = Machine::new(&domain, "brcert", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brcert", "Administrator@test.lan");
     machine.register(&["--create-computer"]);
     let other = fs::read(fixture("user-a-1024-internal.der")).unwrap();
     let list = mqbridge::directory::published::write_sign_certificates(&[other.clone().into()]);
@@ -308,9 +308,9 @@ fn a_certificate_joins_those_that_the_computer_has() {
 
 /// All certificates share one attribute value, so an update must not overwrite one that was registered concurrently.
 #[test]
-fn a_certificate_that_came_meanwhile_is_not_lost() {
+fn a_concurrently_registered_certificate_is_not_lost() {
     let Some(domain) = domain() else { return };
-    let machine = Machine::new(&domain, "brmeanwhile", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brmeanwhile", "Administrator@test.lan");
     machine.register(&["--create-computer"]);
     let certificates = |names: &[&str]| {
         let all: Vec<_> = names.iter().map(|name| fs::read(fixture(name)).unwrap().into()).collect();
@@ -336,11 +336,11 @@ fn a_certificate_that_came_meanwhile_is_not_lost() {
 }
 
 #[test]
-fn the_queue_manager_of_another_installation_is_taken_over_only_when_told_to() {
+fn the_queue_manager_of_another_installation_is_taken_over_only_on_request() {
     let Some(domain) = domain() else { return };
-    Machine::new(&domain, "brother", "Administrator@test.lan").register(&["--create-computer"]);
+    BridgeInstallation::new(&domain, "brother", "Administrator@test.lan").register(&["--create-computer"]);
     // A second installation with the same name but its own identity and keys.
-    let machine = Machine::new(&domain, "brother", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brother", "Administrator@test.lan");
     let keys = || value(&domain, &machine.manager_dn(), "mSMQEncryptKey");
     let before = (keys(), machine.guid());
     let refused = machine.register(&[]);
@@ -354,9 +354,9 @@ fn the_queue_manager_of_another_installation_is_taken_over_only_when_told_to() {
 }
 
 #[test]
-fn a_foreign_computer_is_published_with_the_keys_of_whoever_opens() {
+fn a_foreign_computer_is_published_with_the_keys_of_the_decrypting_party() {
     let Some(domain) = domain() else { return };
-    let machine = Machine::new(&domain, "brforeign", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brforeign", "Administrator@test.lan");
     let public = fixture("qm-other-1024.publickeyblob.hex");
     let blob = fs::read_to_string(public).unwrap();
     let digits: Vec<u8> = blob.bytes().filter(u8::is_ascii_hexdigit).collect();
@@ -387,10 +387,10 @@ fn a_foreign_computer_is_published_with_the_keys_of_whoever_opens() {
 }
 
 #[test]
-fn a_key_that_the_running_bridge_has_not_read_is_no_key() {
+fn a_key_that_the_running_bridge_has_not_loaded_is_reported() {
     let Some(domain) = domain() else { return };
-    somebody_signs(&domain);
-    let machine = Machine::new(&domain, "brrun", "Administrator@test.lan");
+    ensure_registered_certificate(&domain);
+    let machine = BridgeInstallation::new(&domain, "brrun", "Administrator@test.lan");
     machine.register(&["--create-computer"]);
     let guid = object_guid(&domain, &format!("CN=orders,{}", machine.manager_dn()));
     machine.route(
@@ -432,9 +432,9 @@ fn a_key_that_the_running_bridge_has_not_read_is_no_key() {
 }
 
 #[test]
-fn names_that_lead_to_a_refusal_are_found() {
+fn names_that_would_cause_refusals_are_reported() {
     let Some(domain) = domain() else { return };
-    let machine = Machine::new(&domain, "brdns", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brdns", "Administrator@test.lan");
     machine.register(&["--create-computer"]);
     let name = |name: &str| {
         let dn = machine.computer_dn();
@@ -455,7 +455,7 @@ fn names_that_lead_to_a_refusal_are_found() {
     name("BRDNS.test.lan");
     assert_contains(&machine.verify().out, &["ok  find the bridge's address: by the name BRDNS.test.lan"]);
 
-    let machine = Machine::new(&domain, "bridge-longer-16", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "bridge-longer-16", "Administrator@test.lan");
     for refused in [
         machine.register(&["--create-computer"]),
         machine.run(&["directory", "register", "--ldif", "--create-computer"]),
@@ -469,9 +469,9 @@ fn names_that_lead_to_a_refusal_are_found() {
 }
 
 #[test]
-fn what_is_missing_is_told_from_what_is_wrong() {
+fn missing_objects_are_distinguished_from_wrong_ones() {
     let Some(domain) = domain() else { return };
-    let machine = Machine::new(&domain, "brbase", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brbase", "Administrator@test.lan");
     let main = fs::read_to_string(machine.path("mqbridge.toml")).unwrap();
     let with_base =
         |base: &str| machine.write("mqbridge.toml", &main.replace("base_dn = \"", &format!("base_dn = \"{base}")));
@@ -497,10 +497,10 @@ fn what_is_missing_is_told_from_what_is_wrong() {
 }
 
 #[test]
-fn what_is_missing_is_printed_for_whoever_may_apply_it() {
+fn missing_objects_are_printed_for_an_administrator_to_apply() {
     let Some(domain) = domain() else { return };
     domain.add_user("reader").unwrap();
-    let machine = Machine::new(&domain, "brmissing", "reader@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brmissing", "reader@test.lan");
     let missing = || machine.run(&["directory", "register", "--ldif", "--missing", "--create-computer"]);
     domain.ldapmodify(&missing().out).unwrap();
     let printed = missing();
@@ -518,10 +518,10 @@ fn what_is_missing_is_printed_for_whoever_may_apply_it() {
 }
 
 #[test]
-fn a_certificate_of_a_user_without_windows_is_printed_as_the_directory_takes_it() {
+fn a_user_certificate_is_printed_as_ldif_that_the_directory_accepts() {
     let Some(domain) = domain() else { return };
     domain.add_user("linus").unwrap();
-    let machine = Machine::new(&domain, "brusers", "Administrator@test.lan");
+    let machine = BridgeInstallation::new(&domain, "brusers", "Administrator@test.lan");
     let dn = format!("CN=linus,CN=Users,{}", Domain::BASE_DN);
     let file = fixture("user-a-1024-internal.der");
     let add = |owner: &str| machine.run(&["directory", "add-cert", "--ldif", owner, file.to_str().unwrap()]);

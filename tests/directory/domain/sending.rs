@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use connector_api::memory::MemorySystem;
+use connector_api::memory::MemoryBroker;
 use connector_api::{Body, Connector, Message, Value};
-use mqbridge::bridge::{Bridge, Parts};
+use mqbridge::bridge::{Bridge, BridgeParts};
 use mqbridge::config::DirectoryConfig;
 use mqbridge::directory::cached::CachedDirectory;
 use mqbridge::directory::digest;
@@ -17,25 +17,25 @@ use mqbridge::directory::published::write_sign_certificates;
 use mqbridge::mqqb::wire::{Guid, QueueField, SecurityItem, Sid, UserMessage};
 use mqbridge::net::{Clock, DialError};
 use mqbridge::security::{
-    Certificate, Cipher, HashAlgorithm, Provider, SealingKey, SignatureForm, SignatureVersion, Signer,
+    BodyEncryptionKey, Certificate, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer,
 };
 use test_support::bridge::{self, RunningBridge};
 use test_support::vectors::{key, message};
 use test_support::wait::{TIMEOUT, until};
 use testkit::{Domain, PrivateDomain, require};
 
-use super::machine::{Machine, fixture, object_guid, value};
-use super::world::{base64, domain};
+use super::helpers::{base64, domain};
+use super::machine::{BridgeInstallation, fixture, object_guid, value};
 
 const SECRET: &[u8] = b"<order id=\"17\"/>";
 
 /// A domain user with a certificate, which may or may not be registered.
-struct Sender {
+struct DomainUser {
     sid: Sid,
     certificate: Certificate,
 }
 
-impl Sender {
+impl DomainUser {
     fn new(domain: &Domain, name: &str) -> Self {
         domain.add_user(name).unwrap();
         let sid = value(domain, &user_dn(name), "objectSid").remove(0);
@@ -70,7 +70,8 @@ impl Sender {
         let signer = Signer { key: &key, certificate: &self.certificate, hash, form: SignatureForm::Property };
         signer.sign(&mut message, SignatureVersion::V2, &mut rand::rng()).unwrap();
         let receiver = test_support::vectors::key("qm-local-2048");
-        let sealing = SealingKey::generate(Provider::Aes, Cipher::Aes256, receiver.public(), &mut rand::rng()).unwrap();
+        let sealing =
+            BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, receiver.public(), &mut rand::rng()).unwrap();
         sealing.seal(&mut message).unwrap();
         message
     }
@@ -82,12 +83,12 @@ fn user_dn(name: &str) -> String {
 
 /// A bridge registered in the domain, with one public queue that allows a group and denies one user.
 struct Setup {
-    _machine: Machine,
+    _machine: BridgeInstallation,
     bridge: Bridge,
     address: SocketAddr,
     guid: Guid,
     queue: Guid,
-    system: MemorySystem,
+    system: MemoryBroker,
 }
 
 impl Setup {
@@ -97,7 +98,7 @@ impl Setup {
         let login = format!("{name}-login");
         domain.add_user(&login).unwrap();
         let login = format!("{login}@test.lan");
-        let machine = Machine::new(domain, name, &login);
+        let machine = BridgeInstallation::new(domain, name, &login);
         machine.write("qm.pem", &std::fs::read_to_string(fixture("qm-local-2048.pem")).unwrap());
         machine.configure(domain, &login, "[keys]\nprivate_key_file = \"qm.pem\"\n");
         let from = "authenticate = \"required\"\nprivacy = \"required\"\nignore_expiry = true";
@@ -120,10 +121,10 @@ impl Setup {
         let clock = Clock::start();
         let lifetime = ldap.cache_lifetime;
         let directory = CachedDirectory::new(Arc::new(LdapDirectory::new(ldap, clock)), lifetime, clock);
-        let system = MemorySystem::new();
+        let system = MemoryBroker::new();
         let connector: Arc<dyn Connector> = Arc::new(system.connector("rabbit"));
         let home = machine.path("");
-        let parts = Parts {
+        let parts = BridgeParts {
             guid,
             connectors: BTreeMap::from([("rabbit".to_owned(), connector)]),
             keyring: test_support::vectors::keyring(),
@@ -181,12 +182,12 @@ fn nested_groups(domain: &Domain, name: &str, members: &[&str]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_registered_user_of_a_nested_group_sends_arrives_and_nothing_else_does() {
+async fn only_messages_of_a_registered_member_of_a_nested_group_are_delivered() {
     let Some(domain) = domain() else { return };
-    let alice = Sender::new(&domain, "e2e-alice").register(&domain, "e2e-alice");
-    let bob = Sender::new(&domain, "e2e-bob");
-    let denied = Sender::new(&domain, "e2e-denied").register(&domain, "e2e-denied");
-    let outsider = Sender::new(&domain, "e2e-outsider").register(&domain, "e2e-outsider");
+    let alice = DomainUser::new(&domain, "e2e-alice").register(&domain, "e2e-alice");
+    let bob = DomainUser::new(&domain, "e2e-bob");
+    let denied = DomainUser::new(&domain, "e2e-denied").register(&domain, "e2e-denied");
+    let outsider = DomainUser::new(&domain, "e2e-outsider").register(&domain, "e2e-outsider");
     domain.add_user("e2e-other").unwrap();
     // Bob's certificate is registered, but for another user.
     let bob = bob.register(&domain, "e2e-other");
@@ -211,11 +212,11 @@ async fn what_a_registered_user_of_a_nested_group_sends_arrives_and_nothing_else
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_the_domain_is_away_messages_stay_with_their_senders() {
+async fn messages_stay_with_their_senders_while_the_domain_is_down() {
     let Some(()) = require("samba", PrivateDomain::install_if_missing()) else { return };
     let controller = PrivateDomain::running().unwrap();
     let domain = controller.domain();
-    let alice = Sender::new(domain, "alice").register(domain, "alice");
+    let alice = DomainUser::new(domain, "alice").register(domain, "alice");
     let group = nested_groups(domain, "clerks", &["alice"]);
     let setup = Setup::start(domain, "braway", &group, None).await;
 

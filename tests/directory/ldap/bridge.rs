@@ -19,8 +19,8 @@ use test_support::bridge::{self, RunningBridge};
 use test_support::wait::until;
 
 use super::ber::entry;
-use super::server::{Answer, FakeServer};
-use super::world::{alice, but, domain, senders};
+use super::fake_domain::{alice, but, domain, senders};
+use super::server::{FakeServer, ScriptedResponse};
 
 pub(crate) struct Setup {
     pub(crate) system: MemoryBroker,
@@ -50,7 +50,7 @@ impl Setup {
         let behind = server.directory();
         let cache = CachedDirectory::new(Arc::new(behind.clone()), Duration::from_mins(20), Clock::start());
         let parts = BridgeParts {
-            guid: super::world::win01(),
+            guid: super::fake_domain::win01(),
             directory: Some(Arc::new(cache.clone())),
             ..bridge::parts(home.path(), &system, bridge::store(home.path()).await)
         };
@@ -141,18 +141,18 @@ fn signed(number: u32, sid: &Sid) -> UserMessage {
 /// Users write their own certificate attribute. An invalid value affects only that user's signed messages, not those of
 /// other users on the same machine.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_with_damaged_certificates_holds_nobody_up() {
+async fn a_user_with_damaged_certificates_does_not_block_others() {
     const DN: &str = "CN=Mallory,CN=Users,DC=corp,DC=example";
     let mallory: Sid = "S-1-5-21-1-2-3-6666".parse().unwrap();
     let sid = mallory.clone();
     let server = FakeServer::new(but(move |search| {
         if search.wants("tokenGroups") && search.base == DN {
-            return Some(Answer::Entries(vec![entry(DN, &[("tokenGroups", &[senders().as_wire()])])]));
+            return Some(ScriptedResponse::Entries(vec![entry(DN, &[("tokenGroups", &[senders().as_wire()])])]));
         }
         let wire = sid.as_wire();
         let is_asked_for = search.filter.windows(wire.len()).any(|window| window == &wire[..]);
         (search.wants("mSMQSignCertificates") && is_asked_for)
-            .then(|| Answer::Entries(vec![super::world::user(DN, &sid, &[1])]))
+            .then(|| ScriptedResponse::Entries(vec![super::fake_domain::user(DN, &sid, &[1])]))
     }));
     let setup = Setup::start(&server).await;
     // For unsigned messages the access check trusts the sender ID and does not read the certificates.
@@ -164,7 +164,7 @@ async fn a_user_with_damaged_certificates_holds_nobody_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_send_is_asked_of_the_domain_and_nothing_is_decided_while_it_is_down() {
+async fn senders_are_authorized_by_the_domain_and_wait_while_it_is_down() {
     let server = FakeServer::new(domain);
     server.set_down(true);
     // The bridge starts while the domain is down.
@@ -191,9 +191,9 @@ async fn who_may_send_is_asked_of_the_domain_and_nothing_is_decided_while_it_is_
     setup.send_all(&both).await.unwrap();
     assert_eq!((setup.taken().await, server.searches()), (21, searches));
     // A changed access list takes effect once it is read again.
-    let other = super::world::descriptor(&stranger);
+    let other = super::fake_domain::descriptor(&stranger);
     server.say(but(move |search| {
-        search.is_about("mSMQQueue").then(|| Answer::Entries(vec![super::world::queue(&other)]))
+        search.is_about("mSMQQueue").then(|| ScriptedResponse::Entries(vec![super::fake_domain::queue(&other)]))
     }));
     setup.forget().await;
     setup.send(200, &alice).await.unwrap();

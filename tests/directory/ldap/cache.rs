@@ -15,13 +15,13 @@ use mqbridge::mqqb::wire::{Guid, Sid};
 use mqbridge::net::Clock;
 use tokio::time::{advance, sleep};
 
-use super::world::{alice, path, senders, win01};
+use super::fake_domain::{alice, path, senders, win01};
 
 const LIFETIME: Duration = Duration::from_mins(20);
 
 /// How the fake directory responds to a lookup.
 #[derive(Clone, Copy, Debug)]
-enum Mood {
+enum LookupBehavior {
     Knows,
     KnowsNobody,
     Fails,
@@ -30,20 +30,20 @@ enum Mood {
 
 /// A fake directory that counts lookups.
 #[derive(Debug)]
-struct Scripted {
-    mood: Mutex<Mood>,
+struct FakeDirectory {
+    mood: Mutex<LookupBehavior>,
     /// The latency of each lookup.
     delay: Duration,
     asked: AtomicUsize,
     of_user: Mutex<BTreeMap<Sid, usize>>,
 }
 
-impl Scripted {
-    fn new(mood: Mood) -> Arc<Self> {
+impl FakeDirectory {
+    fn new(mood: LookupBehavior) -> Arc<Self> {
         Self::taking(mood, Duration::ZERO)
     }
 
-    fn taking(mood: Mood, delay: Duration) -> Arc<Self> {
+    fn taking(mood: LookupBehavior, delay: Duration) -> Arc<Self> {
         let (mood, asked, of_user) = (Mutex::new(mood), AtomicUsize::new(0), Mutex::default());
         Arc::new(Self { mood, delay, asked, of_user })
     }
@@ -52,7 +52,7 @@ impl Scripted {
         CachedDirectory::new(Arc::clone(self) as Arc<dyn Directory>, LIFETIME, Clock::start())
     }
 
-    fn set(&self, mood: Mood) {
+    fn set(&self, mood: LookupBehavior) {
         *self.mood.lock().unwrap() = mood;
     }
 
@@ -65,10 +65,10 @@ impl Scripted {
         let mood = *self.mood.lock().unwrap();
         sleep(self.delay).await;
         match mood {
-            Mood::Knows => Ok(Some(Arc::new(entry))),
-            Mood::KnowsNobody => Ok(None),
-            Mood::Fails => Err(Unavailable { reason: format!("failure {number}") }),
-            Mood::Hangs => pending().await,
+            LookupBehavior::Knows => Ok(Some(Arc::new(entry))),
+            LookupBehavior::KnowsNobody => Ok(None),
+            LookupBehavior::Fails => Err(Unavailable { reason: format!("failure {number}") }),
+            LookupBehavior::Hangs => pending().await,
         }
     }
 }
@@ -109,7 +109,7 @@ fn queue(path: PathName) -> Queue {
     }
 }
 
-impl Directory for Scripted {
+impl Directory for FakeDirectory {
     fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
         *self.of_user.lock().unwrap().entry(sid.clone()).or_default() += 1;
         Box::pin(self.answer(user(sid)))
@@ -137,12 +137,12 @@ impl Directory for Scripted {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_entry_serves_for_its_lifetime_and_not_a_moment_longer() {
-    let behind = Scripted::new(Mood::Knows);
+async fn an_entry_expires_exactly_at_the_end_of_its_lifetime() {
+    let behind = FakeDirectory::new(LookupBehavior::Knows);
     let cached = behind.cached();
     assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
     advance(LIFETIME - Duration::from_millis(1)).await;
-    behind.set(Mood::Fails);
+    behind.set(LookupBehavior::Fails);
     assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
     assert_eq!(behind.asked(), 1);
     advance(Duration::from_millis(1)).await;
@@ -152,8 +152,8 @@ async fn an_entry_serves_for_its_lifetime_and_not_a_moment_longer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_lifetime_begins_with_the_question() {
-    let behind = Scripted::taking(Mood::Knows, Duration::from_secs(30));
+async fn the_lifetime_starts_when_the_lookup_starts() {
+    let behind = FakeDirectory::taking(LookupBehavior::Knows, Duration::from_secs(30));
     let cached = behind.cached();
     cached.user_by_sid(&alice()).await.unwrap();
     advance(LIFETIME - Duration::from_secs(30)).await;
@@ -162,11 +162,11 @@ async fn the_lifetime_begins_with_the_question() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn that_there_is_nobody_is_believed_for_half_a_minute() {
-    let behind = Scripted::new(Mood::KnowsNobody);
+async fn absence_is_cached_for_half_a_minute() {
+    let behind = FakeDirectory::new(LookupBehavior::KnowsNobody);
     let cached = behind.cached();
     assert_eq!(cached.user_by_sid(&alice()).await, Ok(None));
-    behind.set(Mood::Knows);
+    behind.set(LookupBehavior::Knows);
     advance(Duration::from_millis(29_999)).await;
     assert_eq!(cached.user_by_sid(&alice()).await, Ok(None));
     advance(Duration::from_millis(1)).await;
@@ -175,8 +175,8 @@ async fn that_there_is_nobody_is_believed_for_half_a_minute() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_directory_is_asked_ever_less_and_never_makes_anybody_absent() {
-    let behind = Scripted::new(Mood::Fails);
+async fn a_failing_directory_is_retried_with_backoff_and_never_reports_absence() {
+    let behind = FakeDirectory::new(LookupBehavior::Fails);
     let cached = behind.cached();
     let mut asked_after = Vec::new();
     let mut last = 0;
@@ -190,11 +190,11 @@ async fn a_dead_directory_is_asked_ever_less_and_never_makes_anybody_absent() {
         advance(Duration::from_millis(100)).await;
     }
     assert_eq!(asked_after, [0, 2, 6, 14, 30, 60, 90]);
-    behind.set(Mood::Knows);
+    behind.set(LookupBehavior::Knows);
     advance(Duration::from_secs(30)).await;
     assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
     // The backoff starts over at the next failure.
-    behind.set(Mood::Fails);
+    behind.set(LookupBehavior::Fails);
     advance(LIFETIME).await;
     assert!(cached.user_by_sid(&alice()).await.is_err());
     let asked = behind.asked();
@@ -204,9 +204,9 @@ async fn a_dead_directory_is_asked_ever_less_and_never_makes_anybody_absent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_asks_what_another_one_is_asking_waits_for_the_same_answer() {
-    for mood in [Mood::Knows, Mood::KnowsNobody, Mood::Fails] {
-        let behind = Scripted::taking(mood, Duration::from_secs(1));
+async fn concurrent_lookups_of_one_entry_share_a_request() {
+    for mood in [LookupBehavior::Knows, LookupBehavior::KnowsNobody, LookupBehavior::Fails] {
+        let behind = FakeDirectory::taking(mood, Duration::from_secs(1));
         let cached = behind.cached();
         let sid = alice();
         let answers = join_all((0..100).map(|_| cached.user_by_sid(&sid))).await;
@@ -216,8 +216,8 @@ async fn whoever_asks_what_another_one_is_asking_waits_for_the_same_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_question_goes_on_when_its_first_asker_is_gone() {
-    let behind = Scripted::taking(Mood::Knows, Duration::from_secs(1));
+async fn a_lookup_continues_when_its_first_caller_is_cancelled() {
+    let behind = FakeDirectory::taking(LookupBehavior::Knows, Duration::from_secs(1));
     let cached = behind.cached();
     let (first, sid) = (cached.clone(), alice());
     let first = tokio::spawn(async move { first.user_by_sid(&sid).await });
@@ -231,13 +231,13 @@ async fn a_question_goes_on_when_its_first_asker_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_that_hangs_is_unavailable_after_a_minute_and_holds_up_nobody_else() {
-    let behind = Scripted::new(Mood::Hangs);
+async fn a_hanging_lookup_times_out_after_a_minute_without_blocking_others() {
+    let behind = FakeDirectory::new(LookupBehavior::Hangs);
     let cached = behind.cached();
     let (asker, sid) = (cached.clone(), alice());
     let hanging = tokio::spawn(async move { asker.user_by_sid(&sid).await });
     tokio::task::yield_now().await;
-    behind.set(Mood::Knows);
+    behind.set(LookupBehavior::Knows);
     assert!(cached.user_by_sid(&senders()).await.unwrap().is_some());
     advance(Duration::from_secs(60)).await;
     let reason = hanging.await.unwrap().unwrap_err().reason;
@@ -248,8 +248,8 @@ async fn a_directory_that_hangs_is_unavailable_after_a_minute_and_holds_up_nobod
 
 /// Senders control which users and machines are looked up, so those lookups must not starve the bridge's queue lookups.
 #[tokio::test(start_paused = true)]
-async fn senders_who_are_not_found_for_long_keep_nobody_from_asking_for_queues() {
-    let behind = Scripted::new(Mood::Hangs);
+async fn slow_sender_lookups_do_not_block_queue_lookups() {
+    let behind = FakeDirectory::new(LookupBehavior::Hangs);
     let cached = behind.cached();
     for number in 0..100 {
         let (asker, stranger) = (cached.clone(), format!("S-1-5-21-9-9-9-{number}").parse::<Sid>().unwrap());
@@ -261,7 +261,7 @@ async fn senders_who_are_not_found_for_long_keep_nobody_from_asking_for_queues()
     }
     sleep(Duration::from_secs(1)).await;
     assert_eq!(behind.asked(), 16 + 8, "this much may be asked for senders at once");
-    behind.set(Mood::Knows);
+    behind.set(LookupBehavior::Knows);
     let began = tokio::time::Instant::now();
     assert!(cached.queue_by_path(&path(r"win01\orders")).await.unwrap().is_some());
     assert!(cached.queue_by_guid(win01()).await.unwrap().is_some());
@@ -272,7 +272,7 @@ async fn senders_who_are_not_found_for_long_keep_nobody_from_asking_for_queues()
 #[tokio::test(start_paused = true)]
 async fn users_and_machines_do_not_wait_for_each_other() {
     for is_about_users in [true, false] {
-        let behind = Scripted::new(Mood::Hangs);
+        let behind = FakeDirectory::new(LookupBehavior::Hangs);
         let cached = behind.cached();
         for number in 0..100 {
             let asker = cached.clone();
@@ -285,7 +285,7 @@ async fn users_and_machines_do_not_wait_for_each_other() {
             });
         }
         sleep(Duration::from_secs(1)).await;
-        behind.set(Mood::Knows);
+        behind.set(LookupBehavior::Knows);
         let began = tokio::time::Instant::now();
         if is_about_users {
             assert!(cached.machine_by_guid(win01()).await.unwrap().is_some());
@@ -297,29 +297,29 @@ async fn users_and_machines_do_not_wait_for_each_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_forgotten_is_asked_anew_and_what_was_on_its_way_is_not_kept() {
-    let behind = Scripted::taking(Mood::Knows, Duration::from_secs(1));
+async fn clearing_the_cache_also_discards_lookups_in_flight() {
+    let behind = FakeDirectory::taking(LookupBehavior::Knows, Duration::from_secs(1));
     let cached = behind.cached();
     let (asker, sid) = (cached.clone(), alice());
     let on_its_way = tokio::spawn(async move { asker.user_by_sid(&sid).await });
     tokio::task::yield_now().await;
     // Alice is removed and the cache is cleared while an earlier lookup is still in flight.
-    behind.set(Mood::KnowsNobody);
+    behind.set(LookupBehavior::KnowsNobody);
     cached.forget();
     assert!(on_its_way.await.unwrap().unwrap().is_some());
     assert_eq!(cached.user_by_sid(&alice()).await, Ok(None));
-    behind.set(Mood::Knows);
+    behind.set(LookupBehavior::Knows);
     cached.forget();
     assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
     assert_eq!(behind.asked(), 3);
 }
 
 #[tokio::test(start_paused = true)]
-async fn those_who_ask_for_nobody_drive_no_entry_out() {
-    let behind = Scripted::new(Mood::Knows);
+async fn lookups_of_absent_entries_do_not_evict_existing_ones() {
+    let behind = FakeDirectory::new(LookupBehavior::Knows);
     let cached = behind.cached();
     cached.user_by_sid(&alice()).await.unwrap();
-    behind.set(Mood::KnowsNobody);
+    behind.set(LookupBehavior::KnowsNobody);
     for number in 0..20_000 {
         let nobody: Sid = format!("S-1-5-21-9-9-9-{number}").parse().unwrap();
         assert_eq!(cached.user_by_sid(&nobody).await, Ok(None));
@@ -331,11 +331,13 @@ async fn those_who_ask_for_nobody_drive_no_entry_out() {
 
 /// A lookup is repeated before a message is refused. Untrusted senders can trigger that, so it is rate-limited.
 #[tokio::test(start_paused = true)]
-async fn who_is_about_to_be_refused_is_asked_for_anew_now_and_then() {
-    for (before, after) in [(Mood::Knows, Mood::KnowsNobody), (Mood::KnowsNobody, Mood::Knows)] {
-        let behind = Scripted::new(before);
+async fn refreshes_before_a_refusal_are_rate_limited() {
+    for (before, after) in
+        [(LookupBehavior::Knows, LookupBehavior::KnowsNobody), (LookupBehavior::KnowsNobody, LookupBehavior::Knows)]
+    {
+        let behind = FakeDirectory::new(before);
         let cached = behind.cached();
-        let is_known = |mood| matches!(mood, Mood::Knows);
+        let is_known = |mood| matches!(mood, LookupBehavior::Knows);
         assert_eq!(cached.user_by_sid(&alice()).await.unwrap().is_some(), is_known(before));
         // The entry is too recent to be refreshed.
         assert_eq!(cached.user_by_sid_anew(&alice()).await.unwrap().is_some(), is_known(before));
@@ -348,7 +350,7 @@ async fn who_is_about_to_be_refused_is_asked_for_anew_now_and_then() {
         assert_eq!(behind.asked(), 2);
     }
     // Simulate ten refusals a second for five minutes.
-    let behind = Scripted::new(Mood::Knows);
+    let behind = FakeDirectory::new(LookupBehavior::Knows);
     let cached = behind.cached();
     for _ in 0..3000 {
         assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
@@ -357,7 +359,7 @@ async fn who_is_about_to_be_refused_is_asked_for_anew_now_and_then() {
     }
     assert_eq!(behind.asked(), 10);
     // A failed refresh is an error, and leaves the cached entry in place for other lookups.
-    behind.set(Mood::Fails);
+    behind.set(LookupBehavior::Fails);
     advance(Duration::from_secs(30)).await;
     assert!(cached.user_by_sid_anew(&alice()).await.is_err());
     assert!(cached.user_by_sid(&alice()).await.unwrap().is_some());
@@ -366,8 +368,8 @@ async fn who_is_about_to_be_refused_is_asked_for_anew_now_and_then() {
 
 /// Names are case-insensitive. Each kind of entry has its own cache and counters.
 #[tokio::test(start_paused = true)]
-async fn every_kind_is_kept_and_counted() {
-    let behind = Scripted::new(Mood::Knows);
+async fn every_kind_of_entry_is_cached_and_counted() {
+    let behind = FakeDirectory::new(LookupBehavior::Knows);
     let cached = behind.cached();
     for round in 1..=3 {
         cached.user_by_sid(&alice()).await.unwrap();
@@ -394,7 +396,7 @@ async fn every_kind_is_kept_and_counted() {
 
 #[tokio::test(start_paused = true)]
 async fn ten_thousand_messages_of_fifty_users_cost_fifty_lookups() {
-    let behind = Scripted::taking(Mood::Knows, Duration::from_millis(5));
+    let behind = FakeDirectory::taking(LookupBehavior::Knows, Duration::from_millis(5));
     let cached = behind.cached();
     let sids: Vec<Sid> = (0..50).map(|user| format!("S-1-5-21-1-2-3-{}", 2000 + user).parse().unwrap()).collect();
     let messages = (0..10_000).map(|message| {

@@ -7,8 +7,8 @@ use std::process::{Command, Output};
 use test_support::json_docs;
 use test_support::process::{BridgeProcess, mqbridge};
 
-use super::server::{Answer, FakeServer};
-use super::world::{BASE, BIND_DN, PASSWORD, but, domain, pki, search_of_domain};
+use super::fake_domain::{BASE, BIND_DN, PASSWORD, but, domain, pki, search_of_domain};
+use super::server::{FakeServer, ScriptedResponse};
 
 pub(crate) struct Setup(pub(crate) tempfile::TempDir);
 
@@ -65,15 +65,15 @@ impl Setup {
 pub(crate) fn counted() -> FakeServer {
     FakeServer::new(but(|search| {
         if search.base == BASE && search.wants("objectClass") {
-            return Some(Answer::Entries(vec![super::ber::entry(BASE, &[])]));
+            return Some(ScriptedResponse::Entries(vec![super::ber::entry(BASE, &[])]));
         }
         let entry = || super::ber::entry("CN=x,DC=corp,DC=example", &[]);
-        search.wants("1.1").then(|| Answer::Entries(vec![entry(), entry()]))
+        search.wants("1.1").then(|| ScriptedResponse::Entries(vec![entry(), entry()]))
     }))
 }
 
 #[test]
-fn check_and_show_say_what_is_there() {
+fn check_and_show_report_the_directory_contents() {
     let server = counted();
     let setup = Setup::new(&server, PASSWORD);
     let (code, text) = setup.run(&["directory", "check"]);
@@ -96,7 +96,7 @@ fn check_and_show_say_what_is_there() {
 
 /// Covers the commands that query Active Directory.
 #[test]
-fn what_is_said_in_json_is_what_the_document_says() {
+fn json_output_matches_the_manual() {
     let server = counted();
     let setup = Setup::new(&server, PASSWORD);
     let json = |arguments: &[&str], expected: i32| -> serde_json::Value {
@@ -118,7 +118,7 @@ fn what_is_said_in_json_is_what_the_document_says() {
 }
 
 #[test]
-fn check_says_what_keeps_the_directory_from_being_of_use() {
+fn check_reports_why_the_directory_is_unusable() {
     let server = counted();
     let setup = Setup::new(&server, "wrong");
     let (code, text) = setup.run(&["directory", "check"]);
@@ -129,9 +129,9 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
     // The base DN does not exist on the server.
     server.say(but(|search| {
         if search.base == BASE {
-            Some(Answer::Ends(Vec::new(), 32, None))
+            Some(ScriptedResponse::Ends(Vec::new(), 32, None))
         } else {
-            Some(Answer::Entries(search_of_domain(search)))
+            Some(ScriptedResponse::Entries(search_of_domain(search)))
         }
     }));
     setup.write("password", PASSWORD);
@@ -140,9 +140,9 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
     assert!(text.contains("noSuchObject"), "{text}");
     // This queue manager is not registered.
     server.say(but(|search| {
-        search.is_about("computer").then(|| Answer::Entries(Vec::new())).or_else(|| {
+        search.is_about("computer").then(|| ScriptedResponse::Entries(Vec::new())).or_else(|| {
             (search.base == BASE && (search.wants("objectClass") || search.wants("1.1")))
-                .then(|| Answer::Entries(vec![super::ber::entry(BASE, &[])]))
+                .then(|| ScriptedResponse::Entries(vec![super::ber::entry(BASE, &[])]))
         })
     }));
     let (code, text) = setup.run(&["directory", "check"]);
@@ -151,7 +151,7 @@ fn check_says_what_keeps_the_directory_from_being_of_use() {
 }
 
 #[test]
-fn a_bridge_runs_with_it_and_forgets_by_sighup() {
+fn a_running_bridge_clears_its_directory_cache_on_sighup() {
     let server = counted();
     let setup = Setup::new(&server, PASSWORD);
     let mut bridge = setup.start();

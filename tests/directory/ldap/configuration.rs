@@ -38,7 +38,7 @@ const GOOD: &str = "kind = \"ldap\"\nuris = [\"ldaps://dc1.corp.example\", \"lda
                     base_dn = \"DC=corp,DC=example\"\nbind_dn = \"mqbridge@corp.example\"\nbind_password = \"${SECRET}\"";
 
 #[test]
-fn what_is_written_is_what_is_asked() {
+fn ldap_settings_are_parsed_as_written() {
     let ldap = read(GOOD);
     assert_eq!(
         ldap.uris.iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -59,7 +59,7 @@ fn what_is_written_is_what_is_asked() {
 }
 
 #[test]
-fn no_password_goes_out_in_clear_or_is_none() {
+fn cleartext_logins_and_empty_passwords_are_rejected() {
     for (from, to, expected) in [
         (
             "ldaps://dc1",
@@ -93,7 +93,7 @@ fn no_password_goes_out_in_clear_or_is_none() {
 }
 
 #[test]
-fn what_is_missing_or_makes_no_sense_is_told_at_once() {
+fn missing_and_invalid_settings_are_reported_together() {
     let missing = wrong("kind = \"ldap\"");
     for key in ["uris", "base_dn", "bind_dn", "bind_password_file"] {
         assert!(
@@ -121,7 +121,7 @@ fn what_is_missing_or_makes_no_sense_is_told_at_once() {
 
 /// Only a directory can resolve a name of the form `DOMAIN\name`.
 #[test]
-fn senders_may_be_called_with_their_domain_where_there_is_a_directory() {
+fn sender_names_may_have_a_domain_prefix_if_there_is_a_directory() {
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir(folder.path().join("routes")).unwrap();
     let route = "[from]\nqueue = 'private$\\orders'\nsenders = ['CORP\\clerks']\n[to]\nconnector = \"rabbit\"\nexchange = \"\"\nrouting_key = \"q\"\n";

@@ -16,7 +16,7 @@ use mqbridge::net::Clock;
 use mqbridge::security::Groups;
 use testkit::{Domain, SharedDomain, require};
 
-use super::world::{certificate, descriptor, key, keys, path};
+use super::fake_domain::{certificate, descriptor, key, keys, path};
 
 /// An account with only the default rights.
 const READER: &str = "ldapreader";
@@ -182,7 +182,7 @@ async fn a_user_has_its_certificates_and_all_its_groups() {
 }
 
 #[tokio::test]
-async fn an_object_whose_name_looks_like_more_is_read_all_the_same() {
+async fn an_object_with_special_characters_in_its_name_is_read() {
     let Some(domain) = domain() else { return };
     let directory = directory(domain);
     let user = directory.user_by_sid(&sid_of(domain, "ldapbob")).await.unwrap().unwrap();
@@ -199,7 +199,7 @@ async fn five_hundred_certificates_of_one_user_are_found() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_two_users_is_nobody_s() {
+async fn a_certificate_registered_for_two_users_is_an_error() {
     let Some(domain) = domain() else { return };
     let answer = directory(domain).user_by_certificate(digest(&certificate("ldap-twin"))).await;
     let reason = answer.unwrap_err().reason;
@@ -225,7 +225,7 @@ async fn a_machine_has_its_keys_and_certificates() {
 }
 
 #[tokio::test]
-async fn a_computer_that_is_called_like_another_one_takes_nobody_s_place() {
+async fn a_computer_with_a_colliding_name_does_not_shadow_another() {
     let Some(domain) = domain() else { return };
     let directory = directory(domain);
     let manager =
@@ -250,7 +250,7 @@ async fn a_computer_that_is_called_like_another_one_takes_nobody_s_place() {
 }
 
 #[tokio::test]
-async fn a_queue_has_its_properties_and_lets_in_whom_its_descriptor_names() {
+async fn a_queue_has_its_properties_and_admits_the_senders_in_its_descriptor() {
     let Some(domain) = domain() else { return };
     let directory = directory(domain);
     let queue = directory.queue_by_path(&path(r"LdapWin1\ldaporders")).await.unwrap().unwrap();
@@ -291,13 +291,13 @@ async fn start_tls_leads_to_the_same_answers() {
     assert!(reason.contains("invalidCredentials"), "{reason}");
     // A server whose certificate is from an untrusted CA is not queried.
     let mut stranger = config(domain, &domain.plain_uri());
-    stranger.ca_file = Some(super::world::pki().path("root"));
+    stranger.ca_file = Some(super::fake_domain::pki().path("root"));
     let reason = LdapDirectory::new(stranger, Clock::start()).user_by_sid(&sid).await.unwrap_err().reason;
     assert!(reason.contains("UnknownIssuer"), "{reason}");
 }
 
 #[tokio::test]
-async fn a_survey_counts_and_finds_us() {
+async fn a_survey_counts_the_objects_and_finds_this_queue_manager() {
     let Some(domain) = domain() else { return };
     let survey = directory(domain).survey("LDAPWIN1").await.unwrap();
     assert!(survey.is_registered && survey.queues >= 2 && survey.users >= 54 && survey.machines >= 1, "{survey:?}");

@@ -8,15 +8,15 @@ use mqbridge::directory::{Directory as _, Unavailable};
 use mqbridge::net::Clock;
 use test_support::wait::{TIMEOUT, pass};
 
-use super::server::{Answer, FakeServer, directory};
-use super::world::{PASSWORD, alice, but, config, domain, pki, search_of_domain};
+use super::fake_domain::{PASSWORD, alice, but, config, domain, pki, search_of_domain};
+use super::server::{FakeServer, ScriptedResponse, directory};
 
 async fn is_found(directory: &LdapDirectory) -> bool {
     directory.user_by_sid(&alice()).await.unwrap().is_some()
 }
 
 #[tokio::test]
-async fn the_second_server_answers_for_the_first_and_the_first_is_taken_back() {
+async fn lookups_fail_over_to_the_second_server_and_back() {
     let (first, second) = (FakeServer::new(domain), FakeServer::new(domain));
     let directory = directory(&[&first, &second]);
     assert!(is_found(&directory).await);
@@ -88,7 +88,7 @@ async fn a_first_server_that_is_back_and_refuses_the_login_is_tried_once_in_five
 }
 
 #[tokio::test]
-async fn a_connection_that_ended_in_silence_is_replaced_without_anybody_noticing() {
+async fn a_silently_closed_connection_is_replaced_transparently() {
     let server = FakeServer::new(domain);
     let directory = server.directory();
     for round in 1..=3 {
@@ -100,8 +100,12 @@ async fn a_connection_that_ended_in_silence_is_replaced_without_anybody_noticing
 }
 
 #[tokio::test]
-async fn a_server_that_is_slow_or_drops_after_the_login_is_passed_over() {
-    for bad in [Answer::Hangs(Vec::new()), Answer::Drops(Vec::new()), Answer::Ends(Vec::new(), 52, None)] {
+async fn a_server_that_is_slow_or_drops_after_the_login_is_skipped() {
+    for bad in [
+        ScriptedResponse::Hangs(Vec::new()),
+        ScriptedResponse::Drops(Vec::new()),
+        ScriptedResponse::Ends(Vec::new(), 52, None),
+    ] {
         let (first, second) = (FakeServer::new(but(move |_| Some(bad.clone()))), FakeServer::new(domain));
         let mut config = config(vec![first.uri(), second.uri()], &pki().path("root"));
         config.timeout = Duration::from_secs(2);
@@ -113,7 +117,7 @@ async fn a_server_that_is_slow_or_drops_after_the_login_is_passed_over() {
 }
 
 #[tokio::test]
-async fn while_no_server_answers_not_every_question_tries_them() {
+async fn reconnects_are_rate_limited_while_all_servers_are_down() {
     let (first, second) = (FakeServer::new(domain), FakeServer::new(domain));
     first.set_down(true);
     second.set_down(true);
@@ -129,8 +133,8 @@ async fn while_no_server_answers_not_every_question_tries_them() {
 }
 
 #[tokio::test]
-async fn many_questions_share_one_connection() {
-    let server = FakeServer::new(but(|search| Some(Answer::Entries(search_of_domain(search)))));
+async fn many_lookups_share_one_connection() {
+    let server = FakeServer::new(but(|search| Some(ScriptedResponse::Entries(search_of_domain(search)))));
     let directory = server.directory();
     let asked = (0..50).map(|_| {
         let directory = directory.clone();

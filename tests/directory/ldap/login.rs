@@ -8,8 +8,8 @@ use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
 use mqbridge::net::Clock;
 
-use super::server::{Answer, Asked, FakeServer};
-use super::world::{alice, config, domain, pki};
+use super::fake_domain::{alice, config, domain, pki};
+use super::server::{FakeServer, LdapRequest, ScriptedResponse};
 
 async fn failure(config: LdapConfig) -> String {
     let Unavailable { reason } =
@@ -22,7 +22,7 @@ fn trusting(server: &FakeServer, authority: &str) -> LdapConfig {
 }
 
 #[tokio::test]
-async fn a_certificate_that_proves_nothing_ends_the_connection_before_the_password_goes_out() {
+async fn an_invalid_server_certificate_closes_the_connection_before_the_login() {
     for (certificate, authority, why) in [
         ("server", "stranger", "UnknownIssuer"),
         ("expired", "root", "xpired"),
@@ -36,7 +36,7 @@ async fn a_certificate_that_proves_nothing_ends_the_connection_before_the_passwo
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_told_and_not_tried_again_until_it_is_another_one() {
+async fn a_wrong_password_is_reported_and_not_retried_until_it_changes() {
     let server = FakeServer::new(domain);
     let second = FakeServer::new(domain);
     let folder = tempfile::tempdir().unwrap();
@@ -79,18 +79,20 @@ async fn a_login_without_a_password_is_never_tried() {
 
 #[tokio::test]
 async fn a_server_that_hangs_or_ends_at_the_login_is_unavailable() {
-    for answer in
-        [Answer::Hangs(Vec::new()), Answer::Drops(Vec::new()), Answer::Raw(vec![0x30, 0x03, 0x04, 0x01, 0xFF])]
-    {
+    for answer in [
+        ScriptedResponse::Hangs(Vec::new()),
+        ScriptedResponse::Drops(Vec::new()),
+        ScriptedResponse::Raw(vec![0x30, 0x03, 0x04, 0x01, 0xFF]),
+    ] {
         let logins = AtomicUsize::new(0);
         let said = answer.clone();
-        let server = FakeServer::new(move |asked: &Asked| {
+        let server = FakeServer::new(move |asked: &LdapRequest| {
             logins.fetch_add(1, Ordering::SeqCst);
-            assert!(matches!(asked, Asked::Login { .. }), "{asked:?}");
+            assert!(matches!(asked, LdapRequest::Login { .. }), "{asked:?}");
             said.clone()
         });
         let mut config = trusting(&server, "root");
-        if matches!(answer, Answer::Hangs(_)) {
+        if matches!(answer, ScriptedResponse::Hangs(_)) {
             config.connect_timeout = Duration::from_secs(1);
         }
         let reason = failure(config).await;

@@ -3,7 +3,6 @@
 //! Most tests use a scripted server. Those in `domain` query a real domain controller (Samba), and are skipped if this
 //! machine cannot run one.
 
-mod answers;
 mod ber;
 mod bridge;
 mod cache;
@@ -11,11 +10,12 @@ mod commands;
 mod configuration;
 mod domain;
 mod failover;
-mod harm;
+mod fake_domain;
 mod login;
-mod otherwise;
-mod outward;
+mod lookups;
+mod malformed_responses;
+mod mismatches;
+mod outgoing;
 mod queues;
 mod rotation;
 mod server;
-mod world;

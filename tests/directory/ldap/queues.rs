@@ -10,8 +10,8 @@ use mqbridge::mqqb::wire::{Guid, Sid, UserMessage};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 
 use super::bridge::{Setup, message, message_to, route};
-use super::server::{Answer, Asked, FakeServer};
-use super::world::{ALICE_DN, alice, but, descriptor, domain, orders, queue_that_takes, senders, user};
+use super::fake_domain::{ALICE_DN, alice, but, descriptor, domain, orders, queue_that_takes, senders, user};
+use super::server::{FakeServer, LdapRequest, ScriptedResponse};
 
 fn public(guid: Guid, number: u32) -> UserMessage {
     message_to(&format!("PUBLIC={guid}"), number, &alice())
@@ -27,8 +27,8 @@ async fn send_in_the_end(setup: &Setup, message: &UserMessage) {
 }
 
 /// Returns a script for the healthy domain without the queue object.
-fn without_object() -> impl Fn(&Asked) -> Answer + Send + Sync {
-    but(|search| search.is_about("mSMQQueue").then(|| Answer::Entries(Vec::new())))
+fn without_object() -> impl Fn(&LdapRequest) -> ScriptedResponse + Send + Sync {
+    but(|search| search.is_about("mSMQQueue").then(|| ScriptedResponse::Entries(Vec::new())))
 }
 
 fn refused(setup: &Setup) -> u64 {
@@ -40,7 +40,7 @@ fn names(setup: &Setup) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_guid_of_the_domain_is_the_queue_s_and_is_waited_for() {
+async fn a_queue_waits_for_and_adopts_its_guid_from_the_domain() {
     let server = FakeServer::new(domain);
     server.set_down(true);
     let setup = Setup::start(&server).await;
@@ -55,7 +55,7 @@ async fn the_guid_of_the_domain_is_the_queue_s_and_is_waited_for() {
     let public = format!("PUBLIC={:X}", orders());
     assert!(names(&setup).contains(&public), "{}", names(&setup));
     // The queue's previous GUID is still accepted.
-    let before = Guid::derived(super::world::win01(), "orders");
+    let before = Guid::derived(super::fake_domain::win01(), "orders");
     setup.send_messages(&[message_to(&format!("PUBLIC={before}"), 3, &alice()), stranger]).await.unwrap();
     assert_eq!(setup.taken().await, 2);
 
@@ -74,7 +74,7 @@ async fn the_guid_of_the_domain_is_the_queue_s_and_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_the_domain_shows_no_more_is_open_to_nobody() {
+async fn a_queue_deleted_from_the_domain_admits_no_sender() {
     let server = FakeServer::new(domain);
     let setup = Setup::start(&server).await;
     setup.send(1, &alice()).await.unwrap();
@@ -98,7 +98,7 @@ async fn a_queue_that_the_domain_shows_no_more_is_open_to_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_the_domain_never_had_is_open_to_whom_the_route_lets_in() {
+async fn a_queue_that_was_never_in_the_domain_uses_the_route_access_rules() {
     let server = FakeServer::new(without_object());
     let setup = Setup::start(&server).await;
     setup.send(1, &alice()).await.unwrap();
@@ -114,7 +114,9 @@ async fn the_stricter_of_route_and_object_counts() {
         (1..).zip([("TRUE", "1", false), ("FALSE", "2", false), ("FALSE", "0", true), ("FALSE", "1", true)])
     {
         let object = queue_that_takes(&descriptor(&senders()), authenticate, privacy);
-        server.say(but(move |search| search.is_about("mSMQQueue").then(|| Answer::Entries(vec![object.clone()]))));
+        server.say(but(move |search| {
+            search.is_about("mSMQQueue").then(|| ScriptedResponse::Entries(vec![object.clone()]))
+        }));
         setup.forget().await;
         let before = (setup.taken().await, refused(&setup));
         setup.send_messages(&[message(number, &alice())]).await.unwrap();
@@ -134,7 +136,7 @@ async fn a_certificate_counts_as_soon_as_it_is_registered() {
         let is_alice = search.filter.windows(wire.as_wire().len()).any(|window| window == &wire.as_wire()[..]);
         (search.wants("mSMQSignCertificates") && is_alice).then(|| {
             let certificates = write_sign_certificates(&known.lock().unwrap());
-            Answer::Entries(vec![user(ALICE_DN, &alice(), &certificates)])
+            ScriptedResponse::Entries(vec![user(ALICE_DN, &alice(), &certificates)])
         })
     }));
     let setup = Setup::start(&server).await;
@@ -155,7 +157,7 @@ async fn a_certificate_counts_as_soon_as_it_is_registered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn senders_are_called_as_windows_calls_them() {
+async fn senders_are_matched_by_their_windows_names() {
     let server = FakeServer::new(domain);
     for (number, (name, is_taken)) in (1..).zip([
         (r"corp\ALICE", true),

@@ -11,8 +11,8 @@ use test_support::process::{mqbridge, until};
 use test_support::projected_volume::ProjectedVolume;
 
 use super::commands::{Setup, counted};
+use super::fake_domain::{PASSWORD, alice, config, domain, pki};
 use super::server::FakeServer;
-use super::world::{PASSWORD, alice, config, domain, pki};
 
 #[tokio::test]
 async fn the_previous_password_is_used_while_the_file_is_unusable() {

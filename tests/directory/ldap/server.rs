@@ -18,13 +18,13 @@ use super::ber;
 
 /// A request received by the fake server.
 #[derive(Clone, Debug)]
-pub(crate) enum Asked {
+pub(crate) enum LdapRequest {
     Login { dn: String, password: String },
-    Search(Searched),
+    Search(SearchRequest),
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Searched {
+pub(crate) struct SearchRequest {
     pub(crate) base: String,
     /// The filter in its BER encoding.
     pub(crate) filter: Vec<u8>,
@@ -35,7 +35,7 @@ pub(crate) struct Searched {
     pub(crate) cookie: Vec<u8>,
 }
 
-impl Searched {
+impl SearchRequest {
     /// Returns whether the filter contains `name`.
     pub(crate) fn is_about(&self, name: &str) -> bool {
         self.filter.windows(name.len()).any(|window| window == name.as_bytes())
@@ -48,7 +48,7 @@ impl Searched {
 
 /// A scripted response of the fake server.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum ScriptedResponse {
     /// The login succeeds.
     Welcome,
     /// The login fails with this result code and text.
@@ -67,16 +67,16 @@ pub(crate) enum Answer {
     Raw(Vec<u8>),
 }
 
-pub(crate) type Script = dyn Fn(&Asked) -> Answer + Send + Sync;
+pub(crate) type ResponseScript = dyn Fn(&LdapRequest) -> ScriptedResponse + Send + Sync;
 
 pub(crate) struct FakeServer {
     port: u16,
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     acceptor: Option<thread::JoinHandle<()>>,
 }
 
-struct Shared {
-    script: Mutex<Arc<Script>>,
+struct ServerState {
+    script: Mutex<Arc<ResponseScript>>,
     connections: Mutex<Vec<TcpStream>>,
     is_down: AtomicBool,
     is_over: AtomicBool,
@@ -88,15 +88,18 @@ struct Shared {
 
 impl FakeServer {
     /// Starts a server with a valid certificate.
-    pub(crate) fn new(script: impl Fn(&Asked) -> Answer + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(script: impl Fn(&LdapRequest) -> ScriptedResponse + Send + Sync + 'static) -> Self {
         Self::with_certificate("server", script)
     }
 
     /// Starts a server with the test certificate `name`.
-    pub(crate) fn with_certificate(name: &str, script: impl Fn(&Asked) -> Answer + Send + Sync + 'static) -> Self {
+    pub(crate) fn with_certificate(
+        name: &str,
+        script: impl Fn(&LdapRequest) -> ScriptedResponse + Send + Sync + 'static,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ServerState {
             script: Mutex::new(Arc::new(script)),
             connections: Mutex::default(),
             is_down: AtomicBool::new(false),
@@ -116,7 +119,7 @@ impl FakeServer {
     }
 
     /// Replaces the response script.
-    pub(crate) fn say(&self, script: impl Fn(&Asked) -> Answer + Send + Sync + 'static) {
+    pub(crate) fn say(&self, script: impl Fn(&LdapRequest) -> ScriptedResponse + Send + Sync + 'static) {
         *self.shared.script.lock().unwrap() = Arc::new(script);
     }
 
@@ -154,7 +157,7 @@ impl FakeServer {
 /// Returns a directory client for `servers`.
 pub(crate) fn directory(servers: &[&FakeServer]) -> LdapDirectory {
     let uris = servers.iter().map(|server| server.uri()).collect();
-    LdapDirectory::new(super::world::config(uris, &super::world::pki().path("root")), Clock::start())
+    LdapDirectory::new(super::fake_domain::config(uris, &super::fake_domain::pki().path("root")), Clock::start())
 }
 
 impl Drop for FakeServer {
@@ -166,7 +169,7 @@ impl Drop for FakeServer {
     }
 }
 
-impl Shared {
+impl ServerState {
     fn accept(self: &Arc<Self>, listener: &TcpListener, config: &Arc<ServerConfig>) {
         for stream in listener.incoming() {
             let stream = stream.unwrap();
@@ -201,12 +204,12 @@ impl Shared {
                 input = rest;
                 let Some((id, asked)) = read(&message) else { return Ok(()) };
                 match &asked {
-                    Asked::Login { .. } => self.logins.fetch_add(1, Ordering::SeqCst),
-                    Asked::Search(_) => self.searches.fetch_add(1, Ordering::SeqCst),
+                    LdapRequest::Login { .. } => self.logins.fetch_add(1, Ordering::SeqCst),
+                    LdapRequest::Search(_) => self.searches.fetch_add(1, Ordering::SeqCst),
                 };
                 let script = Arc::clone(&self.script.lock().unwrap());
                 let stays = answer(&mut stream, &id, script(&asked))?;
-                if let Asked::Login { .. } = &asked {
+                if let LdapRequest::Login { .. } = &asked {
                     self.answered_logins.fetch_add(1, Ordering::SeqCst);
                 }
                 if !stays {
@@ -225,21 +228,21 @@ impl Shared {
 const PAGED_RESULTS: &str = "1.2.840.113556.1.4.319";
 
 /// Sends `answer` and returns whether the connection stays open.
-fn answer(stream: &mut impl Write, id: &[u8], answer: Answer) -> io::Result<bool> {
+fn answer(stream: &mut impl Write, id: &[u8], answer: ScriptedResponse) -> io::Result<bool> {
     const LOGGED_IN: u8 = 0x61;
     const FOUND: u8 = 0x65;
     let (operations, stays) = match answer {
-        Answer::Welcome => (vec![ber::result(LOGGED_IN, 0, "", None)], true),
-        Answer::Unwelcome(code, text) => (vec![ber::result(LOGGED_IN, code, &text, None)], true),
-        Answer::Entries(mut entries) => {
+        ScriptedResponse::Welcome => (vec![ber::result(LOGGED_IN, 0, "", None)], true),
+        ScriptedResponse::Unwelcome(code, text) => (vec![ber::result(LOGGED_IN, code, &text, None)], true),
+        ScriptedResponse::Entries(mut entries) => {
             entries.push(ber::result(FOUND, 0, "", None));
             (entries, true)
         }
-        Answer::Ends(mut entries, code, referral) => {
+        ScriptedResponse::Ends(mut entries, code, referral) => {
             entries.push(ber::result(FOUND, code, "so it is", referral.as_deref()));
             (entries, true)
         }
-        Answer::Page(mut entries, cookie) => {
+        ScriptedResponse::Page(mut entries, cookie) => {
             // Controls follow the operation.
             let value = ber::element(0x30, &[ber::element(0x02, &[0]), ber::element(0x04, &cookie)].concat());
             let control = [ber::element(0x04, PAGED_RESULTS.as_bytes()), ber::element(0x04, &value)].concat();
@@ -247,9 +250,9 @@ fn answer(stream: &mut impl Write, id: &[u8], answer: Answer) -> io::Result<bool
             entries.push([ber::result(FOUND, 0, "", None), controls].concat());
             (entries, true)
         }
-        Answer::Hangs(entries) => (entries, true),
-        Answer::Drops(entries) => (entries, false),
-        Answer::Raw(bytes) => {
+        ScriptedResponse::Hangs(entries) => (entries, true),
+        ScriptedResponse::Drops(entries) => (entries, false),
+        ScriptedResponse::Raw(bytes) => {
             stream.write_all(&bytes)?;
             stream.flush()?;
             return Ok(true);
@@ -263,7 +266,7 @@ fn answer(stream: &mut impl Write, id: &[u8], answer: Answer) -> io::Result<bool
 }
 
 /// Parses an LDAP message into its ID and request. Returns `None` if it needs no response.
-fn read(message: &[u8]) -> Option<(Vec<u8>, Asked)> {
+fn read(message: &[u8]) -> Option<(Vec<u8>, LdapRequest)> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let parts = ber::all(message);
     let (_, id) = parts[0];
@@ -278,8 +281,8 @@ fn read(message: &[u8]) -> Option<(Vec<u8>, Asked)> {
         ber::all(ber::first(value).unwrap().1)[1].1.to_vec()
     });
     let asked = match tag {
-        0x60 => Asked::Login { dn: text(operation[1].1), password: text(operation[2].1) },
-        0x63 => Asked::Search(Searched {
+        0x60 => LdapRequest::Login { dn: text(operation[1].1), password: text(operation[2].1) },
+        0x63 => LdapRequest::Search(SearchRequest {
             base: text(operation[0].1),
             filter: operation[6].1.to_vec(),
             attributes: ber::all(operation[7].1).into_iter().map(|(_, name)| text(name)).collect(),
@@ -292,7 +295,7 @@ fn read(message: &[u8]) -> Option<(Vec<u8>, Asked)> {
 }
 
 fn tls(certificate: &str) -> Arc<ServerConfig> {
-    let pki = super::world::pki();
+    let pki = super::fake_domain::pki();
     let certificate = CertificateDer::from_pem_slice(&pki.pem(certificate)).unwrap();
     let key = format!("{}/tests/fixtures/vectors/keys/{}.pem", env!("CARGO_MANIFEST_DIR"), test_support::pki::LEAF.key);
     let key = PrivateKeyDer::from_pem_slice(&std::fs::read(key).unwrap()).unwrap();

@@ -10,7 +10,7 @@ use test_support::sender::{deliver, message, source};
 use testkit::{ProtonBroker, Proxy};
 
 use super::{WINDOWS_QUEUE, assert_command, route_to, setup};
-use crate::machine::Machine;
+use crate::machine::BlockingMachine;
 use crate::round_trip::{assert_same, assorted, full};
 
 fn broker_with(queue: &Value) -> ProtonBroker {
@@ -24,11 +24,11 @@ fn accepted(broker: &ProtonBroker, count: usize) -> Vec<Value> {
 }
 
 #[test]
-fn a_message_comes_back_as_it_went_behind_one_that_is_malformed() {
+fn a_round_trip_is_unchanged_after_a_malformed_message() {
     let broker = broker_with(&json!({ "queue": "q", "put": ["005375b0ffffffff"] }));
     let (there, back) = (route_to("orders", "q", "", ""), return_route("q", WINDOWS_QUEUE, "", ""));
     let setup = setup(&broker.uri(), "", &[("there", &there), ("back", &back)]);
-    let machine = Machine::known_to(&setup, "win01");
+    let machine = BlockingMachine::known_to(&setup, "win01");
     let (bridge, sent) = (setup.start(), assorted());
     deliver(bridge.address, &sent);
     assert_same(&sent, machine.wait_for(sent.len()));
@@ -36,7 +36,7 @@ fn a_message_comes_back_as_it_went_behind_one_that_is_malformed() {
 }
 
 #[test]
-fn the_habits_of_service_bus_cost_no_message_and_no_failure() {
+fn service_bus_idle_disconnects_cause_no_loss_and_no_failure() {
     let broker = broker_with(&json!({ "queue": "q", "sessions": true, "max_size": 20_000 }));
     broker.order(&json!({ "queue": "refused" })).unwrap();
     let to = "group_id = '{sender_machine}'\n[on_failure]\nrefused = 'exchange:refused'";

@@ -6,14 +6,14 @@ use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
 
 use super::{WINDOWS_QUEUE, assert_command, route_to, setup};
-use crate::broker::{Application, Publisher, Received, unique};
-use crate::machine::Machine;
+use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::machine::BlockingMachine;
 use crate::round_trip::{assert_same, assorted, full};
 
 #[test]
 fn a_reader_of_0_9_1_sees_the_same_message() {
     let (uri, name, runtime) = (SharedBroker::newest_uri().unwrap(), unique("same"), runtime());
-    let application = runtime.block_on(Application::declare(&uri, &name));
+    let application = runtime.block_on(QueueConsumer::declare(&uri, &name));
     let newer = setup(&uri, "", &[("orders", &route_to("orders", &format!("/exchanges/{name}/a.{{label}}"), "", ""))]);
     let older = Setup::new(&uri, "", &[("orders", &route("orders", &name, "a.{label}", "", ""))]);
     assert_command(&newer, &["check", "--online"], true, &["connected and logged in"]);
@@ -23,14 +23,14 @@ fn a_reader_of_0_9_1_sees_the_same_message() {
         let bridge = setup.start();
         deliver(bridge.address, &sent);
         let mut received = runtime.block_on(application.receive(sent.len()));
-        received.sort_by_key(Received::ordinal);
+        received.sort_by_key(ReceivedDelivery::ordinal);
         received.iter().map(seen).collect::<Vec<_>>()
     });
     assert_eq!(newer, older);
 }
 
 /// Normalizes a delivery for comparison: RabbitMQ converts AMQP 1.0 binary values to long strings.
-fn seen(Received(delivery): &Received) -> (String, BasicProperties, Vec<u8>) {
+fn seen(ReceivedDelivery(delivery): &ReceivedDelivery) -> (String, BasicProperties, Vec<u8>) {
     let mut headers = FieldTable::default();
     for (name, value) in delivery.properties.headers().as_ref().unwrap() {
         let value = match value {
@@ -43,7 +43,7 @@ fn seen(Received(delivery): &Received) -> (String, BasicProperties, Vec<u8>) {
 }
 
 #[test]
-fn a_message_comes_back_as_it_went_by_either_protocol() {
+fn a_round_trip_is_unchanged_with_either_protocol() {
     let uri = SharedBroker::newest_uri().unwrap();
     let older = format!("[connectors.older]\ntype = 'amqp091'\nuris = ['{uri}']");
     for (there, back) in [("rabbit", "rabbit"), ("older", "rabbit"), ("rabbit", "older")] {
@@ -55,7 +55,7 @@ fn a_message_comes_back_as_it_went_by_either_protocol() {
         };
         let back = return_route(&queue, WINDOWS_QUEUE, "", "").replace("rabbit", back);
         let setup = setup(&uri, &older, &[("there", &there), ("back", &back)]);
-        let machine = Machine::known_to(&setup, "win01");
+        let machine = BlockingMachine::known_to(&setup, "win01");
         let (bridge, sent) = (setup.start(), assorted());
         deliver(bridge.address, &sent);
         assert_same(&sent, machine.wait_for(sent.len()));
@@ -65,7 +65,7 @@ fn a_message_comes_back_as_it_went_by_either_protocol() {
 #[test]
 fn an_unroutable_message_of_a_confirmed_route_goes_to_the_exchange() {
     let (uri, name, runtime) = (SharedBroker::newest_uri().unwrap(), unique("refused"), runtime());
-    let application = runtime.block_on(Application::declare(&uri, &name));
+    let application = runtime.block_on(QueueConsumer::declare(&uri, &name));
     let aside = format!("[on_failure]\nrefused = 'exchange:{name}'");
     let setup = setup(&uri, "", &[("orders", &route_to("orders", "nowhere", "acknowledge = 'confirmed'", &aside))]);
     assert_command(&setup, &["check", "--online"], false, &["can't send to \"/queues/nowhere\"", "amqp:not-found"]);
@@ -86,7 +86,7 @@ fn reply_to_of_a_0_9_1_publisher_finds_the_route_to_that_queue() {
     });
     let (answers, back) = (route_to("answers", "/queues/a%2Fb", "", ""), return_route(&queue, WINDOWS_QUEUE, "", ""));
     let setup = setup(&uri, "", &[("answers", &answers), ("back", &back)]);
-    let machine = Machine::known_to(&setup, "win01");
+    let machine = BlockingMachine::known_to(&setup, "win01");
     let _bridge = setup.start();
     assert_eq!(machine.wait_for(1)[0].response_queue().unwrap().to_string(), r"DIRECT=OS:bridge01\private$\answers");
 }

@@ -15,28 +15,28 @@ use test_support::sender::runtime;
 use testkit::{PortBlock, PrivateBroker, Proxy};
 
 use super::{number, pause};
-use crate::broker::{Application, Publisher, Received, unique};
-use crate::copies::Copies;
+use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::duplicates::DuplicateTracker;
 
 /// Maximum age of RabbitMQ's queue counts, which it updates every five seconds.
-const OLDEST_COUNT: Duration = Duration::from_secs(6);
+const QUEUE_COUNT_MAX_AGE: Duration = Duration::from_secs(6);
 const NAMES: [&str; 2] = ["first", "second"];
 /// Injected in rotation, each at least once. Bridge kills are the most frequent fault.
-const FAULTS: [Fault; 10] = [
-    Fault::BridgeKilled(0),
-    Fault::BridgeKilled(1),
-    Fault::SessionsCut,
-    Fault::SessionsStalled,
-    Fault::BrokerConnectionCut,
-    Fault::BothKilled,
-    Fault::BrokerFrozen,
-    Fault::BrokerStopped,
-    Fault::BrokerKilled,
-    Fault::MemoryAlarm,
+const FAULTS: [InjectedFault; 10] = [
+    InjectedFault::BridgeKilled(0),
+    InjectedFault::BridgeKilled(1),
+    InjectedFault::SessionsCut,
+    InjectedFault::SessionsStalled,
+    InjectedFault::BrokerConnectionCut,
+    InjectedFault::BothKilled,
+    InjectedFault::BrokerFrozen,
+    InjectedFault::BrokerStopped,
+    InjectedFault::BrokerKilled,
+    InjectedFault::MemoryAlarm,
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Fault {
+enum InjectedFault {
     BridgeKilled(usize),
     BothKilled,
     SessionsCut,
@@ -49,17 +49,18 @@ enum Fault {
 }
 
 #[test]
-fn two_bridges_pass_on_everything_once_and_in_order_whatever_breaks() {
+fn two_bridges_deliver_exactly_once_and_in_order_under_faults() {
     let messages = number("MQBRIDGE_CHAOS_MESSAGES", 4_000) / 2;
     let pause = pause();
     // There is one publisher for each direction, and it also waits for each confirm.
     let pace = Duration::from_micros(u64::from(number("MQBRIDGE_CHAOS_PACE_US", 25_000)) / 20);
-    let world = World::new();
+    let world = BackToBackTopology::new();
     let mut bridges = world.sites.each_ref().map(|setup| Some(setup.start()));
     let began = Instant::now();
-    let feeders = [0, 1].map(|from| Feeder::start(world.broker.uri(), &world.sources[from], from, messages, pace));
+    let feeders =
+        [0, 1].map(|from| PublisherThread::start(world.broker.uri(), &world.sources[from], from, messages, pace));
 
-    let mut happened: BTreeMap<Fault, u32> = BTreeMap::new();
+    let mut happened: BTreeMap<InjectedFault, u32> = BTreeMap::new();
     for round in 0.. {
         // Inject each fault once, then continue until the publishers have finished.
         if round >= FAULTS.len() && feeders.iter().all(|feeder| feeder.thread.is_finished()) {
@@ -69,9 +70,9 @@ fn two_bridges_pass_on_everything_once_and_in_order_whatever_breaks() {
         std::thread::sleep(pause);
         world.strike(fault, pause, &mut bridges);
         *happened.entry(fault).or_default() += 1;
-        if !matches!(fault, Fault::BridgeKilled(_) | Fault::BothKilled) {
+        if !matches!(fault, InjectedFault::BridgeKilled(_) | InjectedFault::BothKilled) {
             world.kill(&[round % 2], &mut bridges);
-            *happened.entry(Fault::BridgeKilled(round % 2)).or_default() += 1;
+            *happened.entry(InjectedFault::BridgeKilled(round % 2)).or_default() += 1;
         }
         assert!(began.elapsed() < Duration::from_secs(3600), "it never ends");
     }
@@ -88,7 +89,7 @@ fn two_bridges_pass_on_everything_once_and_in_order_whatever_breaks() {
 }
 
 /// A broker and two bridges, with a proxy on every connection.
-struct World {
+struct BackToBackTopology {
     broker: PrivateBroker,
     /// The proxy from each bridge to the broker.
     to_broker: [Proxy; 2],
@@ -101,7 +102,7 @@ struct World {
     _ports: PortBlock,
 }
 
-impl World {
+impl BackToBackTopology {
     fn new() -> Self {
         let broker = PrivateBroker::running().unwrap();
         let ports = PortBlock::claim().unwrap();
@@ -112,7 +113,7 @@ impl World {
         runtime().block_on(async {
             for (source, sink) in sources.iter().zip(&sinks) {
                 Publisher::connect(&broker.uri()).await.declare_for_one_consumer(source).await;
-                drop(Application::declare(&broker.uri(), sink).await);
+                drop(QueueConsumer::declare(&broker.uri(), sink).await);
             }
         });
         let sites = [0, 1].map(|own| {
@@ -146,40 +147,40 @@ impl World {
         }
     }
 
-    fn strike(&self, fault: Fault, pause: Duration, bridges: &mut [Option<BridgeProcess>; 2]) {
+    fn strike(&self, fault: InjectedFault, pause: Duration, bridges: &mut [Option<BridgeProcess>; 2]) {
         let heal = |proxies: &[Proxy; 2]| proxies.iter().for_each(|proxy| proxy.heal().unwrap());
         match fault {
-            Fault::BridgeKilled(victim) => self.kill(&[victim], bridges),
-            Fault::BothKilled => self.kill(&[0, 1], bridges),
-            Fault::SessionsCut => {
+            InjectedFault::BridgeKilled(victim) => self.kill(&[victim], bridges),
+            InjectedFault::BothKilled => self.kill(&[0, 1], bridges),
+            InjectedFault::SessionsCut => {
                 self.to_bridge.iter().for_each(Proxy::cut);
                 std::thread::sleep(pause / 2);
                 heal(&self.to_bridge);
             }
-            Fault::SessionsStalled => {
+            InjectedFault::SessionsStalled => {
                 self.to_bridge.iter().for_each(Proxy::stall);
                 std::thread::sleep(pause);
                 // Data in transit is lost with the connections.
                 self.to_bridge.iter().for_each(Proxy::drop_connections);
                 heal(&self.to_bridge);
             }
-            Fault::BrokerConnectionCut => {
+            InjectedFault::BrokerConnectionCut => {
                 self.to_broker.iter().for_each(Proxy::cut);
                 std::thread::sleep(pause / 2);
                 heal(&self.to_broker);
             }
-            Fault::BrokerFrozen => {
+            InjectedFault::BrokerFrozen => {
                 self.broker.pause().unwrap();
                 std::thread::sleep(pause);
                 self.broker.resume().unwrap();
             }
-            Fault::BrokerStopped => {
+            InjectedFault::BrokerStopped => {
                 self.broker.rabbitmqctl(&["stop_app"]).unwrap();
                 std::thread::sleep(pause / 2);
                 self.broker.rabbitmqctl(&["start_app"]).unwrap();
             }
-            Fault::BrokerKilled => self.broker.restart().unwrap(),
-            Fault::MemoryAlarm => {
+            InjectedFault::BrokerKilled => self.broker.restart().unwrap(),
+            InjectedFault::MemoryAlarm => {
                 self.broker.rabbitmqctl(&["set_vm_memory_high_watermark", "0.000001"]).unwrap();
                 std::thread::sleep(pause);
                 self.broker.rabbitmqctl(&["set_vm_memory_high_watermark", "0.6"]).unwrap();
@@ -196,7 +197,7 @@ impl World {
             left = self.outstanding();
             if !left.is_empty() {
                 clear_since = None;
-            } else if clear_since.get_or_insert_with(Instant::now).elapsed() > OLDEST_COUNT {
+            } else if clear_since.get_or_insert_with(Instant::now).elapsed() > QUEUE_COUNT_MAX_AGE {
                 return;
             }
             std::thread::sleep(Duration::from_millis(200));
@@ -238,8 +239,8 @@ impl World {
             .collect()
     }
 
-    async fn receive_all(&self, number: usize, messages: u32) -> Vec<Received> {
-        let application = Application::declare(&self.broker.uri(), &self.sinks[number]).await;
+    async fn receive_all(&self, number: usize, messages: u32) -> Vec<ReceivedDelivery> {
+        let application = QueueConsumer::declare(&self.broker.uri(), &self.sinks[number]).await;
         application.receive_all(messages as usize).await
     }
 }
@@ -256,14 +257,14 @@ fn identity(setup: &Setup) -> Guid {
 }
 
 /// A thread that publishes messages one at a time, retrying each until it is confirmed.
-struct Feeder {
-    thread: JoinHandle<Fed>,
+struct PublisherThread {
+    thread: JoinHandle<RepublishedNumbers>,
 }
 
 /// The numbers of the messages that were published again because no confirm arrived.
-type Fed = HashSet<u32>;
+type RepublishedNumbers = HashSet<u32>;
 
-impl Feeder {
+impl PublisherThread {
     fn start(uri: String, queue: &str, from: usize, messages: u32, pace: Duration) -> Self {
         let queue = queue.to_owned();
         let thread = std::thread::spawn(move || runtime().block_on(feed(&uri, &queue, from, messages, pace)));
@@ -271,7 +272,7 @@ impl Feeder {
     }
 }
 
-async fn feed(uri: &str, queue: &str, from: usize, messages: u32, pace: Duration) -> Fed {
+async fn feed(uri: &str, queue: &str, from: usize, messages: u32, pace: Duration) -> RepublishedNumbers {
     let began = Instant::now();
     let mut again = HashSet::new();
     let mut publisher = None;
@@ -316,9 +317,9 @@ async fn publish(channel: &Channel, queue: &str, from: usize, number: u32) -> Re
 
 /// Asserts that no message is lost or reordered, and that duplicates keep their ID and are marked. Returns the
 /// duplicate counts.
-fn judge(received: &[Received], from: usize, messages: u32, fed: &Fed) -> Repeats {
+fn judge(received: &[ReceivedDelivery], from: usize, messages: u32, fed: &RepublishedNumbers) -> DuplicateCounts {
     let mut ids: HashMap<u32, String> = HashMap::new();
-    let mut repeats = Repeats::default();
+    let mut repeats = DuplicateCounts::default();
     let mut expected = 0;
     for message in received {
         let number: u32 = std::str::from_utf8(message.body()).unwrap().parse().unwrap();
@@ -344,25 +345,25 @@ fn judge(received: &[Received], from: usize, messages: u32, fed: &Fed) -> Repeat
 }
 
 #[derive(Default)]
-struct Repeats {
+struct DuplicateCounts {
     /// Duplicates from the receiving bridge, which republishes unconfirmed messages.
-    copies: Copies,
+    copies: DuplicateTracker,
     /// Duplicates from the test's own publisher.
     published_again: u32,
 }
 
 fn table(
-    happened: &BTreeMap<Fault, u32>,
+    happened: &BTreeMap<InjectedFault, u32>,
     messages: u32,
-    fed: &[Fed; 2],
-    repeats: &[Repeats; 2],
+    fed: &[RepublishedNumbers; 2],
+    repeats: &[DuplicateCounts; 2],
     took: Duration,
 ) -> String {
     let mut table = String::from("| two bridges back to back | how often |\n| --- | --- |\n");
     for (fault, count) in happened {
         let _ = writeln!(table, "| {fault:?} | {count} |");
     }
-    let both = |of: fn(&Repeats) -> u32| repeats.iter().map(of).sum::<u32>();
+    let both = |of: fn(&DuplicateCounts) -> u32| repeats.iter().map(of).sum::<u32>();
     for (what, count) in [
         ("messages, half each way", messages * 2),
         ("lost", 0),

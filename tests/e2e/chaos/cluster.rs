@@ -12,17 +12,17 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use testkit::{PrivateBroker, PrivateCluster, Release, require};
 
-use super::host::{Host, program};
-use super::run::Run;
-use super::senders::Senders;
-use super::sink::Sink;
+use super::host::{BridgeHost, program};
+use super::run::ChaosRun;
+use super::senders::SenderGroup;
+use super::sink::SinkQueue;
 use super::{includes, number, pause, seeds, to_msmq};
 
 const SIZE: usize = PrivateCluster::SIZE;
 const QUEUE: &str = "invoices";
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+enum InjectedFault {
     BridgeKilled,
     BridgeLostWithItsDisk,
     AllBridgesLostWithTheirDisks,
@@ -59,15 +59,25 @@ fn to_amqp(cluster: &PrivateCluster) {
     }
 }
 
-fn begin(cluster: &PrivateCluster, title: &str, messages: u32) -> Run {
-    Run::new(title.to_owned(), Senders::new(&[QUEUE], messages), Sink::declare(&cluster.nodes()[0], Release::Newest))
+fn begin(cluster: &PrivateCluster, title: &str, messages: u32) -> ChaosRun {
+    ChaosRun::new(
+        title.to_owned(),
+        SenderGroup::new(&[QUEUE], messages),
+        SinkQueue::declare(&cluster.nodes()[0], Release::Newest),
+    )
 }
 
 /// Starts a bridge that is configured with all nodes and tries `node` first.
-fn host_at(cluster: &PrivateCluster, node: usize, run: &Run, program: &Path, acknowledge: Option<&str>) -> Host {
+fn host_at(
+    cluster: &PrivateCluster,
+    node: usize,
+    run: &ChaosRun,
+    program: &Path,
+    acknowledge: Option<&str>,
+) -> BridgeHost {
     let mut uris: Vec<_> = cluster.nodes().iter().map(PrivateBroker::uri).collect();
     uris.rotate_left(node);
-    let mut host = Host::new(&uris, &run.sink, &run.senders);
+    let mut host = BridgeHost::new(&uris, &run.sink, &run.senders);
     program.clone_into(&mut host.program);
     host.route(QUEUE, acknowledge);
     host.start();
@@ -78,7 +88,7 @@ fn host_at(cluster: &PrivateCluster, node: usize, run: &Run, program: &Path, ack
 fn two_bridges_have_the_same_senders(cluster: &PrivateCluster) {
     let run = begin(cluster, "two bridges with the same senders", 1_200);
     let mut hosts = [0, 1].map(|node| host_at(cluster, node, &run, &program(), Some("confirmed")));
-    for address in hosts.each_ref().map(Host::address) {
+    for address in hosts.each_ref().map(BridgeHost::address) {
         run.senders.call(move |_, _| address);
     }
     run.senders.wait_until(|| run.senders.sources.iter().all(|source| source.look(|told| told.sessions >= 2)));
@@ -93,7 +103,7 @@ fn without_a_majority_confirmed_waits_and_safe_stores(cluster: &PrivateCluster) 
         let address = host.address();
         run.senders.call(move |_, _| address);
         run.senders.allow(BEFORE);
-        run.senders.wait_until_told_of(BEFORE);
+        run.senders.wait_for_all_acks(BEFORE);
         (run, host)
     });
     let finals = || [&waiting, &storing].map(|run| run.senders.sum(|told| told.finals.len() as u32));
@@ -124,8 +134,8 @@ fn everything_breaks(cluster: &PrivateCluster, seed: u64, released: Option<&Path
         Some(released) => host_at(cluster, node, &run, released, None),
         None => host_at(cluster, node, &run, &program(), Some("confirmed")),
     });
-    let mut world = World { cluster, hosts };
-    let addresses = world.hosts.each_ref().map(Host::address);
+    let mut world = ClusterTopology { cluster, hosts };
+    let addresses = world.hosts.each_ref().map(BridgeHost::address);
     let name_is_shared = Arc::new(AtomicBool::new(released.is_none()));
     let may_move = Arc::clone(&name_is_shared);
     run.senders.call(move |sender, attempt| {
@@ -146,82 +156,89 @@ fn everything_breaks(cluster: &PrivateCluster, seed: u64, released: Option<&Path
 
 /// Follows the upgrade steps in `docs/cluster.md`. Each sender stays with its bridge until no stored message could be
 /// overtaken.
-fn upgrade(run: &mut Run, world: &mut World, random: &mut StdRng) {
-    let mut steps = vec![Fault::BridgeKilled];
-    for (host, fault) in [Fault::NodeKilled, Fault::NodeCutOff, Fault::NodeFrozen].into_iter().enumerate() {
-        steps.extend([fault, Fault::BridgeUpgraded(host), Fault::BridgeKilled, Fault::BridgeSetToConfirmed(host)]);
+fn upgrade(run: &mut ChaosRun, world: &mut ClusterTopology, random: &mut StdRng) {
+    let mut steps = vec![InjectedFault::BridgeKilled];
+    for (host, fault) in
+        [InjectedFault::NodeKilled, InjectedFault::NodeCutOff, InjectedFault::NodeFrozen].into_iter().enumerate()
+    {
+        steps.extend([
+            fault,
+            InjectedFault::BridgeUpgraded(host),
+            InjectedFault::BridgeKilled,
+            InjectedFault::BridgeSetToConfirmed(host),
+        ]);
     }
     run.disturb(run.senders.each / 4, &steps, random, |step, random| world.strike(step, random));
-    world.hosts.iter().for_each(Host::wait_until_empty);
+    world.hosts.iter().for_each(BridgeHost::wait_until_empty);
 }
 
-fn faults(messages: u32) -> Vec<Fault> {
+fn faults(messages: u32) -> Vec<InjectedFault> {
     let more = messages as usize / 100_000;
-    let mut faults = [Fault::BridgeKilled, Fault::BridgeLostWithItsDisk].repeat(2 + 4 * more);
+    let mut faults = [InjectedFault::BridgeKilled, InjectedFault::BridgeLostWithItsDisk].repeat(2 + 4 * more);
     for _ in 0..=more {
-        faults.extend([Fault::AllBridgesLostWithTheirDisks, Fault::BridgesRestartedInTurn]);
-        faults.extend([Fault::NodeKilled, Fault::NodeFrozen, Fault::NodeCutOff]);
+        faults.extend([InjectedFault::AllBridgesLostWithTheirDisks, InjectedFault::BridgesRestartedInTurn]);
+        faults.extend([InjectedFault::NodeKilled, InjectedFault::NodeFrozen, InjectedFault::NodeCutOff]);
     }
     if more > 0 {
-        faults.push(Fault::NodesRestartedInTurn);
+        faults.push(InjectedFault::NodesRestartedInTurn);
     }
     faults
 }
 
-struct World<'a> {
+struct ClusterTopology<'a> {
     cluster: &'a PrivateCluster,
-    hosts: [Host; SIZE],
+    hosts: [BridgeHost; SIZE],
 }
 
-impl World<'_> {
-    fn strike(&mut self, fault: Fault, random: &mut StdRng) {
+impl ClusterTopology<'_> {
+    fn strike(&mut self, fault: InjectedFault, random: &mut StdRng) {
         let victim = random.random_range(0..SIZE);
         let (node, host) = (&self.cluster.nodes()[victim], &mut self.hosts[victim]);
         match fault {
-            Fault::BridgeKilled => {
+            InjectedFault::BridgeKilled => {
                 host.kill();
                 host.start();
             }
-            Fault::BridgeLostWithItsDisk => {
+            InjectedFault::BridgeLostWithItsDisk => {
                 host.kill();
                 host.lose_disk();
                 host.start();
             }
-            Fault::AllBridgesLostWithTheirDisks => {
-                self.hosts.iter_mut().for_each(Host::kill);
-                self.hosts.iter_mut().for_each(Host::lose_disk);
-                self.hosts.iter_mut().for_each(Host::start);
+            InjectedFault::AllBridgesLostWithTheirDisks => {
+                self.hosts.iter_mut().for_each(BridgeHost::kill);
+                self.hosts.iter_mut().for_each(BridgeHost::lose_disk);
+                self.hosts.iter_mut().for_each(BridgeHost::start);
             }
-            Fault::BridgesRestartedInTurn => {
+            InjectedFault::BridgesRestartedInTurn => {
                 for host in &mut self.hosts {
                     host.stop();
                     host.start();
                 }
             }
-            Fault::NodeKilled => node.restart().unwrap(),
-            Fault::NodeFrozen => {
+            InjectedFault::NodeKilled => node.restart().unwrap(),
+            InjectedFault::NodeFrozen => {
                 node.pause().unwrap();
                 sleep(pause() * 2);
                 node.resume().unwrap();
             }
-            Fault::NodeCutOff => {
+            InjectedFault::NodeCutOff => {
                 self.cluster.cut_off(victim).unwrap();
                 sleep(pause() * 2);
                 self.cluster.rejoin(victim).unwrap();
             }
-            Fault::NodesRestartedInTurn => {
+            InjectedFault::NodesRestartedInTurn => {
                 for node in self.cluster.nodes() {
                     node.rabbitmqctl(&["stop_app"]).unwrap();
                     node.rabbitmqctl(&["start_app"]).unwrap();
                 }
             }
-            Fault::BridgeUpgraded(number) => {
+            InjectedFault::BridgeUpgraded(number) => {
                 let host = &mut self.hosts[number];
                 host.stop();
                 host.program = program();
                 host.start();
             }
-            Fault::BridgeSetToConfirmed(number) => {
+            InjectedFault::BridgeSetToConfirmed(number) => {
                 self.hosts[number].route(QUEUE, Some("confirmed"));
                 self.hosts[number].reload();
             }

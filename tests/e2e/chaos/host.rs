@@ -11,14 +11,14 @@ use tempfile::TempDir;
 use test_support::process::{BridgeProcess, RETURNING, route, until};
 use testkit::PortBlock;
 
-use super::senders::Senders;
-use super::sink::Sink;
+use super::senders::SenderGroup;
+use super::sink::SinkQueue;
 use crate::broker::unique;
 
 /// The machine name that senders use for all hosts.
 pub(super) const SHARED_NAME: &str = "orders";
 
-pub(super) struct Host {
+pub(super) struct BridgeHost {
     bridge: Option<BridgeProcess>,
     pub(super) program: PathBuf,
     /// Identifies the current state directory. Used as the routing key, so each message shows which state it came from.
@@ -33,9 +33,9 @@ pub(super) fn program() -> PathBuf {
     std::env::var_os("MQBRIDGE_CHAOS_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_mqbridge").into()).into()
 }
 
-impl Host {
+impl BridgeHost {
     /// Creates a stopped host without routes.
-    pub(super) fn new(uris: &[String], sink: &Sink, senders: &Senders) -> Self {
+    pub(super) fn new(uris: &[String], sink: &SinkQueue, senders: &SenderGroup) -> Self {
         let mut host = Self::with_directory(uris, &senders.directory(), "2s");
         host.exchange.clone_from(&sink.name);
         host
@@ -173,7 +173,7 @@ format = "json"
     }
 }
 
-impl Drop for Host {
+impl Drop for BridgeHost {
     /// Prints the bridge's last log lines if the test failed.
     fn drop(&mut self) {
         if let Some(bridge) = self.bridge.as_ref().filter(|_| std::thread::panicking()) {

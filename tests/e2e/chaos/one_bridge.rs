@@ -9,14 +9,14 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use testkit::{PrivateBroker, Proxy, Release};
 
-use super::host::Host;
-use super::run::Run;
-use super::senders::Senders;
-use super::sink::Sink;
+use super::host::BridgeHost;
+use super::run::ChaosRun;
+use super::senders::SenderGroup;
+use super::sink::SinkQueue;
 use super::{number, pause, seeds};
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+enum InjectedFault {
     BridgeKilled,
     /// Confirms are withheld so that the in-memory queue heads fill. The kill comes before, during or after their write
     /// to disk.
@@ -40,8 +40,12 @@ fn messages_survive_everything_that_breaks() {
         let broker = PrivateBroker::running().unwrap();
         let proxy = Proxy::to(broker.port()).unwrap();
         let title = format!("{}, seed {seed}", queues.join(" + "));
-        let mut run = Run::new(title, Senders::new(&queues, messages), Sink::declare(&broker, Release::of_this_run()));
-        let mut host = Host::new(&[proxy.uri()], &run.sink, &run.senders);
+        let mut run = ChaosRun::new(
+            title,
+            SenderGroup::new(&queues, messages),
+            SinkQueue::declare(&broker, Release::of_this_run()),
+        );
+        let mut host = BridgeHost::new(&[proxy.uri()], &run.sink, &run.senders);
         for setting in &settings {
             host.route(setting, Some(setting));
         }
@@ -63,12 +67,12 @@ fn messages_survive_everything_that_breaks() {
     }
 }
 
-fn faults(seed: u64, messages: u32) -> Vec<Fault> {
-    let kills = [Fault::BridgeKilled, Fault::BridgeKilled, Fault::BridgeKilledWithFullHeads];
+fn faults(seed: u64, messages: u32) -> Vec<InjectedFault> {
+    let kills = [InjectedFault::BridgeKilled, InjectedFault::BridgeKilled, InjectedFault::BridgeKilledWithFullHeads];
     let mut faults = kills.repeat(2 + messages as usize / 50_000);
-    faults.extend([Fault::BridgeStopped, Fault::ConnectionCut, Fault::BrokerFrozen]);
+    faults.extend([InjectedFault::BridgeStopped, InjectedFault::ConnectionCut, InjectedFault::BrokerFrozen]);
     // These faults take many seconds each. Seed 0 injects all of them; other seeds rotate through them.
-    let slow = [Fault::BrokerStopped, Fault::BrokerKilled, Fault::MemoryAlarm];
+    let slow = [InjectedFault::BrokerStopped, InjectedFault::BrokerKilled, InjectedFault::MemoryAlarm];
     if seed == 0 {
         faults.extend(slow);
     } else {
@@ -77,13 +81,13 @@ fn faults(seed: u64, messages: u32) -> Vec<Fault> {
     faults
 }
 
-fn strike(fault: Fault, random: &mut StdRng, host: &mut Host, proxy: &Proxy, broker: &PrivateBroker) {
+fn strike(fault: InjectedFault, random: &mut StdRng, host: &mut BridgeHost, proxy: &Proxy, broker: &PrivateBroker) {
     match fault {
-        Fault::BridgeKilled => {
+        InjectedFault::BridgeKilled => {
             host.kill();
             host.start();
         }
-        Fault::BridgeKilledWithFullHeads => {
+        InjectedFault::BridgeKilledWithFullHeads => {
             proxy.stall();
             sleep(Duration::from_millis(random.random_range(2..120)));
             host.kill();
@@ -91,26 +95,26 @@ fn strike(fault: Fault, random: &mut StdRng, host: &mut Host, proxy: &Proxy, bro
             proxy.heal().unwrap();
             host.start();
         }
-        Fault::BridgeStopped => {
+        InjectedFault::BridgeStopped => {
             host.stop();
             host.start();
         }
-        Fault::ConnectionCut => {
+        InjectedFault::ConnectionCut => {
             proxy.cut();
             sleep(pause() / 2);
             proxy.heal().unwrap();
         }
-        Fault::BrokerFrozen => {
+        InjectedFault::BrokerFrozen => {
             broker.pause().unwrap();
             sleep(pause());
             broker.resume().unwrap();
         }
-        Fault::BrokerStopped => {
+        InjectedFault::BrokerStopped => {
             broker.rabbitmqctl(&["stop_app"]).unwrap();
             broker.rabbitmqctl(&["start_app"]).unwrap();
         }
-        Fault::BrokerKilled => broker.restart().unwrap(),
-        Fault::MemoryAlarm => {
+        InjectedFault::BrokerKilled => broker.restart().unwrap(),
+        InjectedFault::MemoryAlarm => {
             broker.rabbitmqctl(&["set_vm_memory_high_watermark", "0.000001"]).unwrap();
             sleep(pause());
             broker.rabbitmqctl(&["set_vm_memory_high_watermark", "0.6"]).unwrap();

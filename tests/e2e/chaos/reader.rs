@@ -7,13 +7,13 @@ use std::net::TcpStream;
 use test_support::process::TIMEOUT;
 
 /// The class ID and method ID of an AMQP 0-9-1 method.
-type Method = [u8; 4];
-const START_OK: Method = [0, 10, 0, 11];
-const TUNE_OK: Method = [0, 10, 0, 31];
-const OPEN: Method = [0, 10, 0, 40];
-const CHANNEL_OPEN: Method = [0, 20, 0, 10];
-const CONSUME: Method = [0, 60, 0, 20];
-const DELIVER: Method = [0, 60, 0, 60];
+type AmqpMethodId = [u8; 4];
+const START_OK: AmqpMethodId = [0, 10, 0, 11];
+const TUNE_OK: AmqpMethodId = [0, 10, 0, 31];
+const OPEN: AmqpMethodId = [0, 10, 0, 40];
+const CHANNEL_OPEN: AmqpMethodId = [0, 20, 0, 10];
+const CONSUME: AmqpMethodId = [0, 60, 0, 20];
+const DELIVER: AmqpMethodId = [0, 60, 0, 60];
 
 #[derive(Default)]
 pub(super) struct Delivery {
@@ -24,9 +24,9 @@ pub(super) struct Delivery {
     pub(super) body: Vec<u8>,
 }
 
-pub(super) struct Reader(BufReader<TcpStream>);
+pub(super) struct RawAmqpConsumer(BufReader<TcpStream>);
 
-impl Reader {
+impl RawAmqpConsumer {
     pub(super) fn of(port: u16, queue: &str) -> Self {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -46,18 +46,18 @@ impl Reader {
     /// Reads the next message, whose body must be exactly one frame.
     pub(super) fn delivery(&mut self) -> Delivery {
         let method = self.frame();
-        let mut fields = Fields(&method);
+        let mut fields = AmqpFieldReader(&method);
         assert_eq!(fields.take(4), DELIVER, "{}", method.escape_ascii());
         let (_consumer, _tag, _redelivered, _exchange) =
             (fields.short(), fields.take(8), fields.take(1), fields.short());
         let mut delivery = Delivery { routing_key: fields.text(), ..Delivery::default() };
 
         let header = self.frame();
-        let (present, mut fields) = (u16::from_be_bytes([header[12], header[13]]), Fields(&header[14..]));
+        let (present, mut fields) = (u16::from_be_bytes([header[12], header[13]]), AmqpFieldReader(&header[14..]));
         // Read the properties from `content-type` to `message-id`.
         for property in (7..16).rev().filter(|bit| present & (1 << bit) != 0) {
             match property {
-                13 => delivery.is_marked = is_marked(Fields(fields.long())),
+                13 => delivery.is_marked = is_marked(AmqpFieldReader(fields.long())),
                 11 | 12 => _ = fields.take(1),
                 7 => delivery.id = fields.text(),
                 _ => _ = fields.short(),
@@ -67,12 +67,12 @@ impl Reader {
         delivery
     }
 
-    fn ask(&mut self, channel: u8, method: Method, arguments: &[u8]) {
+    fn ask(&mut self, channel: u8, method: AmqpMethodId, arguments: &[u8]) {
         self.send(channel, method, arguments);
         self.frame();
     }
 
-    fn send(&mut self, channel: u8, method: Method, arguments: &[u8]) {
+    fn send(&mut self, channel: u8, method: AmqpMethodId, arguments: &[u8]) {
         let size = ((method.len() + arguments.len()) as u32).to_be_bytes();
         self.0.get_mut().write_all(&[&[1, 0, channel], &size[..], &method, arguments, &[0xCE]].concat()).unwrap();
     }
@@ -88,7 +88,7 @@ impl Reader {
     }
 }
 
-fn is_marked(mut headers: Fields) -> bool {
+fn is_marked(mut headers: AmqpFieldReader) -> bool {
     while !headers.0.is_empty() {
         let name = headers.short();
         let value = match headers.take(1)[0] {
@@ -106,9 +106,9 @@ fn is_marked(mut headers: Fields) -> bool {
     false
 }
 
-struct Fields<'a>(&'a [u8]);
+struct AmqpFieldReader<'a>(&'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> AmqpFieldReader<'a> {
     fn take(&mut self, bytes: usize) -> &'a [u8] {
         let (taken, rest) = self.0.split_at(bytes);
         self.0 = rest;

@@ -8,15 +8,15 @@ use mqbridge::mqqb::wire::MessageClass;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::host::Host;
+use super::arrival_audit::ArrivalAudit;
+use super::host::BridgeHost;
 use super::report;
-use super::senders::Senders;
-use super::sink::Sink;
-use super::tally::Tally;
+use super::senders::SenderGroup;
+use super::sink::SinkQueue;
 
-pub(super) struct Run {
-    pub(super) senders: Senders,
-    pub(super) sink: Sink,
+pub(super) struct ChaosRun {
+    pub(super) senders: SenderGroup,
+    pub(super) sink: SinkQueue,
     title: String,
     /// How many messages each sender may have sent by now.
     allowed: u32,
@@ -26,8 +26,8 @@ pub(super) struct Run {
     began: Instant,
 }
 
-impl Run {
-    pub(super) fn new(title: String, senders: Senders, sink: Sink) -> Self {
+impl ChaosRun {
+    pub(super) fn new(title: String, senders: SenderGroup, sink: SinkQueue) -> Self {
         Self { senders, sink, title, allowed: 0, faults: BTreeMap::new(), hits: 0, began: Instant::now() }
     }
 
@@ -44,7 +44,7 @@ impl Run {
             // Usually drain first, because only a route without a backlog keeps messages in memory. Otherwise the fault
             // hits the recovery from the previous one.
             if random.random_ratio(2, 3) {
-                self.senders.wait_until_told_of(self.allowed);
+                self.senders.wait_for_all_acks(self.allowed);
             }
             let share = (last - self.allowed) / (faults.len() - done) as u32;
             let moment = (self.allowed + share * random.random_range(10..70) / 100) * self.senders.sources.len() as u32;
@@ -61,15 +61,15 @@ impl Run {
     }
 
     /// Sends the remaining messages, stops the bridges, and asserts all delivery guarantees.
-    pub(super) fn judge(self, hosts: &mut [Host]) {
-        let Senders { sources, each, .. } = &self.senders;
+    pub(super) fn judge(self, hosts: &mut [BridgeHost]) {
+        let SenderGroup { sources, each, .. } = &self.senders;
         self.senders.allow(*each);
-        self.senders.wait_until_told_of(*each);
+        self.senders.wait_for_all_acks(*each);
         for host in hosts {
             host.wait_until_forwarded();
             host.kill();
         }
-        let (mut tally, reading) = (Tally::default(), Instant::now());
+        let (mut tally, reading) = (ArrivalAudit::default(), Instant::now());
         self.sink.drain().for_each(|message| tally.add(&message));
         let lost: Vec<_> = sources.iter().flat_map(|source| tally.lost(&source.guid.to_string(), *each)).collect();
         let figures = [

@@ -10,29 +10,29 @@ use testkit::PortBlock;
 use tokio::runtime::Runtime;
 
 use super::host::SHARED_NAME;
-use crate::source::{Manner, Source, Told};
+use crate::simulated_sender::{ReceivedAcks, SendMode, SimulatedSender};
 
 /// Delivery mode and dead-letter option of each sender. Each half of the list covers every mode.
-const KINDS: [(Manner, bool); 8] = [
-    (Manner::NamesPrevious, true),
-    (Manner::NamesZero, false),
-    (Manner::Recoverable, false),
-    (Manner::NamesZero, true),
-    (Manner::NamesPrevious, false),
-    (Manner::Recoverable, true),
-    (Manner::NamesZero, true),
-    (Manner::Recoverable, false),
+const KINDS: [(SendMode, bool); 8] = [
+    (SendMode::NamesPrevious, true),
+    (SendMode::NamesZero, false),
+    (SendMode::Recoverable, false),
+    (SendMode::NamesZero, true),
+    (SendMode::NamesPrevious, false),
+    (SendMode::Recoverable, true),
+    (SendMode::NamesZero, true),
+    (SendMode::Recoverable, false),
 ];
 
-pub(super) struct Senders {
-    pub(super) sources: Vec<Arc<Source>>,
+pub(super) struct SenderGroup {
+    pub(super) sources: Vec<Arc<SimulatedSender>>,
     /// Number of messages per sender.
     pub(super) each: u32,
     runtime: Runtime,
     ports: PortBlock,
 }
 
-impl Senders {
+impl SenderGroup {
     /// Creates eight senders for a single queue, otherwise four per queue. They listen but may not send yet.
     pub(super) fn new(queues: &[&str], messages: u32) -> Self {
         let count = KINDS.len().max(4 * queues.len());
@@ -41,7 +41,8 @@ impl Senders {
         let mut senders = Self { sources: Vec::new(), each, runtime, ports: PortBlock::claim().unwrap() };
         for (number, (manner, dead_letter)) in (0..count).zip(KINDS.into_iter().cycle()) {
             let queue = format!(r"OS:{SHARED_NAME}\private$\{}", queues[number / 4 % queues.len()]);
-            let source = Arc::new(Source::new(number as u8, &queue, each, Duration::ZERO).sending(manner, dead_letter));
+            let source =
+                Arc::new(SimulatedSender::new(number as u8, &queue, each, Duration::ZERO).sending(manner, dead_letter));
             source.allow(0);
             senders.sources.push(Arc::clone(&source));
             let listener = senders.runtime.block_on(Listener::bind(senders.address(number))).unwrap();
@@ -79,7 +80,7 @@ impl Senders {
         }
     }
 
-    pub(super) fn sum(&self, of: fn(&Told) -> u32) -> u32 {
+    pub(super) fn sum(&self, of: fn(&ReceivedAcks) -> u32) -> u32 {
         self.sources.iter().map(|source| source.look(of)).sum()
     }
 
@@ -89,8 +90,8 @@ impl Senders {
     }
 
     /// Waits until every sender has all acknowledgments for its first `each` messages.
-    pub(super) fn wait_until_told_of(&self, each: u32) {
-        self.wait_until(|| self.sources.iter().all(|source| source.was_told_of(each)));
+    pub(super) fn wait_for_all_acks(&self, each: u32) {
+        self.wait_until(|| self.sources.iter().all(|source| source.has_all_acks_for(each)));
     }
 
     /// Polls frequently, so that a fault can follow immediately. Progress extends the timeout, because a transactional
@@ -108,7 +109,7 @@ impl Senders {
     }
 
     fn summary(&self) -> Vec<String> {
-        let line = |Told { newest, taken, ordered, finals, sessions, .. }: &Told| {
+        let line = |ReceivedAcks { newest, taken, ordered, finals, sessions, .. }: &ReceivedAcks| {
             format!("{newest} sent, {taken} taken, {ordered} ordered, {} final, {sessions} sessions", finals.len())
         };
         self.sources.iter().map(|source| source.look(line)).collect()

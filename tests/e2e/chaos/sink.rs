@@ -6,20 +6,20 @@ use lapin::{BasicProperties, ExchangeKind};
 use test_support::sender::runtime;
 use testkit::{PrivateBroker, Release};
 
-use super::reader::{Delivery, Reader};
+use super::reader::{Delivery, RawAmqpConsumer};
 use crate::broker::{Publisher, unique};
 
 /// Body of the end marker message, which is needed because the broker's counts lag.
 const END: &[u8] = b"end";
 
-pub(super) struct Sink {
+pub(super) struct SinkQueue {
     /// Name of both the queue and its exchange.
     pub(super) name: String,
     uri: String,
     port: u16,
 }
 
-impl Sink {
+impl SinkQueue {
     pub(super) fn declare(node: &PrivateBroker, release: Release) -> Self {
         let (name, uri) = (unique("chaos"), node.uri());
         runtime().block_on(async {
@@ -42,7 +42,7 @@ impl Sink {
         runtime().block_on(async {
             Publisher::connect(&self.uri).await.publish(&self.name, BasicProperties::default(), END).await;
         });
-        let mut reader = Reader::of(self.port, &self.name);
+        let mut reader = RawAmqpConsumer::of(self.port, &self.name);
         std::iter::repeat_with(move || reader.delivery()).take_while(|delivery| delivery.body != END)
     }
 }

@@ -4,12 +4,12 @@ mod audit;
 pub(super) mod cluster;
 mod queue;
 mod run;
-mod world;
+mod topology;
 
 use testkit::{PrivateBroker, SharedBroker};
 
-use self::run::{Duplicates, Run};
-use self::world::{Brokers, Fault, Route, World};
+use self::run::{AllowedDuplicates, ChaosRun};
+use self::topology::{BrokerSetup, ChaosTopology, InjectedFault, RouteSettings};
 use super::{number, seeds};
 
 fn messages() -> u32 {
@@ -29,18 +29,31 @@ fn rounds() -> usize {
 #[test]
 fn one_bridge_delivers_once_and_in_order_whatever_breaks() {
     let broker = PrivateBroker::running().unwrap();
-    let quick = [Fault::BridgeKilled, Fault::ConnectionCut, Fault::RouteChanged, Fault::BridgeRestarted];
-    let mut all = [&quick[..], &[Fault::BridgeKilled, Fault::WindowsOffWithReconnects, Fault::NodeKilled]].concat();
+    let quick = [
+        InjectedFault::BridgeKilled,
+        InjectedFault::ConnectionCut,
+        InjectedFault::RouteChanged,
+        InjectedFault::BridgeRestarted,
+    ];
+    let mut all = [
+        &quick[..],
+        &[InjectedFault::BridgeKilled, InjectedFault::WindowsOffWithReconnects, InjectedFault::NodeKilled],
+    ]
+    .concat();
     if is_long() {
-        all.extend([Fault::BridgeKilledWithAcksLost, Fault::WindowsOff, Fault::NodeRestarted]);
+        all.extend([InjectedFault::BridgeKilledWithAcksLost, InjectedFault::WindowsOff, InjectedFault::NodeRestarted]);
     }
     for seed in seeds() {
         for (delivery, messages, faults) in
             [("transactional", messages(), &all[..]), ("recoverable", messages() / 4, &quick[..])]
         {
-            let world = World::new(Brokers::Private(&broker), 1, Route { delivery, ..Route::for_this_run() });
-            let mut run = Run::new(&format!("one bridge, {delivery}"), world, seed);
-            run.disturb(messages, &faults.repeat(rounds()), Duplicates::None);
+            let world = ChaosTopology::new(
+                BrokerSetup::Private(&broker),
+                1,
+                RouteSettings { delivery, ..RouteSettings::for_this_run() },
+            );
+            let mut run = ChaosRun::new(&format!("one bridge, {delivery}"), world, seed);
+            run.disturb(messages, &faults.repeat(rounds()), AllowedDuplicates::None);
             run.judge();
         }
     }
@@ -50,9 +63,14 @@ fn one_bridge_delivers_once_and_in_order_whatever_breaks() {
 fn two_bridges_hand_over_on_restart_and_reload_without_overtaking_or_duplicates() {
     let messages = messages() / 2;
     for seed in seeds() {
-        let world = World::new(Brokers::Shared(SharedBroker::uri().unwrap()), 2, Route::for_this_run());
-        let mut run = Run::new("two bridges", world, seed);
-        run.disturb(messages, &[Fault::BridgeRestarted, Fault::RouteChanged].repeat(2 * rounds()), Duplicates::None);
+        let world =
+            ChaosTopology::new(BrokerSetup::Shared(SharedBroker::uri().unwrap()), 2, RouteSettings::for_this_run());
+        let mut run = ChaosRun::new("two bridges", world, seed);
+        run.disturb(
+            messages,
+            &[InjectedFault::BridgeRestarted, InjectedFault::RouteChanged].repeat(2 * rounds()),
+            AllowedDuplicates::None,
+        );
         run.judge();
     }
 }

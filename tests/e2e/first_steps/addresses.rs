@@ -6,7 +6,7 @@ use test_support::process::{NO_BROKER, Setup, mqbridge, return_route, route};
 use testkit::{PortBlock, SharedBroker};
 
 use super::declare::declaring;
-use super::terminal::{Terminal, finish, operate, receiver, send};
+use super::terminal::{CapturedCommand, finish, operate, receiver, send};
 
 const GUID: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 /// Makes timer-driven retries too slow to affect the test.
@@ -60,7 +60,7 @@ fn an_entry_overrides_the_address_in_the_directory() {
         (setup("overrides", &process, &format!(r"PRIVATE={GUID}\0000000a")), PortBlock::claim().unwrap());
     setup.know("win01", GUID.parse().unwrap(), ([127, 0, 0, 1], ports.port(0)).into());
     let address = format!("127.0.0.1:{}", ports.port(1));
-    let mut machine = Terminal::start(&mut mqbridge(&["receive", "--listen", &address, "--id", GUID]));
+    let mut machine = CapturedCommand::start(&mut mqbridge(&["receive", "--listen", &address, "--id", GUID]));
     machine.wait_for("listening");
     let bridge = setup.start();
     send(bridge.address.port(), "in", "by-guid");

@@ -9,7 +9,7 @@ use test_support::process::mqbridge;
 use super::terminal::finish;
 
 #[test]
-fn the_flag_comes_before_the_variable_and_that_before_the_current_folder() {
+fn the_config_flag_overrides_the_variable_which_overrides_the_current_folder() {
     let folder = tempfile::tempdir().unwrap();
     for name in ["mqbridge", "variable", "flag"] {
         let text = format!("[queue_manager]\nname = \"of-{name}\"\nstate_dir = \"state-{name}\"\n");

@@ -112,12 +112,12 @@ fn creates_and_repairs(release: Release) {
 }
 
 #[test]
-fn routes_create_what_is_missing_and_again_when_it_is_lost() {
+fn routes_declare_missing_objects_and_recreate_deleted_ones() {
     creates_and_repairs(Release::Packaged);
 }
 
 #[test]
-fn the_same_holds_on_rabbitmq_4() {
+fn routes_declare_missing_objects_on_rabbitmq_4() {
     let Some(()) = testkit::require("rabbitmq-4", Release::Newest.install_if_missing()) else { return };
     creates_and_repairs(Release::Newest);
 }

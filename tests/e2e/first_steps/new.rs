@@ -47,7 +47,7 @@ fn supply_secrets(folder: &Path) {
 }
 
 #[test]
-fn every_example_is_offered_whole_and_passes_check() {
+fn every_template_is_written_completely_and_passes_check() {
     let help = finish(&mut mqbridge(&["new", "--help"])).1;
     for example in fs::read_dir("config/examples").unwrap().map(Result::unwrap) {
         let (name, folder) = (example.file_name().into_string().unwrap(), tempfile::tempdir().unwrap());
@@ -112,7 +112,7 @@ fn a_failed_write_leaves_no_file() {
 }
 
 #[test]
-fn flags_replace_the_editor() {
+fn flags_customize_the_generated_files() {
     let folder = tempfile::tempdir().unwrap();
     let uri = "amqp://me:s3cret@127.0.0.1:1/sales";
     let (code, said) = run_in(folder.path(), &["new", "it's here", "--broker", uri, "--listen", "127.0.0.2:1901"]);

@@ -8,12 +8,12 @@ use tempfile::NamedTempFile;
 use test_support::process::{Setup, TIMEOUT, mqbridge};
 
 /// A running command with captured output. It is killed on drop.
-pub(crate) struct Terminal {
+pub(crate) struct CapturedCommand {
     child: Child,
     screen: NamedTempFile,
 }
 
-impl Terminal {
+impl CapturedCommand {
     pub(crate) fn start(command: &mut Command) -> Self {
         let screen = tempfile::Builder::new().append(true).tempfile().unwrap();
         let output = || screen.as_file().try_clone().unwrap();
@@ -65,7 +65,7 @@ impl Terminal {
     }
 }
 
-impl Drop for Terminal {
+impl Drop for CapturedCommand {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -74,7 +74,7 @@ impl Drop for Terminal {
 
 /// Runs a command to completion. Returns its exit code and output.
 pub(crate) fn finish(command: &mut Command) -> (i32, String) {
-    let mut terminal = Terminal::start(command);
+    let mut terminal = CapturedCommand::start(command);
     (terminal.wait().code().unwrap(), terminal.text())
 }
 
@@ -86,8 +86,8 @@ pub(crate) fn operate(setup: &Setup, arguments: &[&str]) -> String {
 }
 
 /// Starts `mqbridge receive` on a loopback port.
-pub(crate) fn receiver(port: u16) -> Terminal {
-    let mut terminal = Terminal::start(&mut mqbridge(&["receive", "--listen", &format!("127.0.0.1:{port}")]));
+pub(crate) fn receiver(port: u16) -> CapturedCommand {
+    let mut terminal = CapturedCommand::start(&mut mqbridge(&["receive", "--listen", &format!("127.0.0.1:{port}")]));
     terminal.wait_for("listening");
     terminal
 }

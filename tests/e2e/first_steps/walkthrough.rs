@@ -33,7 +33,7 @@ use test_support::process::TIMEOUT;
 use test_support::shell;
 use testkit::{PortBlock, PrivateBroker};
 
-use super::terminal::{Terminal, finish};
+use super::terminal::{CapturedCommand, finish};
 
 /// Long-running commands, and the text that each prints when it is ready.
 const LONG_RUNNING: [(&str, &str); 3] =
@@ -44,7 +44,7 @@ const REPEATABLE: [&str; 4] = ["mqbridge status", "mqbridge queue peek", "mqbrid
 /// Runs the page `docs/NAME`.
 pub(crate) fn run(name: &str) {
     let page = fs::read_to_string(Path::new("docs").join(name)).unwrap();
-    let mut reader = Reader::new();
+    let mut reader = WalkthroughRunner::new();
     let (mut lines, mut prose) = (page.lines(), "");
     let mut compared = 0;
     while let Some(line) = lines.next() {
@@ -71,9 +71,9 @@ pub(crate) fn run(name: &str) {
     reader.stop("");
 }
 
-struct Reader {
+struct WalkthroughRunner {
     // Fields are dropped in this order: processes first.
-    terminals: Vec<(String, Terminal)>,
+    terminals: Vec<(String, CapturedCommand)>,
     broker: PrivateBroker,
     ports: PortBlock,
     home: TempDir,
@@ -83,7 +83,7 @@ struct Reader {
     last_block: Vec<(String, String)>,
 }
 
-impl Reader {
+impl WalkthroughRunner {
     fn new() -> Self {
         let home = tempfile::tempdir().unwrap();
         assert!(!home.path().starts_with(env!("CARGO_MANIFEST_DIR")), "the temporary folder is in the checkout");
@@ -106,7 +106,8 @@ impl Reader {
             if command.starts_with("cd ") || command.starts_with("export ") {
                 self.prelude.extend([command, "\n"]);
             } else if let Some((_, ready)) = LONG_RUNNING.iter().find(|(start, _)| command.starts_with(start)) {
-                let mut terminal = Terminal::start(&mut self.shell(&format!("exec {}", self.with_ports(command))));
+                let mut terminal =
+                    CapturedCommand::start(&mut self.shell(&format!("exec {}", self.with_ports(command))));
                 terminal.wait_for(ready);
                 self.terminals.push((command.to_owned(), terminal));
             } else {

@@ -13,13 +13,13 @@ use testkit::{PortBlock, ProtonBroker, SharedBroker};
 const SECRET: &str = "Salary";
 const PATHS: [&str; 6] = ["/status.json", "/set-aside.json", "/history.json", "/metrics", "/readyz", "/livez"];
 
-struct Served {
+struct HttpFixture {
     setup: Setup,
     address: SocketAddr,
     _ports: PortBlock,
 }
 
-impl Served {
+impl HttpFixture {
     fn new(uri: &str, routes: &[(&str, &str)]) -> Self {
         let ports = PortBlock::claim().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
@@ -64,7 +64,7 @@ fn reasons_show_the_template_and_not_the_label() {
     let converting = route("bodies", "", "nowhere", "", "body = 'json'\nbody_policy = 'set-aside'");
     let stuck = route("stuck", "", "orders.{label}", "", "");
     let routes = [("stuck", &*stuck), ("aside", &aside("orders.{label}")), ("bodies", &converting)];
-    let served = Served::new(&SharedBroker::uri().unwrap(), &routes);
+    let served = HttpFixture::new(&SharedBroker::uri().unwrap(), &routes);
     let bridge = served.setup.start();
     let mut xml = message("bodies", 3);
     xml.properties.set_body(format!("<?xml version='1.0' encoding='{SECRET}'?><a/>").into(), 0);
@@ -91,7 +91,7 @@ mod on_proton {
         let broker = ProtonBroker::running().unwrap();
         broker.order(&json!({ "queue": "q" })).unwrap();
         let route = "[from]\nqueue = 'private$\\stuck'\n[to]\nconnector = 'rabbit'\naddress = 'orders.{label}'\n";
-        let served = Served::new(&broker.uri(), &[("stuck", route)]);
+        let served = HttpFixture::new(&broker.uri(), &[("stuck", route)]);
         let text = fs::read_to_string(served.setup.config()).unwrap();
         fs::write(served.setup.config(), text.replace("amqp091", "amqp10")).unwrap();
         let bridge = served.setup.start();

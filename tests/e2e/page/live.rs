@@ -9,24 +9,24 @@ use test_support::process::{BridgeProcess, Setup, TIMEOUT, eventually, mqbridge,
 use test_support::sender::{deliver, message, runtime};
 use testkit::{PortBlock, SharedBroker};
 
-use super::stage::HOSTILE;
-use super::{DESK, browser, text, wait};
-use crate::broker::{Application, unique};
+use super::mock_server::HOSTILE;
+use super::{DESKTOP, browser, text, wait};
+use crate::broker::{QueueConsumer, unique};
 
 /// A bridge with two routes: `orders`, which has a bound broker queue, and `aside`, which has none.
-struct Running {
+struct StatusPageFixture {
     setup: Setup,
     bridge: BridgeProcess,
     http: String,
     /// Keeps the HTTP port reserved across restarts.
     _ports: PortBlock,
-    _application: Application,
+    _application: QueueConsumer,
 }
 
-fn start(http: &str) -> Running {
+fn start(http: &str) -> StatusPageFixture {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("page");
-    let application = runtime().block_on(Application::declare(&uri, &exchange));
+    let application = runtime().block_on(QueueConsumer::declare(&uri, &exchange));
     let aside = route("aside", "", &unique("nowhere"), "", "") + "\n[on_failure]\nunroutable = \"dead-letter\"\n";
     let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "x", "", "")), ("aside", &aside)]);
     let config = std::fs::read_to_string(setup.config()).unwrap();
@@ -35,11 +35,11 @@ fn start(http: &str) -> Running {
     std::fs::write(setup.config(), format!("{config}\n[http]\nlisten = \"{address}\"\n{http}\n")).unwrap();
     let bridge = setup.start();
     bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
-    Running { setup, bridge, http: address, _ports: ports, _application: application }
+    StatusPageFixture { setup, bridge, http: address, _ports: ports, _application: application }
 }
 
 /// Sends an unroutable message whose label contains HTML that the page must escape.
-fn send_aside(running: &Running, ordinal: u32) {
+fn send_aside(running: &StatusPageFixture, ordinal: u32) {
     let mut message = message("aside", ordinal);
     message.properties.label = Some(WideText::from_text(HOSTILE));
     message.properties.body = format!("secret of {ordinal}").into_bytes().into();
@@ -48,12 +48,12 @@ fn send_aside(running: &Running, ordinal: u32) {
 }
 
 #[test]
-fn it_shows_what_happens() {
+fn the_page_shows_live_activity() {
     let Some(mut browser) = browser() else { return };
     let running = start("body_preview = true");
     let base = format!("http://{}/", running.http);
     browser.hurry(10);
-    browser.open(&base, DESK).unwrap();
+    browser.open(&base, DESKTOP).unwrap();
     wait(&mut browser, "document.querySelectorAll('#routes tbody tr').length === 2");
     wait(&mut browser, "document.getElementById('readiness').innerText === '● ready'");
     assert_eq!(text(&mut browser, "#name"), "bridge01");
@@ -99,7 +99,7 @@ fn it_shows_what_happens() {
     assert_eq!(browser.complaints(), [""; 0], "its policy lets it do all it does");
 
     // The page reports that the bridge is down, and recovers after the restart.
-    let Running { setup, bridge, _ports, _application, .. } = running;
+    let StatusPageFixture { setup, bridge, _ports, _application, .. } = running;
     bridge.kill();
     wait(&mut browser, "!document.getElementById('stale').hidden");
     assert!(text(&mut browser, "#stale").starts_with("No answer from the bridge since "));
@@ -116,7 +116,7 @@ fn the_page_and_the_command_show_the_same_problems() {
     send_aside(&running, 100);
     deliver(running.bridge.address, &[message("nowhere", 101)]);
     browser.hurry(10);
-    browser.open(&format!("http://{}/", running.http), DESK).unwrap();
+    browser.open(&format!("http://{}/", running.http), DESKTOP).unwrap();
     wait(&mut browser, "document.querySelectorAll('#attention li').length === 2");
     let page = browser.evaluate("[...document.querySelectorAll('#attention li')].map(it => it.innerText).join('\\n')");
 
@@ -136,7 +136,7 @@ fn the_page_and_the_command_show_the_same_problems() {
 }
 
 #[test]
-fn browsers_are_told_what_they_may_do_and_strangers_get_nothing() {
+fn security_headers_are_set_and_unknown_hosts_are_rejected() {
     let running = start("hosts = [\"status.corp.example\"]");
     let ask = |request: &str, host: &str| request_of(&running.http, request, host);
     for path in ["/", "/page.css", "/page.js", "/icon.svg", "/status.json", "/history.json?since=0", "/set-aside.json"]
@@ -183,7 +183,7 @@ fn browsers_are_told_what_they_may_do_and_strangers_get_nothing() {
 }
 
 #[test]
-fn where_there_is_no_page_probes_and_monitors_are_answered() {
+fn probes_and_metrics_work_with_the_page_disabled() {
     let running = start("page = false");
     for path in ["/", "/page.js", "/status.json", "/history.json", "/set-aside.json"] {
         assert_eq!(request_of(&running.http, &format!("GET {path}"), &running.http).0, 404, "{path}");
@@ -194,7 +194,7 @@ fn where_there_is_no_page_probes_and_monitors_are_answered() {
 }
 
 #[test]
-fn no_byte_of_a_message_leaves_without_the_switch() {
+fn no_message_content_is_served_unless_enabled() {
     let running = start("");
     send_aside(&running, 100);
     let (_, _, body) = request_of(&running.http, "GET /set-aside.json", &running.http);

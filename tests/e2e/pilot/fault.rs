@@ -3,7 +3,7 @@
 use mqbridge::mqqb::wire::{BaseHeader, MessageClass, UserMessage, WideText};
 
 #[derive(Clone, Copy)]
-pub(super) enum Fault {
+pub(super) enum InjectedFault {
     /// Windows fails the `Send` call with this error.
     Error(&'static str),
     /// The message goes to this queue of the bridge instead.
@@ -18,38 +18,46 @@ pub(super) enum Fault {
 }
 
 pub(super) const ECHO: MessageClass = MessageClass::NORMAL;
-pub(super) const SILENCE: Fault = Fault::Lost(&[ECHO, MessageClass::ACK_REACH_QUEUE, MessageClass::ACK_RECEIVE]);
+pub(super) const SILENCE: InjectedFault =
+    InjectedFault::Lost(&[ECHO, MessageClass::ACK_REACH_QUEUE, MessageClass::ACK_RECEIVE]);
 
-const BODY: Fault = Fault::Altered(|message| {
+const BODY: InjectedFault = InjectedFault::Altered(|message| {
     let mut body = message.properties.body.to_vec();
     let last = body.pop().unwrap_or_default();
     body.push(!last);
     message.properties.set_body(body.into(), message.properties.body_type);
 });
-const LABEL: Fault = Fault::Altered(|message| {
+const LABEL: InjectedFault = InjectedFault::Altered(|message| {
     let label = message.properties.label.as_mut().unwrap();
     *label = WideText::from_text(&label.to_text().replace('ä', "Ä"));
 });
-const EXTENSION: Fault = Fault::Altered(|message| message.properties.extension.truncate(255));
-const BODY_TYPE: Fault = Fault::Altered(|message| message.properties.body_type = 0);
-const CORRELATION: Fault = Fault::Altered(|message| message.properties.correlation_id[0] ^= 1);
-const APPLICATION: Fault = Fault::Altered(|message| message.properties.app_specific = 0);
-const PRIORITY: Fault = Fault::Altered(|message| message.base.set_priority(message.base.priority().min(6)));
-const SLOW_CLOCK: Fault = Fault::Altered(|message| message.user.sent_time -= 86_400);
-const NO_LIMIT: Fault = Fault::Altered(|message| message.user.time_to_be_received = BaseHeader::INFINITE);
-const PROVIDER: Fault = Fault::Altered(|message| message.properties.privacy_level = 2);
+const EXTENSION: InjectedFault = InjectedFault::Altered(|message| message.properties.extension.truncate(255));
+const BODY_TYPE: InjectedFault = InjectedFault::Altered(|message| message.properties.body_type = 0);
+const CORRELATION: InjectedFault = InjectedFault::Altered(|message| message.properties.correlation_id[0] ^= 1);
+const APPLICATION: InjectedFault = InjectedFault::Altered(|message| message.properties.app_specific = 0);
+const PRIORITY: InjectedFault =
+    InjectedFault::Altered(|message| message.base.set_priority(message.base.priority().min(6)));
+const SLOW_CLOCK: InjectedFault = InjectedFault::Altered(|message| message.user.sent_time -= 86_400);
+const NO_LIMIT: InjectedFault =
+    InjectedFault::Altered(|message| message.user.time_to_be_received = BaseHeader::INFINITE);
+const PROVIDER: InjectedFault = InjectedFault::Altered(|message| message.properties.privacy_level = 2);
 
 /// Each row after "connection", with its fault, the expected end of its detail text, and a word of its probable cause.
-pub(super) const FAULTS: [(&str, Fault, &str, &str); 32] = [
-    ("answer with the bridge's id", Fault::Misdirected("pilot"), "an id of this machine", "routes"),
-    ("express by DIRECT=OS", Fault::Misdirected("other"), "refused: BadDestinationQueue", "routes"),
+pub(super) const FAULTS: [(&str, InjectedFault, &str, &str); 32] = [
+    ("answer with the bridge's id", InjectedFault::Misdirected("pilot"), "an id of this machine", "routes"),
+    ("express by DIRECT=OS", InjectedFault::Misdirected("other"), "refused: BadDestinationQueue", "routes"),
     ("recoverable by DIRECT=OS", SLOW_CLOCK, "refused: ReachQueueTimeout", "clocks"),
-    ("transactional by DIRECT=OS", Fault::Lost(&[ECHO]), "s: echo", "pilot-answers"),
+    ("transactional by DIRECT=OS", InjectedFault::Lost(&[ECHO]), "s: echo", "pilot-answers"),
     ("express by DIRECT=TCP", SILENCE, "s: ReachQueue, Receive, echo", "-ReplyTo"),
-    ("recoverable by DIRECT=TCP", Fault::Lost(&[ECHO, MessageClass::ACK_RECEIVE]), "s: Receive, echo", "unreachable"),
-    ("transactional by DIRECT=TCP", Fault::Lost(&[MessageClass::ACK_RECEIVE]), "s: Receive", "withheld"),
-    ("20 in one transaction", Fault::Gap(19), "overtook 1 before it", "consumer"),
-    ("transactional to Windows", Fault::Gap(2), "overtook 1 before it", "consumer"),
+    (
+        "recoverable by DIRECT=TCP",
+        InjectedFault::Lost(&[ECHO, MessageClass::ACK_RECEIVE]),
+        "s: Receive, echo",
+        "unreachable",
+    ),
+    ("transactional by DIRECT=TCP", InjectedFault::Lost(&[MessageClass::ACK_RECEIVE]), "s: Receive", "withheld"),
+    ("20 in one transaction", InjectedFault::Gap(19), "overtook 1 before it", "consumer"),
+    ("transactional to Windows", InjectedFault::Gap(2), "overtook 1 before it", "consumer"),
     ("XML formatter", BODY, "changed: body", "changes"),
     ("ActiveX formatter", BODY_TYPE, "changed: body type", "changes"),
     ("binary formatter", BODY, "changed: body", "changes"),
@@ -61,16 +69,21 @@ pub(super) const FAULTS: [(&str, Fault, &str, &str); 32] = [
     ("priorities 0 to 7", PRIORITY, "changed: priority", "changes"),
     ("response queue alone", CORRELATION, "changed: correlation id", "changes"),
     ("time limits", NO_LIMIT, "changed: time to be received", "changes"),
-    ("journal", Fault::FinalAckLost, "no copy in the journal", "final"),
-    ("dead-letter option", Fault::Error("InsufficientResources"), "InsufficientResources", "quota"),
-    ("unknown queue", Fault::Misdirected("pilot"), "delivered instead of refused", "routes"),
-    ("dead letter", Fault::FinalAckLost, "no dead letter", "final"),
+    ("journal", InjectedFault::FinalAckLost, "no copy in the journal", "final"),
+    ("dead-letter option", InjectedFault::Error("InsufficientResources"), "InsufficientResources", "quota"),
+    ("unknown queue", InjectedFault::Misdirected("pilot"), "delivered instead of refused", "routes"),
+    ("dead letter", InjectedFault::FinalAckLost, "no dead letter", "final"),
     ("signed with SHA-512", CORRELATION, "refused: BadSignature", "certificate"),
-    ("signed with SHA-256", Fault::Altered(|message| message.security = None), "refused: BadSignature", "certificate"),
+    (
+        "signed with SHA-256",
+        InjectedFault::Altered(|message| message.security = None),
+        "refused: BadSignature",
+        "certificate",
+    ),
     ("signed with SHA-1", APPLICATION, "refused: BadSignature", "certificate"),
     ("signed with MD5", BODY, "refused: BadSignature", "certificate"),
     ("encrypted with RC2", PROVIDER, "refused: BadEncryption", "key"),
     ("encrypted with RC4", BODY, "changed: body", "changes"),
     ("signed and encrypted", APPLICATION, "refused: BadSignature", "certificate"),
-    ("bridge with an empty state", Fault::Gap(6), "overtook 1 before it", "consumer"),
+    ("bridge with an empty state", InjectedFault::Gap(6), "overtook 1 before it", "consumer"),
 ];

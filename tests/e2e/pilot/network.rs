@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 
 const RETRY: Duration = Duration::from_millis(50);
 
-pub(super) struct Network {
+pub(super) struct StandInSessions {
     pub(super) address: SocketAddr,
     pub(super) outgoing: mpsc::UnboundedSender<UserMessage>,
     _runtime: Runtime,
@@ -29,7 +29,7 @@ pub(super) struct Network {
     pub(super) incoming: std::sync::mpsc::Receiver<UserMessage>,
 }
 
-impl Network {
+impl StandInSessions {
     /// Starts the sessions. Every message goes to `peer`, regardless of its destination.
     pub(super) fn start(own: Guid, peer: SocketAddr) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();

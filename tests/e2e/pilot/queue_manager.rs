@@ -12,20 +12,20 @@ use mqbridge::mqqb::wire::{
 use serde_json::{Value, json};
 use test_support::process::TIMEOUT;
 
-use super::fault::Fault;
+use super::fault::InjectedFault;
 use super::message;
-use super::network::Network;
+use super::network::StandInSessions;
 use super::powershell::{error, value};
 
 const JOURNAL: &str = "SYSTEM$;JOURNAL";
 const DEAD_LETTERS: &str = "SYSTEM$;DEADXACT";
 
-pub(super) struct QueueManager {
+pub(super) struct FakeQueueManager {
     pub(super) guid: Guid,
-    pub(super) network: Network,
+    pub(super) network: StandInSessions,
     peer: SocketAddr,
     /// The fault to inject, keyed by the name of the pilot's row.
-    pub(super) faults: BTreeMap<&'static str, Fault>,
+    pub(super) faults: BTreeMap<&'static str, InjectedFault>,
     /// Whether the user has a certificate and may read the system queues.
     pub(super) is_privileged: bool,
     queues: BTreeMap<String, Vec<UserMessage>>,
@@ -41,12 +41,12 @@ pub(super) struct QueueManager {
     answers: BTreeMap<String, usize>,
 }
 
-impl QueueManager {
+impl FakeQueueManager {
     pub(super) fn start(peer: SocketAddr) -> Self {
         let guid = Guid::derived(Guid::NULL, "win01");
         Self {
             guid,
-            network: Network::start(guid, peer),
+            network: StandInSessions::start(guid, peer),
             peer,
             faults: BTreeMap::new(),
             is_privileged: true,
@@ -89,7 +89,7 @@ impl QueueManager {
         }
     }
 
-    fn fault(&self, sent: &UserMessage) -> Option<Fault> {
+    fn fault(&self, sent: &UserMessage) -> Option<InjectedFault> {
         self.faults.get(row(sent).as_str()).copied()
     }
 
@@ -103,9 +103,9 @@ impl QueueManager {
                 return error("UnsupportedFormatNameOperation");
             }
             _ if message.is_signed() && !self.is_privileged => return error("NoInternalUserCertificate"),
-            Some(Fault::Error(code)) => return error(code),
-            Some(Fault::Altered(alter)) => alter(&mut message),
-            Some(Fault::Misdirected(queue)) => {
+            Some(InjectedFault::Error(code)) => return error(code),
+            Some(InjectedFault::Altered(alter)) => alter(&mut message),
+            Some(InjectedFault::Misdirected(queue)) => {
                 message.user.destination = message::queue(&format!(r"DIRECT=OS:bridge01\private$\{queue}"));
             }
             _ => {}
@@ -158,8 +158,8 @@ impl QueueManager {
                 return message::to_answer(&messages.remove(at));
             }
             let is_hopeless = self.sent.last().is_some_and(|last| match self.fault(last) {
-                Some(Fault::Lost(_)) => self.answers.get(&row(last)) == Some(&3),
-                Some(Fault::FinalAckLost) => is_system,
+                Some(InjectedFault::Lost(_)) => self.answers.get(&row(last)) == Some(&3),
+                Some(InjectedFault::FinalAckLost) => is_system,
                 _ => false,
             });
             if is_hopeless || !wait {
@@ -196,8 +196,10 @@ impl QueueManager {
         let original = so_far.last().unwrap();
         *self.answers.entry(row(original)).or_default() += 1;
         let is_lost = match self.fault(original) {
-            Some(Fault::Lost(classes)) => classes.contains(&class),
-            Some(Fault::Gap(at)) => is_echo && so_far.iter().filter(|sent| row(sent) == row(original)).count() == at,
+            Some(InjectedFault::Lost(classes)) => classes.contains(&class),
+            Some(InjectedFault::Gap(at)) => {
+                is_echo && so_far.iter().filter(|sent| row(sent) == row(original)).count() == at
+            }
             _ => false,
         };
         if !is_lost {
@@ -226,7 +228,7 @@ impl QueueManager {
         } else {
             (UserHeader::POSITIVE_SOURCE_JOURNAL, JOURNAL)
         };
-        if original.user.has(option) && !matches!(self.fault(original), Some(Fault::FinalAckLost)) {
+        if original.user.has(option) && !matches!(self.fault(original), Some(InjectedFault::FinalAckLost)) {
             self.queues.get_mut(queue).unwrap().push(original.clone());
         }
     }

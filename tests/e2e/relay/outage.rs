@@ -8,16 +8,16 @@ use testkit::SharedBroker;
 
 use super::standby::declare;
 use crate::broker::{Publisher, unique};
-use crate::machine::Machine;
+use crate::machine::BlockingMachine;
 
 #[test]
-fn a_route_without_room_stops_consuming_so_that_no_delivery_can_time_out() {
+fn a_full_route_stops_consuming_so_that_no_delivery_can_time_out() {
     let (uri, queue) = (SharedBroker::uri().unwrap(), unique("outage"));
     let look = || runtime().block_on(declare(&uri, &queue, "x-delivery-limit", AMQPValue::LongInt(3)));
     look();
     let back = return_route(&queue, r"DIRECT=OS:win01\private$\in", "settle_after = \"1s\"", "quota = \"1 MiB\"");
     let setup = Setup::called("bridge01", "127.0.0.1:0", &uri, RETURNING, &[("back", &back)]);
-    let mut machine = Machine::known_to(&setup, "win01");
+    let mut machine = BlockingMachine::known_to(&setup, "win01");
     machine.switch_off();
     runtime().block_on(async {
         let publisher = Publisher::connect(&uri).await;

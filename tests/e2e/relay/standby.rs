@@ -11,7 +11,7 @@ use test_support::sender::runtime;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
-use crate::machine::Machine;
+use crate::machine::BlockingMachine;
 
 const MESSAGES: u32 = 300;
 
@@ -25,7 +25,7 @@ fn the_standby_is_healthy_and_quiet_and_takes_over_in_order_from_a_bridge_that_i
 }
 
 #[test]
-fn a_bridge_that_is_stopped_sends_what_it_had_taken_when_it_is_back() {
+fn a_stopped_bridge_sends_its_stored_messages_after_a_restart() {
     let mut arrived = take_over(|active, setup| {
         assert!(active.stop().success());
         Some(setup.start())
@@ -42,7 +42,7 @@ fn take_over(end: fn(BridgeProcess, &Setup) -> Option<BridgeProcess>) -> Vec<u32
     let back = return_route(&queue, r"DIRECT=OS:win01\private$\in", "prefetch = 50\nsettle_after = \"25m\"", "");
     let process = format!("shutdown_timeout = \"1s\"\n{RETURNING}");
     let sites = ["first", "second"].map(|name| Setup::called(name, "127.0.0.1:0", &uri, &process, &[("back", &back)]));
-    let mut machine = Machine::known_to(&sites[0], "win01");
+    let mut machine = BlockingMachine::known_to(&sites[0], "win01");
     machine.introduce_to(&sites[1]);
     machine.take_no_more_than(100);
     let [active, standby] = sites.each_ref().map(|setup| {

@@ -8,7 +8,7 @@ use mqbridge::mqqb::wire::{
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use test_support::sender::{now, source};
 
-use super::specification::{Form, Signer, Version, fixture};
+use super::specification::{QueueHashForm, ReferenceSignatureVersion, ReferenceSigner, fixture};
 
 pub(super) const PRIVATE_ID: u32 = 0x2A;
 
@@ -21,19 +21,19 @@ pub(super) fn direct(name: &str) -> QueueField {
 }
 
 #[derive(Debug)]
-pub(super) struct Case {
+pub(super) struct SignatureCase {
     pub(super) message: UserMessage,
     pub(super) plaintext: Bytes,
-    pub(super) version: Version,
-    pub(super) form: Form,
+    pub(super) version: ReferenceSignatureVersion,
+    pub(super) form: QueueHashForm,
 }
 
-pub(super) struct Generator {
+pub(super) struct MessageGenerator {
     state: u64,
     key: BodyEncryptionKey,
 }
 
-impl Generator {
+impl MessageGenerator {
     pub(super) fn new(seed: u64) -> Self {
         let reader = PrivateKey::from_pem(str::from_utf8(&fixture("qm-other-1024.pem")).unwrap()).unwrap();
         let key =
@@ -41,9 +41,10 @@ impl Generator {
         Self { state: seed, key }
     }
 
-    pub(super) fn case(&mut self, ordinal: u32, receiver: Guid, signer: &Signer) -> Case {
-        let version = self.pick([Version::V1, Version::V2, Version::V3]);
-        let form = self.pick([Form::Property, Form::Wire]);
+    pub(super) fn case(&mut self, ordinal: u32, receiver: Guid, signer: &ReferenceSigner) -> SignatureCase {
+        let version =
+            self.pick([ReferenceSignatureVersion::V1, ReferenceSignatureVersion::V2, ReferenceSignatureVersion::V3]);
+        let form = self.pick([QueueHashForm::Property, QueueHashForm::Wire]);
         let is_encrypted = self.below(3) == 0;
         let (address, destination) = self.pick([
             (Guid::NULL, direct(r"OS:win01\private$\orders")),
@@ -52,7 +53,7 @@ impl Generator {
             (receiver, QueueField::Public(public_queue())),
         ]);
         // This exception is documented in `docs/message-form.md`.
-        let may_be_on_destination = form == Form::Property || !matches!(destination, QueueField::Public(_));
+        let may_be_on_destination = form == QueueHashForm::Property || !matches!(destination, QueueField::Public(_));
         let mut message = UserMessage::new(MessageId { source: source(), ordinal }, now(), address, destination);
         message.base.flags = self.below(8) as u16;
         message.delivery = self.pick([DeliveryMode::Express, DeliveryMode::Recoverable]);
@@ -79,7 +80,7 @@ impl Generator {
         if is_encrypted {
             self.key.seal(&mut message).unwrap();
         }
-        Case { message, plaintext, version, form }
+        SignatureCase { message, plaintext, version, form }
     }
 
     /// Picks a queue field. Acknowledgments are sent there, so every reachable machine belongs to the test.

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use test_support::process::{NO_BROKER, Setup, route};
 
-use super::follower::{Follower, ORDERS, done, key_file, run, send};
+use super::streaming_command::{ORDERS, StreamingCommand, done, key_file, run, send};
 
 /// Encodes text as the `>` operator of Windows PowerShell 5.1 does.
 fn as_powershell_saves(text: &str) -> Vec<u8> {
@@ -32,7 +32,7 @@ fn the_output_of_id_gives_the_key_of_the_ciphers_provider() {
         done(&["key", "show", "--config", &config]).into_bytes(),
     ];
     for (cipher, key) in [("aes256", "aes.pem"), ("rc2", "enhanced.pem")] {
-        let receiver = Follower::receive(&["--json", "--key", &path(key)]);
+        let receiver = StreamingCommand::receive(&["--json", "--key", &path(key)]);
         for bytes in &saved {
             fs::write(path("id.txt"), bytes).unwrap();
             send(
@@ -59,7 +59,7 @@ fn a_new_key_comes_with_its_public_key_on_request() {
     );
     let public = fs::read_to_string(path("billing.pub")).unwrap();
     assert!(public.starts_with("-----BEGIN PUBLIC KEY-----\n"));
-    let receiver = Follower::receive(&["--count", "1", "--json", "--key", &path("billing.pem")]);
+    let receiver = StreamingCommand::receive(&["--count", "1", "--json", "--key", &path("billing.pem")]);
     send(receiver.address(), ORDERS, &["--body", "secret", "--encrypt", &format!("aes256,{}", path("billing.pub"))]);
     assert_eq!(receiver.wait().objects()[0]["body"], "secret");
 
@@ -72,7 +72,7 @@ fn a_new_key_comes_with_its_public_key_on_request() {
 
 #[test]
 fn a_file_without_a_usable_key_is_explained() {
-    let receiver = Follower::receive(&[]);
+    let receiver = StreamingCommand::receive(&[]);
     let host = receiver.address().to_string();
     let send = ["send", "--host", &host, "--to", ORDERS, "--encrypt", "aes256,-"];
     for (input, expected) in [

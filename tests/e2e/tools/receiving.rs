@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use test_support::json_docs;
 use test_support::sender::{connect, deliver, encoded, message, runtime, send_all};
 
-use super::follower::{Follower, ORDERS, key_file, run, send, signer};
+use super::streaming_command::{ORDERS, StreamingCommand, key_file, run, send, signer};
 
 const MACHINE: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 
@@ -19,7 +19,7 @@ fn column(objects: &[Value], name: &str) -> Value {
 
 #[test]
 fn every_kind_of_message_is_printed_and_confirmed() {
-    let receiver = Follower::receive(&["--count", "3"]);
+    let receiver = StreamingCommand::receive(&["--count", "3"]);
     assert!(receiver.greeting.contains("discarded"), "{}", receiver.greeting);
     for delivery in ["express", "recoverable", "transactional"] {
         let more = ["--delivery", delivery, "--wait-final", "--label", "order", "--body", "<string>4711</string>"];
@@ -35,7 +35,7 @@ fn every_kind_of_message_is_printed_and_confirmed() {
 
 #[test]
 fn a_long_sequence_gets_all_its_final_acknowledgments_before_the_command_exits() {
-    let receiver = Follower::receive(&["--count", "1000", "--json"]);
+    let receiver = StreamingCommand::receive(&["--count", "1000", "--json"]);
     send(receiver.address(), ORDERS, &["--delivery", "transactional", "--wait-final", "--count", "1000"]);
     let objects = receiver.wait().objects();
     let ordinals = objects.iter().map(|object| object["message_id"].as_str().unwrap().split_once('\\').unwrap().1);
@@ -54,8 +54,8 @@ fn transactional(number: u32) -> UserMessage {
 }
 
 #[test]
-fn repeats_and_messages_out_of_order_are_not_printed() {
-    let receiver = Follower::receive(&["--json"]);
+fn duplicates_and_out_of_order_messages_are_not_printed() {
+    let receiver = StreamingCommand::receive(&["--json"]);
     // The sequence starts at 5, as after an earlier run.
     let packets = [5, 5, 7, 6, 7].map(|number| (encoded(&transactional(number)), true));
     let acknowledged = runtime().block_on(async {
@@ -79,22 +79,22 @@ fn repeats_and_messages_out_of_order_are_not_printed() {
 
 #[test]
 fn only_printed_messages_are_acknowledged() {
-    let five = |receiver: &Follower| {
+    let five = |receiver: &StreamingCommand| {
         run(&["send", "--host", &receiver.address().to_string(), "--to", ORDERS, "--count", "5"], b"").err
     };
-    let receiver = Follower::receive(&["--count", "2", "--json"]);
+    let receiver = StreamingCommand::receive(&["--count", "2", "--json"]);
     let said = five(&receiver);
     assert!(said.contains("2 of 5 messages were acknowledged"), "{said}");
     assert_eq!(receiver.wait().objects().len(), 2);
 
-    let mut receiver = Follower::unread(&["receive", "--listen", "127.0.0.1:0"]);
+    let mut receiver = StreamingCommand::unread(&["receive", "--listen", "127.0.0.1:0"]);
     drop(receiver.child.stdout.take());
     let said = five(&receiver);
     assert!(said.contains("0 of 5 messages were acknowledged"), "{said}");
     let ended = receiver.wait();
     assert!(ended.code == Some(1) && ended.err.contains("stays with its sender"), "{ended:?}");
 
-    let ended = Follower::receive(&["--count", "2"]).interrupt();
+    let ended = StreamingCommand::receive(&["--count", "2"]).interrupt();
     assert!(ended.code == Some(1) && ended.err.contains("stopped after 0 of 2 messages"), "{ended:?}");
 }
 
@@ -105,7 +105,7 @@ fn text_of_a_sender_does_not_control_the_terminal() {
     hostile.properties.label = Some(WideText::from_text(HOSTILE));
     hostile.properties.set_body(HOSTILE.encode_utf16().flat_map(u16::to_le_bytes).collect(), 8);
     for options in [&["--count", "1"][..], &["--count", "1", "--json"]] {
-        let receiver = Follower::receive(options);
+        let receiver = StreamingCommand::receive(options);
         deliver(receiver.address(), std::slice::from_ref(&hostile));
         let ended = receiver.wait();
         assert_eq!(ended.out.matches("forged").count(), 3, "{}", ended.out);
@@ -119,7 +119,7 @@ fn text_of_a_sender_does_not_control_the_terminal() {
 #[test]
 fn signatures_are_checked_and_bodies_decrypted() {
     let (own, other, signer) = (key_file("qm-local-2048.pem"), key_file("qm-other-1024.pem"), signer());
-    let receiver = Follower::receive(&["--count", "3", "--json", "--key", &own]);
+    let receiver = StreamingCommand::receive(&["--count", "3", "--json", "--key", &own]);
     for key in [&own, &other] {
         let more = ["--body", "secret", "--sign", &signer, "--encrypt", &format!("aes256,{key}")];
         send(receiver.address(), ORDERS, &more);
@@ -141,7 +141,7 @@ fn signatures_are_checked_and_bodies_decrypted() {
     assert_eq!(inner("signature_check", "genuine"), json!([true, null, false]));
     assert_eq!(inner("encryption", "decrypted"), json!([true, false, null]));
 
-    let keyless = Follower::receive(&["--count", "1"]);
+    let keyless = StreamingCommand::receive(&["--count", "1"]);
     send(keyless.address(), ORDERS, &["--body", "secret", "--sign", &signer, "--encrypt", &format!("rc4,{own}")]);
     let out = keyless.wait().out;
     for part in ["signature   not checked", "encryption  rc4, not decrypted: --key", "6 bytes of ciphertext"] {
@@ -152,7 +152,7 @@ fn signatures_are_checked_and_bodies_decrypted() {
 #[test]
 fn names_by_guid_are_reached_at_an_explicit_address() {
     let key = key_file("qm-local-2048.pem");
-    let receiver = Follower::receive(&["--json", "--id", MACHINE, "--key", &key]);
+    let receiver = StreamingCommand::receive(&["--json", "--id", MACHINE, "--key", &key]);
     let names = [format!("PUBLIC={MACHINE}"), format!(r"PRIVATE={MACHINE}\0000001a"), ORDERS.to_owned()];
     for (name, cipher) in names.iter().zip(["rc2", "rc4", "aes128"]) {
         send(receiver.address(), name, &["--body", "secret", "--encrypt", &format!("{cipher},{key}")]);
@@ -173,7 +173,7 @@ fn names_by_guid_are_reached_at_an_explicit_address() {
 
 #[test]
 fn a_port_in_use_is_named() {
-    let first = Follower::receive(&[]);
+    let first = StreamingCommand::receive(&[]);
     let address = first.address().to_string();
     let second = run(&["receive", "--listen", &address], b"");
     assert!(second.code == Some(1) && second.err.contains(&address), "{second:?}");
@@ -181,7 +181,7 @@ fn a_port_in_use_is_named() {
 
 #[test]
 fn a_sender_sends_text_and_more_than_a_window_of_messages() {
-    let receiver = Follower::receive(&["--count", "201", "--json"]);
+    let receiver = StreamingCommand::receive(&["--count", "201", "--json"]);
     runtime().block_on(async {
         let mut sender = Sender::connect_at(ORDERS, receiver.address()).await.unwrap();
         sender.send("Grüße 🦀").await.unwrap();

@@ -8,8 +8,8 @@ use test_support::process::{NO_BROKER, RETURNING, Setup, return_route, route, st
 use test_support::sender::{runtime, source};
 use testkit::SharedBroker;
 
-use super::follower::{Follower, ORDERS, done, key_file, run, send, signer};
-use crate::broker::{Application, Publisher, unique};
+use super::streaming_command::{ORDERS, StreamingCommand, done, key_file, run, send, signer};
+use crate::broker::{Publisher, QueueConsumer, unique};
 
 fn command(setup: &Setup, words: &[&str]) -> Vec<String> {
     let config = ["--config", setup.config().to_str().unwrap()].map(str::to_owned);
@@ -20,13 +20,13 @@ fn words(command: &[String]) -> Vec<&str> {
     command.iter().map(String::as_str).collect()
 }
 
-fn unread_tap(setup: &Setup, more: &[&str]) -> Follower {
-    let tap = Follower::unread(&words(&command(setup, &[&["tap"], more].concat())));
+fn unread_tap(setup: &Setup, more: &[&str]) -> StreamingCommand {
+    let tap = StreamingCommand::unread(&words(&command(setup, &[&["tap"], more].concat())));
     assert!(tap.greeting.starts_with("tapping "), "{}", tap.greeting);
     tap
 }
 
-fn tap(setup: &Setup, more: &[&str]) -> Follower {
+fn tap(setup: &Setup, more: &[&str]) -> StreamingCommand {
     let mut tap = unread_tap(setup, more);
     tap.read();
     tap
@@ -40,7 +40,7 @@ fn fields(object: &Value, names: &[&str]) -> Value {
 fn messages_to_rabbitmq_are_shown_as_they_are_published() {
     const SEALED: &str = r"DIRECT=OS:bridge01\private$\sealed";
     let (uri, sink, runtime) = (SharedBroker::uri().unwrap(), unique("tapped"), runtime());
-    let application = runtime.block_on(Application::declare(&uri, &sink));
+    let application = runtime.block_on(QueueConsumer::declare(&uri, &sink));
     let transparent = route("sealed", &sink, "s", "", "[security]\nmode = \"transparent\"");
     let setup =
         Setup::new(&uri, "", &[("orders", &route("orders", &sink, "{label}", "", "")), ("sealed", &transparent)]);
@@ -96,7 +96,7 @@ fn messages_to_msmq_are_shown_as_they_are_sent() {
         runtime.block_on(publisher.publish(&queue, properties.with_message_id(id.into()), b"secret"));
     };
     let key = key_file("qm-local-2048.pem");
-    let receiver = Follower::receive(&["--json", "--count", "3", "--key", &key, "--id", &source().to_string()]);
+    let receiver = StreamingCommand::receive(&["--json", "--count", "3", "--key", &key, "--id", &source().to_string()]);
     let secured = "delivery = \"transactional\"\n[security]\nsign = true\nencrypt = \"aes256\"";
     let replies = return_route(&queue, r"DIRECT=OS:win01\private$\replies", "", secured);
     let setup = Setup::new(&uri, RETURNING, &[("replies", &replies)]);
@@ -129,10 +129,10 @@ fn messages_to_msmq_are_shown_as_they_are_sent() {
 }
 
 #[test]
-fn a_slow_reader_is_told_what_it_lost_and_holds_nothing_up() {
+fn a_slow_reader_is_notified_of_dropped_events_and_blocks_nothing() {
     const SENT: usize = 200;
     let (uri, sink, runtime) = (SharedBroker::uri().unwrap(), unique("tapped"), runtime());
-    let application = runtime.block_on(Application::declare(&uri, &sink));
+    let application = runtime.block_on(QueueConsumer::declare(&uri, &sink));
     let setup = Setup::new(&uri, "", &[("orders", &route("orders", &sink, "x", "", ""))]);
     let bridge = setup.start();
     let (mut slow, _never_read) = (unread_tap(&setup, &["--body", "--json"]), unread_tap(&setup, &["--body"]));

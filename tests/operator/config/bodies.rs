@@ -2,12 +2,12 @@
 
 use mqbridge::config::Summary;
 
-use super::{Files, MAIN, ROUTE};
+use super::{ConfigFiles, MAIN, ROUTE};
 
 const BACK: &str = "[from]\nconnector = \"rabbit\"\nqueue = \"q\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\q'\n";
 
-fn files(route: &str, keys: &str) -> Files {
-    Files::new(MAIN).with("routes/r.toml", &format!("{route}{keys}\n"))
+fn files(route: &str, keys: &str) -> ConfigFiles {
+    ConfigFiles::new(MAIN).with("routes/r.toml", &format!("{route}{keys}\n"))
 }
 
 #[test]
@@ -25,7 +25,7 @@ fn a_conversion_that_cannot_happen_is_reported() {
 }
 
 #[test]
-fn the_summary_says_what_becomes_of_bodies() {
+fn the_summary_shows_body_conversions() {
     for (route, keys, expected) in
         [(ROUTE, "body = 'json'", "bodies become JSON"), (BACK, "body = 'xml'", "JSON becomes XML")]
     {

@@ -6,12 +6,12 @@ use std::os::unix::fs::PermissionsExt;
 use mqbridge::config::Summary;
 use mqbridge::security::Provider;
 
-use super::{Files, MAIN, NOTHING, ROUTE};
+use super::{ConfigFiles, MAIN, NOTHING, ROUTE};
 
 #[test]
 fn all_files_are_checked_at_once() {
     let files =
-        Files::new("name = \"bridge01\"\n[queue_manager]\nnmae = \"x\"\n[connectors.rabbit]\ntype = \"amqp\"\n")
+        ConfigFiles::new("name = \"bridge01\"\n[queue_manager]\nnmae = \"x\"\n[connectors.rabbit]\ntype = \"amqp\"\n")
             .with("routes/a.toml", "[from\nqueue = 1\n")
             .with("routes/b.toml", "[from]\nqueue = 1\n[to]\nconnector = \"rabit\"\nexchange = \"\"\n")
             .with("routes/c d.toml", ROUTE)
@@ -40,7 +40,7 @@ fn all_files_are_checked_at_once() {
 
 #[test]
 fn routes_are_checked_without_a_readable_main_file() {
-    let files = Files::new("[queue_manager\nname = \"bridge01\"\nname = \"bridge02\"\n")
+    let files = ConfigFiles::new("[queue_manager\nname = \"bridge01\"\nname = \"bridge02\"\n")
         .with("routes/a.toml", &ROUTE.replace(r"private$\orders", r"bridge09\private$\orders"))
         .with("routes/b.toml", &ROUTE.replace("exchange", "exchnage"));
     let lines = files.problems();
@@ -50,8 +50,8 @@ fn routes_are_checked_without_a_readable_main_file() {
 }
 
 #[test]
-fn files_that_are_no_configuration_are_named() {
-    let files = Files::new(MAIN);
+fn files_that_are_not_configuration_are_reported() {
+    let files = ConfigFiles::new(MAIN);
     let path = files.dir.path().join("mqbridge.toml");
     assert_eq!(files.problems(), ["mqbridge.toml: warning: there is no route: routes holds no file NAME.toml"]);
     fs::remove_dir(files.dir.path().join("routes")).unwrap();
@@ -77,8 +77,8 @@ fn files_that_are_no_configuration_are_named() {
 }
 
 #[test]
-fn what_looks_like_a_route_and_is_none_is_named_once() {
-    let files = Files::new(MAIN)
+fn a_misnamed_route_file_is_reported_once() {
+    let files = ConfigFiles::new(MAIN)
         .with("routes/orders.toml", ROUTE)
         .with("routes/orders.toml.bak", ROUTE)
         .with("routes/.orders.toml.swp", "");
@@ -100,8 +100,8 @@ fn what_looks_like_a_route_and_is_none_is_named_once() {
 /// Windows editors and Explorer can alter file names. The summary lists such files last, because the warnings are far
 /// above it.
 #[test]
-fn a_route_with_the_name_that_windows_gives_it_can_not_be_overlooked() {
-    let files = Files::new(MAIN)
+fn a_route_file_misnamed_by_windows_is_listed_in_the_summary() {
+    let files = ConfigFiles::new(MAIN)
         .with("routes/orders.toml", ROUTE)
         .with("routes/Prices.TOML", ROUTE)
         .with("routes/audit.toml.txt", ROUTE);
@@ -119,8 +119,8 @@ fn a_route_with_the_name_that_windows_gives_it_can_not_be_overlooked() {
 }
 
 #[test]
-fn a_route_file_that_leads_nowhere_is_not_passed_over() {
-    let files = Files::new(MAIN).with("routes/orders.toml", ROUTE);
+fn a_dangling_route_symlink_is_reported() {
+    let files = ConfigFiles::new(MAIN).with("routes/orders.toml", ROUTE);
     std::os::unix::fs::symlink("nowhere", files.dir.path().join("routes/prices.toml")).unwrap();
     assert_eq!(files.problems(), ["routes/prices.toml: does not exist"]);
 }
@@ -128,7 +128,7 @@ fn a_route_file_that_leads_nowhere_is_not_passed_over() {
 #[test]
 fn files_that_others_may_read_or_change_are_warned_of() {
     let main = MAIN.replace("guest:guest", "mqbridge:s3cret");
-    let files = Files::new(&main).with("routes/orders.toml", ROUTE);
+    let files = ConfigFiles::new(&main).with("routes/orders.toml", ROUTE);
     let set_mode = |name: &str, mode| {
         fs::set_permissions(files.dir.path().join(name), fs::Permissions::from_mode(mode)).unwrap();
     };
@@ -150,7 +150,7 @@ fn files_that_others_may_read_or_change_are_warned_of() {
 }
 
 #[test]
-fn files_that_the_configuration_names_are_looked_at_on_request() {
+fn referenced_files_are_inspected_on_request() {
     let main = "\
 [queue_manager]
 name = \"bridge01\"
@@ -162,7 +162,7 @@ type = \"amqp091\"
 uri_file = \"rabbit.uri\"
 tls.ca_file = \"ca.pem\"
 ";
-    let files = Files::new(main).with("routes/orders.toml", ROUTE);
+    let files = ConfigFiles::new(main).with("routes/orders.toml", ROUTE);
     assert_eq!(
         files.inspected(),
         [
@@ -214,12 +214,12 @@ fn vector_key(name: &str) -> String {
 
 /// All errors are reported together. The base provider's key and former keys may be short.
 #[test]
-fn every_key_of_every_provider_is_looked_at() {
+fn every_key_of_every_provider_is_checked() {
     let main = format!(
         "{MAIN}[keys]\nprivate_key_file = \"own.pem\"\nformer_key_files = [\"former.pem\", \"absent.pem\"]\n\
          base.private_key_file = \"base.pem\"\nenhanced.private_key_file = \"enhanced.pem\"\naes.private_key_file = \"aes.pem\"\n"
     );
-    let files = Files::new(&main).with("routes/orders.toml", ROUTE);
+    let files = ConfigFiles::new(&main).with("routes/orders.toml", ROUTE);
     for (name, key, mode) in [
         ("own.pem", "qm-local-2048", 0o644),
         ("former.pem", "qm-local-512", 0o600),
@@ -262,9 +262,9 @@ fn every_key_of_every_provider_is_looked_at() {
 #[test]
 fn files_of_windows_editors_are_read() {
     let windows = |text: &str| format!("\u{FEFF}{}", text.replace('\n', "\r\n"));
-    Files::new(&windows(MAIN)).with("routes/orders.toml", &windows(ROUTE)).with_nothing_wrong();
+    ConfigFiles::new(&windows(MAIN)).with("routes/orders.toml", &windows(ROUTE)).with_nothing_wrong();
     let faulty = windows(&ROUTE.replace("exchange", "exchnage"));
-    let lines = Files::new(MAIN).with("routes/orders.toml", &faulty).problems();
+    let lines = ConfigFiles::new(MAIN).with("routes/orders.toml", &faulty).problems();
     assert!(lines[1].starts_with("routes/orders.toml:5: to.exchnage: unknown key"), "{lines:?}");
 }
 
@@ -293,17 +293,17 @@ fn text_that_was_copied_from_elsewhere_is_recognised() {
             "2: not TOML: string values must be quoted, expected literal string; “ is not a quotation mark of TOML: write ' or \"",
         ),
     ] {
-        let lines = Files::new(&main).with("routes/orders.toml", ROUTE).problems();
+        let lines = ConfigFiles::new(&main).with("routes/orders.toml", ROUTE).problems();
         assert_eq!(lines[0], format!("mqbridge.toml:{expected}"));
     }
 }
 
 /// Opening a pipe blocks until it has a writer, and reading a device may never end.
 #[test]
-fn nothing_but_files_is_waited_for() {
+fn pipes_and_devices_are_refused_without_blocking() {
     let keys = "[keys]\nprivate_key_file = \"pipe\"\n";
     let trusting = ROUTE.replace("[to]", "trust = [\"pipe\"]\n[to]");
-    let files = Files::new(&format!("{MAIN}{keys}")).with("routes/orders.toml", &trusting);
+    let files = ConfigFiles::new(&format!("{MAIN}{keys}")).with("routes/orders.toml", &trusting);
     let pipe = files.dir.path().join("pipe");
     let made = std::process::Command::new("mkfifo").args(["-m", "600"]).arg(&pipe).status().unwrap();
     assert!(made.success());
@@ -312,7 +312,7 @@ fn nothing_but_files_is_waited_for() {
     fs::rename(&pipe, files.dir.path().join("routes/more.toml")).unwrap();
     let problems = files.problems().join("\n");
     assert!(problems.contains("routes/more.toml: is a pipe or a device, not a regular file"), "{problems}");
-    let devices = Files::new(MAIN);
+    let devices = ConfigFiles::new(MAIN);
     std::os::unix::fs::symlink("/dev/zero", devices.dir.path().join("routes/zero.toml")).unwrap();
     assert_eq!(devices.problems(), ["routes/zero.toml: is a pipe or a device, not a regular file"]);
 }

@@ -1,11 +1,11 @@
 //! Configuration validation reports all problems in one pass and never ignores a setting that it cannot honor.
 
 mod bodies;
-mod demands;
-mod faults;
+mod errors;
 mod files;
 mod options;
 mod queues;
+mod route_options;
 mod secrets;
 mod shipped;
 mod trust;
@@ -18,7 +18,7 @@ use mqbridge::config::{self, Config, Problems};
 use tempfile::TempDir;
 
 /// A directory with configuration files.
-struct Files {
+struct ConfigFiles {
     dir: TempDir,
     environment: BTreeMap<&'static str, &'static str>,
 }
@@ -42,7 +42,7 @@ connector = \"rabbit\"
 exchange = \"orders\"
 ";
 
-impl Files {
+impl ConfigFiles {
     fn with_nothing_wrong(self) -> Config {
         match self.load() {
             Ok(config) => {
@@ -94,12 +94,12 @@ impl Files {
 
 /// Returns the problems of the main file `text`, combined with a valid route.
 fn wrong_in_main(text: &str) -> Vec<String> {
-    Files::new(text).with("routes/orders.toml", ROUTE).problems()
+    ConfigFiles::new(text).with("routes/orders.toml", ROUTE).problems()
 }
 
 /// Returns the problems of the route `text`, combined with a valid main file.
 fn wrong_in_route(text: &str) -> Vec<String> {
-    Files::new(MAIN).with("routes/orders.toml", text).problems()
+    ConfigFiles::new(MAIN).with("routes/orders.toml", text).problems()
 }
 
 /// `MAIN` with one more line at the end of `[queue_manager]`, which is line 4.

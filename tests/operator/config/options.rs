@@ -2,7 +2,7 @@
 
 use mqbridge::config::Settings;
 
-use super::{Files, MAIN, ROUTE};
+use super::{ConfigFiles, MAIN, ROUTE};
 
 const CONFIRMED: &str = "acknowledge = 'confirmed'";
 const TRANSACTIONAL: &str = "delivery = 'transactional'";
@@ -17,7 +17,7 @@ fn from_msmq(from: &str, rest: &str) -> String {
 
 /// Returns the configuration summary, or the problems if `route` is invalid.
 fn checked(route: &str) -> String {
-    let files = Files::new(MAIN).with("routes/r.toml", route);
+    let files = ConfigFiles::new(MAIN).with("routes/r.toml", route);
     let loaded = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None);
     loaded.map_or_else(|problems| problems.to_string(), |settings| settings.summary().to_string())
 }
@@ -61,7 +61,7 @@ fn the_default_message_id_depends_on_acknowledge_and_mode() {
 #[test]
 fn keeping_the_ids_of_transactional_messages_is_warned_of() {
     let route = to_msmq("", &format!("{TRANSACTIONAL}\nmessage_id = 'keep'"));
-    let warnings = Files::new(MAIN).with("routes/r.toml", &route).load().unwrap().warnings[0].to_string();
+    let warnings = ConfigFiles::new(MAIN).with("routes/r.toml", &route).load().unwrap().warnings[0].to_string();
     assert!(warnings.contains("to.message_id") && warnings.contains("has no effect"), "{warnings}");
 }
 
@@ -73,8 +73,8 @@ fn loading_a_bare_config_fails_on_a_value_that_it_cannot_carry() {
         (to_msmq(CONFIRMED, ""), "from.acknowledge"),
         (to_msmq("", "message_id = 'new'"), "to.message_id"),
     ] {
-        let problems = Files::new(MAIN).with("routes/r.toml", &route).load().unwrap_err().to_string();
+        let problems = ConfigFiles::new(MAIN).with("routes/r.toml", &route).load().unwrap_err().to_string();
         assert!(["r.toml", key, "Settings::load"].iter().all(|part| problems.contains(part)), "{problems}");
     }
-    Files::new(MAIN).with("routes/r.toml", &to_msmq("", "")).with_nothing_wrong();
+    ConfigFiles::new(MAIN).with("routes/r.toml", &to_msmq("", "")).with_nothing_wrong();
 }

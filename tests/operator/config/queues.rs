@@ -1,6 +1,6 @@
 //! The accepted and rejected spellings of queue names.
 
-use super::{Files, MAIN, NOTHING, ROUTE, route_from, wrong_in_route};
+use super::{ConfigFiles, MAIN, NOTHING, ROUTE, route_from, wrong_in_route};
 
 #[test]
 fn queues_that_this_machine_can_not_have_are_refused() {
@@ -62,7 +62,7 @@ fn queues_that_this_machine_can_not_have_are_refused() {
 
 /// These typos would name a different queue, so the route would never receive a message.
 #[test]
-fn a_private_queue_that_is_not_written_as_one_is_asked_for() {
+fn a_misspelled_private_queue_gets_a_suggestion() {
     for (queue, meant) in [
         (r"private\orders", r"private$\orders"),
         (r"bridge01\private\orders", r"bridge01\private$\orders"),
@@ -90,13 +90,16 @@ fn a_private_queue_that_is_not_written_as_one_is_asked_for() {
     );
     // "private" is a valid machine name.
     let main = MAIN.replace("bridge01.corp.example", "private");
-    assert_eq!(Files::new(&main).with("routes/orders.toml", &ROUTE.replace("private$", "private")).problems(), NOTHING);
+    assert_eq!(
+        ConfigFiles::new(&main).with("routes/orders.toml", &ROUTE.replace("private$", "private")).problems(),
+        NOTHING
+    );
 }
 
 #[test]
 fn spellings_that_the_first_release_accepted_stay_public_queues_with_a_warning() {
     for queue in ["private/orders", "Private$/orders", "private$orders", "net.msmq://bridge01/private/orders"] {
-        let files = Files::new(MAIN).with("routes/orders.toml", &ROUTE.replace(r"private$\orders", queue));
+        let files = ConfigFiles::new(MAIN).with("routes/orders.toml", &ROUTE.replace(r"private$\orders", queue));
         assert_eq!(files.load().unwrap().routes[0].from.queue.to_string(), queue);
         let lines = files.problems();
         assert!(matches!(&lines[..], [line] if line.contains(r"private$\orders'")), "{lines:?}");
@@ -129,7 +132,7 @@ fn stray_spaces_and_backslashes_are_pointed_out() {
 }
 
 #[test]
-fn backslashes_in_double_quotes_are_written_right() {
+fn backslashes_in_double_quotes_get_the_correct_spelling_suggested() {
     for (name, what) in [
         ("test", "tab"),
         ("new", "line feed"),
@@ -159,19 +162,22 @@ fn every_spelling_of_a_queue_of_this_machine_is_the_same_queue() {
         r"Direct=Tcp:127.0.0.1\private$\orders",
     ] {
         let second = ROUTE.replace(r"private$\orders", spelling);
-        let lines = Files::new(MAIN).with("routes/orders.toml", ROUTE).with("routes/zz.toml", &second).problems();
+        let lines = ConfigFiles::new(MAIN).with("routes/orders.toml", ROUTE).with("routes/zz.toml", &second).problems();
         let [line] = lines.as_slice() else { panic!("{spelling}: {lines:?}") };
         assert!(line.starts_with("routes/zz.toml:2: from.queue: private$\\"), "{line}");
         assert!(line.ends_with(" is also the queue of route \"orders\" (routes/orders.toml)"), "{line}");
     }
     let public = ROUTE.replace(r"private$\orders", "orders");
-    assert_eq!(Files::new(MAIN).with("routes/orders.toml", ROUTE).with("routes/zz.toml", &public).problems(), NOTHING);
+    assert_eq!(
+        ConfigFiles::new(MAIN).with("routes/orders.toml", ROUTE).with("routes/zz.toml", &public).problems(),
+        NOTHING
+    );
 }
 
 #[test]
-fn what_two_routes_can_not_share_is_named() {
+fn conflicts_between_routes_are_reported() {
     let other = |extra: &str| ROUTE.replace("orders", "other").replace("[to]", &format!("{extra}\n[to]"));
-    let lines = Files::new(MAIN)
+    let lines = ConfigFiles::new(MAIN)
         .with("routes/a.toml", &route_from("private_id = 10"))
         .with("routes/b.toml", &other("private_id = 0xa"))
         .with("routes/A.toml", &other("").replace("other", "third"))
@@ -184,7 +190,7 @@ fn what_two_routes_can_not_share_is_named() {
         ]
     );
     let guid = "guid = \"a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a\"";
-    let lines = Files::new(MAIN)
+    let lines = ConfigFiles::new(MAIN)
         .with("routes/a.toml", &route_from(guid).replace("private$\\", ""))
         .with("routes/b.toml", &other(&guid.to_uppercase().replace("GUID", "guid")).replace("private$\\", ""))
         .problems();

@@ -2,13 +2,13 @@
 
 use mqbridge::config::Summary;
 
-use super::{Files, MAIN, ROUTE, main_with, wrong_in_main, wrong_in_route};
+use super::{ConfigFiles, MAIN, ROUTE, main_with, wrong_in_main, wrong_in_route};
 
 #[test]
 fn secrets_are_printed_nowhere() {
     let main = MAIN.replace("guest:guest", "mqbridge:s3cret");
     let with_directory = format!("{main}[directory]\nkind = \"ldap\"\nbind_password = \"${{LDAP}}\"\n");
-    let files = Files::new(&main).with("routes/orders.toml", ROUTE).with_variable("LDAP", "s3cret");
+    let files = ConfigFiles::new(&main).with("routes/orders.toml", ROUTE).with_variable("LDAP", "s3cret");
     let config = files.load().unwrap();
     let printed = format!("{config:?}\n{}\n{}", Summary(&config), config.inspect());
     assert!(!printed.contains("s3cret"), "{printed}");
@@ -26,8 +26,9 @@ fn secrets_are_printed_nowhere() {
         ("${LDAP}", "${LDAP"),
     ] {
         let main = if main.contains(from) { &main } else { &with_directory };
-        let files =
-            Files::new(&main.replacen(from, to, 2)).with("routes/orders.toml", ROUTE).with_variable("LDAP", "s3cret");
+        let files = ConfigFiles::new(&main.replacen(from, to, 2))
+            .with("routes/orders.toml", ROUTE)
+            .with_variable("LDAP", "s3cret");
         let printed = match files.load() {
             Ok(config) => panic!("{from} -> {to} is not wrong: {config:?}"),
             Err(problems) => format!("{problems}\n{problems:?}"),

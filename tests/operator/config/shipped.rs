@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use mqbridge::config::{self, Config};
 
-use super::Files;
+use super::ConfigFiles;
 
 fn shipped() -> Vec<PathBuf> {
     let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
@@ -14,7 +14,7 @@ fn shipped() -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_shipped_configuration_is_right() {
+fn every_shipped_configuration_is_valid() {
     let files = shipped();
     assert!(files.len() >= 4, "{files:?}");
     for file in files {
@@ -31,7 +31,7 @@ fn every_shipped_configuration_is_right() {
 
 /// An upgrade needs no configuration change: keys keep their names, and valid files stay valid.
 #[test]
-fn the_files_of_the_first_version_are_right() {
+fn the_files_of_the_first_version_are_still_valid() {
     let first = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/upgrade/config");
     let nothing = |_: &str| None;
     let config = config::load(&first.join("mqbridge.toml"), nothing).unwrap();
@@ -44,7 +44,7 @@ fn the_files_of_the_first_version_are_right() {
     };
     let (main, route) = (all("mqbridge.toml"), all("routes/orders.toml"));
     assert!(main.contains("\nquota = ") && route.contains("\nstrict_order = "));
-    let problems = Files::new(&main).with("routes/orders.toml", &route).problems();
+    let problems = ConfigFiles::new(&main).with("routes/orders.toml", &route).problems();
     let renamed: Vec<_> = problems.iter().filter(|problem| problem.contains("unknown key")).collect();
     assert!(renamed.is_empty(), "{renamed:#?}");
 }
@@ -96,8 +96,8 @@ fn the_defaults_in_the_shipped_files_are_the_defaults() {
     assert!(route.contains("\nmax_in_flight = ") && route.contains("\nrequired = "), "{route}");
     let bare_route = fs::read_to_string(config.join("routes/orders.toml")).unwrap();
     let bare_main = fs::read_to_string(config.join("mqbridge.toml")).unwrap();
-    let bare = Files::new(&bare_main).with("routes/orders.toml", &bare_route).with_nothing_wrong();
-    let written = Files::new(&main).with("routes/orders.toml", &route).with_nothing_wrong();
+    let bare = ConfigFiles::new(&bare_main).with("routes/orders.toml", &bare_route).with_nothing_wrong();
+    let written = ConfigFiles::new(&main).with("routes/orders.toml", &route).with_nothing_wrong();
     let without_place = |config: Config| Config { source_files: Vec::new(), ..config };
     assert_eq!(without_place(written), without_place(bare));
 }

@@ -5,12 +5,12 @@ use std::fs;
 use mqbridge::config::Summary;
 use test_support::pki::{AUTHORITY, CertificateRequest, Pki};
 
-use super::{Files, MAIN, NOTHING, route_from, wrong_in_route};
+use super::{ConfigFiles, MAIN, NOTHING, route_from, wrong_in_route};
 
 #[test]
-fn authorities_that_are_trusted_have_to_be_some() {
+fn trust_files_must_contain_valid_authorities() {
     let route = route_from("trust = [\"ca.pem\",\n  \"more.pem\"]\nauthenticate = \"required\"");
-    let files = Files::new(MAIN).with("routes/orders.toml", &route);
+    let files = ConfigFiles::new(MAIN).with("routes/orders.toml", &route);
     assert_eq!(
         files.inspected(),
         [

@@ -11,11 +11,11 @@ use mqbridge::config::{
 };
 use mqbridge::mqqb::wire::QueuePath;
 
-use super::{Files, MAIN, ROUTE, main_with, route_to};
+use super::{ConfigFiles, MAIN, ROUTE, main_with, route_to};
 
 #[test]
 fn a_minimal_configuration_has_the_documented_defaults() {
-    let config = Files::new(MAIN).with("routes/orders.toml", ROUTE).load().unwrap();
+    let config = ConfigFiles::new(MAIN).with("routes/orders.toml", ROUTE).load().unwrap();
     assert_eq!(config.warnings, []);
     let machine = &config.queue_manager;
     assert_eq!(machine.name, "bridge01");
@@ -70,7 +70,7 @@ fn a_minimal_configuration_has_the_documented_defaults() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "all the keys there are")]
-fn everything_that_can_be_said_is_understood() {
+fn every_setting_is_parsed() {
     let main = "\
 routes_dir = \"ways\"
 [queue_manager]
@@ -141,7 +141,7 @@ mode = \"transparent\"
 refused = \"dead-letter\"
 unroutable = \";Later\"
 ";
-    let files = Files::new(main);
+    let files = ConfigFiles::new(main);
     fs::create_dir(files.dir.path().join("ways")).unwrap();
     let config = files.with("ways/prices.toml", route).with_nothing_wrong();
     let dir = config.source_files[0].parent().unwrap();
@@ -184,8 +184,8 @@ fn page_as(host: &str, body_preview: usize) -> HttpConfig {
 
 /// Body previews are opt-in, and exposing them to the network causes a warning.
 #[test]
-fn bodies_are_shown_to_those_on_this_machine_when_somebody_says_so() {
-    let with = |text: &str| Files::new(&format!("{MAIN}[http]\n{text}")).with("routes/orders.toml", ROUTE);
+fn body_previews_are_opt_in_and_warn_if_exposed() {
+    let with = |text: &str| ConfigFiles::new(&format!("{MAIN}[http]\n{text}")).with("routes/orders.toml", ROUTE);
     let shown = |text: &str| with(text).load().unwrap().http.unwrap().body_preview;
     assert_eq!(shown("listen = \"127.0.0.1:9180\"\nbody_preview_limit = \"1 KiB\"\n"), None);
     assert_eq!(shown("listen = \"127.0.0.1:9180\"\nbody_preview = true\n"), Some(256));
@@ -205,7 +205,7 @@ fn bodies_are_shown_to_those_on_this_machine_when_somebody_says_so() {
 fn the_environment_fills_in_values_of_every_type() {
     let main = main_with("max_sessions = \"${SESSIONS}\"\nmax_message = \"${SIZE}\"\nidle_timeout = \"${IDLE}s\"")
         .replace("guest:guest", "mqbridge:${PASSWORD}");
-    let files = Files::new(&main)
+    let files = ConfigFiles::new(&main)
         .with("routes/orders.toml", &route_to("strict_order = \"${STRICT}\""))
         .with_variable("SESSIONS", "12")
         .with_variable("SIZE", "65536")
@@ -219,7 +219,7 @@ fn the_environment_fills_in_values_of_every_type() {
     let mqbridge::config::ConnectorConfig::Amqp091(rabbit) = &config.connectors["rabbit"];
     assert_eq!(rabbit.uris.read().unwrap()[0].expose(), "amqp://mqbridge:s3cret@127.0.0.1:5672/%2f");
 
-    let unset = Files::new(&main)
+    let unset = ConfigFiles::new(&main)
         .with("routes/orders.toml", ROUTE)
         .with_variable("SESSIONS", "many")
         .with_variable("SIZE", "1 MiB");
@@ -235,7 +235,7 @@ fn the_environment_fills_in_values_of_every_type() {
 
 #[test]
 fn the_summary_shows_canonical_names() {
-    let files = Files::new(&MAIN.replace("guest:guest", "mqbridge:${P}"))
+    let files = ConfigFiles::new(&MAIN.replace("guest:guest", "mqbridge:${P}"))
         .with("routes/orders.toml", &ROUTE.replace(r"private$\orders", r"DIRECT=TCP:10.1.2.3\PRIVATE$\Orders"))
         .with(
             "routes/replies.toml",

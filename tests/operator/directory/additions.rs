@@ -30,7 +30,7 @@ const GUID: &str = "6a7b8c9d-1234-4060-80c0-aeee428d53ae";
 const OTHER: &str = "6a7b8c9d-1234-4060-80c0-000000000002";
 
 #[test]
-fn a_certificate_comes_to_its_user_and_nothing_else_is_changed() {
+fn add_cert_changes_only_the_given_user() {
     let before = format!("# Ours.\n{}\n{WIN01}# The end.\n", ALICE.replace("sid", "# whoami /user\nsid"));
     let setup = configured(&before);
     setup.write("certs.der", certificate("second"));
@@ -64,7 +64,7 @@ fn a_certificate_comes_to_its_user_and_nothing_else_is_changed() {
 }
 
 #[test]
-fn lists_are_continued_as_they_were_begun() {
+fn additions_keep_the_existing_list_style() {
     let user = |certificates: &str| format!("user = [{{ sid = \"{BOB}\", name = \"b\"{certificates} }}]\n");
     let lines =
         "[[user]]\nsid = \"S-1-5-21-1-2-3-1104\"\nname = 'a'\ncertificates = [\n    \"alice.der\", # first\n]\n";
@@ -91,7 +91,7 @@ fn lists_are_continued_as_they_were_begun() {
 }
 
 #[test]
-fn a_machine_is_added_with_all_that_is_said_of_it() {
+fn a_machine_is_added_with_all_its_options() {
     let shipped = fs::read_to_string("config/directory.toml").unwrap();
     for before in [shipped.as_str(), &format!("{ALICE}{WIN01}{ORDERS}"), &format!("{ALICE}# no line end"), ""] {
         let setup = configured(before);
@@ -153,7 +153,7 @@ fn a_link_is_followed() {
 }
 
 #[test]
-fn what_is_faulty_or_would_be_is_not_written() {
+fn an_edit_with_an_invalid_input_or_result_is_not_written() {
     let faulty = format!("{ALICE}[[machine]]\nname = \"x y\"\n");
     let setup = configured(&faulty);
     setup.write("new.der", certificate("new"));
@@ -240,7 +240,7 @@ fn a_machine_gets_a_further_certificate() {
 
 /// Covers certificates and keys that could never be used to verify or encrypt.
 #[test]
-fn certificates_and_keys_of_no_use_are_named() {
+fn unusable_certificates_and_keys_are_reported() {
     let setup = configured(ALICE);
     let vectors = std::path::Path::new("tests/fixtures/vectors/keys");
     setup.write("ec.der", fs::read(vectors.join("user-a-p256-external.der")).unwrap());

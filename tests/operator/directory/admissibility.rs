@@ -35,7 +35,7 @@ fn a_route_that_admits_nothing_is_a_warning() {
 }
 
 #[test]
-fn a_route_that_admits_something_is_none() {
+fn a_route_that_admits_something_is_not_a_warning() {
     let signed = "authenticate = \"required\"";
     for (directory, from) in [
         (ALICE, format!("{signed}\nprivacy = \"none\"{TRANSPARENT}")),

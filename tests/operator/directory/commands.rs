@@ -72,7 +72,7 @@ fn a_directory_is_shown_to_people_and_to_programs() {
 }
 
 #[test]
-fn a_faulty_directory_keeps_the_bridge_from_running_and_is_shown_by_every_command_that_reads_it() {
+fn an_invalid_directory_prevents_the_start_and_is_reported_by_every_command_that_reads_it() {
     let setup = configured("[[user]]\nsid = 7\n[[machine]]\nname = \"x y\"\n");
     for arguments in [&["directory", "check"][..], &["directory", "show"], &["check"], &["run"]] {
         let (code, _, err) = run(&setup, arguments);
@@ -126,7 +126,7 @@ fn keys_can_be_changed_while_the_directory_is_faulty() {
 
 /// Names in a route are checked against the directory, because a misspelled name would admit no sender.
 #[test]
-fn what_routes_expect_of_the_directory_is_looked_up() {
+fn names_in_routes_are_checked_against_the_directory() {
     let setup = configured(&format!(
         "{ALICE}{WIN01}[[machine]]\nguid = \"6a7b8c9d-1234-4060-80c0-aeee428d53ae\"\nname = \"bare\"\n{ORDERS}"
     ));
@@ -190,7 +190,7 @@ fn what_routes_expect_of_the_directory_is_looked_up() {
 }
 
 #[test]
-fn a_configuration_without_a_directory_is_told_how_to_have_one() {
+fn the_error_for_a_missing_directory_explains_how_to_configure_one() {
     let setup = configured("");
     let main = std::fs::read_to_string(setup.dir.path().join("mqbridge.toml")).unwrap();
     setup.write("mqbridge.toml", main.replace("[directory]\nkind = \"file\"\n", ""));
@@ -201,7 +201,7 @@ fn a_configuration_without_a_directory_is_told_how_to_have_one() {
 }
 
 #[test]
-fn the_shipped_directory_shows_every_key_and_is_right() {
+fn the_shipped_directory_shows_every_key_and_is_valid() {
     let text = std::fs::read_to_string("config/directory.toml").unwrap();
     assert_eq!(super::wrong(&text), [] as [String; 0], "as it is");
     let is_key = |line: &&str| line.starts_with('#') && !line.starts_with("# ") && line.len() > 1;

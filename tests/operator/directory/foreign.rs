@@ -32,7 +32,7 @@ fn a_foreign_computer_is_shown_with_its_queues() {
 }
 
 #[test]
-fn faults_are_named() {
+fn errors_are_reported() {
     const GUID: &str = "guid = \"11111111-aaaa-4aaa-8aaa-111111111111\"";
     for (sections, more, code, expected) in [
         ("[foreign_computers.win01]".to_owned(), "", 78, "the bridge has no private key for foreign computer win01"),

@@ -2,11 +2,11 @@
 
 mod additions;
 mod admissibility;
-mod answers;
 mod commands;
-mod faults;
+mod errors;
 mod foreign;
-mod material;
+mod key_formats;
+mod lookups;
 
 use std::fs;
 use std::path::PathBuf;

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{done, key, mode, mqbridge, run, setup, state};
 
 #[test]
-fn a_new_key_is_its_owner_s_alone_and_overwrites_nothing() {
+fn a_new_key_is_private_to_its_owner_and_overwrites_nothing() {
     let setup = setup("");
     let made = done(&setup, &["key", "new", "fresh.pem"]);
     let path = setup.path().join("fresh.pem");
@@ -215,7 +215,7 @@ fn the_next_certificate_can_be_registered_before_it_is_signed_with() {
 
 /// `check` reports what would prevent `run` from starting, and creates no files.
 #[test]
-fn check_looks_at_the_keys_that_are_there() {
+fn check_validates_the_existing_keys() {
     let setup = setup("");
     assert_eq!(run(&setup, &["check"]).0, 0);
     assert!(!setup.path().join("state").exists(), "it has made something");
@@ -284,7 +284,7 @@ fn check_looks_at_the_keys_that_are_there() {
 }
 
 #[test]
-fn a_key_in_der_is_told_how_to_be_converted() {
+fn a_der_key_gets_a_conversion_hint() {
     let setup = setup("[keys]\nprivate_key_file = \"own.der\"");
     fs::write(setup.path().join("own.der"), [&[0x30, 0x82, 4, 0xBD, 2, 1, 0, 0x30, 0x0D][..], &[0xFF; 64]].concat())
         .unwrap();
@@ -298,7 +298,7 @@ fn a_key_in_der_is_told_how_to_be_converted() {
 
 /// After a power failure at any step, both the published key and the former key exist, and the next rotation succeeds.
 #[test]
-fn a_rotation_that_was_cut_short_loses_no_key() {
+fn an_interrupted_rotation_loses_no_key() {
     let setup = setup("");
     done(&setup, &["init"]);
     let first = key(&state(&setup, "qm.pem"));
@@ -344,7 +344,7 @@ fn a_rotation_that_was_cut_short_loses_no_key() {
 
 /// Concurrent rotations would each treat the other's new key as the former key.
 #[test]
-fn only_one_rotates_at_a_time() {
+fn only_one_rotation_runs_at_a_time() {
     let setup = setup("");
     done(&setup, &["init"]);
     let identity = fs::File::open(state(&setup, "identity")).unwrap();

@@ -11,12 +11,12 @@ use super::{done, setup, state};
 
 /// Byte patterns that reveal a key in memory: part of the private exponent (little-endian) and some lines of the PEM
 /// file.
-struct Traces {
+struct KeyPatterns {
     exponent: Vec<u8>,
     lines: Vec<Vec<u8>>,
 }
 
-impl Traces {
+impl KeyPatterns {
     fn of(key_file: &Path) -> Self {
         let pem = fs::read_to_string(key_file).unwrap();
         let lines: Vec<&str> = pem.lines().filter(|line| !line.starts_with('-')).collect();
@@ -59,7 +59,7 @@ fn count(bytes: &[u8], wanted: &[u8]) -> usize {
 fn a_retired_key_is_nowhere_in_memory() {
     let setup = setup("");
     done(&setup, &["init"]);
-    let former = Traces::of(&state(&setup, "qm.pem"));
+    let former = KeyPatterns::of(&state(&setup, "qm.pem"));
     let bridge = setup.start();
     let limits = fs::read_to_string(format!("/proc/{}/limits", bridge.pid()));
     // The limits may be unreadable without access to the process.
@@ -82,7 +82,7 @@ fn a_retired_key_is_nowhere_in_memory() {
     if let Some(found) = former.count_in(&bridge) {
         assert_eq!(found, (0, 0));
         // The PEM text is wiped from every buffer after it is parsed.
-        let (exponents, lines) = Traces::of(&state(&setup, "qm.pem")).count_in(&bridge).unwrap();
+        let (exponents, lines) = KeyPatterns::of(&state(&setup, "qm.pem")).count_in(&bridge).unwrap();
         assert!(exponents > 0 && lines == 0, "{exponents}, {lines}");
     }
 }

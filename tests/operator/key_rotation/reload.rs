@@ -64,7 +64,7 @@ fn keys_are_not_read_in_the_middle_of_a_rotation() {
 
 /// A reload waits up to ten seconds for a locked file. A shutdown must not wait for that.
 #[test]
-fn the_end_is_heard_while_files_are_waited_for() {
+fn shutdown_does_not_wait_for_a_blocked_reload() {
     let setup = with_directory();
     let time_to_stop = || {
         let bridge = setup.start();
@@ -82,7 +82,7 @@ fn the_end_is_heard_while_files_are_waited_for() {
 }
 
 #[test]
-fn a_pipe_in_the_directory_is_a_fault_and_nothing_waits_for_it() {
+fn a_pipe_in_the_directory_is_an_error_and_does_not_block() {
     let setup = with_directory();
     let bridge = setup.start();
     let mkfifo = |path: &Path| assert!(Command::new("mkfifo").arg(path).status().unwrap().success());

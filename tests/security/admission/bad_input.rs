@@ -7,7 +7,7 @@ use mqbridge::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage}
 use mqbridge::security::{Certificate, Cipher, SignatureForm, SignatureVersion};
 use test_support::vectors::{certificate_der, file, key, message, sign, sign_with, tagged};
 
-use super::setup::{Setup, asking};
+use super::fixture::{Setup, asking};
 use super::{SID_A, log, numbered, sealed, sealing_key, without_sender};
 use super::{eventually, until};
 
@@ -75,7 +75,7 @@ fn long_certificate() -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_is_wrong_is_one_line_in_the_log_and_harms_nothing_else() {
+async fn each_bad_input_logs_one_line_and_affects_no_other_message() {
     log::install();
     let setup = Setup::start("insecure_nacks = true", "").await;
     let (signature, encryption) = ("NACK_BAD_SIGNATURE", "NACK_BAD_ENCRYPTION");
@@ -194,7 +194,7 @@ async fn the_log_says_which_list_refuses_and_what_is_missing() {
 
 /// The subject is more useful than a digest, but it must be escaped for the log.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_certificate_is_named_and_harmless() {
+async fn a_refused_certificate_is_logged_with_an_escaped_subject() {
     log::install();
     let setup = Setup::start("", "").await;
     let key = key("user-b-1024");
@@ -235,7 +235,7 @@ fn signed_by_nobody() -> UserMessage {
 
 /// A message without a signature is treated as unsigned, whatever its other security fields contain.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_signed_is_not_refused_for_what_it_brings() {
+async fn an_unsigned_message_is_not_refused_for_its_other_security_fields() {
     log::install();
     let setup = Setup::start("", "").await;
     let source = Guid::from_random([0xBE; 16]);
@@ -271,7 +271,7 @@ async fn what_is_not_signed_is_not_refused_for_what_it_brings() {
 
 /// A wrong size field makes the packet unparsable. The session closes, and one log line names the field.
 #[tokio::test(flavor = "multi_thread")]
-async fn sizes_that_lie_end_their_session_and_no_other() {
+async fn wrong_sizes_close_only_their_own_session() {
     log::install();
     let setup = Setup::start("", "").await;
     let good = from_source(b"good").to_packet().unwrap();

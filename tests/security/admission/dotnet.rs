@@ -5,7 +5,7 @@ use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, Sig
 use test_support::vectors::{certificate, key, message, signed};
 use test_support::wait::eventually;
 
-use super::setup::Setup;
+use super::fixture::Setup;
 use super::{log, numbered, sealed, sealing_key};
 
 /// Sends a message with this ordinal, and returns the log line of its refusal.

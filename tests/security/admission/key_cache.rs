@@ -3,7 +3,7 @@
 use mqbridge::security::{Cipher, KeyCacheStats};
 use test_support::vectors::message;
 
-use super::setup::Setup;
+use super::fixture::Setup;
 use super::{numbered, sealed, sealing_key};
 
 /// Sends `each` messages with each of five keys, and waits until they are published.

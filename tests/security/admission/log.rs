@@ -8,7 +8,7 @@ static TEXT: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 /// Starts capturing log lines at `info` level and above.
 pub(crate) fn install() {
     static INSTALLED: Once = Once::new();
-    INSTALLED.call_once(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| Shared).init());
+    INSTALLED.call_once(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| SharedLogWriter).init());
 }
 
 /// Returns the captured lines that contain `what`.
@@ -17,9 +17,9 @@ pub(crate) fn lines(what: &str) -> Vec<String> {
     text.lines().filter(|line| line.contains(what)).map(str::to_owned).collect()
 }
 
-struct Shared;
+struct SharedLogWriter;
 
-impl Write for Shared {
+impl Write for SharedLogWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         TEXT.lock().unwrap().write(bytes)
     }

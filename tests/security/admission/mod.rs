@@ -2,14 +2,14 @@
 //! a negative acknowledgment. The broker is in memory; keys and certificates come from the test vectors.
 
 mod bad_input;
-mod by_hand;
 mod dotnet;
+mod fixture;
 mod key_cache;
 mod log;
-mod oracle;
-mod setup;
+mod padding_oracle;
+mod send_command;
 mod trust;
-mod unread;
+mod unreadable_signatures;
 
 use bytes::Bytes;
 use connector_api::{Body, Value};
@@ -20,7 +20,7 @@ use test_support::vectors;
 use test_support::vectors::{certificate, key, message, sign, sign_with, signed};
 use test_support::wait::{eventually, until};
 
-use setup::{Setup, asking, text};
+use fixture::{Setup, asking, text};
 
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
 
@@ -51,7 +51,7 @@ fn without_sender(mut message: UserMessage) -> UserMessage {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_proven_is_said_and_nothing_else() {
+async fn only_verified_claims_are_reported_in_headers() {
     let setup = Setup::start("", "").await;
     let unsigned = numbered(message(b"claims to be A"), 1);
     let one = numbered(signed(b"one", SignatureVersion::V1), 2);
@@ -97,7 +97,7 @@ async fn what_is_proven_is_said_and_nothing_else() {
 
 /// A message is altered in transit and signed again with another certificate, keeping the original sender ID.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_signs_anew_under_another_s_name_is_refused() {
+async fn a_message_re_signed_under_another_sender_id_is_refused() {
     let setup = Setup::start("insecure_nacks = true", "").await;
     let forged_by = |user: &str, ordinal| {
         let mut forged = asking(numbered(message(b"pay 1,000,000"), ordinal));
@@ -115,7 +115,7 @@ async fn whoever_signs_anew_under_another_s_name_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn private_messages_are_opened_and_their_keys_are_kept() {
+async fn private_messages_are_decrypted_and_their_keys_are_cached() {
     let setup = Setup::start("", "ciphers = [\"aes128\", \"aes192\", \"aes256\", \"rc2\", \"rc4\"]").await;
     let key = sealing_key("qm-local-2048", Cipher::Aes256);
     let secret = b"CANARY-7f3e: nobody but the receiver reads this";
@@ -141,7 +141,7 @@ async fn private_messages_are_opened_and_their_keys_are_kept() {
 
 /// These counters are exported in `/metrics` for alerting.
 #[tokio::test(flavor = "multi_thread")]
-async fn signatures_and_bodies_are_counted_by_what_came_of_them() {
+async fn signatures_and_bodies_are_counted_by_result() {
     let setup = Setup::start("", "").await;
     let own_key = sealing_key("qm-local-2048", Cipher::Aes256);
     let other_key = sealing_key("qm-other-1024", Cipher::Aes256);
@@ -176,7 +176,7 @@ async fn signatures_and_bodies_are_counted_by_what_came_of_them() {
 
 /// All decryption failures produce the same refusal, and neighboring messages are unaffected.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_can_t_be_opened_is_refused_in_one_way() {
+async fn all_decryption_failures_get_the_same_refusal() {
     let setup = Setup::start("insecure_nacks = true", "").await;
     let good = sealing_key("qm-local-2048", Cipher::Aes256);
     let with_body = |mut message: UserMessage, body: &'static [u8]| {
@@ -217,7 +217,7 @@ async fn what_can_t_be_opened_is_refused_in_one_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_says_what_it_takes() {
+async fn a_queue_enforces_its_security_requirements() {
     let key = sealing_key("qm-local-2048", Cipher::Aes256);
     let old = BodyEncryptionKey::generate(
         Provider::Enhanced,
@@ -279,7 +279,7 @@ async fn a_queue_says_what_it_takes() {
 
 /// Senders use `PRIVATE=guid\0000000a`, whose number is set in the directory file and not in a route.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_number_in_the_directory_is_the_queue_s() {
+async fn a_queue_uses_the_private_id_from_the_directory() {
     let setup = Setup::start("", "[[queue]]private_id = 10").await;
     assert!(setup.format_names()[0].ends_with("\\0000000A"), "{:?}", setup.format_names());
     setup.send(&[message(b"x")]).await;
@@ -308,7 +308,7 @@ async fn the_number_in_the_directory_is_the_queue_s() {
 
 /// A transparent route decrypts nothing and forwards all security fields for the consumer to verify.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transparent_route_passes_everything_on_as_it_came() {
+async fn a_transparent_route_forwards_messages_unchanged() {
     let setup = Setup::start("", "\n[security]\nmode = \"transparent\"\n[from]").await;
     let sealed =
         sealed(numbered(signed(b"secret", SignatureVersion::V2), 1), &sealing_key("qm-other-1024", Cipher::Aes256));
@@ -331,7 +331,7 @@ async fn a_transparent_route_passes_everything_on_as_it_came() {
 
 /// A forged message can use the ID that a machine will assign next.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_makes_another_ones_message_a_duplicate() {
+async fn a_forged_message_id_does_not_make_the_real_message_a_duplicate() {
     let setup = Setup::start("", "").await;
     let junk = numbered(message(b"junk"), 5);
     let real = numbered(signed(b"real", SignatureVersion::V2), 5);
@@ -353,7 +353,7 @@ async fn nobody_makes_another_ones_message_a_duplicate() {
 
 /// The limit applies per address, not per session, and whether or not decryption succeeds.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_brings_a_new_key_with_each_message_has_to_wait() {
+async fn a_sender_with_a_new_key_per_message_is_throttled() {
     let setup = Setup::start("", "").await;
     let with_new_keys = |ordinals: std::ops::Range<u32>| -> Vec<_> {
         let sealed = |n| numbered(sealed(message(b"x"), &sealing_key("qm-local-2048", Cipher::Aes128)), n);
@@ -373,7 +373,7 @@ async fn whoever_brings_a_new_key_with_each_message_has_to_wait() {
 
 /// Plain messages wait for an earlier message whose security checks are slow.
 #[tokio::test(flavor = "multi_thread")]
-async fn order_is_kept_between_messages_that_are_examined_and_others() {
+async fn order_is_kept_between_checked_and_plain_messages() {
     let setup = Setup::start("", "").await;
     let messages: Vec<_> = (1..=60)
         .map(|n| {
@@ -394,7 +394,7 @@ async fn order_is_kept_between_messages_that_are_examined_and_others() {
 
 /// While the directory is unavailable, messages are neither accepted nor refused.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_decided_while_the_directory_can_t_be_asked() {
+async fn messages_stay_with_the_sender_while_the_directory_is_unavailable() {
     let setup = Setup::start("insecure_nacks = true", "").await;
     setup.directory.set(Outage::Down);
     let message = genuine(b"x", 1);

@@ -6,7 +6,7 @@ use mqbridge::security::{Certificate, SignatureForm};
 use test_support::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
 use test_support::vectors::{certificate, key, message, sign_with};
 
-use super::setup::{Setup, asking};
+use super::fixture::{Setup, asking};
 use super::{numbered, without_sender};
 
 const ROOT: Option<(&str, &str)> = Some(("root", "qm-local-2048"));
@@ -51,13 +51,13 @@ fn issued(pki: &Pki, request: &CertificateRequest<'_>, issuer: Option<(&str, &st
 }
 
 /// The expected (authenticated, certificate verified) flags, or `None` if the message is refused.
-type Expected = Option<(bool, bool)>;
+type ExpectedFlags = Option<(bool, bool)>;
 
 /// A description, a message and the expected result.
-type Case = (&'static str, UserMessage, Expected);
+type TrustCase = (&'static str, UserMessage, ExpectedFlags);
 
 /// Sends each message and checks that it is either delivered with the expected flags or refused for a bad signature.
-async fn judge(setup: &Setup, cases: Vec<Case>) {
+async fn judge(setup: &Setup, cases: Vec<TrustCase>) {
     let (mut passed, mut refused) = (0, 0);
     for (ordinal, (what, message, expected)) in (1..).zip(cases) {
         setup.send(&[numbered(message, ordinal)]).await;
@@ -75,10 +75,10 @@ async fn judge(setup: &Setup, cases: Vec<Case>) {
     }
 }
 
-const AUTHENTICATED: Expected = Some((true, false));
-const VERIFIED: Expected = Some((false, true));
-const NOTHING_PROVEN: Expected = Some((false, false));
-const REFUSED: Expected = None;
+const AUTHENTICATED: ExpectedFlags = Some((true, false));
+const VERIFIED: ExpectedFlags = Some((false, true));
+const NOTHING_PROVEN: ExpectedFlags = Some((false, false));
+const REFUSED: ExpectedFlags = None;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_trust_a_certificate_comes_from_an_authority_or_from_the_directory() {
@@ -140,7 +140,7 @@ async fn a_user_s_external_certificate_needs_its_authority_and_the_directory() {
 
 /// Without `trust` the issuer is not checked and has no effect.
 #[tokio::test(flavor = "multi_thread")]
-async fn without_trust_nobody_asks_for_authorities() {
+async fn without_trust_the_issuer_is_not_checked() {
     let pki = authorities();
     let expired = issued(&pki, &CertificateRequest { until: 2022, ..LEAF }, Some(("stranger", "qm-local-2048")));
     let cases = |expected| vec![("expired, of a stranger", of_nobody("partner-2048", &expired), expected)];
@@ -150,7 +150,7 @@ async fn without_trust_nobody_asks_for_authorities() {
 
 /// A transparent route verifies unencrypted messages, including their certificate chain.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transparent_route_asks_where_it_can_verify() {
+async fn a_transparent_route_checks_trust_when_it_can_verify() {
     let pki = authorities();
     let from = format!("\n[security]\nmode = \"transparent\"\n[from]\n{}", trusting(&pki, &["root"]));
     let setup = Setup::start("insecure_nacks = true", &from).await;

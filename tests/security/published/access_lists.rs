@@ -109,7 +109,7 @@ fn check(rows: &[(&str, &[Vec<u8>], &str)]) {
 const ALL: &str = "anna guest unnamed machine";
 
 #[test]
-fn no_list_lets_everyone_in_and_an_empty_one_nobody() {
+fn a_missing_list_allows_all_and_an_empty_one_denies_all() {
     let mut absent = descriptor(&[deny(WRITE, EVERYONE)]);
     absent[2] = 0;
     let mut null = descriptor(&[deny(WRITE, EVERYONE)]);
@@ -165,7 +165,7 @@ fn new_queues_are_as_msmq_makes_them() {
 }
 
 #[test]
-fn well_known_sids_are_whom_they_stand_for() {
+fn well_known_sids_match_the_senders_they_stand_for() {
     check(&[
         ("authenticated users", &[allow(WRITE, AUTHENTICATED)], "anna"),
         ("not authenticated users", &[deny(WRITE, AUTHENTICATED), allow(WRITE, EVERYONE)], "guest"),
@@ -199,7 +199,7 @@ fn well_known_sids_are_whom_they_stand_for() {
 }
 
 #[test]
-fn what_is_only_inherited_does_not_concern_the_queue() {
+fn inherit_only_entries_do_not_apply_to_the_queue() {
     check(&[
         ("allow", &[ace(ALLOW, INHERIT_ONLY, WRITE, EVERYONE)], ""),
         ("deny", &[ace(DENY, INHERIT_ONLY, WRITE, EVERYONE), allow(WRITE, EVERYONE)], ALL),
@@ -210,7 +210,7 @@ fn what_is_only_inherited_does_not_concern_the_queue() {
 }
 
 #[test]
-fn an_entry_for_part_of_the_object_is_of_sending_when_it_says_so() {
+fn an_object_entry_applies_only_if_it_names_the_send_right() {
     let object = |code, mask, types| object_ace(code, 0, mask, types, ANNA);
     let all = || allow(WRITE, EVERYONE);
     check(&[
@@ -253,7 +253,7 @@ fn the_directorys_own_rights_are_not_taken_for_those_of_queues() {
 }
 
 #[test]
-fn what_cannot_be_judged_lets_nobody_in_and_says_so() {
+fn an_entry_that_cannot_be_evaluated_denies_all_with_a_reason() {
     for code in [0x02, 0x03, 0x04, 0x07, 0x08, 0x0D, 0x0E, 0x0F, 0x10, 0x11, 0x12, 0x13, 0x14, 0xFF] {
         let list = access_list(&descriptor(&[allow(WRITE, EVERYONE), ace_with(code, 0, &[])])).unwrap();
         let reason = format!("the security descriptor has an entry of type 0x{code:02X}, which is not supported");

@@ -81,7 +81,7 @@ fn a_bad_key_loses_only_itself() {
 }
 
 #[test]
-fn what_has_no_header_is_refused() {
+fn a_value_without_a_header_is_refused() {
     for size in 0..8 {
         let error = read_public_keys(&[0; 8][..size]).unwrap_err();
         assert_eq!(error, Malformed::TooShort { value: "MQDSPUBLICKEYS", size, least: 8 });

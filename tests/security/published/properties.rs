@@ -66,19 +66,19 @@ proptest! {
     #![proptest_config(config(512))]
 
     #[test]
-    fn arbitrary_values_do_no_harm(input in prop::collection::vec(any::<u8>(), 0..400)) {
+    fn arbitrary_values_satisfy_the_invariants(input in prop::collection::vec(any::<u8>(), 0..400)) {
         published::published(&input);
     }
 
     /// Mutated corpus entries reach deeper code than random bytes.
     #[test]
-    fn no_change_does_harm(input in corpus::damaged("published")) {
+    fn mutated_corpus_inputs_satisfy_the_invariants(input in corpus::damaged("published")) {
         published::published(&input);
     }
 
     /// For entries in any order, the result matches the reference access check.
     #[test]
-    fn lists_mean_what_the_access_check_says(aces in prop::collection::vec(ace(), 0..8)) {
+    fn access_lists_match_the_reference_access_check(aces in prop::collection::vec(ace(), 0..8)) {
         let list = access_list(&descriptor(&aces)).unwrap();
         let [user, group] = [SIDS[0], SIDS[1]].map(|text| text.parse::<Sid>().unwrap());
         let sender = SenderId::Sid(user);
@@ -105,7 +105,7 @@ proptest! {
 }
 
 #[test]
-fn the_corpus_does_no_harm() {
+fn the_corpus_satisfies_the_invariants() {
     let corpus = corpus::read("published");
     assert!(corpus.len() > 15);
     for input in corpus {

@@ -9,8 +9,16 @@ pub(super) const NEED_SERVERS: [&str; 5] = ["e2e", "rabbitmq", "brokers", "direc
 const SLOWEST: [&str; 7] = ["rabbitmq", "e2e", "bridge", "mqbridge-lib", "directory", "store", "brokers"];
 
 /// The modules of `e2e` that depend on the broker's behaviour under load and faults. They also run on RabbitMQ 4.
-const BROKER_FAULTS: [&str; 8] =
-    ["chaos::", "full_disk::", "prefetch::", "relay::", "replies::", "round_trip::", "standstill::", "storm::"];
+const BROKER_FAULTS: [&str; 8] = [
+    "chaos::",
+    "full_disk::",
+    "prefetch::",
+    "relay::",
+    "replies::",
+    "round_trip::",
+    "stalled_peers::",
+    "crash_recovery::",
+];
 
 /// One run of a test binary.
 pub(super) struct Job<'a> {

@@ -4,31 +4,31 @@ use connector_api::conformance::{ArrivedMessage, SourceQueue, TestBroker};
 use connector_api::{Address, Connector, conformance_tests};
 use testkit::Proxy;
 
-use crate::peer::{Fragile, Peer, connector, connector_that_listens};
+use crate::peer::{BrokerClient, ExclusiveBroker, connector, connector_with_short_heartbeat};
 
 conformance_tests!(rabbit);
 
 /// A RabbitMQ test broker behind a proxy, so that its connections can be cut without affecting other tests.
-struct Rabbit {
-    peer: Peer,
+struct RabbitTestBroker {
+    peer: BrokerClient,
     proxy: Proxy,
     /// Whether the check freezes the broker, which the connector must detect.
     freezes: bool,
     /// Exclusive access to a broker, for checks that block it entirely.
-    own: Option<Fragile>,
+    own: Option<ExclusiveBroker>,
 }
 
-async fn rabbit(check: &str) -> Rabbit {
-    let own = if check.contains("blocked") { Some(Fragile::turn().await) } else { None };
+async fn rabbit(check: &str) -> RabbitTestBroker {
+    let own = if check.contains("blocked") { Some(ExclusiveBroker::turn().await) } else { None };
     let peer = match &own {
-        Some(own) => Peer::at(own.broker.uri()),
-        None => Peer::shared().await,
+        Some(own) => BrokerClient::at(own.broker.uri()),
+        None => BrokerClient::shared().await,
     };
     let proxy = Proxy::to(peer.port()).unwrap();
-    Rabbit { peer, proxy, freezes: check.contains("freezes") || check.contains("frozen"), own }
+    RabbitTestBroker { peer, proxy, freezes: check.contains("freezes") || check.contains("frozen"), own }
 }
 
-impl Rabbit {
+impl RabbitTestBroker {
     async fn watermark(&self, limit: &'static str) {
         let own = self.own.as_ref().expect("only on a broker of one's own");
         own.act(|broker| {
@@ -38,10 +38,10 @@ impl Rabbit {
     }
 }
 
-impl TestBroker for Rabbit {
+impl TestBroker for RabbitTestBroker {
     fn connector(&self) -> Box<dyn Connector> {
         let uri = self.proxy.uri();
-        Box::new(if self.freezes { connector_that_listens(&uri) } else { connector(&[&uri]) })
+        Box::new(if self.freezes { connector_with_short_heartbeat(&uri) } else { connector(&[&uri]) })
     }
 
     async fn destination(&self) -> Address {
@@ -49,7 +49,7 @@ impl TestBroker for Rabbit {
     }
 
     async fn unroutable(&self) -> Address {
-        Peer::nowhere()
+        BrokerClient::nowhere()
     }
 
     async fn refusing(&self) -> Address {

@@ -13,15 +13,15 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::DefaultGuard;
 use tracing::{Dispatch, Event, Metadata, Subscriber};
 
-use crate::peer::{Peer, TIMEOUT, await_status, connector};
+use crate::peer::{BrokerClient, TIMEOUT, await_status, connector};
 
 #[derive(Clone)]
-struct Log {
+struct CapturedLog {
     lines: Arc<Mutex<Vec<BTreeMap<String, String>>>>,
     level: LevelFilter,
 }
 
-impl Log {
+impl CapturedLog {
     /// Starts capturing this thread's log events.
     fn begin() -> (Self, DefaultGuard) {
         // With only one subscriber, the first thread to reach a call site decides whether it is enabled, and other
@@ -33,7 +33,7 @@ impl Log {
     }
 }
 
-impl Subscriber for Log {
+impl Subscriber for CapturedLog {
     fn max_level_hint(&self) -> Option<LevelFilter> {
         Some(self.level)
     }
@@ -51,7 +51,7 @@ impl Subscriber for Log {
     fn record_follows_from(&self, _span: &Id, _follows: &Id) {}
 
     fn event(&self, event: &Event<'_>) {
-        let mut line = Line(BTreeMap::from([("level".to_owned(), event.metadata().level().to_string())]));
+        let mut line = LogFields(BTreeMap::from([("level".to_owned(), event.metadata().level().to_string())]));
         event.record(&mut line);
         self.lines.lock().unwrap().push(line.0);
     }
@@ -61,9 +61,9 @@ impl Subscriber for Log {
     fn exit(&self, _span: &Id) {}
 }
 
-struct Line(BTreeMap<String, String>);
+struct LogFields(BTreeMap<String, String>);
 
-impl Visit for Line {
+impl Visit for LogFields {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.0.insert(field.name().to_owned(), value.to_owned());
     }
@@ -76,8 +76,8 @@ impl Visit for Line {
 /// Runs on one thread, so that all events reach this test's subscriber.
 #[tokio::test]
 async fn each_change_of_state_is_one_line() {
-    let peer = Peer::shared().await;
-    let (log, _guard) = Log::begin();
+    let peer = BrokerClient::shared().await;
+    let (log, _guard) = CapturedLog::begin();
     let proxy = Proxy::to(peer.port()).unwrap();
     let connector = connector(&[&proxy.uri()]);
     let is_up = |status: &Status| matches!(status, Status::Up { .. });
@@ -107,10 +107,10 @@ async fn each_change_of_state_is_one_line() {
 }
 
 #[tokio::test]
-async fn each_trouble_of_a_queue_is_one_line() {
-    let peer = Peer::shared().await;
+async fn each_queue_problem_is_logged_as_one_line() {
+    let peer = BrokerClient::shared().await;
     let source = peer.source().await;
-    let (log, _guard) = Log::begin();
+    let (log, _guard) = CapturedLog::begin();
     let connector = connector(&[peer.uri()]);
     let options = InletOptions { route: "inward".to_owned(), address: source.queue.clone(), prefetch: 5 };
     let mut inlet = timeout(TIMEOUT, connector.inlet(options.clone())).await.expect("an inlet opens");

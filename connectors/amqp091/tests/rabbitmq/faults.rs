@@ -8,8 +8,8 @@ use lapin::types::AMQPValue;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::peer::{
-    Fragile, Peer, SHORT_HEARTBEAT, TIMEOUT, await_status, config, connector, connector_that_listens,
-    connector_that_waits, deliver, deliver_one, make, open, settle,
+    BrokerClient, ExclusiveBroker, SHORT_HEARTBEAT, TIMEOUT, await_status, config, connector,
+    connector_with_confirm_timeout, connector_with_short_heartbeat, deliver, deliver_one, make, open, settle,
 };
 
 fn is_down(status: &Status) -> bool {
@@ -28,15 +28,15 @@ fn is_retry(outcome: &Result<(), DeliveryError>) -> bool {
 async fn a_crash_loses_nothing_that_was_confirmed() {
     const TOTAL: usize = 2000;
     const BURST: usize = 50;
-    let fragile = Fragile::turn().await;
-    let peer = Peer::at(fragile.broker.uri());
+    let fragile = ExclusiveBroker::turn().await;
+    let peer = BrokerClient::at(fragile.broker.uri());
     // Use a quorum queue, because a half-written classic queue index could prevent the broker from restarting.
     let address = peer.queue(&[("x-queue-type", AMQPValue::LongString("quorum".into()))]).await;
     // Sync the metadata, because a crash can lose a queue that was just declared.
     let sync = ["eval", "[dets:sync(Table) || Table <- dets:all()], mnesia:sync_log()."];
     fragile.act(move |broker| drop(broker.rabbitmqctl(&sync).unwrap())).await;
     // Messages lost by a queue without a leader are republished after this timeout.
-    let connector = connector_that_waits(Duration::from_secs(10), &fragile.broker.uri());
+    let connector = connector_with_confirm_timeout(Duration::from_secs(10), &fragile.broker.uri());
     let mut outlet = open(&connector, "crash").await;
     let mut settlements = Vec::new();
     for start in (0..TOTAL).step_by(BURST) {
@@ -88,7 +88,7 @@ async fn a_crash_loses_nothing_that_was_confirmed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_that_is_started_later_is_waited_for() {
-    let fragile = Fragile::turn().await;
+    let fragile = ExclusiveBroker::turn().await;
     fragile.act(|broker| broker.kill().unwrap()).await;
     let connector = connector(&[&fragile.broker.uri()]);
     let status = await_status(&connector, |status| matches!(status, Status::Connecting { attempt: 2.., .. })).await;
@@ -98,7 +98,7 @@ async fn a_broker_that_is_started_later_is_waited_for() {
 
     let waiting = tokio::spawn(async move {
         let mut outlet = open(&connector, "later").await;
-        (deliver_one(&mut *outlet, numbered(&Peer::nowhere(), 0)).await, connector)
+        (deliver_one(&mut *outlet, numbered(&BrokerClient::nowhere(), 0)).await, connector)
     });
     fragile.act(|broker| broker.start().unwrap()).await;
     let (outcome, connector) = timeout(TIMEOUT, waiting).await.unwrap().unwrap();
@@ -107,10 +107,10 @@ async fn a_broker_that_is_started_later_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frozen_broker_is_given_up_after_two_heartbeats() {
-    let fragile = Fragile::turn().await;
-    let address = Peer::at(fragile.broker.uri()).queue(&[]).await;
-    let connector = connector_that_listens(&fragile.broker.uri());
+async fn a_frozen_broker_is_detected_after_two_heartbeats() {
+    let fragile = ExclusiveBroker::turn().await;
+    let address = BrokerClient::at(fragile.broker.uri()).queue(&[]).await;
+    let connector = connector_with_short_heartbeat(&fragile.broker.uri());
     let mut outlet = open(&connector, "frozen").await;
     assert!(deliver_one(&mut *outlet, numbered(&address, 0)).await.is_ok());
 
@@ -130,8 +130,8 @@ async fn a_frozen_broker_is_given_up_after_two_heartbeats() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_block_outlasts_the_heartbeats() {
-    let fragile = Fragile::turn().await;
-    let peer = Peer::at(fragile.broker.uri());
+    let fragile = ExclusiveBroker::turn().await;
+    let peer = BrokerClient::at(fragile.broker.uri());
     let address = peer.queue(&[]).await;
     // The confirm timeout does not apply while the broker reports that it is blocked.
     let limits = BrokerConfig {
@@ -166,12 +166,12 @@ async fn a_block_outlasts_the_heartbeats() {
 
 /// Simulates a queue that has lost its leader or its disk. The connection stays healthy for other routes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_queue_that_answers_nothing_costs_its_route_a_channel_and_is_tried_again() {
+async fn an_unresponsive_queue_closes_the_channel_of_its_route_and_is_retried() {
     const LIMIT: Duration = Duration::from_secs(6);
-    let fragile = Fragile::turn().await;
-    let peer = Peer::at(fragile.broker.uri());
+    let fragile = ExclusiveBroker::turn().await;
+    let peer = BrokerClient::at(fragile.broker.uri());
     let (address, other) = (peer.queue(&[]).await, peer.queue(&[]).await);
-    let connector = connector_that_waits(LIMIT, &fragile.broker.uri());
+    let connector = connector_with_confirm_timeout(LIMIT, &fragile.broker.uri());
     let mut outlet = open(&connector, "silent").await;
     assert!(deliver_one(&mut *outlet, numbered(&address, 0)).await.is_ok());
     let act = |what: &'static str, queue: &str| {
@@ -205,9 +205,9 @@ async fn a_queue_that_answers_nothing_costs_its_route_a_channel_and_is_tried_aga
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operator_who_closes_all_connections_is_named_and_survived() {
-    let fragile = Fragile::turn().await;
-    let address = Peer::at(fragile.broker.uri()).queue(&[]).await;
+async fn a_forced_close_of_all_connections_is_reported_and_recovered_from() {
+    let fragile = ExclusiveBroker::turn().await;
+    let address = BrokerClient::at(fragile.broker.uri()).queue(&[]).await;
     let connector = connector(&[&fragile.broker.uri()]);
     let mut outlet = open(&connector, "operator").await;
     assert!(deliver_one(&mut *outlet, numbered(&address, 0)).await.is_ok());
@@ -228,8 +228,8 @@ async fn an_operator_who_closes_all_connections_is_named_and_survived() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_address_that_answers_is_taken() {
-    let peer = Peer::shared().await;
+async fn the_first_reachable_address_is_used() {
+    let peer = BrokerClient::shared().await;
     let nobody = testkit::Proxy::refusing(peer.port()).unwrap();
     let (dead, alive) = (nobody.uri(), peer.uri());
     // With this many addresses, even the shortest backoff between them (50 ms) would exceed the limit.
@@ -244,8 +244,8 @@ async fn the_first_address_that_answers_is_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dropping_the_connector_lets_go_of_the_broker() {
-    let peer = Peer::shared().await;
+async fn dropping_the_connector_closes_its_connections() {
+    let peer = BrokerClient::shared().await;
     let address = peer.queue(&[]).await;
     let connector = connector(&[peer.uri()]);
     let mut outlet = open(&connector, "dropped").await;

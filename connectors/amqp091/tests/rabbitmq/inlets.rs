@@ -12,8 +12,8 @@ use lapin::types::{AMQPValue, FieldTable};
 use testkit::Release;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::peer::{Fragile, Peer, TIMEOUT, config, connector, deliver, fresh_name, make, open};
-use crate::raw::{Flag, RawSender, long, nested_lists, short};
+use crate::peer::{BrokerClient, ExclusiveBroker, TIMEOUT, config, connector, deliver, fresh_name, make, open};
+use crate::raw::{PropertyFlag, RawSender, long, nested_lists, short};
 
 async fn open_inlet(connector: &dyn Connector, queue: &str) -> Box<dyn Inlet> {
     let options = InletOptions { route: "inward".to_owned(), address: queue.to_owned(), prefetch: 10 };
@@ -34,7 +34,7 @@ async fn send_raw(port: u16, queue: &str, tables: Vec<Vec<u8>>) {
     let sending = tokio::task::spawn_blocking(move || {
         let mut sender = RawSender::connect(port);
         for table in tables {
-            sender.publish(b"", queue.as_bytes(), &[(Flag::Headers, long(&table))], b"body");
+            sender.publish(b"", queue.as_bytes(), &[(PropertyFlag::Headers, long(&table))], b"body");
         }
         sender.finish();
     });
@@ -43,7 +43,7 @@ async fn send_raw(port: u16, queue: &str, tables: Vec<Vec<u8>>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn headers_of_every_type_arrive() {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let queue = peer.queue(&[]).await.routing_key;
     let inner = [short(b"n"), vec![b'I', 0, 0, 0, 7]].concat();
     let values: Vec<(&[u8], Vec<u8>, Value)> = vec![
@@ -89,7 +89,7 @@ async fn headers_of_every_type_arrive() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_property_arrives_whatever_bytes_it_has() {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let queue = peer.queue(&[]).await.routing_key;
     let (_connection, channel) = peer.channel().await;
     let (bind, none) = (QueueBindOptions::default(), FieldTable::default());
@@ -98,18 +98,18 @@ async fn every_property_arrives_whatever_bytes_it_has() {
     let sending = tokio::task::spawn_blocking(move || {
         let mut sender = RawSender::connect(port);
         let properties = [
-            (Flag::ContentType, short(b"text/xml")),
-            (Flag::ContentEncoding, short(b"gzip")),
-            (Flag::DeliveryMode, vec![2]),
-            (Flag::Priority, vec![200]),
-            (Flag::CorrelationId, short(b"question \xFF")),
-            (Flag::ReplyTo, short(b"replies")),
-            (Flag::Expiration, short(b"3600000")),
-            (Flag::MessageId, short(b"\xC3 answer")),
-            (Flag::Timestamp, 1_700_000_000_u64.to_be_bytes().to_vec()),
-            (Flag::Kind, short(b"order")),
-            (Flag::UserId, short(b"guest")),
-            (Flag::AppId, short(b"shop")),
+            (PropertyFlag::ContentType, short(b"text/xml")),
+            (PropertyFlag::ContentEncoding, short(b"gzip")),
+            (PropertyFlag::DeliveryMode, vec![2]),
+            (PropertyFlag::Priority, vec![200]),
+            (PropertyFlag::CorrelationId, short(b"question \xFF")),
+            (PropertyFlag::ReplyTo, short(b"replies")),
+            (PropertyFlag::Expiration, short(b"3600000")),
+            (PropertyFlag::MessageId, short(b"\xC3 answer")),
+            (PropertyFlag::Timestamp, 1_700_000_000_u64.to_be_bytes().to_vec()),
+            (PropertyFlag::Kind, short(b"order")),
+            (PropertyFlag::UserId, short(b"guest")),
+            (PropertyFlag::AppId, short(b"shop")),
         ];
         sender.publish(b"amq.fanout", b"k\xE4se", &properties, b"");
         sender.finish();
@@ -133,8 +133,8 @@ async fn every_property_arrives_whatever_bytes_it_has() {
 
 /// Without the connector's protection, lapin would overflow the stack.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hostile_headers_do_no_harm() {
-    let peer = Peer::shared().await;
+async fn hostile_headers_do_not_crash_the_process() {
+    let peer = BrokerClient::shared().await;
     let queue = peer.queue(&[]).await.routing_key;
     let deep = [short(b"deep"), nested_lists(20_000)].concat();
     let long_list = [short(b"list"), vec![b'A'], long(&vec![b'V'; 100_000]), short(b"after"), vec![b't', 1]].concat();
@@ -173,8 +173,8 @@ async fn hostile_headers_do_no_harm() {
 
 /// The broker sends oversized headers in one frame, which would make lapin close the connection that all inlets share.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn headers_larger_than_a_frame_arrive_and_disturb_nobody() {
-    let peer = Peer::shared().await;
+async fn headers_larger_than_a_frame_arrive_without_affecting_other_inlets() {
+    let peer = BrokerClient::shared().await;
     let [queue, other] = [peer.queue(&[]).await.routing_key, peer.queue(&[]).await.routing_key];
     let connector = connector(&[&format!("{}?frame_max=8192", peer.uri())]);
     let mut of_other = open_inlet(&connector, &other).await;
@@ -211,7 +211,7 @@ async fn is_back(channel: &lapin::Channel, queue: &str, messages: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_inlet_that_ends_leaves_a_quorum_queue_in_order() {
     const TOTAL: usize = 30;
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let mut arguments = vec![("x-queue-type", AMQPValue::LongString("quorum".into()))];
     if Release::of_this_run() == Release::Newest {
         arguments.push(("x-delivery-limit", AMQPValue::LongInt(-1)));
@@ -259,8 +259,8 @@ async fn an_inlet_that_ends_leaves_a_quorum_queue_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_queue_that_is_not_for_this_connection_is_told_in_the_brokers_words() {
-    let peer = Peer::shared().await;
+async fn a_queue_exclusive_to_another_connection_is_reported_with_the_broker_reason() {
+    let peer = BrokerClient::shared().await;
     let (owner, channel) = peer.channel().await;
     let name = fresh_name();
     let exclusive = QueueDeclareOptions { exclusive: true, ..QueueDeclareOptions::default() };
@@ -278,8 +278,8 @@ async fn a_queue_that_is_not_for_this_connection_is_told_in_the_brokers_words() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_is_refused_with_a_sentence() {
-    let peer = Peer::shared().await;
+async fn a_stream_is_refused_with_a_reason() {
+    let peer = BrokerClient::shared().await;
     let (_connection, channel) = peer.channel().await;
     let mut arguments = FieldTable::default();
     arguments.insert("x-queue-type".into(), AMQPValue::LongString("stream".into()));
@@ -305,8 +305,8 @@ async fn a_stream_is_refused_with_a_sentence() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn exchanges_are_looked_for_too() {
-    let peer = Peer::shared().await;
+async fn missing_exchanges_are_detected() {
+    let peer = BrokerClient::shared().await;
     let queue = peer.queue(&[]).await;
     let (there, nowhere) = (fresh_name(), fresh_name());
     peer.exchange(&there, &queue).await;
@@ -321,9 +321,9 @@ async fn exchanges_are_looked_for_too() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_without_the_right_to_read_is_told_so() {
-    let fragile = Fragile::turn().await;
-    let peer = Peer::at(fragile.broker.uri());
+async fn a_missing_read_permission_is_reported() {
+    let fragile = ExclusiveBroker::turn().await;
+    let peer = BrokerClient::at(fragile.broker.uri());
     let address = peer.queue(&[]).await;
     fragile
         .act(|broker| {
@@ -344,8 +344,8 @@ async fn a_user_without_the_right_to_read_is_told_so() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_connection_is_made_only_for_inlets_and_shows_what_it_is_for() {
-    let fragile = Fragile::turn().await;
-    let peer = Peer::at(fragile.broker.uri());
+    let fragile = ExclusiveBroker::turn().await;
+    let peer = BrokerClient::at(fragile.broker.uri());
     let address = peer.queue(&[]).await;
     let mut named = config(&[&fragile.broker.uri()]);
     named.connection_name = "mqbridge rabbit".to_owned();
@@ -375,7 +375,7 @@ async fn a_second_connection_is_made_only_for_inlets_and_shows_what_it_is_for() 
 }
 
 /// Waits for `count` connections of the connector and returns their names.
-async fn await_names(fragile: &Fragile, count: usize) -> Vec<String> {
+async fn await_names(fragile: &ExclusiveBroker, count: usize) -> Vec<String> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let list = fragile.broker.rabbitmqctl(&["list_connections", "client_properties"]).unwrap();

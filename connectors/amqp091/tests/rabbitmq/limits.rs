@@ -12,7 +12,7 @@ use testkit::Release;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::peer::{Fragile, Peer, TIMEOUT, await_status, connector, deliver_one, open, options};
+use crate::peer::{BrokerClient, ExclusiveBroker, TIMEOUT, await_status, connector, deliver_one, open, options};
 
 const ALLOWED: usize = 3;
 
@@ -21,14 +21,14 @@ const MANY: usize = 300;
 const PACE: Duration = Duration::from_millis(20);
 
 /// The number of messages that each route has delivered on its current outlet.
-type Runs = Arc<Mutex<BTreeMap<usize, usize>>>;
+type DeliveryCounts = Arc<Mutex<BTreeMap<usize, usize>>>;
 
 fn name(route: usize) -> String {
     format!("route {route}")
 }
 
 /// Publishes like a route, opening a new outlet whenever one fails.
-async fn forward(connector: Arc<Amqp091Connector>, route: usize, address: Address, runs: Runs) {
+async fn forward(connector: Arc<Amqp091Connector>, route: usize, address: Address, runs: DeliveryCounts) {
     loop {
         let mut outlet = connector.outlet(options(&name(route))).await;
         while deliver_one(&mut *outlet, numbered(&address, route)).await.is_ok() {
@@ -41,7 +41,13 @@ async fn forward(connector: Arc<Amqp091Connector>, route: usize, address: Addres
 
 /// Waits until at least `going` routes deliver steadily and all others report why they wait. Returns the number that
 /// wait.
-async fn settled(connector: &Amqp091Connector, runs: &Runs, routes: usize, going: usize, words: &str) -> usize {
+async fn settled(
+    connector: &Amqp091Connector,
+    runs: &DeliveryCounts,
+    routes: usize,
+    going: usize,
+    words: &str,
+) -> usize {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let present = runs.lock().unwrap().clone();
@@ -55,11 +61,11 @@ async fn settled(connector: &Amqp091Connector, runs: &Runs, routes: usize, going
     }
 }
 
-async fn try_limit(fragile: &Fragile, uri: &str, words: &str, limit: impl AsyncFn(&str)) {
-    let address = Peer::at(fragile.broker.uri()).queue(&[]).await;
+async fn try_limit(fragile: &ExclusiveBroker, uri: &str, words: &str, limit: impl AsyncFn(&str)) {
+    let address = BrokerClient::at(fragile.broker.uri()).queue(&[]).await;
     let connector = Arc::new(connector(&[uri]));
     limit(&ALLOWED.to_string()).await;
-    let (runs, mut routes) = (Runs::default(), JoinSet::new());
+    let (runs, mut routes) = (DeliveryCounts::default(), JoinSet::new());
     // The broker counts a channel shortly after opening it, so some may exceed the limit. Add routes until one is
     // refused.
     loop {
@@ -77,7 +83,7 @@ async fn try_limit(fragile: &Fragile, uri: &str, words: &str, limit: impl AsyncF
     connector.close().await;
 }
 
-async fn add_user(fragile: &Fragile) -> String {
+async fn add_user(fragile: &ExclusiveBroker) -> String {
     let add = |broker: &testkit::PrivateBroker| {
         broker.rabbitmqctl(&["add_user", "narrow", "secret"]).unwrap();
         broker.rabbitmqctl(&["set_permissions", "narrow", ".*", ".*", ".*"]).unwrap();
@@ -86,14 +92,14 @@ async fn add_user(fragile: &Fragile) -> String {
     format!("amqp://narrow:secret@127.0.0.1:{}/%2f", fragile.broker.port())
 }
 
-async fn limit_user(fragile: &Fragile, most: &str) {
+async fn limit_user(fragile: &ExclusiveBroker, most: &str) {
     let limits = format!("{{\"max-channels\": {most}}}");
     fragile.act(move |broker| drop(broker.rabbitmqctl(&["set_user_limits", "narrow", &limits]).unwrap())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routes_within_the_limit_of_a_user_go_on_and_the_others_say_why_they_wait() {
-    let fragile = Fragile::turn().await;
+    let fragile = ExclusiveBroker::turn().await;
     let uri = add_user(&fragile).await;
     try_limit(&fragile, &uri, "user limit of (3)", async |most| limit_user(&fragile, most).await).await;
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
@@ -105,7 +111,7 @@ async fn routes_within_the_limit_of_a_node_go_on_and_the_others_say_why_they_wai
     if Release::of_this_run() == Release::Packaged {
         return testkit::skip("rabbitmq-4", &format!("set {}=newest", Release::VARIABLE));
     }
-    let fragile = Fragile::turn().await;
+    let fragile = ExclusiveBroker::turn().await;
     let limit = async |most: &str| {
         let code = format!("application:set_env(rabbit, channel_max_per_node, {most}).");
         fragile.act(move |broker| drop(broker.rabbitmqctl(&["eval", &code]).unwrap())).await;
@@ -117,10 +123,10 @@ async fn routes_within_the_limit_of_a_node_go_on_and_the_others_say_why_they_wai
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_inlet_waits_for_the_channel_of_an_outlet_without_disturbing_it() {
-    let fragile = Fragile::turn().await;
+    let fragile = ExclusiveBroker::turn().await;
     let uri = add_user(&fragile).await;
     limit_user(&fragile, "1").await;
-    let address = Peer::at(fragile.broker.uri()).queue(&[]).await;
+    let address = BrokerClient::at(fragile.broker.uri()).queue(&[]).await;
     let connector = connector(&[&uri]);
     let mut outlet = open(&connector, "outward").await;
     let inward = InletOptions { route: "inward".to_owned(), address: address.routing_key.clone(), prefetch: 1 };
@@ -152,8 +158,8 @@ async fn open_one_too_many(connector: &Amqp091Connector) -> (Vec<Box<dyn Outlet>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_routes_get_a_second_connection_and_its_blocking_is_reported() {
-    let fragile = Fragile::turn().await;
-    let address = Peer::at(fragile.broker.uri()).queue(&[]).await;
+    let fragile = ExclusiveBroker::turn().await;
+    let address = BrokerClient::at(fragile.broker.uri()).queue(&[]).await;
     let connector = connector(&[&fragile.broker.uri()]);
     let (_first, mut last) = open_one_too_many(&connector).await;
     let is_listed = |broker: &testkit::PrivateBroker| {
@@ -185,8 +191,8 @@ async fn many_routes_get_a_second_connection_and_its_blocking_is_reported() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_routes_share_one_connection_if_the_broker_allows_no_second() {
-    let fragile = Fragile::turn().await;
-    let (peer, uri) = (Peer::at(fragile.broker.uri()), add_user(&fragile).await);
+    let fragile = ExclusiveBroker::turn().await;
+    let (peer, uri) = (BrokerClient::at(fragile.broker.uri()), add_user(&fragile).await);
     let words = ["set_user_limits", "narrow", r#"{"max-connections": 1}"#];
     fragile.act(move |broker| drop(broker.rabbitmqctl(&words).unwrap())).await;
     let (address, connector) = (peer.queue(&[]).await, connector(&[&uri]));

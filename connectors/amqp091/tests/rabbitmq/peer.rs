@@ -35,12 +35,12 @@ pub(crate) const SHORT_HEARTBEAT: Duration = Duration::from_secs(4);
 const QUEUE_LIFETIME_MS: i32 = 600_000;
 
 /// Exclusive access to a broker that a test may crash, freeze or block. It also accepts TLS with client certificates.
-pub(crate) struct Fragile {
+pub(crate) struct ExclusiveBroker {
     pub(crate) broker: &'static PrivateBroker,
     _turn: MutexGuard<'static, ()>,
 }
 
-impl Fragile {
+impl ExclusiveBroker {
     pub(crate) async fn turn() -> Self {
         static BROKER: OnceLock<PrivateBroker> = OnceLock::new();
         static TURN: Mutex<()> = Mutex::const_new(());
@@ -65,11 +65,11 @@ impl Fragile {
 
 /// A direct connection to a broker, for declaring and reading.
 #[derive(Clone, Debug)]
-pub(crate) struct Peer {
+pub(crate) struct BrokerClient {
     uri: String,
 }
 
-impl Peer {
+impl BrokerClient {
     pub(crate) fn at(uri: impl Into<String>) -> Self {
         Self { uri: uri.into() }
     }
@@ -173,12 +173,12 @@ pub(crate) fn connector(uris: &[&str]) -> Amqp091Connector {
 }
 
 /// Returns a connector with short heartbeats.
-pub(crate) fn connector_that_listens(uri: &str) -> Amqp091Connector {
+pub(crate) fn connector_with_short_heartbeat(uri: &str) -> Amqp091Connector {
     make(BrokerConfig { heartbeat: SHORT_HEARTBEAT, ..config(&[uri]) })
 }
 
 /// Returns a connector with the given confirm timeout.
-pub(crate) fn connector_that_waits(confirm_timeout: Duration, uri: &str) -> Amqp091Connector {
+pub(crate) fn connector_with_confirm_timeout(confirm_timeout: Duration, uri: &str) -> Amqp091Connector {
     make(BrokerConfig { confirm_timeout, ..config(&[uri]) })
 }
 

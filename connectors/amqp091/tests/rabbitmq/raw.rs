@@ -12,7 +12,7 @@ const FRAME_END: u8 = 0xCE;
 
 /// The flag bit of each message property. List properties from the highest bit to the lowest.
 #[derive(Clone, Copy)]
-pub(crate) enum Flag {
+pub(crate) enum PropertyFlag {
     ContentType = 15,
     ContentEncoding = 14,
     Headers = 13,
@@ -52,7 +52,13 @@ impl RawSender {
     }
 
     /// Publishes one message with these encoded properties.
-    pub(crate) fn publish(&mut self, exchange: &[u8], routing_key: &[u8], properties: &[(Flag, Vec<u8>)], body: &[u8]) {
+    pub(crate) fn publish(
+        &mut self,
+        exchange: &[u8],
+        routing_key: &[u8],
+        properties: &[(PropertyFlag, Vec<u8>)],
+        body: &[u8],
+    ) {
         let flags = properties.iter().fold(0_u16, |flags, (flag, _)| flags | 1 << *flag as u16);
         let properties: Vec<_> = properties.iter().flat_map(|(_, bytes)| bytes.clone()).collect();
         self.method(1, (60, 40), &[vec![0, 0], short(exchange), short(routing_key), vec![0]].concat());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::conformance::{Arrived, ArrivedValue, numbered, numbers};
+use connector_api::conformance::{ArrivedMessage, ArrivedValue, numbered, numbers};
 use connector_api::{Address, Body, Connector, DeliveryError, Headers, Message, Status, Value};
 use lapin::options::{ExchangeDeleteOptions, QueueBindOptions};
 use lapin::types::{AMQPValue, FieldTable};
@@ -12,14 +12,14 @@ use test_support::wait::median;
 use testkit::PrivateBroker;
 use tokio::time::{Instant, timeout};
 
-use crate::peer::{Fragile, Peer, TIMEOUT, connector, deliver, deliver_one, fresh_name, open, settle};
+use crate::peer::{BrokerClient, ExclusiveBroker, TIMEOUT, connector, deliver, deliver_one, fresh_name, open, settle};
 
 /// RabbitMQ's default maximum frame size.
 const FRAME_MAX: usize = 131_072;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_queue_that_fills_up_takes_some_and_not_the_others() {
-    let peer = Peer::shared().await;
+async fn a_queue_that_fills_up_accepts_only_some_messages() {
+    let peer = BrokerClient::shared().await;
     let overflow = AMQPValue::LongString("reject-publish".into());
     let address = peer.queue(&[("x-max-length", AMQPValue::LongInt(5)), ("x-overflow", overflow)]).await;
     let connector = connector(&[peer.uri()]);
@@ -44,7 +44,7 @@ async fn a_queue_that_fills_up_takes_some_and_not_the_others() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_exchange_fails_its_route_only_and_costs_little() {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let queue = peer.queue(&[]).await;
     let missing = Address { exchange: fresh_name(), routing_key: "key".to_owned() };
     let connector = connector(&[peer.uri()]);
@@ -82,7 +82,7 @@ async fn a_missing_exchange_fails_its_route_only_and_costs_little() {
 async fn the_backoff_of_a_route_ends_when_it_restarts_or_gets_a_confirm() {
     /// The shortest delay once the backoff has reached its maximum of 10 s, which has a jitter of 50 %.
     const BACKOFF: Duration = Duration::from_secs(5);
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let queue = peer.queue(&[]).await;
     let missing = Address { exchange: fresh_name(), routing_key: "key".to_owned() };
     let connector = connector(&[peer.uri()]);
@@ -116,7 +116,7 @@ async fn the_backoff_of_a_route_ends_when_it_restarts_or_gets_a_confirm() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_exchange_that_vanishes_under_traffic_loses_nothing() {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let (queue, name) = (peer.queue(&[]).await, fresh_name());
     let address = Address { exchange: name.clone(), routing_key: "key".to_owned() };
     peer.exchange(&name, &queue).await;
@@ -147,7 +147,7 @@ async fn an_exchange_that_vanishes_under_traffic_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_header_table_over_the_frame_limit_is_refused_before_it_is_sent() {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let address = peer.queue(&[]).await;
     let connector = connector(&[peer.uri()]);
     let mut outlet = open(&connector, "headers").await;
@@ -181,7 +181,7 @@ async fn a_header_table_over_the_frame_limit_is_refused_before_it_is_sent() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_too_long_for_a_property_does_not_break_the_channel() {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let address = peer.queue(&[]).await;
     let connector = connector(&[peer.uri()]);
     let mut outlet = open(&connector, "long").await;
@@ -199,7 +199,7 @@ async fn what_is_too_long_for_a_property_does_not_break_the_channel() {
 
     let arrived = peer.drain(&address).await;
     assert_eq!(numbers(&arrived), [0, 2, 3]);
-    let Arrived { correlation_id, reply_to, headers, .. } = &arrived[0];
+    let ArrivedMessage { correlation_id, reply_to, headers, .. } = &arrived[0];
     assert_eq!((correlation_id, reply_to), (&None, &None));
     assert_eq!(headers["msmq-correlation-id"], ArrivedValue::Text(long.clone()));
     assert_eq!(headers["msmq-reply-to"], ArrivedValue::Text(long));
@@ -209,7 +209,7 @@ async fn what_is_too_long_for_a_property_does_not_break_the_channel() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_routes_than_channels_get_further_connections() {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let address = peer.queue(&[]).await;
     let connector = connector(&[&format!("{}?channel_max=2", peer.uri())]);
     let mut outlets = Vec::new();
@@ -227,9 +227,9 @@ async fn more_routes_than_channels_get_further_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_allows_no_further_connection_is_named_and_a_free_channel_taken() {
-    let fragile = Fragile::turn().await;
-    let peer = Peer::at(fragile.broker.uri());
+async fn a_connection_limit_is_reported_and_a_freed_channel_is_reused() {
+    let fragile = ExclusiveBroker::turn().await;
+    let peer = BrokerClient::at(fragile.broker.uri());
     let address = peer.queue(&[]).await;
     fragile
         .act(|broker| {
@@ -265,7 +265,7 @@ async fn a_broker_that_allows_no_further_connection_is_named_and_a_free_channel_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_probe_says_in_one_sentence_what_is_wrong() {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let endpoint = format!("127.0.0.1:{}", peer.port());
     let nobody = testkit::Proxy::refusing(peer.port()).unwrap();
     for (uri, words) in [
@@ -293,7 +293,7 @@ async fn a_probe_says_in_one_sentence_what_is_wrong() {
 async fn a_message_that_closes_the_channel_is_found_and_refused() {
     const BEFORE: usize = 50;
     const TOTAL: usize = 80;
-    let fragile = Fragile::turn().await;
+    let fragile = ExclusiveBroker::turn().await;
     fragile.act(|broker| limit_messages(broker, 5000)).await;
     fragile
         .act(|broker| {
@@ -303,7 +303,7 @@ async fn a_message_that_closes_the_channel_is_found_and_refused() {
             run(&["set_topic_permissions", "seller", "amq.topic", "^orders[.]", ".*"]);
         })
         .await;
-    let peer = Peer::at(fragile.broker.uri());
+    let peer = BrokerClient::at(fragile.broker.uri());
     let connector = connector(&[&format!("amqp://seller:secret@127.0.0.1:{}/%2f", fragile.broker.port())]);
     let queue = peer.queue(&[]).await;
     let (_connection, channel) = peer.channel().await;

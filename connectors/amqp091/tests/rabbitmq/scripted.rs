@@ -53,7 +53,7 @@ async fn a_consumer_timeout_is_named_when_the_consumer_is_cancelled_under_an_ope
 
 /// RabbitMQ 4.2.6 and 4.3.0 require the configure permission for a passive declaration.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_queue_that_one_may_not_look_at_can_be_taken_from() {
+async fn a_queue_can_be_consumed_without_the_configure_permission() {
     const REFUSAL: &str = "ACCESS_REFUSED - configure access to queue 'queue' in vhost '/' refused for user 'reader'";
     let broker = ScriptedBroker::start(|call| match call.method {
         DECLARE => Some(call.refuse(403, REFUSAL)),

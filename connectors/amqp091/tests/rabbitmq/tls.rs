@@ -7,7 +7,7 @@ use connector_api::conformance::numbered;
 use connector_api::{BrokerConfig, ClientCertificate, Connector, Status, TlsFiles};
 use testkit::{BrokerOptions, Certificates, PrivateBroker, ScratchDir, Tls};
 
-use crate::peer::{Fragile, Peer, TIMEOUT, await_status, config, deliver_one, make, open};
+use crate::peer::{BrokerClient, ExclusiveBroker, TIMEOUT, await_status, config, deliver_one, make, open};
 
 async fn plain() -> &'static PrivateBroker {
     static BROKER: OnceLock<PrivateBroker> = OnceLock::new();
@@ -32,7 +32,7 @@ fn showing(certificates: &Certificates) -> TlsFiles {
     TlsFiles { client: Some(client), ..trusting(certificates) }
 }
 
-async fn delivers(connector: &Amqp091Connector, peer: &Peer) {
+async fn delivers(connector: &Amqp091Connector, peer: &BrokerClient) {
     let mut outlet = open(connector, "tls").await;
     assert!(deliver_one(&mut *outlet, numbered(&peer.queue(&[]).await, 0)).await.is_ok());
     let status = connector.status().borrow().clone();
@@ -58,7 +58,7 @@ async fn fails(connector: &Amqp091Connector, words: &[&str]) {
 async fn the_brokers_certificate_is_checked_against_the_configured_authority() {
     let broker = plain().await;
     let certificates = broker.certificates().unwrap();
-    delivers(&connector(&broker.tls_uri(), trusting(certificates)), &Peer::at(broker.uri())).await;
+    delivers(&connector(&broker.tls_uri(), trusting(certificates)), &BrokerClient::at(broker.uri())).await;
 
     let scratch = ScratchDir::new("other-authority").unwrap();
     let other = Certificates::make(scratch.path(), "guest").unwrap();
@@ -68,11 +68,11 @@ async fn the_brokers_certificate_is_checked_against_the_configured_authority() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_certificate_is_a_login() {
-    let fragile = Fragile::turn().await;
+    let fragile = ExclusiveBroker::turn().await;
     let broker = fragile.broker;
     let certificates = broker.certificates().unwrap();
     let external = format!("amqps://localhost:{}/%2f?auth_mechanism=external", broker.tls_port());
-    let peer = Peer::at(broker.uri());
+    let peer = BrokerClient::at(broker.uri());
     delivers(&connector(&external, showing(certificates)), &peer).await;
     delivers(&connector(&broker.tls_uri(), showing(certificates)), &peer).await;
 
@@ -93,7 +93,7 @@ async fn login_by_certificate_needs_a_broker_that_offers_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ports_and_files_that_do_not_fit_are_named() {
+async fn wrong_ports_and_files_are_reported() {
     let broker = plain().await;
     let certificates = broker.certificates().unwrap();
     let plain_port = format!("amqps://guest:guest@localhost:{}/%2f", broker.port());

@@ -8,10 +8,10 @@ use test_support::inlet_load::{HEARTBEAT, check_byte_limit, check_handover, expe
 use testkit::{Proxy, Release, ScriptedBroker};
 use tokio::time::timeout;
 
-use crate::peer::{Peer, TIMEOUT, config, connector, make};
+use crate::peer::{BrokerClient, TIMEOUT, config, connector, make};
 
 async fn handover(kind: &str) {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     for is_single_active in [false, true] {
         let single = ("x-single-active-consumer", AMQPValue::Boolean(is_single_active));
         let queue = peer.queue(&[("x-queue-type", AMQPValue::LongString(kind.into())), single]).await.routing_key;
@@ -31,7 +31,7 @@ async fn closing_keeps_settlements_and_order_on_a_classic_queue() {
 
 #[tokio::test]
 async fn buffered_bytes_are_limited() {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let (queue, proxy) = (peer.queue(&[]).await.routing_key, Proxy::to(peer.port()).unwrap());
     let reader = make(BrokerConfig { heartbeat: HEARTBEAT, ..config(&[&proxy.uri()]) });
     check_byte_limit(&connector(&[peer.uri()]), &reader, &proxy, &queue).await;
@@ -40,7 +40,7 @@ async fn buffered_bytes_are_limited() {
 
 #[tokio::test]
 async fn inlets_open_and_close_while_another_has_filled_the_buffer() {
-    let peer = Peer::shared().await;
+    let peer = BrokerClient::shared().await;
     let [full, other] = [peer.queue(&[]).await.routing_key, peer.queue(&[]).await.routing_key];
     let connector = connector(&[peer.uri()]);
     // RabbitMQ 4 rejects messages larger than the buffer's limit.

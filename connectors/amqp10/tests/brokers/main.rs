@@ -6,5 +6,5 @@ mod client;
 mod malformed;
 mod on_proton;
 mod on_rabbitmq4;
-mod rig;
+mod proxied_broker;
 mod scripted;

@@ -9,12 +9,12 @@ use test_support::inlet_load::{expect, publish, subscribe};
 use testkit::ProtonBroker;
 
 use crate::client::{TIMEOUT, assert_says, at, config, connector, deliver, inlet, make, receive};
-use crate::rig::{Broker, Proxied};
+use crate::proxied_broker::{Broker, ProxiedBroker};
 
 conformance_tests!(rig);
 
-fn rig(check: &str) -> impl Future<Output = Proxied<ProtonBroker>> {
-    std::future::ready(Proxied::new(ProtonBroker::running().unwrap(), check))
+fn rig(check: &str) -> impl Future<Output = ProxiedBroker<ProtonBroker>> {
+    std::future::ready(ProxiedBroker::new(ProtonBroker::running().unwrap(), check))
 }
 
 impl Broker for ProtonBroker {
@@ -99,7 +99,7 @@ async fn logins_and_rights_are_checked() {
 }
 
 #[tokio::test]
-async fn forms_of_other_clients_are_read_and_a_redirect_is_told() {
+async fn formats_of_other_clients_are_read_and_a_redirect_is_reported() {
     let broker = ProtonBroker::running().unwrap();
     // The id 7, the subject "s" and the string "hi"; two data sections; the number 1.
     let put = ["005373c0080453074040a10173005377a1026869", "005375a00161005375a00162", "0053775401"];

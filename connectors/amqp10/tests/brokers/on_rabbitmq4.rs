@@ -12,12 +12,15 @@ use testkit::{BrokerOptions, PrivateBroker, Proxy, Release, SharedBroker, Tls};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::client::{TIMEOUT, assert_says, at, config, connector, deliver, fresh_name, inlet, make, receive};
-use crate::rig::{Broker, Proxied};
+use crate::proxied_broker::{Broker, ProxiedBroker};
 
 conformance_tests!(rig);
 
-async fn rig(check: &str) -> Proxied<Rabbit> {
-    Proxied::new(if check.contains("blocked") { Rabbit::own().await } else { Rabbit::shared().await }, check)
+async fn rig(check: &str) -> ProxiedBroker<RabbitBroker> {
+    ProxiedBroker::new(
+        if check.contains("blocked") { RabbitBroker::own().await } else { RabbitBroker::shared().await },
+        check,
+    )
 }
 
 /// A broker for tests that disrupt it, used by one at a time.
@@ -28,14 +31,14 @@ static OWN: LazyLock<PrivateBroker> = LazyLock::new(|| {
     broker
 });
 
-struct Rabbit {
+struct RabbitBroker {
     uri: String,
     channel: Channel,
     _connection: Connection,
     _turn: Option<MutexGuard<'static, ()>>,
 }
 
-impl Rabbit {
+impl RabbitBroker {
     async fn shared() -> Self {
         Self::at(SharedBroker::newest_uri().unwrap(), None).await
     }
@@ -70,7 +73,7 @@ impl Rabbit {
     }
 }
 
-impl Broker for Rabbit {
+impl Broker for RabbitBroker {
     fn uri(&self) -> String {
         self.uri.clone()
     }
@@ -101,7 +104,7 @@ impl Broker for Rabbit {
 
 #[tokio::test]
 async fn more_routing_keys_than_a_session_has_links_arrive_in_order() {
-    let rabbit = Rabbit::shared().await;
+    let rabbit = RabbitBroker::shared().await;
     let (connector, queue) = (connector(&rabbit.uri), rabbit.bound_queue().await);
     let burst = (0..300).map(|number| numbered(&at(format!("/exchanges/amq.topic/{queue}.ü {number}")), number));
     assert_eq!(deliver(&connector, burst.collect()).await, vec![Ok(()); 300]);
@@ -114,8 +117,8 @@ async fn more_routing_keys_than_a_session_has_links_arrive_in_order() {
 }
 
 #[tokio::test]
-async fn what_is_dropped_after_closing_keeps_its_place() {
-    let rabbit = Rabbit::shared().await;
+async fn deliveries_dropped_after_closing_keep_their_position() {
+    let rabbit = RabbitBroker::shared().await;
     let (connector, queue) = (connector(&rabbit.uri), rabbit.bound_queue().await);
     deliver(&connector, (0..50).map(|number| numbered(&at(&queue), number)).collect()).await;
     let mut first = inlet(&connector, &queue).await;
@@ -132,7 +135,7 @@ async fn what_is_dropped_after_closing_keeps_its_place() {
 
 #[tokio::test]
 async fn missing_exchanges_and_virtual_hosts_and_streams_are_named() {
-    let (rabbit, stream) = (Rabbit::shared().await, fresh_name());
+    let (rabbit, stream) = (RabbitBroker::shared().await, fresh_name());
     assert_says(&connector(&rabbit.uri.replace("%2f", "elsewhere")).probe(TIMEOUT).await, &["Err", "elsewhere"]);
     let connector = connector(&rabbit.uri);
     assert_says(
@@ -149,7 +152,7 @@ async fn missing_exchanges_and_virtual_hosts_and_streams_are_named() {
 
 #[tokio::test]
 async fn a_forbidden_routing_key_costs_one_message() {
-    let rabbit = Rabbit::own().await;
+    let rabbit = RabbitBroker::own().await;
     let (connector, queue) = (connector(&rabbit.uri), rabbit.bound_queue().await);
     OWN.rabbitmqctl(&["set_topic_permissions", "guest", "amq.topic", "good$", ".*"]).unwrap();
     let [bad, good] = ["bad", "good"].map(|key| numbered(&at(format!("/exchanges/amq.topic/{queue}.{key}")), 0));
@@ -174,8 +177,8 @@ async fn a_certificate_logs_in_and_the_broker_is_verified() {
 }
 
 #[tokio::test]
-async fn a_message_from_a_delay_queue_is_no_repeat() {
-    let (rabbit, delay) = (Rabbit::shared().await, fresh_name());
+async fn a_message_from_a_delay_queue_is_not_marked_as_redelivered() {
+    let (rabbit, delay) = (RabbitBroker::shared().await, fresh_name());
     let (connector, queue) = (connector(&rabbit.uri), rabbit.declare_source(&delay).await);
     deliver(&connector, vec![Message { expiration: Some(1), ..numbered(&at(delay), 0) }]).await;
     for _ in 0..2 {
@@ -188,7 +191,7 @@ async fn a_message_from_a_delay_queue_is_no_repeat() {
 
 #[tokio::test]
 async fn closing_keeps_settlements_and_order() {
-    let rabbit = Rabbit::shared().await;
+    let rabbit = RabbitBroker::shared().await;
     for (kind, limit) in [("quorum", Some("20")), ("quorum", Some("-1")), ("classic", None)] {
         for single in ["true", "false"] {
             let (queue, mut arguments) = (fresh_name(), vec![("x-single-active-consumer", single)]);
@@ -202,7 +205,7 @@ async fn closing_keeps_settlements_and_order() {
 
 #[tokio::test]
 async fn buffered_bytes_are_limited() {
-    let rabbit = Rabbit::shared().await;
+    let rabbit = RabbitBroker::shared().await;
     let (queue, proxy) = (rabbit.bound_queue().await, Proxy::to(config(&rabbit.uri).uris[0].port()).unwrap());
     let reader = make(BrokerConfig { heartbeat: HEARTBEAT, ..config(&proxy.uri()) });
     check_byte_limit(&connector(&rabbit.uri), &reader, &proxy, &queue).await;

@@ -32,7 +32,7 @@ const TRUE: &[u8] = &[0x41];
 const FALSE: &[u8] = &[0x42];
 const ZERO: &[u8] = &[0x43];
 /// Session window and link credit.
-const ROOM: &[u8] = &uint(3);
+const CREDIT: &[u8] = &uint(3);
 const TOO_LARGE: &str = "amqp:link:message-size-exceeded";
 
 const fn uint(number: u8) -> [u8; 2] {
@@ -62,7 +62,7 @@ fn reject_first(condition: &str) -> Vec<u8> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum PeerRole {
     Receiver,
     Sender,
     SettledSender,
@@ -75,23 +75,23 @@ async fn read(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-fn answer_attach(attach: &[u8], part: Part) -> Vec<u8> {
+fn answer_attach(attach: &[u8], part: PeerRole) -> Vec<u8> {
     let start = attach.windows(8).position(|text| text == b"mqbridge").unwrap();
     let name = &attach[start - 2..start + usize::from(attach[start - 1])];
-    let distribution = if part == Part::Topic { b"\xA3\x04copy" } else { NULL };
+    let distribution = if part == PeerRole::Topic { b"\xA3\x04copy" } else { NULL };
     let source = described(SOURCE, &[b"\xA1\x01q", NULL, NULL, NULL, NULL, NULL, distribution]);
     let target = described(TARGET, &[b"\xA1\x01q"]);
-    let mode = [0x50, u8::from(part == Part::SettledSender)];
+    let mode = [0x50, u8::from(part == PeerRole::SettledSender)];
     let answer = |role| frame(ATTACH, &[name, ZERO, role, &mode, NULL, &source, &target, NULL, FALSE, ZERO]);
-    if part == Part::Receiver {
-        [answer(TRUE), frame(FLOW, &[ZERO, ROOM, ZERO, ROOM, ZERO, ZERO, ROOM])].concat()
+    if part == PeerRole::Receiver {
+        [answer(TRUE), frame(FLOW, &[ZERO, CREDIT, ZERO, CREDIT, ZERO, ZERO, CREDIT])].concat()
     } else {
         answer(FALSE)
     }
 }
 
 /// Sends the script after the first transfer or credit.
-async fn play(mut socket: TcpStream, part: Part, mut script: Vec<u8>) -> io::Result<()> {
+async fn play(mut socket: TcpStream, part: PeerRole, mut script: Vec<u8>) -> io::Result<()> {
     let header = socket.read_u64().await?;
     socket.write_u64(header).await?;
     socket.write_all(&frame(SASL_MECHANISMS, &[b"\xE0\x08\x01\xA3\x05PLAIN"])).await?;
@@ -103,7 +103,7 @@ async fn play(mut socket: TcpStream, part: Part, mut script: Vec<u8>) -> io::Res
         let theirs = read(&mut socket).await?;
         let ours = match theirs.get(6).copied() {
             Some(OPEN) => frame(OPEN, &[b"\xA1\x01c"]),
-            Some(BEGIN) => frame(BEGIN, &[&[0x60, 0, 0], ZERO, ROOM, ROOM]),
+            Some(BEGIN) => frame(BEGIN, &[&[0x60, 0, 0], ZERO, CREDIT, CREDIT]),
             Some(ATTACH) => answer_attach(&theirs, part),
             Some(TRANSFER | FLOW) => std::mem::take(&mut script),
             _ => Vec::new(),
@@ -112,7 +112,7 @@ async fn play(mut socket: TcpStream, part: Part, mut script: Vec<u8>) -> io::Res
     }
 }
 
-async fn connect(part: Part, script: Vec<u8>) -> Amqp10Connector {
+async fn connect(part: PeerRole, script: Vec<u8>) -> Amqp10Connector {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let uri = format!("amqp://guest:guest@{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -125,10 +125,10 @@ async fn connect(part: Part, script: Vec<u8>) -> Amqp10Connector {
 
 async fn outcomes(sizes: &[usize], script: Vec<u8>) -> Vec<Result<(), DeliveryError>> {
     let message = |size: &usize| Message { body: Body::Clear(vec![0; *size].into()), ..numbered(&at("q"), 0) };
-    deliver(&connect(Part::Receiver, script).await, sizes.iter().map(message).collect()).await
+    deliver(&connect(PeerRole::Receiver, script).await, sizes.iter().map(message).collect()).await
 }
 
-async fn assert_inlet_fails(part: Part, script: Vec<u8>, words: &str) {
+async fn assert_inlet_fails(part: PeerRole, script: Vec<u8>, words: &str) {
     let connector = connect(part, script).await;
     assert_says(&timeout(TIMEOUT, inlet(&connector, "q").await.receive()).await, &[words]);
 }
@@ -163,19 +163,19 @@ async fn a_shutdown_is_not_the_fault_of_a_message() {
 }
 
 #[tokio::test]
-async fn a_source_that_forgets_what_it_sends_is_not_used() {
-    assert_inlet_fails(Part::SettledSender, Vec::new(), "at most once").await;
+async fn a_source_that_presettles_deliveries_is_not_used() {
+    assert_inlet_fails(PeerRole::SettledSender, Vec::new(), "at most once").await;
 }
 
 #[tokio::test]
 async fn a_source_of_copies_is_not_used() {
-    assert_inlet_fails(Part::Topic, Vec::new(), "consume from a queue").await;
+    assert_inlet_fails(PeerRole::Topic, Vec::new(), "consume from a queue").await;
 }
 
 #[tokio::test]
 async fn two_deliveries_are_not_joined() {
     let transfer = |id, more| frame(TRANSFER, &[ZERO, &uint(id), &[0xA0, 1, id], ZERO, FALSE, more]);
-    assert_inlet_fails(Part::Sender, [transfer(0, TRUE), transfer(1, FALSE)].concat(), "within another").await;
+    assert_inlet_fails(PeerRole::Sender, [transfer(0, TRUE), transfer(1, FALSE)].concat(), "within another").await;
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! The in-memory broker follows the connector contract, so tests that use it are realistic.
 #![cfg(test)]
 
-mod crooked;
+mod contract_violations;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -15,17 +15,17 @@ const DEAD_LETTERS: &str = "dead-letters";
 
 conformance_tests!(memory);
 
-async fn memory(_check: &str) -> Memory {
-    Memory::default()
+async fn memory(_check: &str) -> MemoryTestBroker {
+    MemoryTestBroker::default()
 }
 
 #[derive(Default)]
-struct Memory {
+struct MemoryTestBroker {
     system: MemoryBroker,
     addresses: AtomicUsize,
 }
 
-impl Memory {
+impl MemoryTestBroker {
     fn address(&self, treatment: PublishResponse) -> Address {
         let routing_key = format!("queue-{}", self.addresses.fetch_add(1, Ordering::Relaxed));
         let address = Address { exchange: String::new(), routing_key };
@@ -34,7 +34,7 @@ impl Memory {
     }
 }
 
-impl TestBroker for Memory {
+impl TestBroker for MemoryTestBroker {
     fn connector(&self) -> Box<dyn Connector> {
         Box::new(self.system.connector("memory"))
     }
@@ -99,7 +99,7 @@ fn message(number: u8) -> IncomingMessage {
 }
 
 #[tokio::test(start_paused = true)]
-async fn faults_of_a_queue_come_on_demand() {
+async fn queue_faults_can_be_injected() {
     let system = MemoryBroker::new();
     let connector = system.connector("memory");
     let open = || connector.inlet(InletOptions { route: "inward".to_owned(), address: "in".to_owned(), prefetch: 2 });

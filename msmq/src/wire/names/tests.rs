@@ -38,7 +38,7 @@ const CANONICAL: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn every_spelling_is_read_and_printed_in_one() {
+fn every_spelling_parses_and_prints_in_canonical_form() {
     for (written, printed) in CANONICAL {
         let name: FormatName = written.parse().unwrap();
         assert_eq!(name.to_string(), *printed, "{written}");
@@ -78,7 +78,7 @@ const WRONG: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn a_wrong_name_is_told_what_is_expected() {
+fn the_error_for_an_invalid_name_states_the_expected_form() {
     for (written, word) in WRONG {
         let error = written.parse::<FormatName>().unwrap_err();
         assert!(error.why.contains(word), "{written}: {error}");
@@ -87,7 +87,7 @@ fn a_wrong_name_is_told_what_is_expected() {
 }
 
 #[test]
-fn the_parts_of_a_direct_name() {
+fn a_direct_name_parses_into_protocol_address_and_queue() {
     let retry = Some(QueueSuffix::SubQueue("retry".to_owned()));
     let name = FormatName::parse_direct(r"TCP:10.1.2.3\private$\orders;retry").unwrap();
     let queue = QueuePath::Private { name: "orders".to_owned(), suffix: retry };
@@ -96,7 +96,7 @@ fn the_parts_of_a_direct_name() {
 }
 
 #[test]
-fn queues_are_named_in_lower_case_to_operators() {
+fn queue_path_keywords_print_in_lower_case() {
     for (written, printed) in [
         (r"PRIVATE$\Orders;JOURNAL", r"private$\Orders;journal"),
         ("Orders", "Orders"),
@@ -110,7 +110,7 @@ fn queues_are_named_in_lower_case_to_operators() {
 }
 
 #[test]
-fn a_list_names_the_element_that_is_wrong() {
+fn a_list_error_names_the_invalid_element() {
     let list = r"DIRECT=OS:a\q, PUBLIC=aac490a4-e621-46ea-9520-85bb0466ddec,DL=4e1f8c1a-fa64-4ce4-a439-39434a74c8be";
     assert_eq!(FormatName::parse_list(list).unwrap().len(), 3);
     assert_eq!(FormatName::parse_list(r"DIRECT=OS:a\q,orders").unwrap_err().text, "orders");
@@ -118,7 +118,7 @@ fn a_list_names_the_element_that_is_wrong() {
 }
 
 #[test]
-fn a_read_only_queue_stands_alone() {
+fn a_read_only_queue_cannot_be_listed_with_others() {
     let journal = r"DIRECT=OS:a\private$\q;JOURNAL";
     assert_eq!(FormatName::parse_list(journal).unwrap().len(), 1);
     assert_eq!(FormatName::parse_list(&format!(r"DIRECT=OS:a\q,{journal}")).unwrap_err().text, journal);

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_queues_and_everything_else_are_as_the_format_wants_them() {
+    fn output_follows_the_prometheus_text_format_and_escaping() {
         let mut text = PrometheusWriter::default();
         let mut family = text.family("a_total", "Of \\ and\nmore.");
         family.sample(&[], 1).sample(&[("queue", "private$\\a\"b\nc"), ("x", "")], 0.5);

@@ -66,7 +66,7 @@ fn a_slow_disk_stops_receiving() {
 }
 
 #[test]
-fn failed_parcels_are_retried_together_and_nothing_overtakes_them() {
+fn failed_messages_are_retried_together_and_nothing_overtakes_them() {
     let mut rig = Rig::new();
     for parcel in [rig.submit(1), rig.submit(2)] {
         assert!(rig.after(Event::StoreFailed(parcel)).is_none() && rig.deliver(3).is_none());
@@ -77,7 +77,7 @@ fn failed_parcels_are_retried_together_and_nothing_overtakes_them() {
 }
 
 #[test]
-fn a_deferred_message_ages_and_goes_back_after_the_timeout() {
+fn a_deferred_message_ages_and_is_returned_after_the_timeout() {
     let mut rig = Rig::new();
     let mut action = rig.deliver(1);
     while let Some(Action::Prepare(job)) = action {
@@ -119,7 +119,7 @@ fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_se
 }
 
 #[test]
-fn a_lost_channel_closes_after_the_disk_has_answered() {
+fn a_lost_channel_closes_after_pending_writes_complete() {
     let mut rig = Rig::new();
     rig.submit(1);
     assert!(rig.after(Event::ChannelLost("cut".to_owned())).is_none() && !rig.consumer.wants_delivery());

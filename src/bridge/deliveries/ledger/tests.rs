@@ -79,7 +79,7 @@ fn the_timer_settles_only_after_ownership_is_committed() {
 }
 
 #[test]
-fn without_an_id_a_settled_message_matches_only_in_its_place_among_redeliveries() {
+fn without_an_id_a_settled_message_matches_only_at_its_position_among_redeliveries() {
     for (deliveries, are_new) in [
         ([again(1), again(2)], [false, false]),
         ([first(9), again(1)], [true, false]),
@@ -121,7 +121,7 @@ fn a_message_is_sent_again_when_it_is_republished_after_a_failure() {
 }
 
 #[test]
-fn an_identical_message_is_new_once_the_first_cannot_be_meant() {
+fn an_identical_message_is_new_once_it_cannot_be_a_redelivery() {
     let reasons: [fn(&mut Ledger, ChannelId); 3] = [
         |ledger, channel| assert!(store(ledger, channel, first(1)).is_some()),
         |ledger, channel| ledger.on_close_confirmed(channel),

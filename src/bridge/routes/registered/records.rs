@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn former_numbers_stay_those_of_their_queue_until_another_one_gets_them() {
+    fn previous_queue_ids_resolve_until_they_are_reassigned() {
         let [first, second] = ["first", "second"].map(|name| Guid::derived(Guid::NULL, name));
         let records = QueueIdRecords::default();
         records.learn("orders", shown("a", Some(first), Some(10)));
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_another_version_is_none() {
+    fn a_record_of_another_version_is_ignored() {
         let record = QueueIdRecord {
             shown_as: Some("a".to_owned()),
             guids: vec![Guid::NULL],

@@ -163,7 +163,7 @@ mod tests {
     const BOTH: [Framework; 2] = [Framework::NServiceBus, Framework::Rebus];
 
     #[test]
-    fn a_byte_order_mark_counts_for_nothing_and_an_empty_buffer_for_no_headers() {
+    fn a_byte_order_mark_is_ignored_and_an_empty_buffer_has_no_headers() {
         for framework in BOTH {
             let headers: FrameworkHeaders = [("a".to_owned(), "1".to_owned())].into_iter().collect();
             let plain = write(framework, &headers);
@@ -180,7 +180,7 @@ mod tests {
 
     /// An extension that is not meant as a header list is not reported as unparsed.
     #[test]
-    fn auto_recognises_what_a_framework_wrote_or_meant_to() {
+    fn auto_detects_the_framework_even_from_truncated_headers() {
         let utf16: Vec<u8> = "<ArrayOfHeaderInfo/>".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (extension, framework) in [
             (b"<?xml version=\"1.0\"?>\r\n<ArrayOfHeaderInfo/>".as_slice(), Some(Framework::NServiceBus)),
@@ -212,7 +212,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn what_is_written_is_read_whatever_stands_behind_it(
+        fn headers_round_trip_regardless_of_trailing_bytes(
             pairs in prop::collection::vec((".{0,20}", ".{0,40}|[\\x00-\\x20<>&\"']{0,9}"), 0..8),
             behind in prop::collection::vec(any::<u8>(), 0..40),
         ) {
@@ -225,7 +225,7 @@ mod tests {
         }
 
         #[test]
-        fn nothing_panics_and_what_is_read_can_be_written(
+        fn arbitrary_input_does_not_panic_and_parsed_headers_round_trip(
             start in prop::sample::select(vec!["", "<ArrayOfHeaderInfo>", "<ArrayOfHeaderInfo><HeaderInfo><Key>", "{\"rbs2-", "{"]),
             rest in prop_oneof![
                 prop::collection::vec(any::<u8>(), 0..200),

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_of_an_endpoint_is_read_whole() {
+    fn all_headers_written_by_an_endpoint_are_parsed() {
         let xml = list(
             "  <HeaderInfo>\r\n    <Key>NServiceBus.MessageId</Key>\r\n    <Value>6ab1a4bd-3d3c-4d3c-9b1a-ac1600d7c2bd</Value>\r\n  \
              </HeaderInfo>\r\n  <HeaderInfo>\r\n    <Key>NServiceBus.EnclosedMessageTypes</Key>\r\n    <Value>Shop.PlaceOrder, \
@@ -265,7 +265,7 @@ mod tests {
 
     /// Each form that senders are known to produce, with its expected headers.
     #[test]
-    fn what_its_own_reader_takes_is_taken() {
+    fn input_that_nservicebus_accepts_is_accepted() {
         for (items, expected) in [
             ("", &[] as &[(&str, &str)]),
             ("<HeaderInfo><Key>a</Key></HeaderInfo>", &[("a", "")]),
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_says_why() {
+    fn an_invalid_header_list_gives_a_specific_error() {
         let laughs =
             b"<!DOCTYPE l [<!ENTITY a \"ha\"><!ENTITY b \"&a;&a;&a;\">]><ArrayOfHeaderInfo>&b;</ArrayOfHeaderInfo>";
         for (xml, why) in [
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_written_as_its_own_reader_expects_it() {
+    fn headers_are_written_in_the_format_nservicebus_expects() {
         let headers = owned(&[("NServiceBus.ExceptionInfo.Message", "a<b> & \u{19}\r\n"), ("é", "")]);
         let xml = String::from_utf8(write(&headers.into_iter().collect())).unwrap();
         let expected = "<?xml version=\"1.0\"?><ArrayOfHeaderInfo xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\" \

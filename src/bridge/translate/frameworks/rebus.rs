@@ -122,7 +122,7 @@ mod tests {
 
     /// Each form that senders are known to produce, with its expected headers.
     #[test]
-    fn objects_are_read_and_what_is_behind_them_is_not() {
+    fn json_headers_are_parsed_and_trailing_bytes_are_ignored() {
         let message = r#"{"rbs2-msg-id":"9d4fd5b4-0b8c-4a4d-8a5c-1f0d1c1b7a11","rbs2-content-type":"application/json;charset=utf-8","rbs2-msg-type":"Shop.PlaceOrder, Shop"}"#;
         let expected = [
             ("rbs2-msg-id", "9d4fd5b4-0b8c-4a4d-8a5c-1f0d1c1b7a11"),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_object_says_why() {
+    fn invalid_json_headers_give_a_specific_error() {
         let deep = format!("{{\"a\":{}", "[".repeat(1_000_000));
         let many = |count: usize| format!("{{{}}}", vec!["\"a\":\"b\""; count].join(","));
         for (json, why) in [
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_is_written_without_blanks() {
+    fn json_headers_are_written_without_whitespace() {
         let headers = owned(&[("rbs2-msg-id", "1"), ("custom", "\"\u{1}é")]).into_iter().collect();
         assert_eq!(String::from_utf8(write(&headers)).unwrap(), r#"{"rbs2-msg-id":"1","custom":"\"\u0001é"}"#);
     }

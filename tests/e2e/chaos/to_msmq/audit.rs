@@ -1,7 +1,7 @@
 //! Compares the messages that the receiver accepted with those that were published.
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Audit {
+pub(super) struct DeliveryAudit {
     pub(super) lost: Vec<u32>,
     /// Messages that first arrived after a later one.
     pub(super) overtaken: Vec<u32>,
@@ -9,7 +9,7 @@ pub(super) struct Audit {
     pub(super) duplicates: Vec<u32>,
 }
 
-impl Audit {
+impl DeliveryAudit {
     /// Audits the accepted messages against the numbers 1 to `published`.
     pub(super) fn of(accepted: &[u32], published: u32) -> Self {
         let (mut audit, mut seen, mut highest) = (Self::default(), vec![false; published as usize], 0);
@@ -39,8 +39,8 @@ mod tests {
         DeliveryMode, FormatName, Guid, MessageId, QueueField, TransactionHeader, TxSequenceId, UserMessage,
     };
 
-    use super::Audit;
-    use test_support::receiver::state::State;
+    use super::DeliveryAudit;
+    use test_support::receiver::state::ReceiverState;
 
     fn message(ordinal: u32, queue: &str, number: u32) -> UserMessage {
         let queue = QueueField::direct(&FormatName::parse_direct(&format!(r"OS:win01\private$\{queue}")).unwrap());
@@ -51,13 +51,13 @@ mod tests {
 
     #[test]
     fn loss_overtaking_and_duplicates_are_found() {
-        let expected = Audit { lost: vec![4], overtaken: vec![2], duplicates: vec![1, 3] };
-        assert_eq!(Audit::of(&[1, 3, 1, 2, 3, 5], 5), expected);
+        let expected = DeliveryAudit { lost: vec![4], overtaken: vec![2], duplicates: vec![1, 3] };
+        assert_eq!(DeliveryAudit::of(&[1, 3, 1, 2, 3, 5], 5), expected);
     }
 
     #[test]
     fn the_receiver_discards_a_known_id_in_any_queue() {
-        let mut state = State::default();
+        let mut state = ReceiverState::default();
         for message in [message(7, "a", 1), message(7, "b", 2), message(8, "b", 3)] {
             state.receive(&message, Guid::NULL);
         }
@@ -65,8 +65,8 @@ mod tests {
     }
 
     #[test]
-    fn the_receiver_judges_transactional_messages_by_their_position_only() {
-        let mut state = State::default();
+    fn the_receiver_checks_transactional_messages_by_sequence_position_only() {
+        let mut state = ReceiverState::default();
         for (ordinal, previous_sequence_number, sequence_number, is_accepted) in [
             (1, 1, 2, false),
             (1, 0, 1, true),

@@ -10,14 +10,14 @@ use test_support::sender::runtime;
 
 use crate::broker::{Publisher, unique};
 
-pub(super) struct Queue {
+pub(super) struct SourceQueue {
     pub(super) name: String,
     /// Messages are numbered from 1.
     pub(super) published: u32,
     uri: String,
 }
 
-impl Queue {
+impl SourceQueue {
     pub(super) fn new(uri: String) -> Self {
         let queue = Self { name: unique("to-msmq"), published: 0, uri };
         queue.declare();

@@ -8,47 +8,49 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use test_support::process::{TIMEOUT, eventually, until};
-use test_support::receiver::OrderAcks;
-use test_support::receiver::state::State;
+use test_support::receiver::OrderAckMode;
+use test_support::receiver::state::ReceiverState;
 
-use super::audit::{Audit, ranges};
-use super::world::{Fault, World};
-use crate::chaos::host::Host;
+use super::audit::{DeliveryAudit, ranges};
+use super::topology::{ChaosTopology, InjectedFault};
+use crate::chaos::host::BridgeHost;
 use crate::chaos::report;
 
 /// The duplicates that a crash or cut at a random moment may cause. An orderly stop or reload may cause none.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Duplicates {
+pub(super) enum AllowedDuplicates {
     None,
     /// One for each unacknowledged delivery, because the test cannot see which acknowledgments were still in transit to
     /// the broker.
     OpenDeliveries,
 }
 
-pub(super) struct Run<'a> {
+pub(super) struct ChaosRun<'a> {
     title: String,
-    world: World<'a>,
+    world: ChaosTopology<'a>,
     random: StdRng,
     /// The injected faults, each with the highest message number that had arrived before it.
-    faults: Vec<(Fault, u32)>,
+    faults: Vec<(InjectedFault, u32)>,
     /// The sum over all crashes and cuts of the messages that had arrived and had no order acknowledgment.
     in_doubt: u32,
     allowed_duplicates: u32,
     began: Instant,
 }
 
-impl<'a> Run<'a> {
-    pub(super) fn new(title: &str, world: World<'a>, seed: u64) -> Self {
+impl<'a> ChaosRun<'a> {
+    pub(super) fn new(title: &str, world: ChaosTopology<'a>, seed: u64) -> Self {
         let (title, random) = (format!("to MSMQ, {title}, seed {seed}"), StdRng::seed_from_u64(seed));
         Self { title, world, random, faults: Vec::new(), in_doubt: 0, allowed_duplicates: 0, began: Instant::now() }
     }
 
     /// Injects each fault within its own share of the messages. The last share has no fault.
-    pub(super) fn disturb(&mut self, messages: u32, faults: &[Fault], duplicates: Duplicates) {
+    pub(super) fn disturb(&mut self, messages: u32, faults: &[InjectedFault], duplicates: AllowedDuplicates) {
         let mut faults = faults.to_vec();
         faults.shuffle(&mut self.random);
         let share = (messages / (faults.len() as u32 + 1)).max(1);
-        for (fault, order_acks) in faults.into_iter().zip([OrderAcks::Timer, OrderAcks::AtOnce].into_iter().cycle()) {
+        for (fault, order_acks) in
+            faults.into_iter().zip([OrderAckMode::Timer, OrderAckMode::AtOnce].into_iter().cycle())
+        {
             // Pause the receiver; otherwise a bridge that keeps up with the publisher would be idle at the fault.
             let before = self.world.queue.published;
             self.set_receiver(order_acks, Some(before));
@@ -57,7 +59,7 @@ impl<'a> Run<'a> {
             let moment = before + share * self.random.random_range(5..50) / 100;
             self.wait_until(|state| state.highest > moment);
             self.strike(fault);
-            if duplicates == Duplicates::OpenDeliveries {
+            if duplicates == AllowedDuplicates::OpenDeliveries {
                 self.allowed_duplicates += fault.interruptions() * self.world.route.max_open_deliveries();
             }
         }
@@ -66,7 +68,7 @@ impl<'a> Run<'a> {
 
     /// Injects a fault while no acknowledgment is in transit and most open deliveries are unsent. Only the sent ones
     /// may be duplicated.
-    pub(super) fn strike_with_known_messages_in_doubt(&mut self, fault: Fault) {
+    pub(super) fn strike_with_known_messages_in_doubt(&mut self, fault: InjectedFault) {
         const ARRIVED: u32 = 20;
         /// Messages that the bridge counts as sent: the session window of 64 plus the send buffer.
         const IN_TRANSIT: u32 = 64 + 20;
@@ -75,7 +77,7 @@ impl<'a> Run<'a> {
         self.wait_until(|state| state.order_acknowledged == settled);
         // Use a different count each time, so that a stale count from the broker cannot match.
         let open = 400 + self.faults.len() as u32;
-        self.set_receiver(OrderAcks::Withheld, Some(settled + ARRIVED));
+        self.set_receiver(OrderAckMode::Withheld, Some(settled + ARRIVED));
         self.world.queue.publish(open);
         self.wait_until(|state| state.highest >= settled + ARRIVED);
         until("RabbitMQ holds exactly the messages without an order acknowledgment", || {
@@ -83,16 +85,16 @@ impl<'a> Run<'a> {
         });
         self.strike(fault);
         self.allowed_duplicates += ARRIVED + IN_TRANSIT;
-        self.set_receiver(OrderAcks::AtOnce, None);
+        self.set_receiver(OrderAckMode::AtOnce, None);
     }
 
-    fn set_receiver(&self, order_acks: OrderAcks, pause_at: Option<u32>) {
+    fn set_receiver(&self, order_acks: OrderAckMode, pause_at: Option<u32>) {
         let mut state = self.world.receiver.state();
         (state.order_acks, state.pause_at) = (order_acks, pause_at);
     }
 
-    fn strike(&mut self, fault: Fault) {
-        let State { highest, order_acknowledged, .. } = *self.world.receiver.state();
+    fn strike(&mut self, fault: InjectedFault) {
+        let ReceiverState { highest, order_acknowledged, .. } = *self.world.receiver.state();
         if self.world.route.is_transactional() && fault.interruptions() > 0 {
             self.in_doubt += highest - order_acknowledged;
         }
@@ -104,7 +106,7 @@ impl<'a> Run<'a> {
     }
 
     /// Polls often, so that a fault can follow at once.
-    fn wait_until(&self, is_so: impl Fn(&State) -> bool) {
+    fn wait_until(&self, is_so: impl Fn(&ReceiverState) -> bool) {
         let deadline = Instant::now() + TIMEOUT;
         while !is_so(&self.world.receiver.state()) {
             assert!(Instant::now() < deadline, "delivery is stuck: {}", self.describe(&self.audit()));
@@ -119,7 +121,7 @@ impl<'a> Run<'a> {
         if let [host] = &self.world.hosts[..] {
             host.wait_until_queues_are_empty();
         }
-        self.world.hosts.iter_mut().for_each(Host::stop);
+        self.world.hosts.iter_mut().for_each(BridgeHost::stop);
         let left = eventually("the queue has no consumer", || {
             let queue = self.world.queue.declare();
             (queue.consumer_count() == 0).then(|| queue.message_count())
@@ -131,22 +133,22 @@ impl<'a> Run<'a> {
         assert_eq!(left, 0, "{}: delivered messages are still in RabbitMQ after an orderly stop", self.title);
     }
 
-    fn audit(&self) -> Audit {
-        Audit::of(&self.world.receiver.state().accepted, self.world.queue.published)
+    fn audit(&self) -> DeliveryAudit {
+        DeliveryAudit::of(&self.world.receiver.state().accepted, self.world.queue.published)
     }
 
-    fn describe(&self, audit: &Audit) -> String {
+    fn describe(&self, audit: &DeliveryAudit) -> String {
         let [lost, overtaken, duplicates] = [&audit.lost, &audit.overtaken, &audit.duplicates].map(|list| ranges(list));
         let Self { title, faults, .. } = self;
         format!("{title}\nmissing: {lost}\novertaken: {overtaken}\nduplicates: {duplicates}\nfaults: {faults:?}")
     }
 
-    fn report(&self, audit: &Audit, left: u32) {
+    fn report(&self, audit: &DeliveryAudit, left: u32) {
         let mut faults = BTreeMap::new();
         for (fault, _) in &self.faults {
             *faults.entry(format!("{fault:?}")).or_default() += 1;
         }
-        let State { discarded, final_acks_sent, .. } = *self.world.receiver.state();
+        let ReceiverState { discarded, final_acks_sent, .. } = *self.world.receiver.state();
         let figures = [
             ("messages", self.world.queue.published),
             ("lost", audit.lost.len() as u32),

@@ -251,7 +251,7 @@ mqbridge_state_volume_free_bytes 545
 mqbridge_state_volume_reserve_bytes 546"#;
 
 #[test]
-fn every_number_is_under_its_name() {
+fn every_value_is_exported_under_its_metric_name() {
     let text = write(&figures(), &[("in".to_owned(), 299)], &[("outgoing:*".to_owned(), 423)]);
     let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let (build, rest) = samples.split_first().unwrap();

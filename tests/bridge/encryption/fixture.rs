@@ -1,0 +1,148 @@
+//! Test fixture: a bridge between an in-memory broker and one fake MSMQ machine whose key is in the directory.
+
+use std::fmt::Write;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use connector_api::memory::MemoryBroker;
+use connector_api::{Address, IncomingMessage, Message};
+use mqbridge::bridge::{Bridge, BridgeParts, Credentials};
+use mqbridge::mqqb::wire::{Guid, UserMessage};
+use mqbridge::security::Certificate;
+use test_support::bridge::{self, RunningBridge};
+use test_support::flaky_directory::FlakyDirectory;
+use test_support::machine::FakeQueueManager;
+use test_support::vectors::{key, keyring};
+
+use super::until;
+
+pub(crate) const QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
+
+pub(crate) struct Setup {
+    home: tempfile::TempDir,
+    pub(crate) system: MemoryBroker,
+    pub(crate) machine: FakeQueueManager,
+    pub(crate) directory: FlakyDirectory,
+    pub(crate) credentials: Credentials,
+    pub(crate) bridge: Bridge,
+    pub(crate) address: SocketAddr,
+}
+
+/// Directory entry that gives the machine a key for every provider.
+pub(crate) const ALL_KEYS: &str = "key_files = [\"win-a.pem\"]";
+
+impl Setup {
+    /// Starts a bridge with one route and the given machine keys. The machine starts offline.
+    pub(crate) async fn start(route: &str, keys: &str) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        test_support::thread_log::install();
+        let process = "retry_interval = \"100ms\"\n[directory]\nkind = \"file\"\npath = \"directory.toml\"";
+        bridge::configure(home.path(), "bridge01", 0, process, &[("route", route.to_owned())]);
+        std::fs::write(home.path().join("win-a.pem"), key("qm-other-1024").public().to_pem().unwrap()).unwrap();
+        std::fs::write(home.path().join("short.pem"), key("qm-local-512").public().to_pem().unwrap()).unwrap();
+        let machine = FakeQueueManager::new("win-a");
+        write_directory(home.path(), &machine, keys);
+        let directory = FlakyDirectory::open(&home.path().join("directory.toml"));
+        let system = MemoryBroker::new();
+        system.declare("out");
+        let own = key("qm-local-2048");
+        let certificate = Certificate::internal(&own, "bridge01", "bridge01", 0, 365, &mut rand::rng()).unwrap();
+        let credentials = Credentials { key: own, certificate };
+        let RunningBridge { bridge, address } = start(home.path(), &system, &directory, &credentials).await;
+        Self { home, system, machine, directory, credentials, bridge, address }
+    }
+
+    /// Replaces the machine's keys in the directory and reloads it.
+    pub(crate) fn give_keys(&self, keys: &str) {
+        write_directory(self.home.path(), &self.machine, keys);
+        self.directory.reload();
+    }
+
+    pub(crate) fn own() -> Guid {
+        Guid::from_random([1; 16])
+    }
+
+    pub(crate) fn put(&self, body: &'static str) {
+        self.put_with(body, |_| {});
+    }
+
+    pub(crate) fn put_with(&self, body: &'static str, change: impl FnOnce(&mut IncomingMessage)) {
+        let address = Address { exchange: String::new(), routing_key: "out".to_owned() };
+        let mut incoming = IncomingMessage::new(address, Bytes::from_static(body.as_bytes()));
+        change(&mut incoming);
+        self.system.put("out", incoming);
+    }
+
+    /// Returns the current contents of the store file.
+    pub(crate) fn disk(&self) -> Vec<u8> {
+        std::fs::read(self.home.path().join("store.redb")).unwrap()
+    }
+
+    /// Waits until the outgoing queues hold `count` messages.
+    pub(crate) async fn wait_for_stored(&self, count: u64) {
+        until("stored", || {
+            let report = self.bridge.view().report();
+            report.outgoing.iter().map(|queue| queue.queue_messages).sum::<u64>() >= count
+        })
+        .await;
+    }
+
+    /// Returns the route's state and failure reason.
+    pub(crate) fn state(&self) -> (String, String) {
+        let report = self.bridge.view().report();
+        let from_amqp = report.return_routes.into_iter().map(|route| (route.state, route.reason));
+        let routes = report.routes.into_iter().map(|route| (route.state, route.reason)).chain(from_amqp);
+        routes.map(|(state, reason)| (state, reason.unwrap_or_default())).next().unwrap()
+    }
+
+    pub(crate) async fn wait_for_failure(&self, because: &str) {
+        until(because, || {
+            let (state, reason) = self.state();
+            state == "failing" && reason.contains(because)
+        })
+        .await;
+    }
+
+    pub(crate) async fn wait_for_recovery(&self) {
+        until("the route works", || self.state().0 == "forwarding").await;
+    }
+
+    /// Sends messages to the bridge over an MSMQ session.
+    pub(crate) async fn send(&self, messages: &[UserMessage]) {
+        bridge::send_as(Guid::from_random([9; 16]), self.address, messages.iter().cloned()).await;
+    }
+
+    pub(crate) async fn arrived(&self, count: usize) -> Vec<Message> {
+        bridge::arrived(&self.system, count).await
+    }
+}
+
+fn write_directory(home: &Path, machine: &FakeQueueManager, keys: &str) {
+    let mut known = String::new();
+    let (guid, address) = (machine.guid, machine.address);
+    writeln!(known, "[[machine]]\nguid = \"{guid}\"\nname = \"win-a\"\naddresses = [\"{address}\"]\n{keys}").unwrap();
+    writeln!(known, "[[queue]]\npath = 'win-a\\q'\nguid = \"{QUEUE}\"").unwrap();
+    std::fs::write(home.join("directory.toml"), known).unwrap();
+}
+
+async fn start(
+    home: &Path,
+    system: &MemoryBroker,
+    directory: &FlakyDirectory,
+    credentials: &Credentials,
+) -> RunningBridge {
+    let parts = BridgeParts {
+        keyring: keyring(),
+        credentials: Some(credentials.clone()),
+        directory: Some(Arc::new(directory.clone())),
+        ..bridge::parts(home, system, bridge::store(home).await)
+    };
+    bridge::start(parts).await
+}
+
+/// Returns a route from the broker queue `out` to `destination`.
+pub(crate) fn route_out(destination: &str, security: &str) -> String {
+    format!("[from]\nconnector = \"memory\"\nqueue = \"out\"\n[to]\nqueue = '{destination}'\n[security]\n{security}\n")
+}

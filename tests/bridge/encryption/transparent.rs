@@ -1,0 +1,161 @@
+//! Transparent routes to MSMQ restore the signature, certificate and encryption key from AMQP headers unchanged.
+
+use bytes::Bytes;
+use connector_api::{Headers, IncomingMessage, Value};
+use mqbridge::mqqb::wire::{DeliveryMode, FormatName, Guid, QueueField, SecurityItem, UserMessage};
+use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureVersion};
+use test_support::vectors::{ANY_HASH, any_cipher, key, message, sign};
+
+use super::eventually;
+use super::fixture::{ALL_KEYS, Setup, route_out};
+
+/// SID of the user who sent the test vector messages.
+const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
+const HERE: &str = r"DIRECT=OS:win-a\private$\q";
+
+/// Returns the AMQP headers that a transparent route from MSMQ publishes for a message.
+fn in_headers(message: &UserMessage) -> Headers {
+    let mut headers = Headers::new();
+    let properties = &message.properties;
+    let security = message.security.as_ref().unwrap();
+    let mut bytes = |name, item: &SecurityItem| {
+        if !item.data.is_empty() {
+            headers.set(name, Value::Bytes(item.data.clone()));
+        }
+    };
+    bytes("msmq-dest-symm-key", &security.encryption_key);
+    bytes("msmq-signature", &security.signature);
+    bytes("msmq-sender-cert", &security.sender_certificate);
+    for (name, value) in [
+        ("msmq-encryption-alg", properties.encryption_algorithm),
+        ("msmq-privacy-level", properties.privacy_level),
+        ("msmq-hash-alg", properties.hash_algorithm),
+        ("msmq-body-type", properties.body_type),
+        ("msmq-app-specific", properties.app_specific),
+    ] {
+        headers.set(name, Value::Int(i64::from(value)));
+    }
+    if let Some((kind, name)) = security.provider() {
+        headers.set("msmq-provider-type", Value::Int(i64::from(kind)));
+        headers.set("msmq-provider-name", Value::Text(name.to_string()));
+    }
+    headers.set("msmq-encrypted", Value::Bool(message.is_encrypted()));
+    headers.set("msmq-sender-id", Value::Text(SID_A.to_owned()));
+    headers.set("msmq-label", Value::Text(properties.label.as_ref().unwrap().to_text()));
+    headers.set("msmq-response-queue", Value::Text(message.response_queue().unwrap().to_string()));
+    if let Some(queue) = message.admin_queue() {
+        headers.set("msmq-admin-queue", Value::Text(queue.to_string()));
+    }
+    headers
+}
+
+/// Returns a message from user A to the test machine's queue.
+fn for_the_machine() -> UserMessage {
+    let mut message = message(b"signed and sealed");
+    message.user.queue_manager_address = Guid::NULL;
+    message.user.destination = QueueField::naming(&HERE.parse::<FormatName>().unwrap(), Guid::NULL).unwrap();
+    message.user.admin = QueueField::None;
+    message.properties.extension = Bytes::new();
+    message.delivery = DeliveryMode::Recoverable;
+    message
+}
+
+fn put(setup: &Setup, message: &UserMessage, headers: Headers) {
+    let (body, id) = (message.properties.body.clone(), message.id().to_string());
+    setup.put_with("", |incoming| {
+        *incoming = IncomingMessage { body, message_id: Some(id), durable: true, headers, ..incoming.clone() };
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signature_certificate_and_key_arrive_unchanged() {
+    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    setup.machine.switch_on().await;
+    let receiver = key("qm-other-1024");
+    let sealing_key =
+        BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes192, receiver.public(), &mut rand::rng()).unwrap();
+    for (ordinal, signed, sealed) in [(1, true, true), (2, true, false), (3, false, true), (4, false, false)] {
+        let mut sent = for_the_machine();
+        sent.user.message_id = ordinal;
+        if signed {
+            sign(&mut sent, SignatureVersion::V2);
+        }
+        if sealed {
+            sealing_key.seal(&mut sent).unwrap();
+        }
+        let before = setup.machine.inbox.messages().len();
+        put(&setup, &sent, in_headers(&sent));
+        let received = setup.machine.wait_for(before + 1).await.pop().unwrap();
+        let (security, expected) = (received.security.as_ref().unwrap(), sent.security.as_ref().unwrap());
+        assert_eq!(security.flags, expected.flags, "{signed} {sealed}");
+        for (found, expected) in [
+            (&security.sender_id, &expected.sender_id),
+            (&security.encryption_key, &expected.encryption_key),
+            (&security.signature, &expected.signature),
+            (&security.sender_certificate, &expected.sender_certificate),
+            (&security.provider_info, &expected.provider_info),
+        ] {
+            assert_eq!(found.data, expected.data, "{signed} {sealed}");
+        }
+        assert_eq!(received.properties.body, sent.properties.body);
+        let mut body = ClearBody::open(&received, &Keyring::new(&receiver), &any_cipher(), &mut rand::rng()).unwrap();
+        assert_eq!(body.plaintext().as_ref(), b"signed and sealed");
+        // The original signature still verifies, so the bridge changed no signed field.
+        let authenticity = Authenticity::of(&received, &mut body, &ANY_HASH).unwrap();
+        assert_eq!(authenticity.proof().is_some(), signed);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_without_security_headers_is_sent_as_a_plain_message() {
+    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    setup.machine.switch_on().await;
+    setup.put("plain");
+    let received = setup.machine.wait_for(1).await.pop().unwrap();
+    assert_eq!((received.security, received.properties.body.as_ref()), (None, &b"plain"[..]));
+}
+
+/// Older bridge versions, and programs that sign messages themselves, publish this form.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_administration_queue_comes_back_without_the_signed_headers() {
+    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    setup.machine.switch_on().await;
+    let mut sent = for_the_machine();
+    sent.user.admin = message(b"").user.admin;
+    sign(&mut sent, SignatureVersion::V1);
+    put(&setup, &sent, in_headers(&sent));
+    let received = setup.machine.wait_for(1).await.pop().unwrap();
+    let mut body = ClearBody::of(&received).unwrap();
+    assert!(Authenticity::of(&received, &mut body, &ANY_HASH).unwrap().proof().is_some());
+}
+
+/// Incomplete security headers are refused: the receiver could not decrypt the body, or would treat ciphertext as
+/// plaintext.
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_security_headers_are_refused() {
+    let setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
+    let mut sent = for_the_machine();
+    sign(&mut sent, SignatureVersion::V2);
+    let receiver = key("qm-other-1024");
+    let key = BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes192, receiver.public(), &mut rand::rng()).unwrap();
+    key.seal(&mut sent).unwrap();
+    let whole = in_headers(&sent);
+    let changes: [(&'static str, Value); 9] = [
+        ("msmq-signed-headers", Value::Bytes(Bytes::from_static(b"no packet"))),
+        ("msmq-signed-headers", Value::Int(1)),
+        ("msmq-dest-symm-key", Value::Null),
+        ("msmq-dest-symm-key", Value::Text("text".to_owned())),
+        ("msmq-encryption-alg", Value::Null),
+        ("msmq-privacy-level", Value::Int(-1)),
+        ("msmq-hash-alg", Value::Null),
+        ("msmq-sender-id", Value::Text("somebody".to_owned())),
+        ("msmq-sender-cert", Value::Bytes(vec![0; 70_000].into())),
+    ];
+    for (name, value) in changes {
+        let mut headers = whole.clone();
+        headers.set(name, value);
+        put(&setup, &sent, headers);
+        eventually(name, || setup.system.refused("out").pop()).await;
+    }
+    assert_eq!(setup.bridge.view().report().outgoing.iter().map(|queue| queue.queue_messages).sum::<u64>(), 0);
+}

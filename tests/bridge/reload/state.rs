@@ -1,0 +1,300 @@
+//! What becomes of queues, counts and connectors.
+
+use std::sync::Arc;
+
+use mqbridge::mqqb::session::SendToken;
+use test_support::sender;
+use test_support::wait::{PATIENCE, eventually, until};
+use tokio::sync::Barrier;
+
+use super::fixture::{Setup, send};
+
+/// A queue keeps what is in it, whoever sends it on.
+#[tokio::test]
+async fn what_is_in_the_queue_of_a_removed_route_waits_for_the_next_one() {
+    let setup = Setup::new("");
+    setup.route("orders", "orders", "", "");
+    setup.route("other", "other", "", "");
+    let mut running = setup.start().await;
+    let mut dialed = sender::connect(running.address).await.unwrap();
+    setup.system.disconnect("the test says so");
+    send(&mut dialed, "orders", 1..=10).await;
+    setup.remove("orders");
+    let changes = running.reload(&setup).await.unwrap();
+    assert_eq!(changes.routes.removed, ["orders"]);
+    let queue = || {
+        let queues = running.bridge.view().queues();
+        queues.into_iter().find(|queue| queue.name == r"private$\orders").unwrap()
+    };
+    assert_eq!((queue().kind.as_str(), queue().messages), ("no-route", 10));
+    // Refused, as for any queue that is not there.
+    send(&mut dialed, "orders", 11..=12).await;
+    assert_eq!(running.bridge.view().report().rejected_without_route, 2);
+    setup.system.reconnect();
+    setup.route("again", "orders", "", "");
+    running.reload(&setup).await.unwrap();
+    until("they arrive", || setup.arrived("orders").len() == 10).await;
+    assert_eq!(setup.arrived("orders"), (1..=10).collect::<Vec<_>>());
+    send(&mut dialed, "orders", 13..=13).await;
+    until("so does the next", || setup.arrived("orders").len() == 11).await;
+    running.bridge.stop().await.unwrap();
+}
+
+/// A route whose queue is another one is removed and added; what waits in the old one stays there.
+#[tokio::test]
+async fn a_route_that_moves_to_another_queue_is_removed_and_added() {
+    let setup = Setup::new("");
+    setup.route("orders", "orders", "", "");
+    let mut running = setup.start().await;
+    setup.route("orders", "invoices", "", "");
+    let changes = running.reload(&setup).await.unwrap();
+    assert_eq!((changes.routes.removed, changes.routes.added), (vec!["orders".to_owned()], vec!["orders".to_owned()]));
+    let mut dialed = sender::connect(running.address).await.unwrap();
+    send(&mut dialed, "invoices", 1..=1).await;
+    until("it arrives", || setup.arrived("invoices").len() == 1).await;
+    running.bridge.stop().await.unwrap();
+}
+
+/// None waits for another that takes its time: they have the time of one in all.
+#[tokio::test]
+async fn connectors_close_at_once_when_they_go_and_when_the_bridge_stops() {
+    let (second, third) = ("[connectors.second]", "[connectors.third]");
+    let another = "type = \"amqp091\"\nuris = [\"amqp://127.0.0.1\"]\n";
+    let setup = Setup::new("");
+    let three = format!("{second}\n{another}{third}\n{another}");
+    let process = "shutdown_timeout = \"20s\"";
+    setup.process(process, &three);
+    let mut running = setup.start().await;
+    *setup.gate.closing.lock().unwrap() = Some(Arc::new(Barrier::new(2)));
+    setup.process(process, "");
+    let changes = running.reload(&setup).await.unwrap();
+    assert_eq!(changes.connectors.removed, ["second", "third"]);
+    until("they are closed", || setup.gate.closed() == 2).await;
+    setup.process(process, &format!("{second}\n{another}"));
+    running.reload(&setup).await.unwrap();
+    running.bridge.stop().await.unwrap();
+    assert_eq!(setup.gate.closed(), 4);
+}
+
+/// What was before a changed route is over: it neither reads as stopped nor waits for what failed before.
+#[tokio::test]
+async fn a_changed_route_begins_anew() {
+    let setup = Setup::new("");
+    setup.route("orders", "orders", "", "");
+    setup.route("steady", "steady", "", "");
+    let mut running = setup.start().await;
+    let reads = |running: &super::fixture::RunningBridge, word: &str| {
+        (running.route("orders").unwrap().state == word).then_some(())
+    };
+    eventually("it works", || reads(&running, "forwarding")).await;
+    setup.gate.is_open.send_replace(false);
+    setup.route("orders", "orders", "", "max_in_flight = 3");
+    running.reload(&setup).await.unwrap();
+    eventually("it waits", || reads(&running, "waiting")).await;
+    assert_eq!((setup.gate.begun("orders"), setup.gate.begun("steady")), (2, 1), "what went before counts no more");
+    setup.gate.is_open.send_replace(true);
+    eventually("it works again", || reads(&running, "forwarding")).await;
+    running.bridge.stop().await.unwrap();
+}
+
+/// Two may change their numbers with each other; two with one number change nothing.
+#[tokio::test]
+async fn numbers_change_hands_and_are_never_shared() {
+    let setup = Setup::new("");
+    setup.route("one", "one", "private_id = 1001", "");
+    setup.route("two", "two", "private_id = 1002", "");
+    let mut running = setup.start().await;
+    let names =
+        |running: &super::fixture::RunningBridge, route: &str| running.route(route).unwrap().format_names[0].clone();
+    assert!(names(&running, "one").ends_with("\\000003E9"), "{}", names(&running, "one"));
+    setup.route("one", "one", "private_id = 1002", "");
+    setup.route("two", "two", "private_id = 1001", "");
+    running.reload(&setup).await.unwrap();
+    assert!(names(&running, "two").ends_with("\\000003E9"), "{}", names(&running, "two"));
+    // That of a queue whose number nobody has fixed.
+    setup.route("three", "three", "", "");
+    running.reload(&setup).await.unwrap();
+    let free = names(&running, "three");
+    let free = u32::from_str_radix(free.rsplit_once('\\').unwrap().1, 16).unwrap();
+    setup.route("two", "two", &format!("private_id = {free}"), "");
+    setup.route("four", "four", "", "");
+    let problems = running.reload(&setup).await.unwrap_err();
+    assert_eq!(problems.len(), 1);
+    assert_eq!(problems[0].key.as_deref(), Some("from.private_id"));
+    assert!(problems[0].text.contains("belongs to route"), "{}", problems[0].text);
+    assert!(running.route("four").is_none() && names(&running, "two").ends_with("\\000003E9"));
+    running.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_changed_connector_takes_its_routes_with_it_and_no_others() {
+    const SECOND: &str = "[connectors.second]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.2\"]\n";
+    let setup = Setup::new("");
+    setup.process("", SECOND);
+    setup.route("one", "one", "", "");
+    setup.route("two", "two", "", "connector = \"second\"");
+    let mut running = setup.start().await;
+    let mut dialed = sender::connect(running.address).await.unwrap();
+    send(&mut dialed, "two", 1..=5).await;
+    until("they arrive", || setup.arrived("two").len() == 5).await;
+    setup.process("", &format!("{SECOND}heartbeat = \"7s\"\n"));
+    let changes = running.reload(&setup).await.unwrap();
+    assert_eq!(
+        (&*changes.connectors.changed, &*changes.connectors.unchanged),
+        (&["second".to_owned()][..], &["memory".to_owned()][..])
+    );
+    assert_eq!(
+        (&*changes.routes.changed, &*changes.routes.unchanged),
+        (&["two".to_owned()][..], &["one".to_owned()][..])
+    );
+    send(&mut dialed, "two", 6..=10).await;
+    until("they arrive", || setup.arrived("two").len() == 10).await;
+    until("it is ready", || running.bridge.view().readiness() == mqbridge::bridge::Readiness::Ready).await;
+    assert_eq!(running.route("two").unwrap().received_messages, 10, "what was counted goes on");
+    // A connector that is gone can't hold up readiness.
+    setup.process("", "");
+    setup.remove("two");
+    let changes = running.reload(&setup).await.unwrap();
+    assert_eq!(changes.connectors.removed, ["second"]);
+    let connectors: Vec<_> = running.bridge.view().report().connectors.into_iter().map(|one| one.name).collect();
+    assert_eq!(connectors, ["memory"]);
+    running.bridge.stop().await.unwrap();
+}
+
+/// `/metrics` shows what there is now, from zero where it is new; connections that come with a reload are followed.
+#[tokio::test]
+async fn the_figures_are_those_of_the_routes_and_connectors_that_there_are() {
+    const SECOND: &str = "[connectors.second]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.2\"]\n";
+    let setup = Setup::new("");
+    setup.route("one", "one", "", "");
+    let mut running = setup.start().await;
+    setup.process("", SECOND);
+    setup.route("two", "two", "", "connector = \"second\"");
+    running.reload(&setup).await.unwrap();
+    let view = running.bridge.view();
+    let figures = view.figures();
+    let names: Vec<_> = figures.routes.iter().map(|route| route.name.as_str()).collect();
+    assert_eq!(names, ["one", "two"]);
+    let refused = figures.refusals.iter().filter(|(refusal, count)| refusal.route == "two" && **count == 0);
+    assert_eq!(refused.count(), mqbridge::bridge::RefusalCode::ALL.len());
+    let second = || view.figures().connectors.into_iter().find(|connector| connector.name == "second").unwrap();
+    until("it is connected", || second().is_up).await;
+    // Whoever follows the connection has its turn in between.
+    let a_moment = || tokio::time::sleep(std::time::Duration::from_millis(100));
+    a_moment().await;
+    setup.system.disconnect("the test says so");
+    a_moment().await;
+    setup.system.reconnect();
+    until("it is seen to come again", || second().reconnects == 1).await;
+    setup.process("", "");
+    setup.remove("two");
+    running.reload(&setup).await.unwrap();
+    let figures = view.figures();
+    assert_eq!(figures.routes.len(), 1);
+    assert!(figures.refusals.keys().all(|refusal| refusal.route != "two"));
+    assert!(figures.connectors.iter().all(|connector| connector.name == "memory"));
+    running.bridge.stop().await.unwrap();
+}
+
+/// What asks the directory waits for a bridge that has one.
+#[tokio::test]
+async fn a_route_that_needs_a_directory_is_not_taken_by_a_bridge_without_one() {
+    let setup = Setup::new("");
+    setup.route("orders", "orders", "", "");
+    let mut running = setup.start().await;
+    setup.process("", "[directory]\nkind = \"file\"\n");
+    std::fs::write(setup.path().join("directory.toml"), "").unwrap();
+    assert!(running.reload(&setup).await.unwrap().routes.is_empty());
+    setup.route("guarded", "guarded", "senders = [\"clerks\"]", "");
+    let problems = running.reload(&setup).await.unwrap_err();
+    assert_eq!(problems[0].key.as_deref(), Some("from.senders"));
+    assert!(problems[0].file.ends_with("routes/guarded.toml"), "{}", problems[0]);
+    assert!(problems[0].text.contains("only at startup"), "{}", problems[0]);
+    running.bridge.stop().await.unwrap();
+}
+
+/// An operator's move and a change of the route at the same time: each message is in one place.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_moves_messages_while_the_route_changes() {
+    let setup = Setup::new("");
+    setup.route("orders", "orders", "", "max_in_flight = 8");
+    setup.system.confirm_after(std::time::Duration::from_millis(2));
+    let mut running = setup.start().await;
+    let mut dialed = sender::connect(running.address).await.unwrap();
+    setup.system.disconnect("the test says so");
+    send(&mut dialed, "orders", 1..=1000).await;
+    let order = mqbridge::bridge::MoveRequest {
+        from: r"private$\orders".to_owned(),
+        to: r"private$\orders;later".to_owned(),
+        ..Default::default()
+    };
+    let mut moving = running.bridge.view().internal().begin_move(order).unwrap();
+    setup.system.reconnect();
+    let moved = tokio::spawn(async move {
+        while moving.step().await.unwrap() {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+        moving.tally().messages
+    });
+    for window in 1..=20 {
+        setup.route("orders", "orders", "", &format!("max_in_flight = {window}"));
+        running.reload(&setup).await.unwrap();
+        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    }
+    let moved = moved.await.unwrap();
+    assert!(moved > 0);
+    until("the rest arrives", || {
+        setup.arrived("orders").len() as u64 + moved == 1000 && running.route("orders").unwrap().queue_messages == 0
+    })
+    .await;
+    let arrived = setup.arrived("orders");
+    assert!(arrived.is_sorted_by(|one, next| one < next), "{arrived:?}");
+    assert_eq!(running.route("orders").unwrap().set_aside_messages, moved);
+    running.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_changed_option_restarts_its_route() {
+    let setup = Setup::new("");
+    let back = |key: &str| {
+        let route = "[from]\nconnector = 'memory'\nqueue = 'back'\n[to]\nqueue = '{reply_to}'";
+        std::fs::write(setup.path().join("routes/back.toml"), format!("{route}\n{key}")).unwrap();
+    };
+    setup.route("orders", "orders", "", "transactional_order = false");
+    back("message_id = 'new'");
+    let mut running = setup.start().await;
+    assert_eq!(running.reload(&setup).await.unwrap().routes.unchanged, ["back", "orders"]);
+    setup.route("orders", "orders", "", "");
+    back("");
+    assert_eq!(running.reload(&setup).await.unwrap().routes.changed, ["back", "orders"]);
+}
+
+/// A session caches the route of its last destination.
+#[tokio::test]
+async fn an_open_session_follows_changed_routes_and_names() {
+    let site = Site::new("accept_as = [\"old.example\"]");
+    site.route("orders", "orders", "", "");
+    let mut running = site.start().await;
+    let mut dialed = sender::connect(running.address).await.unwrap();
+    let mut send = async |ordinal| {
+        let message = sender::message_to(r"OS:old.example\private$\orders", ordinal);
+        dialed.send(SendToken(0), sender::encoded(&message), true).unwrap();
+        tokio::time::timeout(PATIENCE, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
+    };
+    send(1).await;
+    site.route("orders", "orders", "transactional = true", "");
+    running.reload(&site).await.unwrap();
+    send(2).await;
+    site.route("orders", "orders", "", "");
+    running.reload(&site).await.unwrap();
+    send(3).await;
+    site.process("", "");
+    running.reload(&site).await.unwrap();
+    send(4).await;
+    site.process("accept_as = [\"old.example\"]", "");
+    running.reload(&site).await.unwrap();
+    send(5).await;
+    until("the last message arrives", || site.arrived("orders").contains(&5)).await;
+    assert_eq!(site.arrived("orders"), [1, 3, 5]);
+    running.bridge.stop().await.unwrap();
+}

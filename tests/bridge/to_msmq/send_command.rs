@@ -1,0 +1,94 @@
+//! `mqbridge send --delivery transactional` to a bridge.
+
+use mqbridge::admin::commands::run_send;
+use mqbridge::cli::{self, Command, Exit};
+use mqbridge::commands::CommandContext;
+use test_support::setup::{RunningBridge, Setup, inward};
+
+use super::until;
+
+/// Runs `mqbridge send` with these arguments. Returns its exit status and output.
+async fn send(bridge: &RunningBridge, queue: &str, arguments: &str) -> (Exit, String) {
+    let destination = format!(r"DIRECT=OS:bridge01\private$\{queue}");
+    let port = bridge.address.port().to_string();
+    let fixed = ["mqbridge", "send", "--to", &destination, "--host", "127.0.0.1", "--port", &port, "--body", "b"];
+    let all = fixed.into_iter().chain(arguments.split_whitespace()).map(Into::into);
+    let Ok(Command::Send(args)) = cli::parse(all).map(|cli| cli.command) else { panic!("{arguments}") };
+    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut world =
+        CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now: jiff::Timestamp::now() };
+    let exit = run_send(*args, &mut world).await;
+    (exit, String::from_utf8([out, err].concat()).unwrap())
+}
+
+#[tokio::test]
+async fn send_reports_the_outcome_of_its_messages() {
+    let routes = [("in", inward("orders", "x", "transactional = true")), ("plain", inward("plain", "x", ""))];
+    let setup = Setup::new("", &routes);
+    let bridge = setup.start().await;
+    let (exit, text) = send(&bridge, "orders", "--delivery transactional --count 100").await;
+    assert_eq!(exit, Exit::Done, "{text}");
+    assert!(text.contains("sent 100 messages from") && text.contains("acknowledged in order by"), "{text}");
+    until("all have arrived", || setup.system.arrived().len() == 100).await;
+
+    let (exit, text) = send(&bridge, "orders", "--delivery transactional --wait-final --count 3").await;
+    assert_eq!(exit, Exit::Done, "{text}");
+    assert!(text.contains("final acknowledgment ACK_RECEIVE: it was read"), "{text}");
+
+    for (queue, class) in [("plain", "NACK_NOT_TRANSACTIONAL_Q"), ("nothing", "NACK_BAD_DST_Q")] {
+        let (exit, text) = send(&bridge, queue, "--delivery transactional").await;
+        assert_eq!(exit, Exit::Failed, "{text}");
+        assert!(text.contains("was not delivered") && text.contains(class), "{text}");
+    }
+
+    until("nothing waits for machines that were never there", || bridge.report().final_acks_owed == 0).await;
+
+    setup.system.block("the test says so");
+    // The timeout is long enough for the message to be accepted on a busy machine.
+    let (exit, text) = send(&bridge, "orders", "--delivery transactional --wait-final --timeout 10s").await;
+    assert_eq!(exit, Exit::Failed, "{text}");
+    assert!(text.contains("not all order and final acknowledgments arrived within 10s"), "{text}");
+
+    let (exit, text) = send(&bridge, "plain", "--wait-final --admin-queue DIRECT=OS:a\\b").await;
+    assert_eq!(exit, Exit::Usage, "{text}");
+    setup.system.unblock();
+    bridge.bridge.stop().await.unwrap();
+}
+
+/// A session acknowledgment also covers refused messages, so it does not prove delivery.
+#[tokio::test]
+async fn a_message_without_a_route_is_not_reported_as_a_success() {
+    let setup = Setup::new("", &[("plain", inward("plain", "x", ""))]);
+    let bridge = setup.start().await;
+    for queue in ["plain", "nothing"] {
+        let (exit, text) = send(&bridge, queue, "").await;
+        assert_eq!(exit, Exit::Done, "{text}");
+        let explain = format!(r"mqbridge route explain 'DIRECT=OS:bridge01\private$\{queue}'");
+        assert!(
+            text.contains("stored or refused") && text.contains("--wait-final") && text.contains(&explain),
+            "{text}"
+        );
+    }
+    let status = mqbridge::admin::status::render(&bridge.report());
+    assert!(status.contains("\n  1 message was refused because no route has its queue\n"), "{status}");
+
+    let (exit, text) = send(&bridge, "plain", "--wait-final --count 3 --delivery express").await;
+    assert_eq!(exit, Exit::Done, "{text}");
+    assert!(text.contains("final acknowledgment ACK_REACH_QUEUE: it has reached its queue"), "{text}");
+    let (exit, text) = send(&bridge, "plain", "--wait-final --json").await;
+    assert_eq!(exit, Exit::Done, "{text}");
+    assert!(text.contains(r#""final_acknowledgment": "ACK_REACH_QUEUE""#), "{text}");
+
+    // This class of negative acknowledgment is withheld by default.
+    let (exit, text) = send(&bridge, "nothing", "--wait-final --timeout 2s").await;
+    assert_eq!(exit, Exit::Failed, "{text}");
+    assert!(text.contains("does not confirm the arrival in the queue") && text.contains("message_refused"), "{text}");
+    bridge.bridge.stop().await.unwrap();
+
+    let setup = Setup::new("insecure_nacks = true", &[("plain", inward("plain", "x", ""))]);
+    let bridge = setup.start().await;
+    let (exit, text) = send(&bridge, "nothing", "--wait-final").await;
+    assert_eq!(exit, Exit::Failed, "{text}");
+    assert!(text.contains("was not delivered: NACK_BAD_DST_Q, there is no such queue"), "{text}");
+    bridge.bridge.stop().await.unwrap();
+}

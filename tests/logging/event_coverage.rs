@@ -1,0 +1,429 @@
+//! Accounts for every log event. Most are triggered here and compared with their rows in `docs/events.md`; the others
+//! are listed with the test that covers them or the reason why none does.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::net::UnixStream;
+
+use connector_api::memory::PublishResponse;
+use mqbridge::mqqb::wire::{
+    DeliveryMode, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TxSequenceId, UserMessage,
+    WideText,
+};
+use serde_json::Value;
+use test_support::event_docs::{LogEventSchema, events_of_document};
+use test_support::machine::FakeQueueManager;
+use test_support::orders_route::{FAILED, ORDERS, message, orders, send, to, transactional, treat};
+use test_support::setup::{RunningBridge, Setup, incoming, route};
+
+use super::process::Setup as ProcessSite;
+use super::rare_events::{self, LoopbackProxy, send_as};
+use super::{capture, message_tracing};
+
+/// Events that other tests trigger and check, with the test file.
+const TESTED_ELSEWHERE: &[(&str, &str)] = &[
+    ("message_held", "tests/e2e/full_disk.rs"),
+    ("tap_attached", "tests/e2e/tools/tapping.rs"),
+    ("accept_failed", "tests/e2e/bad_input.rs"),
+    ("sessions_limited", "tests/e2e/bad_input.rs"),
+    ("bodies_slowed", "tests/security/admission/padding_oracle.rs"),
+    ("key_cache_miss", "tests/e2e/security_advice.rs"),
+    ("key_cache_summary", "tests/e2e/security_advice.rs"),
+    ("connector_up", "connectors/amqp091/tests/rabbitmq/events.rs"),
+    ("connector_down", "connectors/amqp091/tests/rabbitmq/events.rs"),
+    ("connector_closed", "connectors/amqp091/tests/rabbitmq/events.rs"),
+    ("inlet_failed", "connectors/amqp091/tests/rabbitmq/events.rs"),
+    ("link_closed", "tests/e2e/amqp10/on_proton.rs"),
+    ("delivery_unreadable", "tests/e2e/amqp10/on_proton.rs"),
+    ("messages_not_written", "tests/e2e/full_disk.rs"),
+    ("store_failed", "tests/e2e/full_disk.rs"),
+    ("store_reopened", "tests/e2e/read_only.rs"),
+    ("store_missing", "tests/e2e/commands.rs"),
+    ("store_found", "tests/e2e/commands.rs"),
+    ("directory_unreachable", "tests/directory/ldap/mismatches.rs"),
+    ("guid_differs", "tests/directory/ldap/mismatches.rs"),
+    ("queue_not_in_directory", "tests/directory/ldap/mismatches.rs"),
+    ("directory_reloaded", "tests/bridge/reload/commands.rs"),
+    ("certificate_made", "tests/operator/key_rotation/reload.rs"),
+    ("log_lines_lost", "tests/operator/logs.rs"),
+    ("headers_unparsed", "tests/e2e/frameworks.rs"),
+    ("body_unread", "tests/e2e/bodies.rs"),
+    ("body_unwritten", "tests/e2e/bodies.rs"),
+    ("signature_invalidated", "tests/e2e/signatures.rs"),
+    ("config_not_reloaded", "tests/bridge/reload/commands.rs"),
+    ("change_waits_for_restart", "tests/bridge/reload/events.rs"),
+    ("log_level_changed", "tests/bridge/reload/commands.rs"),
+    ("message_left_with_sender", "tests/bridge/reload/events.rs"),
+    ("own_names_changed", "tests/bridge/reload/events.rs"),
+    ("signature_unread", "tests/security/admission/unreadable_signatures.rs"),
+    ("jwe_key_short", "tests/bridge/encryption/reencryption.rs"),
+    ("deliveries_returned", "tests/bridge/to_msmq/outage.rs"),
+    ("copies_discarded", "tests/bridge/to_msmq/redelivery.rs"),
+    ("store_restored", "tests/bridge/to_msmq/restore.rs"),
+    ("message_in_doubt", "tests/bridge/to_msmq/restore.rs"),
+    ("time_gap", "tests/bridge/to_msmq/restore.rs"),
+    ("watermark_not_written", "tests/bridge/to_msmq/restore.rs"),
+    ("store_damaged", "tests/e2e/backup.rs"),
+    ("store_converting", "tests/e2e/backup.rs"),
+    ("credentials_reloaded", "tests/e2e/credentials.rs"),
+    ("directory_password_kept", "tests/directory/ldap/rotation.rs"),
+    ("modes_repaired", "tests/e2e/kubernetes.rs"),
+    ("modes_not_repaired", "tests/e2e/kubernetes.rs"),
+    ("machine_moved", "tests/bridge/to_msmq/address_discovery.rs"),
+    ("route_added", "tests/bridge/reload/events.rs"),
+    ("route_changed", "tests/bridge/reload/events.rs"),
+    ("route_removed", "tests/bridge/reload/events.rs"),
+];
+
+/// Events that no test waits for, with the reason. Their causes may still be tested.
+const UNTESTED_EVENTS: &[(&str, &str)] = &[
+    ("final_ack_not_sent", "needs as many destinations as there may be"),
+    ("report_not_sent", "needs as many destinations as there may be"),
+    ("companion_not_stored", "needs a quota that is reached by an acknowledgment and by nothing before"),
+    ("order_ack_not_stored", "needs a disk that fails between two commits"),
+    (
+        "connector_blocked",
+        "needs a broker that runs out of disk; connectors/amqp091/tests has the state without its log",
+    ),
+    ("connector_unblocked", "as connector_blocked"),
+    ("connector_not_closed", "needs a broker that answers a goodbye never"),
+    ("control_failed", "needs a client that breaks off within a line, and then it is a matter of time"),
+    ("ports_closed", "tests/bridge/reload/ports.rs"),
+    ("no_ipv6", "needs a machine without IPv6: src/net/ports.rs has the case without its log"),
+    ("number_taken", "tests/security/admission has the case without its log"),
+    ("packet_unreadable", "tests/bridge/queues/unreadable.rs has the case without its log"),
+    ("ping_failed", "needs a UDP socket that fails"),
+    ("file_limit", "needs a process that may not read its own limits"),
+    ("memory_unshielded", "needs a filter for system calls"),
+    ("directory_ambiguous", "tests/directory/ldap has the case without its log"),
+    ("directory_connected", "tests/directory/ldap has the case without its log"),
+    ("directory_damaged", "tests/directory/ldap has the case without its log"),
+    ("directory_lost", "tests/directory/ldap has the case without its log"),
+    ("directory_unavailable", "a directory that is away just while the process starts"),
+    ("history_not_expired", "needs a disk that fails for this commit alone"),
+    ("keys_slowed", "tests/security/admission/mod.rs has the case without its log"),
+    ("message_unreadable", "a defect, or a damaged disk: tests/store has the reader's side"),
+    (
+        "messages_sent_again",
+        "half a minute without an acknowledgment: tests/bridge/to_msmq/transactional.rs has the sending",
+    ),
+    ("ordinals_not_taken", "needs a disk that fails for this commit alone"),
+    ("outgoing_queue_dropped", "an hour without use: tests/bridge/to_msmq/idle.rs has it in virtual time"),
+    ("outgoing_queue_not_dropped", "as outgoing_queue_dropped, with a disk that fails"),
+    ("outgoing_queue_unreadable", "a defect"),
+    ("outlet_failed", "connectors/amqp091/tests has the case without its log"),
+    ("declared", "needs a real broker: tests/e2e/first_steps/declare.rs has it"),
+    ("declare_failed", "as declared"),
+    ("outlet_retry", "as outlet_failed"),
+    ("inlet_retry", "as outlet_failed"),
+    ("acknowledgments_overdue", "tests/bridge/transactional has the case without its log"),
+    ("delivery_records_damaged", "needs a damaged disk: src/store/deliveries.rs tests the checksum"),
+    ("delivery_records_not_written", "needs a disk that fails for this commit alone"),
+    ("settlements_unconfirmed", "needs a quorum queue that stalls while its channel still answers"),
+    ("expiry_check_failed", "needs a disk that fails while it is read"),
+    ("queue_unreadable", "needs a disk that fails while it is read"),
+    ("queue_names_not_written", "needs a file system that takes one file and not another"),
+    ("store_spare_not_filled", "needs a file system that takes one file and not another"),
+    ("store_stalled", "a disk that hangs for longer than a test may take: src/daemon/service.rs has what decides it"),
+    ("store_answers", "as store_stalled"),
+    ("bridge_stuck", "a defect: src/daemon/service.rs has what decides it"),
+];
+
+/// Triggers all events that this test covers.
+async fn everything() {
+    message_tracing::both_messages().await;
+    coming_in().await;
+    in_sequence().await;
+    going_out().await;
+    rare_events::all().await;
+}
+
+async fn coming_in() {
+    let [first, second] = ["[on_failure]\nunroutable = \"drop\"\n", "[on_failure]\nrefused = \"dead-letter\"\n"];
+    let journaled = "journal = true\njournal_quota = \"1 MiB\"";
+    let setup = Setup::new(
+        "[store]\ndead_letter_quota = \"1 MiB\"",
+        &[orders(journaled, first), test_support::orders_route::route("letters", "", second)],
+    );
+    let letters = connector_api::Address { exchange: "letters".to_owned(), routing_key: "x".to_owned() };
+    setup.system.treat(letters, PublishResponse::Refuse);
+    let running = setup.start().await;
+    send(&running, [message(1), message(1)]).await;
+    send(&running, [to("nothing", 2)]).await;
+    // Larger than the journal's quota.
+    let mut large = message(3);
+    large.properties.set_body(vec![b'x'; 1_200_000].into(), 8);
+    send(&running, [large]).await;
+    capture::wait_for("no copy", |line| line["event"] == "journal_full").await;
+    treat(&setup, PublishResponse::Unroutable);
+    send(&running, [message(8)]).await;
+    capture::wait_for("it is dropped", |line| line["event"] == "unroutable_dropped").await;
+    treat(&setup, PublishResponse::Refuse);
+    send(&running, [message(4), message(5)]).await;
+    running.wait_for_depth(FAILED, 2).await;
+    treat(&setup, PublishResponse::Nack);
+    running.shift(FAILED, ORDERS, &[]).await.unwrap();
+    capture::wait_for("the route fails", |line| line["event"] == "route_failing").await;
+    setup.system.disconnect("away");
+    let rows = running.export(ORDERS);
+    running.import(ORDERS, &rows).await.unwrap();
+    running.purge(ORDERS).await.unwrap();
+    // One dead letter that fits the quota, and one that does not.
+    let mut larger = to("letters", 7);
+    larger.properties.set_body(vec![b'x'; 1_200_000].into(), 8);
+    setup.system.reconnect();
+    send(&running, [to("letters", 6), larger]).await;
+    capture::wait_for("no room", |line| line["event"] == "dead_letter_failed").await;
+    running.bridge.stop().await.unwrap();
+    // Remove the route whose queue still holds the oversized message.
+    std::fs::remove_file(setup.path().join("routes/letters.toml")).unwrap();
+    setup.start().await.bridge.stop().await.unwrap();
+}
+
+async fn in_sequence() {
+    let setup = Setup::new("", &[orders("transactional = true", "")]);
+    let running = setup.start().await;
+    let older = |mut message: UserMessage| {
+        let DeliveryMode::Transactional(header) = &mut message.delivery else { panic!() };
+        header.sequence_id = TxSequenceId { timestamp: 1_600_000_000, ordinal: 1 };
+        message
+    };
+    send(&running, [transactional(1)]).await;
+    capture::wait_for("the first", |line| {
+        line["event"] == "message_stored" && line["queue"] == r"DIRECT=OS:bridge01\private$\orders"
+    })
+    .await;
+    send(&running, [transactional(1)]).await;
+    // A session may start at any sequence number, but must then continue in order.
+    send(&running, [transactional(5)]).await;
+    capture::wait_for("a later one", |line| line["event"] == "sequence_resumed").await;
+    let gap = vec![transactional(6), transactional(9)];
+    for (messages, event) in [(gap, "sequence_gap"), (vec![older(transactional(2))], "sequence_stale")] {
+        // The session acknowledges these too. Their sender keeps them until the order acknowledgment.
+        send(&running, messages).await;
+        capture::wait_for(event, |line| line["event"] == event).await;
+    }
+    running.bridge.stop().await.unwrap();
+}
+
+async fn going_out() {
+    let mut machine = FakeQueueManager::new("win02");
+    // This machine stays offline.
+    let gone = FakeQueueManager::new("win04");
+    let destination = machine.queue("replies");
+    let setup = Setup::new(
+        "",
+        &[
+            ("replies", route(&destination, "", "time_to_reach_queue = \"1s\"\ndead_letter = true")),
+            ("gone", route(&gone.queue("replies"), "", "").replace("\"out\"", "\"gone\"")),
+            ("asked", route("{reply_to}", "", "").replace("\"out\"", "\"asked\"")),
+            (
+                "exact",
+                route(&machine.queue("exact"), "", "delivery = \"transactional\"").replace("\"out\"", "\"exact\""),
+            ),
+        ],
+    );
+    for queue in ["asked", "exact", "gone"] {
+        setup.system.declare(queue);
+    }
+    setup.know(&[&machine, &gone]);
+    let running = setup.start().await;
+    // Sending is retried repeatedly, and messages with a time limit eventually expire.
+    setup.system.put("gone", incoming("patient"));
+    setup.system.put("out", incoming("too late"));
+    for (event, queue) in [
+        ("outgoing_failing", &gone.queue("replies")),
+        ("outgoing_retry_failed", &gone.queue("replies")),
+        ("message_not_sent", &destination),
+    ] {
+        capture::wait_for(event, |line| line["event"] == event && line["queue"] == *queue).await;
+    }
+    machine.switch_on().await;
+    // This message names no destination.
+    setup.system.put("asked", incoming("where to?"));
+    capture::wait_for("no destination", |line| line["event"] == "delivery_refused").await;
+    setup.system.put("exact", incoming("once"));
+    machine.wait_for(1).await;
+    setup.system.drop_connections("cut");
+    capture::wait_for("it comes again", |line| line["event"] == "delivery_repeated").await;
+    negative_acknowledgment(&running, &machine).await;
+    order_acknowledgment(&running, &mut machine, setup.guid).await;
+    twice(&running, &machine).await;
+    running.bridge.stop().await.unwrap();
+}
+
+/// Makes the machine send a negative acknowledgment for a message.
+async fn negative_acknowledgment(running: &RunningBridge, machine: &FakeQueueManager) {
+    let sent = machine.wait_for(1).await.remove(0);
+    let mut ack = to("acks", 21);
+    let acks: FormatName = r"DIRECT=OS:bridge01\private$\acks".parse().unwrap();
+    ack.user.destination = QueueField::naming(&acks, Guid::NULL).unwrap();
+    ack.properties.class = MessageClass::NACK_ACCESS_DENIED;
+    ack.properties.correlation_id = sent.id().to_wire();
+    send(running, [ack]).await;
+    capture::wait_for("it has come to nothing", |line| line["event"] == "message_not_delivered").await;
+}
+
+/// Sends a valid order acknowledgment, and then one for a message that was never sent.
+async fn order_acknowledgment(running: &RunningBridge, machine: &mut FakeQueueManager, bridge: Guid) {
+    let sent = machine.wait_for(1).await.remove(0);
+    // Without an open session, acknowledgments from an address not known to be the machine's are not trusted.
+    machine.switch_off().await;
+    let id = machine.guid.to_string();
+    let is_over = |line: &Value| line["event"] == "session_closed" && line["source_machine"] == id.as_str();
+    capture::wait_for("its end", is_over).await;
+    let header = sent.transaction().unwrap();
+    let said = |sequence_id: TxSequenceId| {
+        let number = header.sequence_number;
+        let body = OrderAckBody {
+            sequence_id,
+            sequence_number: number,
+            previous_sequence_number: number - 1,
+            reserved: [0; 20],
+        };
+        let id = MessageId { source: machine.guid, ordinal: 1 };
+        let queue = QueueField::PrivateOnDestination(UserMessage::ORDER_QUEUE_ID);
+        let mut message = UserMessage::new(id, 1, bridge, queue);
+        message.delivery = DeliveryMode::Recoverable;
+        message.properties.class = MessageClass::ORDER_ACK;
+        message.properties.label = Some(WideText::from_text(UserMessage::ORDERING_LABEL));
+        message.properties.set_body(body.encode(), 0);
+        message
+    };
+    let unknown = TxSequenceId { timestamp: 1, ordinal: 1 };
+    let detour = LoopbackProxy::to(running).await;
+    send_as(machine.guid, detour.address, [said(header.sequence_id)]).await;
+    send_as(machine.guid, running.address, [said(unknown), said(header.sequence_id)]).await;
+    for event in ["acknowledgment_from_elsewhere", "acknowledgment_ignored", "messages_acknowledged"] {
+        capture::wait_for(event, |line| line["event"] == event).await;
+    }
+}
+
+/// Connects with the same machine GUID from two addresses.
+async fn twice(running: &RunningBridge, machine: &FakeQueueManager) {
+    let detour = LoopbackProxy::to(running).await;
+    let first = machine.call(running.address).await;
+    let second = machine.call(detour.address).await;
+    capture::wait_for("a clone", |line| line["event"] == "duplicate_queue_manager").await;
+    drop((first, second));
+}
+
+/// Returns the log lines that only the real process writes, not an in-process bridge.
+fn of_the_process() -> Vec<Value> {
+    let mut lines = Vec::new();
+    let setup = ProcessSite::new("shutdown_timeout = \"1s\"\n[http]\nlisten = \"127.0.0.1:0\"\n");
+    let mut process = setup.start(&[("NOTIFY_SOCKET", "/nonexistent/notify")]);
+    process.wait_for_event("notify_failed");
+    process.wait_for_events("listening", 2);
+    process.wait_for_events("connector_retry", 2);
+    // Send a request that is not HTTP.
+    let http = process.wait_for_events("listening", 2).remove(1)["address"].as_str().unwrap().to_owned();
+    std::io::Write::write_all(&mut std::net::TcpStream::connect(http).unwrap(), b"nonsense\r\n\r\n").unwrap();
+    process.wait_for_event("health_failed");
+    drop(UnixStream::connect(setup.path().join("admin.sock")).unwrap());
+    let port = process.wait_for_event("listening")["address"].as_str().unwrap().to_owned();
+    drop(std::net::TcpStream::connect(&port).unwrap());
+    process.wait_for_event("connection_closed");
+    let nowhere = format!(r"DIRECT=TCP:{}\private$\nowhere", port.split(':').next().unwrap());
+    let send = ["send", "--port", port.rsplit(':').next().unwrap(), "--to", &nowhere];
+    std::process::Command::new(env!("CARGO_BIN_EXE_mqbridge")).args(send).output().unwrap();
+    process.wait_for_event("message_refused");
+    process.signal("HUP");
+    process.wait_for_event("config_reloaded");
+    process.wait_for_event("route_summary");
+    let (before, asked) = (process.count("route_summary"), std::time::Instant::now());
+    process.signal("TERM");
+    assert!(process.wait().success());
+    process.wait_for_events("route_summary", before + 1);
+    // Allow for a summary written just after the count, and one for every ten seconds that the shutdown takes.
+    let most = before + 2 + usize::try_from(asked.elapsed().as_secs() / 10).unwrap();
+    assert!(process.count("route_summary") <= most, "{} and no more than {most}", process.count("route_summary"));
+    // The final summary repeats this event only if there are new refusals.
+    assert_eq!(process.wait_for_events("refusals_without_route", 1).len(), 1);
+    lines.extend(process.log());
+    // Start without the key and the store.
+    for file in ["qm.pem", "store.redb"] {
+        std::fs::remove_file(setup.path().join("state").join(file)).unwrap();
+    }
+    let odd = route(r"DIRECT=OS:win01\private$\replies", "", "[security]\nsignature_form = \"wire\"");
+    std::fs::write(setup.path().join("routes/replies.toml"), odd.replace("\"memory\"", "\"rabbit\"")).unwrap();
+    let mut process = setup.start(&[]);
+    process.wait_for_event("config_warning");
+    process.wait_for_event("store_made");
+    process.wait_for_events("listening", 2);
+    process.signal("TERM");
+    assert!(process.wait().success());
+    lines.extend(process.log());
+    // Start with a regular file in place of the state directory.
+    let setup = ProcessSite::new("");
+    std::fs::write(setup.path().join("state"), "a file").unwrap();
+    let mut process = setup.start(&[]);
+    process.wait_for_event("failed");
+    assert!(!process.wait().success());
+    lines.extend(process.log());
+    lines
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_event_is_logged_as_documented() {
+    capture::install();
+    let process = tokio::task::spawn_blocking(of_the_process);
+    everything().await;
+    let mut lines = process.await.unwrap();
+    lines.extend(capture::json());
+    let document = events_of_document();
+    let mut seen = BTreeMap::<String, BTreeSet<String>>::new();
+    let mut faults = BTreeSet::new();
+    for line in &lines {
+        let name = line["event"].as_str().unwrap();
+        // Lines from libraries use their module path as the event name.
+        if name.contains("::") || !name.contains('_') && !document.contains_key(name) {
+            continue;
+        }
+        let Some(row) = document.get(name) else {
+            faults.insert(format!("{name} is not documented"));
+            continue;
+        };
+        seen.entry(name.to_owned()).or_default().insert(line["level"].as_str().unwrap().to_owned());
+        faults.extend(compare(name, line, row));
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
+    let elsewhere: BTreeSet<&str> = TESTED_ELSEWHERE.iter().map(|(name, _)| *name).collect();
+    let not_seen: BTreeSet<&str> = UNTESTED_EVENTS.iter().map(|(name, _)| *name).collect();
+    let missing: Vec<_> = document
+        .keys()
+        .filter(|name| {
+            !seen.contains_key(*name) && !elsewhere.contains(name.as_str()) && !not_seen.contains(name.as_str())
+        })
+        .collect();
+    assert!(missing.is_empty(), "these happen in no test: {missing:?}");
+    for (name, file) in TESTED_ELSEWHERE {
+        let text = std::fs::read_to_string(file).unwrap();
+        assert!(text.contains(name), "{file} does not name {name}");
+        assert!(document.contains_key(*name), "{name}");
+    }
+    assert!(not_seen.iter().all(|name| document.contains_key(*name)), "{not_seen:?}");
+}
+
+/// Returns the differences between a log line and its documented row.
+fn compare(name: &str, line: &Value, row: &LogEventSchema) -> Vec<String> {
+    let mut faults = Vec::new();
+    let level = line["level"].as_str().unwrap();
+    if !row.levels.contains(level) {
+        faults.push(format!("{name} is {level}"));
+    }
+    let ours = ["ts", "level", "event", "message"];
+    let fields: BTreeSet<String> =
+        line.as_object().unwrap().keys().filter(|field| !ours.contains(&field.as_str())).cloned().collect();
+    for field in row.always.difference(&fields) {
+        faults.push(format!("{name} may lack {field}: write it in parentheses"));
+    }
+    for field in fields.difference(&row.fields()) {
+        faults.push(format!("{name} has {field}"));
+    }
+    for (field, value) in line.as_object().unwrap() {
+        if value.as_str() == Some("") {
+            faults.push(format!("{name}: {field} is empty, and should be left out"));
+        }
+    }
+    faults
+}
