@@ -1,4 +1,4 @@
-//! What becomes of queues, counts and connectors.
+//! The effect of a reload on queues, counters and connectors.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tokio::sync::Barrier;
 
 use super::fixture::{Setup, send};
 
-/// A queue keeps what is in it, whoever sends it on.
+/// A queue keeps its messages when its route is removed or replaced.
 #[tokio::test]
 async fn what_is_in_the_queue_of_a_removed_route_waits_for_the_next_one() {
     let setup = Setup::new("");
@@ -27,7 +27,7 @@ async fn what_is_in_the_queue_of_a_removed_route_waits_for_the_next_one() {
         queues.into_iter().find(|queue| queue.name == r"private$\orders").unwrap()
     };
     assert_eq!((queue().kind.as_str(), queue().messages), ("no-route", 10));
-    // Refused, as for any queue that is not there.
+    // New messages are refused, as for any unknown queue.
     send(&mut dialed, "orders", 11..=12).await;
     assert_eq!(running.bridge.view().report().rejected_without_route, 2);
     setup.system.reconnect();
@@ -40,7 +40,7 @@ async fn what_is_in_the_queue_of_a_removed_route_waits_for_the_next_one() {
     running.bridge.stop().await.unwrap();
 }
 
-/// A route whose queue is another one is removed and added; what waits in the old one stays there.
+/// Messages that are waiting in the old queue stay there.
 #[tokio::test]
 async fn a_route_that_moves_to_another_queue_is_removed_and_added() {
     let setup = Setup::new("");
@@ -55,7 +55,7 @@ async fn a_route_that_moves_to_another_queue_is_removed_and_added() {
     running.bridge.stop().await.unwrap();
 }
 
-/// None waits for another that takes its time: they have the time of one in all.
+/// Connectors close concurrently, so a slow one does not delay the others.
 #[tokio::test]
 async fn connectors_close_at_once_when_they_go_and_when_the_bridge_stops() {
     let (second, third) = ("[connectors.second]", "[connectors.third]");
@@ -76,7 +76,7 @@ async fn connectors_close_at_once_when_they_go_and_when_the_bridge_stops() {
     assert_eq!(setup.gate.closed(), 4);
 }
 
-/// What was before a changed route is over: it neither reads as stopped nor waits for what failed before.
+/// A changed route inherits neither the stopped state nor the failure of its predecessor.
 #[tokio::test]
 async fn a_changed_route_begins_anew() {
     let setup = Setup::new("");
@@ -97,7 +97,7 @@ async fn a_changed_route_begins_anew() {
     running.bridge.stop().await.unwrap();
 }
 
-/// Two may change their numbers with each other; two with one number change nothing.
+/// Two queues may swap their private numbers. A reload that gives both the same number is rejected.
 #[tokio::test]
 async fn numbers_change_hands_and_are_never_shared() {
     let setup = Setup::new("");
@@ -111,7 +111,7 @@ async fn numbers_change_hands_and_are_never_shared() {
     setup.route("two", "two", "private_id = 1001", "");
     running.reload(&setup).await.unwrap();
     assert!(names(&running, "two").ends_with("\\000003E9"), "{}", names(&running, "two"));
-    // That of a queue whose number nobody has fixed.
+    // The same applies to a number that was assigned automatically.
     setup.route("three", "three", "", "");
     running.reload(&setup).await.unwrap();
     let free = names(&running, "three");
@@ -151,7 +151,7 @@ async fn a_changed_connector_takes_its_routes_with_it_and_no_others() {
     until("they arrive", || setup.arrived("two").len() == 10).await;
     until("it is ready", || running.bridge.view().readiness() == mqbridge::bridge::Readiness::Ready).await;
     assert_eq!(running.route("two").unwrap().received_messages, 10, "what was counted goes on");
-    // A connector that is gone can't hold up readiness.
+    // A removed connector does not affect readiness.
     setup.process("", "");
     setup.remove("two");
     let changes = running.reload(&setup).await.unwrap();
@@ -161,7 +161,7 @@ async fn a_changed_connector_takes_its_routes_with_it_and_no_others() {
     running.bridge.stop().await.unwrap();
 }
 
-/// `/metrics` shows what there is now, from zero where it is new; connections that come with a reload are followed.
+/// `/metrics` lists the current routes and connectors. New ones start at zero, and their connections are monitored.
 #[tokio::test]
 async fn the_figures_are_those_of_the_routes_and_connectors_that_there_are() {
     const SECOND: &str = "[connectors.second]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.2\"]\n";
@@ -179,7 +179,7 @@ async fn the_figures_are_those_of_the_routes_and_connectors_that_there_are() {
     assert_eq!(refused.count(), mqbridge::bridge::RefusalCode::ALL.len());
     let second = || view.figures().connectors.into_iter().find(|connector| connector.name == "second").unwrap();
     until("it is connected", || second().is_up).await;
-    // Whoever follows the connection has its turn in between.
+    // Let the task that monitors the connection run between the steps.
     let a_moment = || tokio::time::sleep(std::time::Duration::from_millis(100));
     a_moment().await;
     setup.system.disconnect("the test says so");
@@ -196,7 +196,7 @@ async fn the_figures_are_those_of_the_routes_and_connectors_that_there_are() {
     running.bridge.stop().await.unwrap();
 }
 
-/// What asks the directory waits for a bridge that has one.
+/// A reload cannot add a route that needs a directory to a bridge that was started without one.
 #[tokio::test]
 async fn a_route_that_needs_a_directory_is_not_taken_by_a_bridge_without_one() {
     let setup = Setup::new("");
@@ -213,7 +213,7 @@ async fn a_route_that_needs_a_directory_is_not_taken_by_a_bridge_without_one() {
     running.bridge.stop().await.unwrap();
 }
 
-/// An operator's move and a change of the route at the same time: each message is in one place.
+/// When an operator's move overlaps a route change, each message ends up in exactly one place.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operator_moves_messages_while_the_route_changes() {
     let setup = Setup::new("");
