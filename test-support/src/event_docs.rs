@@ -22,7 +22,7 @@ impl LogEventSchema {
     }
 }
 
-/// Returns the events in all tables of [`DOCUMENT`] whose header starts with `| LogEventSchema | Level | Fields |`.
+/// Returns the events in all tables of [`DOCUMENT`] whose header starts with `| Event | Level | Fields |`.
 pub fn events_of_document() -> BTreeMap<String, LogEventSchema> {
     let mut events = BTreeMap::new();
     for row in rows("| Event | Level | Fields |") {
