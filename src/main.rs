@@ -22,13 +22,13 @@ fn main() -> ExitCode {
         Err(exit) => return exit.into(),
     };
     let built_in = BuiltInConnectors { make_connector: connector, chatty_log_targets: &CHATTY_LOG_TARGETS };
-    let mut surroundings = CommandContext {
+    let mut context = CommandContext {
         out: &mut io::stdout(),
         err: &mut io::stderr(),
         environment: &|name| std::env::var(name).ok(),
         now: jiff::Timestamp::now(),
     };
-    invocation.execute(&built_in, &shielded, &mut surroundings).into()
+    invocation.execute(&built_in, &shielded, &mut context).into()
 }
 
 fn connector(name: &str, config: &ConnectorConfig) -> Result<Arc<dyn Connector>, String> {

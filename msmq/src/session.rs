@@ -39,7 +39,7 @@ use bytes::Bytes;
 use super::Moment;
 use super::timers::{Timer, Timers};
 use super::wire::{BaseHeader, EstablishConnection, Frame, Guid, Packet, SessionHeader, UndecodableMessage};
-use open::Open;
+use open::OpenSession;
 use settings::Timeouts;
 
 pub use close_cause::CloseCause;
@@ -76,7 +76,7 @@ pub struct Session {
 ///      v                                                        v
 ///   WaitingForParameters (WAITING_CP_MSG)                   WaitingForAnsweredParameters (WAITING_CPR_MSG)
 ///      | ConnectionParameters came, is answered                 | answer came
-///      +-----------------------> Open (OPEN) <------------------+
+///      +-----------------------> OpenSession (OPEN) <------------------+
 ///                                  | UserMessage, SessionAck: stays open
 ///                                  v
 ///   every state ---------------> Closed (CLOSED)
@@ -109,7 +109,7 @@ enum SessionState {
         timeouts: Timeouts,
     },
     /// Messages can flow in both directions.
-    Open(Box<Open>),
+    Open(Box<OpenSession>),
     /// The session has ended.
     Closed,
 }

@@ -39,23 +39,23 @@ pub struct CheckArgs {
 /// Returns the configuration if it is usable, and the object that `--json` prints.
 pub(crate) fn check(
     args: &CheckArgs,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> (Result<Settings, Exit>, Map<String, Value>) {
-    let (config, snapshot, problems) = read(&args.config.config, surroundings.environment);
+    let (config, snapshot, problems) = read(&args.config.config, context.environment);
     let usable = config.as_deref().filter(|_| problems.is_fine());
     let mut of_state = usable.map(inspect_state).unwrap_or_default();
     of_state.extend(usable.and_then(inspect_store));
     let problems = problems.and(Problems::sorted(of_state, &[]));
-    show(&problems, surroundings.err);
+    show(&problems, context.err);
     let found = as_json(&args.config.config, config.as_deref(), &problems);
     let Some(config) = config.filter(|_| problems.is_fine()) else { return (Err(Exit::Configuration), found) };
     if args.json {
         return (Ok(config), found);
     }
     // A closed pipe is not an error: the reader wants no more output.
-    let _ = write!(surroundings.out, "{}", config.summary());
+    let _ = write!(context.out, "{}", config.summary());
     if let Some(snapshot) = &snapshot {
-        let _ = write!(surroundings.out, "{}", references::senders(&config, snapshot));
+        let _ = write!(context.out, "{}", references::senders(&config, snapshot));
     }
     (Ok(config), found)
 }
@@ -111,23 +111,23 @@ pub fn add_problems(found: &mut Map<String, Value>, problems: &Problems) {
 }
 
 /// Runs `mqbridge check`. With `--online`, also resolves names, probes ports and logs in to the brokers.
-pub async fn run(args: &CheckArgs, make_connector: MakeConnector, surroundings: &mut CommandContext<'_>) -> Exit {
-    let (config, mut found) = check(args, surroundings);
-    let look = async |surroundings: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
+pub async fn run(args: &CheckArgs, make_connector: MakeConnector, context: &mut CommandContext<'_>) -> Exit {
+    let (config, mut found) = check(args, context);
+    let look = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
         Ok(config) if let Some(problems) = connector_errors(config, make_connector) => {
-            show(&problems, surroundings.err);
+            show(&problems, context.err);
             add_problems(found, &problems);
             Exit::Configuration
         }
         Ok(config) if args.online => {
-            let (exit, problems) = check_online(config, make_connector, surroundings).await;
+            let (exit, problems) = check_online(config, make_connector, context).await;
             add_problems(found, &problems);
             exit
         }
         Ok(_) => Exit::Done,
         Err(exit) => *exit,
     };
-    if args.json { said_as_json(found, surroundings, look).await } else { look(surroundings, &mut found).await }
+    if args.json { said_as_json(found, context, look).await } else { look(context, &mut found).await }
 }
 
 /// Returns the errors that the connectors find in their own settings. Opens no connection.
@@ -146,7 +146,7 @@ fn connector_errors(config: &Config, make_connector: MakeConnector) -> Option<Pr
 async fn check_online(
     config: &Settings,
     make_connector: MakeConnector,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> (Exit, Problems) {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let mut exit = Exit::Done;
@@ -160,17 +160,17 @@ async fn check_online(
         };
         let broker_problems = match looked {
             Ok(missing) => {
-                let _ = writeln!(surroundings.out, "connector {name}: connected and logged in");
+                let _ = writeln!(context.out, "connector {name}: connected and logged in");
                 missing
             }
             Err(why) => vec![why],
         };
         for why in broker_problems {
-            exit = report_failure(surroundings, &format!("connector {name}: {why}"));
+            exit = report_failure(context, &format!("connector {name}: {why}"));
         }
     }
     let Some(DirectoryConfig::Ldap(ldap)) = &config.directory else { return (exit, Problems::default()) };
-    let (of_domain, problems) = check_domain_with(config, ldap, surroundings).await;
+    let (of_domain, problems) = check_domain_with(config, ldap, context).await;
     (if of_domain == Exit::Done { exit } else { Exit::Failed }, problems)
 }
 

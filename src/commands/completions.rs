@@ -15,10 +15,10 @@ pub struct CompletionsArgs {
 }
 
 /// Runs `mqbridge completions`, which prints a shell completion script.
-pub fn run(args: &CompletionsArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub fn run(args: &CompletionsArgs, context: &mut CommandContext<'_>) -> Exit {
     // Generate into memory first, because `generate` panics if the pipe is closed.
     let mut script = Vec::new();
     generate(args.shell, &mut Invocation::definition(), "mqbridge", &mut script);
-    let _ = surroundings.out.write_all(&script);
+    let _ = context.out.write_all(&script);
     Exit::Done
 }

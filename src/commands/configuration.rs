@@ -30,29 +30,29 @@ pub struct JsonArgs {
 }
 
 /// Loads a configuration, checks the files that it refers to, and prints any problems.
-pub(crate) fn load(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Settings, Exit> {
-    let (config, _, problems) = read(path, surroundings.environment);
-    show(&problems, surroundings.err);
+pub(crate) fn load(path: &Path, context: &mut CommandContext<'_>) -> Result<Settings, Exit> {
+    let (config, _, problems) = read(path, context.environment);
+    show(&problems, context.err);
     config.filter(|_| problems.is_fine()).ok_or(Exit::Configuration)
 }
 
 /// Loads a configuration without checking the directory, for commands that do not use it: a directory error must not
 /// prevent a key from being replaced.
-pub(crate) fn load_without_directory(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Settings, Exit> {
-    let loaded = Settings::load(path, surroundings.environment).map(|config| (config.inspect(), config));
+pub(crate) fn load_without_directory(path: &Path, context: &mut CommandContext<'_>) -> Result<Settings, Exit> {
+    let loaded = Settings::load(path, context.environment).map(|config| (config.inspect(), config));
     let (problems, config) = match loaded {
         Ok((problems, config)) => (problems, Some(config)),
         Err(problems) => (problems, None),
     };
-    show(&problems, surroundings.err);
+    show(&problems, context.err);
     config.filter(|_| problems.is_fine()).ok_or(Exit::Configuration)
 }
 
 /// Loads the configuration for `run`. Prints problems only if they prevent the start; warnings go to the log later.
-pub(crate) fn load_to_run(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Settings, Exit> {
-    let (config, _, problems) = read(path, surroundings.environment);
+pub(crate) fn load_to_run(path: &Path, context: &mut CommandContext<'_>) -> Result<Settings, Exit> {
+    let (config, _, problems) = read(path, context.environment);
     config.filter(|_| problems.is_fine()).ok_or_else(|| {
-        show(&problems, surroundings.err);
+        show(&problems, context.err);
         Exit::Configuration
     })
 }
@@ -62,14 +62,14 @@ pub(crate) fn load_to_run(path: &Path, surroundings: &mut CommandContext<'_>) ->
 ///
 /// # Errors
 /// The path can't be determined. The problems have already been printed.
-pub fn control_socket(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<PathBuf, Exit> {
-    let problems = match Settings::load(path, surroundings.environment) {
+pub fn control_socket(path: &Path, context: &mut CommandContext<'_>) -> Result<PathBuf, Exit> {
+    let problems = match Settings::load(path, context.environment) {
         Ok(settings) => return Ok(settings.config.admin.socket),
         Err(problems) => problems,
     };
-    let socket = config::control_socket(path, surroundings.environment).filter(|socket| socket.exists());
+    let socket = config::control_socket(path, context.environment).filter(|socket| socket.exists());
     socket.ok_or_else(|| {
-        show(&problems, surroundings.err);
+        show(&problems, context.err);
         Exit::Configuration
     })
 }

@@ -38,8 +38,8 @@ pub struct CommandContext<'a> {
 }
 
 /// Prints an error message and returns `Exit::Failed`.
-pub(super) fn report_failure(surroundings: &mut CommandContext<'_>, why: &dyn std::fmt::Display) -> Exit {
+pub(super) fn report_failure(context: &mut CommandContext<'_>, why: &dyn std::fmt::Display) -> Exit {
     // A closed pipe is ignored: there is nowhere else to report the error.
-    let _ = writeln!(surroundings.err, "mqbridge: {why}");
+    let _ = writeln!(context.err, "mqbridge: {why}");
     Exit::Failed
 }

@@ -10,8 +10,8 @@ use super::output::CommandOutput;
 use crate::identity::{Identity, IdentityCard, IdentityError, PrivateKeys};
 
 /// Runs `mqbridge id`, which prints this queue manager's GUID, names and public keys.
-pub fn run(args: &JsonArgs, surroundings: &mut CommandContext<'_>) -> Exit {
-    let config = match load(&args.config.config, surroundings) {
+pub fn run(args: &JsonArgs, context: &mut CommandContext<'_>) -> Exit {
+    let config = match load(&args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,
     };
@@ -23,10 +23,10 @@ pub fn run(args: &JsonArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     });
     match card {
         Ok(card) => {
-            show(&card, args.json, surroundings.out);
+            show(&card, args.json, context.out);
             Exit::Done
         }
-        Err(error) => report_failure(surroundings, &error),
+        Err(error) => report_failure(context, &error),
     }
 }
 

@@ -34,8 +34,8 @@ pub struct InitArgs {
 
 /// Runs `mqbridge init`: creates the state directory, identity and key if they are missing. With `--id`, also adopts a
 /// GUID that Active Directory assigned.
-pub fn run(args: &InitArgs, surroundings: &mut CommandContext<'_>) -> Exit {
-    let config = match load(&args.config.config, surroundings) {
+pub fn run(args: &InitArgs, context: &mut CommandContext<'_>) -> Exit {
+    let config = match load(&args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,
     };
@@ -43,24 +43,24 @@ pub fn run(args: &InitArgs, surroundings: &mut CommandContext<'_>) -> Exit {
     let changed = repairs.done.iter().map(|change| format!("changed the mode of {change}"));
     for line in changed.chain(repairs.errors) {
         // There is nowhere left to report a closed stderr.
-        let _ = writeln!(surroundings.err, "{line}");
+        let _ = writeln!(context.err, "{line}");
     }
-    let CommandOutput { mut text, mut json } = match make(&config, surroundings.now) {
+    let CommandOutput { mut text, mut json } = match make(&config, context.now) {
         Ok(said) => said,
-        Err(why) => return report_failure(surroundings, &why),
+        Err(why) => return report_failure(context, &why),
     };
     let mut exit = Exit::Done;
     if let Some(guid) = args.id {
-        match adopt(&config, guid, surroundings.now) {
+        match adopt(&config, guid, context.now) {
             Ok(true) => {
                 text += &["adopted identity ", &guid.to_string(), "\n"].concat();
                 json["adopted"] = guid.to_string().into();
             }
             Ok(false) => {}
-            Err(why) => exit = report_failure(surroundings, &why),
+            Err(why) => exit = report_failure(context, &why),
         }
     }
-    CommandOutput { text, json }.print(args.json, surroundings.out);
+    CommandOutput { text, json }.print(args.json, context.out);
     exit
 }
 

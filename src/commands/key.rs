@@ -85,36 +85,32 @@ pub struct RetireArgs {
 }
 
 /// Runs `mqbridge key`, which manages the keys for decrypting and signing.
-pub fn run(args: &KeyArgs, surroundings: &mut CommandContext<'_>) -> Exit {
-    let now = surroundings.now;
+pub fn run(args: &KeyArgs, context: &mut CommandContext<'_>) -> Exit {
+    let now = context.now;
     let (said, json) = match &args.command {
         KeyCommand::New(args) => (Ok(new(args).map_err(RotationError::from)), args.json),
         KeyCommand::Show(args) => {
-            (load(&args.config.config, surroundings).map(|config| Ok(KeysView::of(&config)?.said())), args.json)
+            (load(&args.config.config, context).map(|config| Ok(KeysView::of(&config)?.said())), args.json)
         }
-        KeyCommand::Rotate(args) => {
-            (load(&args.config.config, surroundings).map(|config| rotate(&config, now)), args.json)
-        }
-        KeyCommand::Retire(args) => {
-            (load(&args.config.config, surroundings).map(|config| retire(&config, args)), args.json)
-        }
+        KeyCommand::Rotate(args) => (load(&args.config.config, context).map(|config| rotate(&config, now)), args.json),
+        KeyCommand::Retire(args) => (load(&args.config.config, context).map(|config| retire(&config, args)), args.json),
         KeyCommand::NewCert(args) => {
-            (load(&args.config.config, surroundings).map(|config| Ok(new_certificate(&config, now)?)), args.json)
+            (load(&args.config.config, context).map(|config| Ok(new_certificate(&config, now)?)), args.json)
         }
     };
     match said {
-        Ok(said) => answer(said, json, surroundings),
+        Ok(said) => answer(said, json, context),
         Err(exit) => exit,
     }
 }
 
-fn answer(said: Result<CommandOutput, RotationError>, json: bool, surroundings: &mut CommandContext<'_>) -> Exit {
+fn answer(said: Result<CommandOutput, RotationError>, json: bool, context: &mut CommandContext<'_>) -> Exit {
     match said {
         Ok(said) => {
-            said.print(json, surroundings.out);
+            said.print(json, context.out);
             Exit::Done
         }
-        Err(error) => report_failure(surroundings, &error),
+        Err(error) => report_failure(context, &error),
     }
 }
 

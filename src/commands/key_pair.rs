@@ -40,13 +40,13 @@ impl KeyPairArgs {
     }
 }
 
-pub(super) fn run(args: &KeyPairArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub(super) fn run(args: &KeyPairArgs, context: &mut CommandContext<'_>) -> Exit {
     match create(&args.private.file, &args.public_file) {
         Ok(said) => {
-            said.print(args.private.json, surroundings.out);
+            said.print(args.private.json, context.out);
             Exit::Done
         }
-        Err(error) => report_failure(surroundings, &error),
+        Err(error) => report_failure(context, &error),
     }
 }
 

@@ -23,16 +23,16 @@ pub struct ManualArgs {
 const SECTION: &str = "1";
 
 /// Runs `mqbridge man`, which generates a manual page from each command's help.
-pub fn run(args: &ManualArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub fn run(args: &ManualArgs, context: &mut CommandContext<'_>) -> Exit {
     match write_pages(&args.folder) {
         Ok(files) => {
             for file in files {
                 // A closed pipe is not an error.
-                let _ = writeln!(surroundings.out, "{}", file.display());
+                let _ = writeln!(context.out, "{}", file.display());
             }
             Exit::Done
         }
-        Err((path, error)) => report_failure(surroundings, &format!("{} can't be written: {error}", path.display())),
+        Err((path, error)) => report_failure(context, &format!("{} can't be written: {error}", path.display())),
     }
 }
 

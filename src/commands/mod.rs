@@ -212,9 +212,9 @@ pub fn execute(
     command: Command,
     built_in: &BuiltInConnectors,
     shielded: &io::Result<()>,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> Exit {
-    Invocation::from(command).execute(built_in, shielded, surroundings)
+    Invocation::from(command).execute(built_in, shielded, context)
 }
 
 impl Invocation {
@@ -223,34 +223,34 @@ impl Invocation {
         self,
         built_in: &BuiltInConnectors,
         shielded: &io::Result<()>,
-        surroundings: &mut CommandContext<'_>,
+        context: &mut CommandContext<'_>,
     ) -> Exit {
         let command = match self.action {
             Action::Released(command) => command,
-            Action::Receive(args) => return wait_for(async |world| receive::run(&args, world).await, surroundings),
-            Action::KeyPair(args) => return key_pair::run(&args, surroundings),
-            Action::New(args) => return new::run(&args, surroundings),
-            Action::Tap(args) => return wait_for(async |world| tap::run(&args, world).await, surroundings),
-            Action::Store(args) => return wait_for(async |world| store::run(args, world).await, surroundings),
+            Action::Receive(args) => return wait_for(async |world| receive::run(&args, world).await, context),
+            Action::KeyPair(args) => return key_pair::run(&args, context),
+            Action::New(args) => return new::run(&args, context),
+            Action::Tap(args) => return wait_for(async |world| tap::run(&args, world).await, context),
+            Action::Store(args) => return wait_for(async |world| store::run(args, world).await, context),
         };
         match command {
-            Command::Run(args) => run::run(&args, built_in, shielded, surroundings),
+            Command::Run(args) => run::run(&args, built_in, shielded, context),
             Command::Check(args) => {
-                wait_for(async |world| check::run(&args, built_in.make_connector, world).await, surroundings)
+                wait_for(async |world| check::run(&args, built_in.make_connector, world).await, context)
             }
-            Command::Init(args) => init::run(&args, surroundings),
-            Command::Id(args) => id::run(&args, surroundings),
-            Command::Send(args) => wait_for(async |world| send::run(*args, world).await, surroundings),
-            Command::Status(args) => wait_for(async |world| status::run(&args, world).await, surroundings),
-            Command::Reload(args) => wait_for(async |world| reload::run(&args, world).await, surroundings),
-            Command::Queue(args) => wait_for(async |world| queue::run(args, world).await, surroundings),
-            Command::Route(args) => wait_for(async |world| route::run(args, world).await, surroundings),
-            Command::Directory(args) => wait_for(async |world| directory::run(&args, world).await, surroundings),
-            Command::Key(args) => key::run(&args, surroundings),
-            Command::Decode(args) => decode::run(&args, surroundings),
-            Command::Completions(args) => completions::run(&args, surroundings),
-            Command::Man(args) => man::run(&args, surroundings),
-            Command::Version(args) => version::run(&args, surroundings),
+            Command::Init(args) => init::run(&args, context),
+            Command::Id(args) => id::run(&args, context),
+            Command::Send(args) => wait_for(async |world| send::run(*args, world).await, context),
+            Command::Status(args) => wait_for(async |world| status::run(&args, world).await, context),
+            Command::Reload(args) => wait_for(async |world| reload::run(&args, world).await, context),
+            Command::Queue(args) => wait_for(async |world| queue::run(args, world).await, context),
+            Command::Route(args) => wait_for(async |world| route::run(args, world).await, context),
+            Command::Directory(args) => wait_for(async |world| directory::run(&args, world).await, context),
+            Command::Key(args) => key::run(&args, context),
+            Command::Decode(args) => decode::run(&args, context),
+            Command::Completions(args) => completions::run(&args, context),
+            Command::Man(args) => man::run(&args, context),
+            Command::Version(args) => version::run(&args, context),
         }
     }
 }
@@ -258,10 +258,10 @@ impl Invocation {
 /// Runs an async command on a single-threaded runtime.
 fn wait_for<'a, 'w>(
     command: impl AsyncFnOnce(&'a mut CommandContext<'w>) -> Exit,
-    surroundings: &'a mut CommandContext<'w>,
+    context: &'a mut CommandContext<'w>,
 ) -> Exit {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(command(surroundings)),
-        Err(error) => report_failure(surroundings, &format!("the runtime can't be started: {error}")),
+        Ok(runtime) => runtime.block_on(command(context)),
+        Err(error) => report_failure(context, &format!("the runtime can't be started: {error}")),
     }
 }

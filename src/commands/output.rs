@@ -53,12 +53,12 @@ pub(super) fn json_line(value: &impl Serialize) -> String {
 /// extend), `done`, and the lines as `said`.
 pub async fn said_as_json<'w>(
     mut more: Map<String, Value>,
-    surroundings: &mut CommandContext<'w>,
+    context: &mut CommandContext<'w>,
     command: impl AsyncFnOnce(&mut CommandContext<'_>, &mut Map<String, Value>) -> Exit,
 ) -> Exit {
     let mut said = Vec::new();
     let exit = {
-        let CommandContext { err, environment, now, .. } = surroundings;
+        let CommandContext { err, environment, now, .. } = context;
         let mut inner = CommandContext { out: &mut said, err: &mut **err, environment: *environment, now: *now };
         command(&mut inner, &mut more).await
     };
@@ -66,6 +66,6 @@ pub async fn said_as_json<'w>(
     let lines: Vec<&str> = said.lines().filter(|line| !line.is_empty()).collect();
     more.insert("done".to_owned(), (exit == Exit::Done).into());
     more.insert("said".to_owned(), json!(lines));
-    let _ = print_json(&more, surroundings.out);
+    let _ = print_json(&more, context.out);
     exit
 }

@@ -32,31 +32,31 @@ fn level() -> impl TypedValueParser<Value = LogLevel> {
 }
 
 /// Runs `mqbridge reload`.
-pub async fn run(args: &ReloadArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub async fn run(args: &ReloadArgs, context: &mut CommandContext<'_>) -> Exit {
     let path = &args.config.config;
     // Only the socket path is needed here; the running bridge reports other errors.
-    let Some(socket) = config::control_socket(path, surroundings.environment) else {
-        let problems = config::Settings::load(path, surroundings.environment).err().unwrap_or_default();
-        show(&problems, surroundings.err);
+    let Some(socket) = config::control_socket(path, context.environment) else {
+        let problems = config::Settings::load(path, context.environment).err().unwrap_or_default();
+        show(&problems, context.err);
         let _ = writeln!(
-            surroundings.err,
+            context.err,
             "mqbridge: cannot determine the control socket from {}; nothing was applied",
             path.display()
         );
         return Exit::Configuration;
     };
     let done = match args.log_level {
-        Some(level) => change_level(&socket, level, args.json, surroundings).await,
-        None => reload(&socket, args.json, surroundings).await,
+        Some(level) => change_level(&socket, level, args.json, context).await,
+        None => reload(&socket, args.json, context).await,
     };
-    done.unwrap_or_else(|error| report_failure(surroundings, &error))
+    done.unwrap_or_else(|error| report_failure(context, &error))
 }
 
-async fn reload(socket: &Path, json: bool, surroundings: &mut CommandContext<'_>) -> Result<Exit, ControlError> {
+async fn reload(socket: &Path, json: bool, context: &mut CommandContext<'_>) -> Result<Exit, ControlError> {
     let answer = ask(socket, Request::Reload).await?;
     let unknown = || ControlError::Unknown { socket: socket.display().to_string() };
     let report: ReloadReport = serde_json::from_value(answer).map_err(|_| unknown())?;
-    let out = if report.taken || json { &mut *surroundings.out } else { &mut *surroundings.err };
+    let out = if report.taken || json { &mut *context.out } else { &mut *context.err };
     CommandOutput::new(report.to_string(), json!(report)).print(json, out);
     Ok(if report.taken { Exit::Done } else { Exit::Configuration })
 }
@@ -65,11 +65,11 @@ async fn change_level(
     socket: &Path,
     level: LogLevel,
     json: bool,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> Result<Exit, ControlError> {
     let word = level.word();
     ask(socket, Request::LogLevel { level: word.to_owned() }).await?;
     let text = format!("the log level is {word} until the next reload\n");
-    CommandOutput::new(text, json!({ "log_level": word })).print(json, surroundings.out);
+    CommandOutput::new(text, json!({ "log_level": word })).print(json, context.out);
     Ok(Exit::Done)
 }

@@ -133,22 +133,22 @@ fn path_name(text: &str) -> Result<FormatName, String> {
 }
 
 /// Runs `mqbridge route`.
-pub async fn run(args: RouteArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub async fn run(args: RouteArgs, context: &mut CommandContext<'_>) -> Exit {
     let args = match args.command {
         RouteCommand::Explain(args) => args,
-        RouteCommand::Import(args) => return import::run(&args, surroundings),
+        RouteCommand::Import(args) => return import::run(&args, context),
     };
-    let (config, snapshot, problems) = read(&args.config.config, surroundings.environment);
-    show(&problems, surroundings.err);
+    let (config, snapshot, problems) = read(&args.config.config, context.environment);
+    show(&problems, context.err);
     let Some(config) = config.filter(|_| problems.is_fine()) else { return Exit::Configuration };
     match explain(config, snapshot, &args).await {
         Ok((elements, notes)) => {
             let is_refused = elements.iter().any(is_refused);
             let shown = json!({ "names": elements, "notes": notes });
-            CommandOutput::new(in_words(&elements, &notes), shown).print(args.json, surroundings.out);
+            CommandOutput::new(in_words(&elements, &notes), shown).print(args.json, context.out);
             if is_refused { Exit::Failed } else { Exit::Done }
         }
-        Err(why) => report_failure(surroundings, &why),
+        Err(why) => report_failure(context, &why),
     }
 }
 

@@ -30,19 +30,19 @@ pub(super) fn run(
     args: &RunArgs,
     built_in: &BuiltInConnectors,
     shielded: &io::Result<()>,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> Exit {
     let process = match Process::begin() {
         Ok(process) => process,
-        Err(error) => return report_failure(surroundings, &error),
+        Err(error) => return report_failure(context, &error),
     };
-    let config = match load_to_run(&args.config.config, surroundings) {
+    let config = match load_to_run(&args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,
     };
     let log = match log::init(&config.log, built_in.chatty_log_targets, Path::new(JOURNAL_SOCKET)) {
         Ok(log) => log,
-        Err(error) => return report_failure(surroundings, &error),
+        Err(error) => return report_failure(context, &error),
     };
     if let Err(error) = shielded {
         tracing::warn!(

@@ -31,14 +31,14 @@ pub struct StatusArgs {
 }
 
 /// Runs `mqbridge status`.
-pub async fn run(args: &StatusArgs, surroundings: &mut CommandContext<'_>) -> Exit {
-    let socket = match control_socket(&args.config.config, surroundings) {
+pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
+    let socket = match control_socket(&args.config.config, context) {
         Ok(socket) => socket,
         Err(exit) => return exit,
     };
     match ask_full_status(&socket).await {
         Ok(status) => {
-            let (out, report) = (&mut *surroundings.out, &status.report);
+            let (out, report) = (&mut *context.out, &status.report);
             // A closed pipe is not an error.
             let _ = match (args.json, args.keys) {
                 (true, true) => print_json(&report.key_cache, out),
@@ -48,7 +48,7 @@ pub async fn run(args: &StatusArgs, surroundings: &mut CommandContext<'_>) -> Ex
             };
             Exit::Done
         }
-        Err(error) => report_failure(surroundings, &error),
+        Err(error) => report_failure(context, &error),
     }
 }
 

@@ -57,20 +57,20 @@ enum TapError {
     Output(io::Error),
 }
 
-pub(super) async fn run(args: &TapArgs, surroundings: &mut CommandContext<'_>) -> Exit {
-    let socket = match control_socket(&args.config.config, surroundings) {
+pub(super) async fn run(args: &TapArgs, context: &mut CommandContext<'_>) -> Exit {
+    let socket = match control_socket(&args.config.config, context) {
         Ok(socket) => socket,
         Err(exit) => return exit,
     };
-    match follow(args, &socket, surroundings).await {
+    match follow(args, &socket, context).await {
         Ok(()) => Exit::Done,
         // A reader such as `head` has closed the pipe.
         Err(TapError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
-        Err(error) => report_failure(surroundings, &error),
+        Err(error) => report_failure(context, &error),
     }
 }
 
-async fn follow(args: &TapArgs, socket: &Path, surroundings: &mut CommandContext<'_>) -> Result<(), TapError> {
+async fn follow(args: &TapArgs, socket: &Path, context: &mut CommandContext<'_>) -> Result<(), TapError> {
     let mut bridge =
         ControlClient::begin(socket, &TapRequest::Tap { route: args.route.clone(), bodies: args.body }).await?;
     match bridge.next().await {
@@ -79,7 +79,7 @@ async fn follow(args: &TapArgs, socket: &Path, surroundings: &mut CommandContext
         Err(ControlError::Refused(why)) if why.starts_with("not a request") => return Err(TapError::OlderBridge),
         Err(error) => return Err(error.into()),
     }
-    let CommandContext { out, err, .. } = surroundings;
+    let CommandContext { out, err, .. } = context;
     let subject = args.route.as_ref().map_or_else(|| "all routes".to_owned(), |route| format!("route {route}"));
     let _ = writeln!(err, "tapping {subject}, {} bodies", if args.body { "with" } else { "without" });
     let (mut shown, mut was_missing) = (0, false);

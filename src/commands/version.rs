@@ -19,10 +19,10 @@ pub struct VersionArgs {
 const FEATURES: [&str; 2] = ["amqp091", "amqp10"];
 
 /// Runs `mqbridge version`, which prints the version, commit and features.
-pub fn run(args: &VersionArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub fn run(args: &VersionArgs, context: &mut CommandContext<'_>) -> Exit {
     let (version, commit) = (RELEASE, COMMIT);
     let json = json!({ "version": version, "commit": commit, "features": FEATURES });
     let text = format!("mqbridge {VERSION}\nfeatures: {}\n", FEATURES.join(", "));
-    CommandOutput::new(text, json).print(args.json, surroundings.out);
+    CommandOutput::new(text, json).print(args.json, context.out);
     Exit::Done
 }

@@ -80,7 +80,7 @@ pub(super) fn read<Form: Copy>(
     if mode == SecurityMode::Transparent {
         let text =
             "a transparent route forwards bodies unchanged; remove this key, or write mode = \"non-transparent\"";
-        to.fault("body", text.to_owned());
+        to.key_error("body", text.to_owned());
     }
     Some(BodyConversion { form, policy: policy.map_or(BodyPolicy::Pass, |policy| policy.value) })
 }

@@ -208,7 +208,9 @@ fn read_login(entry: &Section<'_>, secret_line: &mut Option<u32>) -> Option<(Str
     let (user, text) = (entry.text("user"), entry.text("password"));
     let file = entry.path("password_file", FileUse::Secret).map(|file| PasswordSource::File(file.value));
     match (entry.has("user"), entry.has("password"), entry.has("password_file")) {
-        (_, true, true) => entry.fault("password_file", "conflicts with password; write only one of them".to_owned()),
+        (_, true, true) => {
+            entry.key_error("password_file", "conflicts with password; write only one of them".to_owned())
+        }
         (true, false, false) => {
             entry.missing("password_file", "write the file that holds the user's password, or password");
         }
@@ -266,7 +268,7 @@ fn read_uris(entry: &Section<'_>, texts: &[Located<String>], secret_line: &mut O
         uris.push(uri.value);
     }
     if entry.is_empty_list("uris") {
-        entry.fault("uris", "the list is empty; write at least one URI".to_owned());
+        entry.key_error("uris", "the list is empty; write at least one URI".to_owned());
     }
     uris
 }

@@ -214,14 +214,14 @@ pub(super) fn read(section: &Section<'_>) -> (Option<DirectoryConfig>, Option<u3
     match kind {
         Some(DirectoryKind::File) => {
             for key in OF_LDAP.into_iter().filter(|key| section.has(key)) {
-                section.fault(key, "belongs to kind = \"ldap\"; kind = \"file\" needs only path".to_owned());
+                section.key_error(key, "belongs to kind = \"ldap\"; kind = \"file\" needs only path".to_owned());
             }
             let path = path.map_or_else(|| section.beside(USUAL_DIRECTORY), |path| path.value);
             (Some(DirectoryConfig::File(path)), secret_line)
         }
         Some(DirectoryKind::Ldap) => {
             if section.has("path") {
-                section.fault("path", "belongs to kind = \"file\"; remove one of the two".to_owned());
+                section.key_error("path", "belongs to kind = \"file\"; remove one of the two".to_owned());
             }
             (ldap.map(DirectoryConfig::Ldap), secret_line)
         }
@@ -275,7 +275,7 @@ fn read_uris(
     tls: &Section<'_>,
 ) -> Vec<LdapUri> {
     if section.is_empty_list("uris") {
-        section.fault("uris", "the list is empty; write at least one URI".to_owned());
+        section.key_error("uris", "the list is empty; write at least one URI".to_owned());
     }
     let mut uris: Vec<LdapUri> = Vec::new();
     for text in texts.unwrap_or_default() {

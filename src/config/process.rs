@@ -272,7 +272,7 @@ fn read_queue_manager(section: &Section<'_>) -> QueueManagerConfig {
     let state_dir = section.path("state_dir", FileUse::OurOwn);
     let listen = read_addresses(section, "listen", "[::]:1801");
     if section.is_empty_list("listen") {
-        section.fault("listen", "the list is empty, so no sender can connect; write [\"[::]:1801\"]".to_owned());
+        section.key_error("listen", "the list is empty, so no sender can connect; write [\"[::]:1801\"]".to_owned());
     }
     let timeout = |key, default| section.time(key, ONE_SECOND..=ONE_HOUR).map_or(default, |time| time.value);
     let config = QueueManagerConfig {
@@ -378,7 +378,7 @@ fn read_keys(section: &Section<'_>) -> KeysConfig {
         section.paths("former_key_files", former).unwrap_or_default().into_iter().map(|path| path.value).collect();
     if former_key_files.len() > Keyring::MAX_FORMER {
         let text = format!("at most {} former keys are tried; remove the oldest", Keyring::MAX_FORMER);
-        section.fault("former_key_files", text);
+        section.key_error("former_key_files", text);
     }
     section.finish();
     KeysConfig { private_key_file, of_providers, former_key_files }
@@ -406,8 +406,10 @@ fn read_admin(section: &Section<'_>, queue_manager: &QueueManagerConfig) -> Admi
     let length = socket.as_os_str().len();
     if length > MAX_SOCKET_PATH {
         let shown = socket.display();
-        section
-            .fault("socket", format!("the path of a socket has at most {MAX_SOCKET_PATH} bytes; {shown} has {length}"));
+        section.key_error(
+            "socket",
+            format!("the path of a socket has at most {MAX_SOCKET_PATH} bytes; {shown} has {length}"),
+        );
     }
     section.finish();
     AdminConfig { socket }

@@ -421,11 +421,11 @@ impl<'a> Section<'a> {
 
     /// Reports that a required key is missing.
     pub(crate) fn missing(&self, key: &str, remedy: &str) {
-        self.fault(key, format!("is missing; {remedy}"));
+        self.key_error(key, format!("is missing; {remedy}"));
     }
 
     /// Reports an error for a key, at the section's line if the key is absent.
-    pub(crate) fn fault(&self, key: &str, text: String) {
+    pub(crate) fn key_error(&self, key: &str, text: String) {
         let line = self.lookup(key).map(|value| self.line_of(value)).or(self.line);
         self.report(Severity::Error, line, self.path_of(key), text);
     }

@@ -166,7 +166,7 @@ pub(super) fn read(
             "{name} is a queue of foreign computer {}, which is this bridge; a route must lead to another machine",
             computer.name
         );
-        to.fault("queue", text);
+        to.key_error("queue", text);
     }
     let is_transactional = target.as_ref().is_some_and(|target| target.delivery == Some(Delivery::Transactional));
     if let Some(keep) = keep.filter(|keep| keep.value && is_transactional) {
@@ -177,7 +177,7 @@ pub(super) fn read(
     if is_confirmed && target.as_ref().is_some_and(|target| target.queue == Destination::ReplyTo) {
         let text = "\"confirmed\" consumes only while the destination is reachable, and \"{reply_to}\" has many \
                     destinations; name one in to.queue, or write \"safe\"";
-        from.fault("acknowledge", text.to_owned());
+        from.key_error("acknowledge", text.to_owned());
     }
     let protection = read_protection(security, mode, surroundings);
     let route = ReturnRoute { name, from: source?, to: target?, protection, required };

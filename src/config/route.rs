@@ -506,13 +506,13 @@ fn read_from_msmq(from: &Section<'_>, draft: &RouteDraft, surroundings: RouteCon
     if journal.is_some() && acknowledge.as_ref().is_some_and(|it| it.value == Acknowledge::Confirmed) {
         let text = "acknowledge = \"confirmed\" keeps no messages on this disk; remove the journal and bind a second queue \
                     in the broker, or write acknowledge = \"safe\"";
-        from.fault("journal", text.to_owned());
+        from.key_error("journal", text.to_owned());
     }
     let trust = from.paths("trust", FileUse::Authorities);
     if from.is_empty_list("trust") {
         let text = "the list is empty, so no signer is trusted; list files with CA certificates, or remove the key to \
              accept any issuer";
-        from.fault("trust", text.to_owned());
+        from.key_error("trust", text.to_owned());
     }
     from.finish();
     Some(MsmqSource {
@@ -560,7 +560,7 @@ fn read_to_amqp(to: &Section<'_>, connectors: Option<&Connectors>, mode: Securit
         (read_exchange(to), ["address", "group_id"], "amqp10")
     };
     for key in foreign_keys.into_iter().filter(|key| to.has(key) && to.text(key).is_some()) {
-        to.fault(key, format!("is for connectors of the type \"{their_type}\""));
+        to.key_error(key, format!("is for connectors of the type \"{their_type}\""));
     }
     let group_id = is_address.then(|| to.parsed("group_id", &to.text("group_id")?, str::parse::<RoutingKeyTemplate>));
     let content_type = to.text("content_type");
@@ -677,14 +677,16 @@ fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (FailureDestina
             section.missing("refused", REMEDY);
         }
         if refused.as_ref().is_some_and(|it| !matches!(it.value, FailureDestination::Exchange(_))) {
-            section.fault("refused", REMEDY.to_owned());
+            section.key_error("refused", REMEDY.to_owned());
         }
         if unroutable
             .as_ref()
             .is_some_and(|it| !matches!(it.value, Unroutable::SetAside(FailureDestination::Exchange(_))))
         {
-            section
-                .fault("unroutable", format!("{REMEDY} or \"drop\", or remove the key to use the exchange of refused"));
+            section.key_error(
+                "unroutable",
+                format!("{REMEDY} or \"drop\", or remove the key to use the exchange of refused"),
+            );
         }
     }
     section.finish();

@@ -38,7 +38,7 @@ impl Senders {
 /// Validates the entries of `from.senders`. A `DOMAIN\name` entry needs a directory.
 pub(super) fn read(from: &Section<'_>, senders: Vec<Located<String>>, has_directory: bool) -> Senders {
     if from.is_empty_list("senders") {
-        from.fault(
+        from.key_error(
             "senders",
             "the list is empty, so no sender is admitted; write senders = [\"everyone\"] or remove the route"
                 .to_owned(),

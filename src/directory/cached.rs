@@ -188,7 +188,7 @@ impl CachedDirectory {
     }
 }
 
-async fn await_lookup<T>(mut flight: Flight<T>) -> Answer<T> {
+async fn await_lookup<T>(mut flight: PendingLookup<T>) -> Answer<T> {
     let lost =
         || Unavailable { reason: "the lookup ended without a result; this is a bug, please report it".to_owned() };
     let answer = flight.wait_for(Option::is_some).await.map_err(|_| lost())?.clone();
@@ -352,16 +352,16 @@ enum LookupState<T> {
     /// The last `failures` lookups failed; no retry before `until`.
     Failed { until: Moment, failures: u32, why: Unavailable },
     /// A lookup is in progress.
-    Asked { number: u64, failures: u32, flight: Flight<T> },
+    Asked { number: u64, failures: u32, flight: PendingLookup<T> },
 }
 
 /// Receives the result of a lookup in progress.
-type Flight<T> = watch::Receiver<Option<Answer<T>>>;
+type PendingLookup<T> = watch::Receiver<Option<Answer<T>>>;
 
 /// Result of checking the cache.
 enum CacheProbe<T> {
     Answer(Answer<T>),
-    Flight(Flight<T>),
+    Flight(PendingLookup<T>),
     /// Cache miss: the caller must perform the lookup and publish its result through `sender`.
     Nothing {
         number: u64,

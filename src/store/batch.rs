@@ -37,7 +37,7 @@ enum QuotaMode {
 
 /// Redelivery flag and set-aside reason that are written with a message.
 #[derive(Clone, Copy, Default)]
-struct Past<'a> {
+struct MessageHistory<'a> {
     may_be_repeated: bool,
     reason: Option<&'a SetAside>,
 }
@@ -405,7 +405,7 @@ impl<'r> Batch<'_, 'r> {
 
     /// Stores a message, unless an earlier message of its stream failed.
     fn store_in_stream(&mut self, message: &'r NewMessage, may_be_repeated: bool) -> Result<Enqueued, StoreError> {
-        let past = Past { may_be_repeated, reason: None };
+        let past = MessageHistory { may_be_repeated, reason: None };
         in_stream(message.stream.as_ref(), || match self.store_row(message, QuotaMode::WithinQuotas, past) {
             Err(error @ StoreError::QueueFull { used, quota }) => {
                 let Some(instead) = &message.if_full else { return Err(error) };
@@ -484,10 +484,15 @@ impl<'r> Batch<'_, 'r> {
     }
 
     fn store(&mut self, message: &'r NewMessage, room: QuotaMode) -> Result<Enqueued, StoreError> {
-        self.store_row(message, room, Past::default())
+        self.store_row(message, room, MessageHistory::default())
     }
 
-    fn store_row(&mut self, message: &'r NewMessage, room: QuotaMode, past: Past<'_>) -> Result<Enqueued, StoreError> {
+    fn store_row(
+        &mut self,
+        message: &'r NewMessage,
+        room: QuotaMode,
+        past: MessageHistory<'_>,
+    ) -> Result<Enqueued, StoreError> {
         let in_store = self.writer_state.bytes_in_quota();
         let WriterState { ledger, history, foreign, sequences, quota, volume, .. } = &mut *self.writer_state;
         if ledger.account(message.queue).is_none() {
@@ -558,7 +563,7 @@ impl<'r> Batch<'_, 'r> {
         if let Some(sequence) = message.sequence.as_ref().filter(|_| is_whole) {
             self.writer_state.sequences.advance(sequence, message.received_at);
         }
-        self.put_message(message, *position, body, Past { may_be_repeated: *may_be_repeated, reason: None });
+        self.put_message(message, *position, body, MessageHistory { may_be_repeated: *may_be_repeated, reason: None });
         // Insert at once: rows with higher keys may exist, and the bulk insert at the end can only append.
         if let Some((key, place)) = self.new_rows.pop() {
             self.messages.insert(&key, self.rows.get(place).unwrap_or_default())?;
@@ -569,7 +574,7 @@ impl<'r> Batch<'_, 'r> {
 
     /// Queues a message's row and slices for insertion. `body` is the key of the slices and must exceed all earlier
     /// ones.
-    fn put_message(&mut self, message: &'r NewMessage, position: Position, body: u64, past: Past<'_>) {
+    fn put_message(&mut self, message: &'r NewMessage, position: Position, body: u64, past: MessageHistory<'_>) {
         let slices = cut::slices(message.frame.len());
         let head = RowHeader {
             may_be_repeated: past.may_be_repeated,
@@ -682,7 +687,7 @@ impl<'r> Batch<'_, 'r> {
             transaction.open_table(schema::META)?.insert(schema::META_NEXT_ORDINAL, next)?;
         }
         if self.writer_state.lives.changed {
-            let mut table = transaction.open_table(schema::LIVES)?;
+            let mut table = transaction.open_table(schema::EPOCHS)?;
             table.retain(|_, _| false)?;
             for (first, begun) in &self.writer_state.lives.begun {
                 table.insert(first, begun)?;

@@ -136,13 +136,13 @@ impl StoreLocation {
     /// Preallocates half of the removal reserve (at most 16 MiB) so that other processes cannot use it; a removal
     /// writes only a few pages at a time. Does nothing unless the volume has more free space than the reserve.
     pub(super) fn fill_spare(&self) -> io::Result<()> {
-        const MOST_HELD: u64 = 16 << 20;
+        const MAX_HELD: u64 = 16 << 20;
         let Self::File { spare, .. } = self else { return Ok(()) };
         if !spare.is_short() {
             return Ok(());
         }
         match self.space() {
-            Some(VolumeSpace { free, reserve, .. }) if free > reserve => spare.fill((reserve / 2).min(MOST_HELD)),
+            Some(VolumeSpace { free, reserve, .. }) if free > reserve => spare.fill((reserve / 2).min(MAX_HELD)),
             _ => Ok(()),
         }
     }

@@ -65,7 +65,7 @@ use self::health::WriteCounters;
 use self::liveness::WriterHeartbeat;
 use self::queue_names::QueueNames;
 use self::reader::ReadFailure;
-use self::request_queue::{CloseRequest, Done, Request, RequestQueue};
+use self::request_queue::{CloseRequest, CompletionCallback, Request, RequestQueue};
 use self::watermark::Provenance;
 use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
 use crate::mqqb::wire::MessageId;
@@ -429,7 +429,7 @@ impl Store {
         if self.depth(queue).bytes > BACKLOG {
             return self.submit(message, |outcome| done(outcome.map(drop)));
         }
-        let done: Done<u64> = Box::new(|outcome| done(outcome.map(drop)));
+        let done: CompletionCallback<u64> = Box::new(|outcome| done(outcome.map(drop)));
         self.writer.shared.push(Request::Remove {
             queue,
             positions: Vec::new(),
@@ -591,9 +591,9 @@ impl Store {
 }
 
 /// Returns a completion callback and a future that resolves to its result.
-fn answer<T: Send + 'static>() -> (Done<T>, impl Future<Output = Result<T, StoreError>> + Send + use<T>) {
+fn answer<T: Send + 'static>() -> (CompletionCallback<T>, impl Future<Output = Result<T, StoreError>> + Send + use<T>) {
     let (told, outcome) = oneshot::channel();
-    let done: Done<T> = Box::new(move |result| drop(told.send(result)));
+    let done: CompletionCallback<T> = Box::new(move |result| drop(told.send(result)));
     (done, async move { outcome.await.unwrap_or(Err(StoreError::Closed)) })
 }
 

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use redb::{ReadableDatabase as _, ReadableTable as _};
 
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
-use super::request_queue::{Done, Request};
+use super::request_queue::{CompletionCallback, Request};
 use super::schema::{QUEUES, QueueRow};
 use super::{QueueId, Store, StoreError, answer};
 
@@ -58,7 +58,7 @@ impl Store {
             )));
         }
         let (told, outcome) = mpsc::sync_channel(1);
-        let done: Done<QueueId> = Box::new(move |result| drop(told.send(result)));
+        let done: CompletionCallback<QueueId> = Box::new(move |result| drop(told.send(result)));
         self.writer.shared.push(Request::OpenQueue { name: name.to_owned(), done });
         outcome.recv().unwrap_or(Err(StoreError::Closed))
     }

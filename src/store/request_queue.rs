@@ -27,7 +27,7 @@ const BURST_MESSAGES: usize = 128;
 const BURST_BYTES: usize = 1 << 20;
 
 /// Called with the outcome on the writer's thread.
-pub(super) type Done<T> = Box<dyn FnOnce(Result<T, StoreError>) + Send>;
+pub(super) type CompletionCallback<T> = Box<dyn FnOnce(Result<T, StoreError>) + Send>;
 
 /// A request to the store's writer.
 pub(super) enum Request {
@@ -35,7 +35,7 @@ pub(super) enum Request {
     Offer(Box<Offer>),
     WriteHead {
         queue: QueueId,
-        done: Done<()>,
+        done: CompletionCallback<()>,
     },
     /// Writes in-memory messages to disk. Created by the writer itself.
     Rows {
@@ -51,29 +51,29 @@ pub(super) enum Request {
     Store {
         message: NewMessage,
         may_be_repeated: bool,
-        done: Done<Enqueued>,
+        done: CompletionCallback<Enqueued>,
     },
     StoreDelivery {
         message: NewMessage,
         record: Box<DeliveryRecord>,
         is_retry: bool,
-        done: Done<Enqueued>,
+        done: CompletionCallback<Enqueued>,
     },
     UpdateDeliveries {
         update: DeliveryUpdate,
-        done: Done<()>,
+        done: CompletionCallback<()>,
     },
     Refuse {
         refusal: Refusal,
         /// No sequence state is kept for unknown queues, because a peer can invent any number of names.
         has_queue: bool,
-        done: Done<Enqueued>,
+        done: CompletionCallback<Enqueued>,
     },
     /// Stores the acknowledgments and dead letter for a refused message.
     Replace {
         instead: OverflowAction,
         stream: Option<Stream>,
-        done: Done<Enqueued>,
+        done: CompletionCallback<Enqueued>,
     },
     Remove {
         queue: QueueId,
@@ -82,51 +82,51 @@ pub(super) enum Request {
         /// Queue that receives the removed messages.
         keep: Option<RetentionQueue>,
         /// Receives the number of messages that were not kept.
-        done: Done<u64>,
+        done: CompletionCallback<u64>,
     },
     Transfer {
         transfer: Transfer,
-        done: Done<Transferred>,
+        done: CompletionCallback<Transferred>,
     },
     /// Stores a message that was queued before.
     Restore {
         message: NewMessage,
         reason: Option<SetAside>,
-        done: Done<Enqueued>,
+        done: CompletionCallback<Enqueued>,
     },
     /// Moves a message to the same position in another queue.
     Shift {
         from: QueueId,
         position: Position,
         to: QueueId,
-        done: Done<Result<(), StoreError>>,
+        done: CompletionCallback<Result<(), StoreError>>,
     },
     BeginEpoch {
         now: u32,
-        done: Done<Vec<(u64, u32)>>,
+        done: CompletionCallback<Vec<(u64, u32)>>,
     },
     TakeOrdinals {
         from: Option<u32>,
         count: u32,
-        done: Done<u32>,
+        done: CompletionCallback<u32>,
     },
     OpenQueue {
         name: String,
-        done: Done<QueueId>,
+        done: CompletionCallback<QueueId>,
     },
     DropQueues {
         queues: Vec<QueueId>,
         /// Final check, called only if all other conditions hold.
         unused: Box<dyn Fn() -> bool + Send>,
-        done: Done<bool>,
+        done: CompletionCallback<bool>,
     },
     Expire {
         now: u64,
-        done: Done<usize>,
+        done: CompletionCallback<usize>,
     },
     Note {
         notes: Vec<Note>,
-        done: Done<()>,
+        done: CompletionCallback<()>,
     },
 }
 
@@ -159,7 +159,7 @@ impl Request {
 /// A request to close the store.
 pub(super) struct CloseRequest {
     pub(super) clean: bool,
-    pub(super) done: Done<()>,
+    pub(super) done: CompletionCallback<()>,
 }
 
 /// What the writer does next.

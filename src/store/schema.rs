@@ -94,7 +94,7 @@ pub(super) const MESSAGES: TableDefinition<'_, &MessageKey, &[u8]> = TableDefini
 pub(super) const SLICES: TableDefinition<'_, &SliceKey, &[u8]> = TableDefinition::new("slices");
 pub(super) const FOREIGN: TableDefinition<'_, u64, &BrokerMessageDigest> = TableDefinition::new("foreign");
 pub(super) const HISTORY: TableDefinition<'_, &HistoryKey, &HistoryRow> = TableDefinition::new("history");
-pub(super) const LIVES: TableDefinition<'_, u64, u32> = TableDefinition::new("lives");
+pub(super) const EPOCHS: TableDefinition<'_, u64, u32> = TableDefinition::new("lives");
 pub(super) const SEQUENCES: TableDefinition<'_, &SequenceRowKey, &SequenceRow> = TableDefinition::new("sequences");
 pub(super) const NOTES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("notes");
 

@@ -87,7 +87,7 @@ fn prepare_or_refuse(
                 "converting the store to the format of this version; older versions can't open it afterwards"
             );
         }
-        lives = read_epochs(&transaction.open_table(schema::LIVES)?)?;
+        lives = read_epochs(&transaction.open_table(schema::EPOCHS)?)?;
         let life = lives.begun.last_key_value().map_or(0, |(_, stamp)| *stamp);
         provenance = Provenance::of(place, life, ledger.next_arrival());
         let is_new = version.is_none();
@@ -436,7 +436,7 @@ impl Writer<'_> {
             writer_state.sequences = read_sequences(&transaction.open_table(schema::SEQUENCES)?)?;
             // A failed commit's ordinals were never returned to a caller; committed ones must not be reused.
             let next = read_ordinals(&transaction.open_table(schema::META)?)?.next.max(writer_state.ordinals.next);
-            writer_state.lives = read_epochs(&transaction.open_table(schema::LIVES)?)?;
+            writer_state.lives = read_epochs(&transaction.open_table(schema::EPOCHS)?)?;
             // Uncommitted history and sequence state is lost, as in a crash, so reload the reservations as in doubt.
             writer_state.reservations = read_reservations(&transaction.open_table(schema::NOTES)?)?;
             writer_state.ordinals = OrdinalCounter { next, changed: false };

@@ -48,7 +48,7 @@ impl Window {
 
 /// The number of lines that were suppressed in one window.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Suppressed {
+pub(super) struct SuppressedLines {
     pub(super) subject: RateLimitKey,
     pub(super) level: Level,
     pub(super) count: u64,
@@ -76,19 +76,19 @@ impl LogRateLimiter {
     }
 
     /// Ends the expired windows, and returns their counts of suppressed lines.
-    pub(super) fn take_over(&mut self, now: Timestamp) -> Vec<Suppressed> {
+    pub(super) fn take_over(&mut self, now: Timestamp) -> Vec<SuppressedLines> {
         self.take(|window| window.is_over(now))
     }
 
     /// Ends all windows, and returns their counts of suppressed lines.
-    pub(super) fn take_all(&mut self) -> Vec<Suppressed> {
+    pub(super) fn take_all(&mut self) -> Vec<SuppressedLines> {
         self.take(|_| true)
     }
 
-    fn take(&mut self, mut ends: impl FnMut(&Window) -> bool) -> Vec<Suppressed> {
+    fn take(&mut self, mut ends: impl FnMut(&Window) -> bool) -> Vec<SuppressedLines> {
         let ended = self.windows.extract_if(|_, window| ends(window)).filter(|(_, window)| window.suppressed > 0);
         let mut suppressed: Vec<_> = ended
-            .map(|(subject, window)| Suppressed { subject, level: window.level, count: window.suppressed })
+            .map(|(subject, window)| SuppressedLines { subject, level: window.level, count: window.suppressed })
             .collect();
         suppressed.sort_by(|a, b| a.subject.cmp(&b.subject));
         suppressed

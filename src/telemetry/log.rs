@@ -44,7 +44,7 @@ use crate::config::{LogConfig, LogFormat, LogLevel};
 
 pub use super::journal::SOCKET as JOURNAL_SOCKET;
 use super::journal::{self, Journal};
-use super::limit::{LogRateLimiter, RateLimitKey, Suppressed};
+use super::limit::{LogRateLimiter, RateLimitKey, SuppressedLines};
 use super::line::{LogLine, Value};
 use super::sink::BackgroundSink;
 pub use super::sink::{Record, Sink};
@@ -237,8 +237,8 @@ impl Log {
         }
     }
 
-    fn show_suppressed(&self, suppressed: Vec<Suppressed>, now: Timestamp) {
-        for Suppressed { subject, level, count } in suppressed {
+    fn show_suppressed(&self, suppressed: Vec<SuppressedLines>, now: Timestamp) {
+        for SuppressedLines { subject, level, count } in suppressed {
             let route = subject.route.map(|route| ("route".to_owned(), Value::Text(route)));
             let count = ("suppressed".to_owned(), Value::Number(count.to_string()));
             let fields = route.into_iter().chain([count]).collect();

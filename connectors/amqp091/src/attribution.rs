@@ -13,7 +13,7 @@
 //! * A confirm with another message's return says nothing about returns queued behind that one. Those have all been
 //!   taken once a later confirm finds none pending, or when no message is outstanding.
 //!
-//! Confirms are polled in *rounds* (see [`Flight::round`](crate::in_flight::InFlight::round)). If a confirm is seen in one
+//! Confirms are polled in *rounds* (see [`PendingLookup::round`](crate::in_flight::InFlight::round)). If a confirm is seen in one
 //! round, every confirm that lapin resolved before it is seen by the end of the next round.
 
 use std::collections::{HashMap, VecDeque};

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use connector_api::{BurstSettlement, DeliveryError, Settlement};
 use futures_util::{FutureExt, StreamExt, stream};
 
-type Outcome = Result<(), DeliveryError>;
+type BurstOutcome = Result<(), DeliveryError>;
 
 #[derive(Debug)]
 pub(crate) struct Burst {
@@ -15,17 +15,17 @@ pub(crate) struct Burst {
     ids: String,
     /// The offset of each id in `ids`, and the length of `ids`.
     offsets: Vec<usize>,
-    slots: Mutex<Vec<Slot>>,
+    slots: Mutex<Vec<OutcomeSlot>>,
 }
 
 #[derive(Clone, Debug)]
-enum Slot {
+enum OutcomeSlot {
     Pending(Option<Waker>),
-    Settled(Outcome),
+    Settled(BurstOutcome),
 }
 
-impl Slot {
-    fn poll(&mut self, context: &Context<'_>) -> Poll<Outcome> {
+impl OutcomeSlot {
+    fn poll(&mut self, context: &Context<'_>) -> Poll<BurstOutcome> {
         match self {
             Self::Settled(outcome) => Poll::Ready(outcome.clone()),
             Self::Pending(waker) => {
@@ -38,7 +38,7 @@ impl Slot {
 
 impl Burst {
     pub(crate) fn new<'a>(message_ids: impl ExactSizeIterator<Item = &'a str> + Clone) -> Arc<Self> {
-        let slots = Mutex::new(vec![Slot::Pending(None); message_ids.len()]);
+        let slots = Mutex::new(vec![OutcomeSlot::Pending(None); message_ids.len()]);
         let mut ids = String::with_capacity(message_ids.clone().map(str::len).sum());
         let ends = message_ids.map(|id| {
             ids.push_str(id);
@@ -49,8 +49,8 @@ impl Burst {
     }
 
     /// Returns the settler of each message. Call it once.
-    pub(crate) fn settlers(self: &Arc<Self>) -> impl Iterator<Item = Settler> {
-        (0..self.len()).map(|index| Settler { burst: Arc::clone(self), index, is_settled: false })
+    pub(crate) fn settlers(self: &Arc<Self>) -> impl Iterator<Item = OutcomeSetter> {
+        (0..self.len()).map(|index| OutcomeSetter { burst: Arc::clone(self), index, is_settled: false })
     }
 
     /// Returns a future for each message.
@@ -86,39 +86,39 @@ impl Burst {
         self.offsets.len() - 1
     }
 
-    fn slots(&self) -> MutexGuard<'_, Vec<Slot>> {
+    fn slots(&self) -> MutexGuard<'_, Vec<OutcomeSlot>> {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Settles one message of a burst. If it is dropped instead, the message is to be retried.
 #[derive(Debug)]
-pub(crate) struct Settler {
+pub(crate) struct OutcomeSetter {
     burst: Arc<Burst>,
     index: usize,
     is_settled: bool,
 }
 
-impl Settler {
+impl OutcomeSetter {
     pub(crate) fn message_id(&self) -> &str {
         let Burst { ids, offsets, .. } = &*self.burst;
         &ids[offsets[self.index]..offsets[self.index + 1]]
     }
 
-    pub(crate) fn settle(mut self, outcome: Outcome) {
+    pub(crate) fn settle(mut self, outcome: BurstOutcome) {
         self.set(outcome);
     }
 
-    fn set(&mut self, outcome: Outcome) {
+    fn set(&mut self, outcome: BurstOutcome) {
         self.is_settled = true;
-        let before = std::mem::replace(&mut self.burst.slots()[self.index], Slot::Settled(outcome));
-        if let Slot::Pending(Some(waker)) = before {
+        let before = std::mem::replace(&mut self.burst.slots()[self.index], OutcomeSlot::Settled(outcome));
+        if let OutcomeSlot::Pending(Some(waker)) = before {
             waker.wake();
         }
     }
 }
 
-impl Drop for Settler {
+impl Drop for OutcomeSetter {
     fn drop(&mut self) {
         if !self.is_settled {
             self.set(Err(DeliveryError::retry("the async runtime has shut down")));
@@ -142,7 +142,7 @@ mod tests {
         }
     }
 
-    fn burst<const N: usize>(ids: [&str; N]) -> (Arc<Burst>, [Settler; N]) {
+    fn burst<const N: usize>(ids: [&str; N]) -> (Arc<Burst>, [OutcomeSetter; N]) {
         let burst = Burst::new(ids.into_iter());
         let settlers = burst.settlers().collect::<Vec<_>>().try_into().unwrap();
         (burst, settlers)
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn outcomes_come_in_order_and_a_failure_in_the_middle_stays_with_its_message() {
         let (burst, [first, second, third, fourth]) = burst(["a", "", "größer", "d"]);
-        assert_eq!([&first, &second, &third, &fourth].map(Settler::message_id), ["a", "", "größer", "d"]);
+        assert_eq!([&first, &second, &third, &fourth].map(OutcomeSetter::message_id), ["a", "", "größer", "d"]);
         let (mut stream, wakeups) = (burst.into_stream(), Arc::new(Wakeups::default()));
         let waker = Waker::from(Arc::clone(&wakeups));
         let mut poll = || (stream.poll_next_unpin(&mut Context::from_waker(&waker)), wakeups.0.load(Ordering::SeqCst));

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_header_that_fits_is_taken_and_one_byte_more_is_not() {
+    fn the_largest_header_that_fits_is_accepted_and_one_byte_more_is_refused() {
         let with = |length: usize| {
             let mut headers = Headers::new();
             headers.set("msmq-extension", Value::Bytes(vec![0; length].into()));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_and_addresses_that_are_too_long_travel_as_headers() {
+    fn overlong_ids_and_addresses_are_moved_to_headers() {
         let long = "x".repeat(256);
         let just = "y".repeat(255);
         let encoded = Publish::encode(
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_that_are_too_long_are_refused_by_name() {
+    fn other_overlong_fields_are_refused_and_named_in_the_error() {
         let long = "x".repeat(256);
         let address = |exchange: &str, routing_key: &str| Address {
             exchange: exchange.to_owned(),
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expiration_is_left_out_only_when_the_broker_could_not_keep_it() {
+    fn an_expiration_is_omitted_only_when_it_exceeds_32_bits() {
         let encode = |expiration| {
             let encoded = Publish::encode(Message { expiration, ..message(Headers::new()) }, FRAME_MAX).unwrap();
             encoded.properties.expiration().as_ref().map(ToString::to_string)
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn durability_is_the_delivery_mode() {
+    fn durability_sets_the_delivery_mode() {
         for (durable, mode) in [(true, 2), (false, 1)] {
             let encoded = Publish::encode(Message { durable, ..message(Headers::new()) }, FRAME_MAX).unwrap();
             assert_eq!(encoded.properties.delivery_mode(), &Some(mode));

@@ -86,9 +86,9 @@ impl From<OpenError> for SubscribeError {
     }
 }
 
-type Subscribed = (Arc<ChannelDeliveries>, Peekable<Consumer>);
+type ActiveSubscription = (Arc<ChannelDeliveries>, Peekable<Consumer>);
 
-async fn subscribe(link: &BrokerConnection, options: &InletOptions) -> Result<Subscribed, SubscribeError> {
+async fn subscribe(link: &BrokerConnection, options: &InletOptions) -> Result<ActiveSubscription, SubscribeError> {
     let InletOptions { route, address, prefetch } = options;
     let queue = ShortString::try_new(address.as_str()).map_err(|_| {
         SubscribeError::Refused(format!("the queue name has {} bytes, but AMQP allows at most 255", address.len()))
@@ -139,7 +139,7 @@ async fn consume(
     channel: (Channel, ChannelPermit),
     source: &ConsumedQueue,
     route: &str,
-) -> Result<Subscribed, SubscribeError> {
+) -> Result<ActiveSubscription, SubscribeError> {
     let deliveries = ChannelDeliveries::new(channel, source.clone(), link.backlog());
     link.register(&deliveries);
     let channel = &deliveries.channel;

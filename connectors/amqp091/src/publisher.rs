@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::attribution::{Confirm, PublishOutcome, ReturnMatcher};
-use crate::burst::Settler;
+use crate::burst::OutcomeSetter;
 use crate::confirm::ConfirmFuture;
 use crate::connection::loss;
 use crate::encode::Publish;
@@ -27,7 +27,7 @@ const MANDATORY: BasicPublishOptions = BasicPublishOptions { mandatory: true, im
 /// The handle through which one published message is settled.
 #[derive(Debug)]
 struct PendingPublish {
-    settler: Settler,
+    settler: OutcomeSetter,
     address: Arc<Address>,
 }
 
@@ -94,7 +94,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
     }
 
     /// Hands a message to lapin. Messages are published in call order.
-    pub(crate) fn start(&self, publish: Publish, settler: Settler) {
+    pub(crate) fn start(&self, publish: Publish, settler: OutcomeSetter) {
         let mut work = self.work();
         let address = work.address_of(&publish);
         work.take(publish, PendingPublish { settler, address });

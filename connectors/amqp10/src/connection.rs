@@ -24,7 +24,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The local session windows, renewed by each flow frame. A receiver announces a smaller incoming window.
 const WINDOW: u32 = 1 << 30;
-const MOST_LINKS: u32 = 64;
+const MAX_LINKS: u32 = 64;
 const LEAST_FRAME: u32 = 512;
 /// Bytes reserved for the frame header and the performative.
 const TRANSFER_OVERHEAD: u32 = 64;
@@ -33,10 +33,10 @@ pub(crate) struct Connection {
     pub(crate) wire: FrameStream,
     pub(crate) dialect: BrokerDialect,
     /// The maximum number of links in the session.
-    pub(crate) most_links: u32,
+    pub(crate) max_links: u32,
     /// The number of transfer frames that the broker's session window still allows.
     pub(crate) window: u32,
-    most_payload: usize,
+    max_payload: usize,
     next_outgoing: u32,
     next_incoming: u32,
 }
@@ -89,9 +89,9 @@ impl Connection {
         Ok(Self {
             wire,
             dialect,
-            most_links: begin.handle_max.0.saturating_add(1).min(MOST_LINKS),
+            max_links: begin.handle_max.0.saturating_add(1).min(MAX_LINKS),
             window: begin.incoming_window,
-            most_payload: (open.max_frame_size.0.clamp(LEAST_FRAME, MAX_FRAME) - TRANSFER_OVERHEAD) as usize,
+            max_payload: (open.max_frame_size.0.clamp(LEAST_FRAME, MAX_FRAME) - TRANSFER_OVERHEAD) as usize,
             next_outgoing: 0,
             next_incoming: begin.next_outgoing_id,
         })
@@ -153,7 +153,7 @@ impl Connection {
         rest: &mut Bytes,
     ) -> Result<(), BrokerError> {
         while self.window > 0 && !rest.is_empty() {
-            let payload = rest.split_to(rest.len().min(self.most_payload));
+            let payload = rest.split_to(rest.len().min(self.max_payload));
             let performative = Transfer {
                 handle: Handle(handle),
                 delivery_id: Some(id),

@@ -30,7 +30,7 @@ impl Stop {
 
 /// The reason why the broker's flow control is blocking an outlet.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct FlowBlock {
+pub(crate) struct FlowControlReason {
     pub(crate) reason: String,
     pub(crate) concerns_all: bool,
 }
@@ -51,7 +51,7 @@ struct DirectionState {
     uri: Option<BrokerUri>,
     /// The number of consecutive failures and the last reason, by route.
     failures: HashMap<String, (u32, String)>,
-    outlets: BTreeMap<task::Id, (String, Option<FlowBlock>)>,
+    outlets: BTreeMap<task::Id, (String, Option<FlowControlReason>)>,
 }
 
 impl Direction {
@@ -126,7 +126,7 @@ impl Direction {
     }
 
     /// Records whether the calling task's outlet is blocked.
-    pub(crate) fn note_outlet(&self, route: &str, hold: Option<FlowBlock>) {
+    pub(crate) fn note_outlet(&self, route: &str, hold: Option<FlowControlReason>) {
         self.state().outlets.insert(task::id(), (route.to_owned(), hold));
         self.show_holds();
     }
@@ -144,7 +144,7 @@ impl Direction {
         let (connector, purpose) = self.subject();
         self.status.send_if_modified(|status| {
             *status = match (&*status, hold) {
-                (Status::Up { peer }, Some(FlowBlock { reason, .. })) => {
+                (Status::Up { peer }, Some(FlowControlReason { reason, .. })) => {
                     tracing::warn!(
                         event = "connector_blocked",
                         connector,

@@ -72,7 +72,7 @@ const SECTIONS: [(Section, &str); 9] = [
     (Section::Footer, "amqp:footer:map"),
 ];
 
-const MOST_DESCRIPTORS: usize = 3;
+const MAX_DESCRIPTORS: usize = 3;
 
 /// One encoded AMQP value: its format code and data, without descriptors and length prefix.
 #[derive(Clone, Copy)]
@@ -166,7 +166,7 @@ impl<'a> EncodedValue<'a> {
 
 /// Skips any descriptors and returns the format code.
 fn constructor(input: &mut &[u8]) -> Option<u8> {
-    for _ in 0..=MOST_DESCRIPTORS {
+    for _ in 0..=MAX_DESCRIPTORS {
         match *input.split_off_first()? {
             code::DESCRIBED => {
                 EncodedValue::take_as(*input.split_off_first()?, input).filter(|item| !item.is_compound())?

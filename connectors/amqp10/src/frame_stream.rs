@@ -21,7 +21,7 @@ const READ_SIZE: usize = 16 << 10;
 const TICKS_PER_HEARTBEAT: u32 = 2;
 /// The limit on unwritten flow frames, because a broker can request echoes without reading them. Normal operation needs
 /// far fewer.
-const MOST_UNWRITTEN_FLOWS: u32 = 100_000;
+const MAX_UNWRITTEN_FLOWS: u32 = 100_000;
 
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
@@ -61,7 +61,7 @@ impl FrameStream {
     /// Buffers a frame without writing it, so that a burst becomes one write. The route's window bounds the buffer.
     pub(crate) fn send(&mut self, body: FrameBody) -> Result<(), BrokerError> {
         self.unwritten_flows += u32::from(matches!(body, FrameBody::Flow(_)));
-        if self.unwritten_flows > MOST_UNWRITTEN_FLOWS {
+        if self.unwritten_flows > MAX_UNWRITTEN_FLOWS {
             return Err(BrokerError::new("the broker keeps requesting flow frames without reading them"));
         }
         self.has_output = true;
@@ -177,7 +177,7 @@ mod tests {
             echo: false,
             properties: None,
         };
-        let refused = (0..=MOST_UNWRITTEN_FLOWS).find(|_| wire.send(FrameBody::Flow(flow.clone())).is_err());
-        assert_eq!(refused, Some(MOST_UNWRITTEN_FLOWS));
+        let refused = (0..=MAX_UNWRITTEN_FLOWS).find(|_| wire.send(FrameBody::Flow(flow.clone())).is_err());
+        assert_eq!(refused, Some(MAX_UNWRITTEN_FLOWS));
     }
 }

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use crate::connection::{Connection, has_node, link};
 use crate::dialect::{BrokerDialect, forbids_topic};
-use crate::direction::FlowBlock;
+use crate::direction::FlowControlReason;
 use crate::encode;
 use crate::error::{BrokerError, NOT_FOUND, TOO_LARGE};
 use crate::frame_stream::malformed;
@@ -159,7 +159,7 @@ impl Sender {
 
     /// Attaches a link, or starts detaching the least recently used one to free a handle.
     fn attach(&mut self, to: String) -> Result<(), BrokerError> {
-        if let Some(handle) = (0..self.connection.most_links).find(|handle| !self.links.contains_key(handle)) {
+        if let Some(handle) = (0..self.connection.max_links).find(|handle| !self.links.contains_key(handle)) {
             let node = (self.connection.dialect == BrokerDialect::Standard).then_some(to);
             let attach = link(Role::Sender, handle, node.as_deref());
             self.links.insert(handle, Link { name: attach.name.clone(), node, ..Link::default() });
@@ -176,17 +176,17 @@ impl Sender {
     }
 
     /// Returns the flow control that blocks sending, if the sender is not waiting for a reply instead.
-    pub(crate) fn hold(&self) -> Option<FlowBlock> {
+    pub(crate) fn hold(&self) -> Option<FlowControlReason> {
         if self.connection.window == 0 && (self.partial.is_some() || !self.waiting.is_empty()) {
             let reason =
                 "the broker has closed the session window; check whether it is low on memory or disk".to_owned();
-            return Some(FlowBlock { reason, concerns_all: true });
+            return Some(FlowControlReason { reason, concerns_all: true });
         }
         let (next, _) = self.waiting.front()?;
         let owes_nothing =
             self.unsettled.is_empty() && self.links.values().all(|link| link.phase == LinkPhase::Attached);
         let reason = format!("the broker gives no credit for {:?}; check whether the queue is full", next.to);
-        owes_nothing.then_some(FlowBlock { reason, concerns_all: false })
+        owes_nothing.then_some(FlowControlReason { reason, concerns_all: false })
     }
 
     pub(crate) fn pass(&mut self, time: Duration) {

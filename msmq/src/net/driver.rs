@@ -11,7 +11,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
 use super::counters::cause;
-use super::handler::{Completion, MessageHandler, SessionHandler, SettlementHandle};
+use super::handler::{MessageHandler, SessionHandler, SettlementHandle, SettlementNotice};
 use super::ports::canonical;
 use super::session_handle::{CloseReasonCell, SendRequest, SessionHandle};
 use super::sessions::{SessionPermit, SessionRole};
@@ -69,19 +69,19 @@ pub(super) struct SessionDriver {
     reception: Arc<dyn SessionHandler>,
     intake: Box<dyn MessageHandler>,
     peer: Peer,
-    seat: SessionPermit,
+    permit: SessionPermit,
     input: BytesMut,
     output: BytesMut,
     read_size: usize,
     /// When the first bytes of the incomplete packet at the front of the input arrived.
     packet_began: Option<Moment>,
     unsettled: UnsettledCounts,
-    told: (mpsc::UnboundedSender<Completion>, mpsc::UnboundedReceiver<Completion>),
+    told: (mpsc::UnboundedSender<SettlementNotice>, mpsc::UnboundedReceiver<SettlementNotice>),
     received: u64,
     progress: HandshakeProgress,
     /// Messages waiting to be sent. They move to `sent`, keyed by the session's token, until they are acknowledged.
     outbox: mpsc::Receiver<SendRequest>,
-    lane: SessionHandle,
+    session_handle: SessionHandle,
     end: CloseReasonCell,
     sent: HashMap<u64, (u64, mpsc::UnboundedSender<u64>)>,
     next_token: u64,
@@ -156,9 +156,9 @@ impl SessionDriver {
         let now = clock.now();
         let peer = Peer { address: canonical(peer.address), local: canonical(peer.local), ..peer };
         let end = CloseReasonCell::default();
-        let (lane, outbox) = SessionHandle::new(peer, end.clone());
+        let (session_handle, outbox) = SessionHandle::new(peer, end.clone());
         let called = matches!(role, ConnectionRole::Initiator { .. });
-        let (session, seat, caller) = match role {
+        let (session, permit, caller) = match role {
             ConnectionRole::Acceptor => (Session::acceptor(settings.session, now), sessions.admit(), None),
             ConnectionRole::Initiator { server, pinged, caller } => {
                 let call = if pinged { Session::initiator_after_ping } else { Session::initiator };
@@ -174,7 +174,7 @@ impl SessionDriver {
             intake: reception.begin(),
             reception,
             peer,
-            seat,
+            permit,
             input: BytesMut::new(),
             output: BytesMut::new(),
             read_size: *READ_SIZE.start(),
@@ -184,7 +184,7 @@ impl SessionDriver {
             received: 0,
             progress: if called { HandshakeProgress::Speaking } else { HandshakeProgress::Silent },
             outbox,
-            lane,
+            session_handle,
             end,
             sent: HashMap::new(),
             next_token: 0,
@@ -234,7 +234,7 @@ impl SessionDriver {
                 }
                 // Send before reading, so that continuous input cannot starve sending. The window bounds how much is
                 // sent.
-                Some(consignment) = self.outbox.recv(), if may_send => self.send(consignment),
+                Some(send_request) = self.outbox.recv(), if may_send => self.send(send_request),
                 written = writer.write_buf(&mut self.output), if !self.output.is_empty() => {
                     if let Err(error) = written {
                         return error.into();
@@ -256,7 +256,7 @@ impl SessionDriver {
                     }
                     self.session.handle_timeout(now);
                 }
-                () = self.seat.evicted.notified(), if self.progress != HandshakeProgress::Open && !self.called => return DisconnectReason::Evicted,
+                () = self.permit.evicted.notified(), if self.progress != HandshakeProgress::Open && !self.called => return DisconnectReason::Evicted,
                 () = shutdown.requested() => {
                     self.session.close(self.clock.now(), CloseCause::Local(DisconnectReason::Shutdown.to_string()));
                     return match self.drain() {
@@ -321,15 +321,15 @@ impl SessionDriver {
         self.progress = HandshakeProgress::Open;
         self.cutter = FrameSplitter::new(self.settings.max_packet);
         self.peer.queue_manager = remote;
-        self.lane = self.lane.between(self.settings.session.local, self.peer);
+        self.session_handle = self.session_handle.between(self.settings.session.local, self.peer);
         let role = if self.called { SessionRole::Initiator } else { SessionRole::Acceptor };
-        let twin = self.seat.open(self.peer, self.clock.now(), role, self.lane.clone());
+        let twin = self.permit.open(self.peer, self.clock.now(), role, self.session_handle.clone());
         tracing::info!(
             event = "session_opened", peer = %self.peer, source_machine = %remote, role = role.word(), "session opened"
         );
         if let Some(caller) = self.caller.take() {
             // If the caller is gone, the session stays available to others until it is idle.
-            let _ = caller.send(Ok(self.lane.clone()));
+            let _ = caller.send(Ok(self.session_handle.clone()));
         }
         if let Some(twin) = twin {
             tracing::warn!(
@@ -340,8 +340,8 @@ impl SessionDriver {
     }
 
     /// Sends this message, then as many queued ones as the window and the output buffer allow.
-    fn send(&mut self, consignment: SendRequest) {
-        let mut next = Some(consignment);
+    fn send(&mut self, send_request: SendRequest) {
+        let mut next = Some(send_request);
         let mut unwritten = self.output.len();
         while let Some(SendRequest { token, packet, recoverable, alone, acknowledged }) = next {
             unwritten += packet.len();
@@ -396,7 +396,7 @@ impl SessionDriver {
         let verdict = self.verdict(receipt, packet.frame());
         if self.intake.receive_unreadable(packet, self.peer, verdict) {
             self.received += 1;
-            self.seat.malformed(&why);
+            self.permit.malformed(&why);
             if let Some(header) = acknowledgment {
                 self.session.handle_acknowledgment(now, &header);
             }
@@ -414,26 +414,26 @@ impl SessionDriver {
             self.settings.session.local = request.server;
             self.session.answer_as(request.server);
         }
-        if !self.seat.has_capacity() {
+        if !self.permit.has_capacity() {
             self.is_over_session_limit = true;
             let reason = "refused: the limit queue_manager.max_sessions is reached".to_owned();
             self.session = Session::refusing_acceptor(self.settings.session, reason, now);
         }
     }
 
-    fn settle(&mut self, told: Completion) {
+    fn settle(&mut self, told: SettlementNotice) {
         let now = self.clock.now();
         let paused = !self.may_read();
         let mut next = Some(told);
         // One store commit settles many messages; drain them all so that they share one acknowledgment.
         while let Some(told) = next {
             match told {
-                Completion::Settled { receipt, size, how } => {
+                SettlementNotice::Settled { receipt, size, how } => {
                     self.unsettled.messages -= 1;
                     self.unsettled.bytes -= size;
                     self.session.settle(now, receipt, how);
                 }
-                Completion::Hold(why) => self.session.close(now, CloseCause::Local(why)),
+                SettlementNotice::Hold(why) => self.session.close(now, CloseCause::Local(why)),
             }
             next = self.told.1.try_recv().ok();
         }
@@ -441,7 +441,7 @@ impl SessionDriver {
             // Restart the slow-sender timer: the sender could not continue while reading was paused.
             self.packet_began = self.packet_began.map(|_| now);
         }
-        self.seat.count(self.received);
+        self.permit.count(self.received);
     }
 
     fn is_reception_ready(&self) -> bool {
@@ -527,7 +527,7 @@ impl SessionDriver {
 impl SessionDriver {
     fn count(&self, ended: &DisconnectReason) {
         let cause = if self.is_over_session_limit { cause::NO_ROOM } else { ended.word() };
-        self.seat.ended(cause, ended.malformed());
+        self.permit.ended(cause, ended.malformed());
     }
 }
 

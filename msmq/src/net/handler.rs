@@ -41,18 +41,18 @@ pub trait MessageHandler: Send {
 #[must_use = "a verdict that is dropped closes the session"]
 pub struct SettlementHandle {
     told: Option<(Receipt, usize)>,
-    to: mpsc::UnboundedSender<Completion>,
+    to: mpsc::UnboundedSender<SettlementNotice>,
 }
 
 /// A handle that can close a message's session later. It does not keep the session alive.
 #[derive(Clone, Debug)]
-pub struct SessionCloser(mpsc::UnboundedSender<Completion>);
+pub struct SessionCloser(mpsc::UnboundedSender<SettlementNotice>);
 
 impl SessionCloser {
     /// Closes the session, so that the sender reconnects and resends from its oldest message.
     pub fn close(&self, why: String) {
         // An error means that the session has already ended.
-        let _ = self.0.send(Completion::Hold(why));
+        let _ = self.0.send(SettlementNotice::Hold(why));
     }
 
     /// Resolves when the session has ended. Cancel safe.
@@ -68,13 +68,13 @@ impl SessionCloser {
 
 /// A settlement or close request sent to the connection's task.
 #[derive(Debug)]
-pub(super) enum Completion {
+pub(super) enum SettlementNotice {
     Settled { receipt: Receipt, size: usize, how: Settled },
     Hold(String),
 }
 
 impl SettlementHandle {
-    pub(super) const fn new(receipt: Receipt, size: usize, to: mpsc::UnboundedSender<Completion>) -> Self {
+    pub(super) const fn new(receipt: Receipt, size: usize, to: mpsc::UnboundedSender<SettlementNotice>) -> Self {
         Self { told: Some((receipt, size)), to }
     }
 
@@ -97,13 +97,13 @@ impl SettlementHandle {
     pub fn hold(mut self, why: String) {
         self.told = None;
         // An error means that the session has already ended.
-        let _ = self.to.send(Completion::Hold(why));
+        let _ = self.to.send(SettlementNotice::Hold(why));
     }
 
     fn settle(&mut self, how: Settled) {
         if let Some((receipt, size)) = self.told.take() {
             // If the session has ended, the sender resends the message and duplicate detection catches it.
-            let _ = self.to.send(Completion::Settled { receipt, size, how });
+            let _ = self.to.send(SettlementNotice::Settled { receipt, size, how });
         }
     }
 }
@@ -111,7 +111,8 @@ impl SettlementHandle {
 impl Drop for SettlementHandle {
     fn drop(&mut self) {
         if self.told.take().is_some() {
-            let _ = self.to.send(Completion::Hold("a received message was dropped without being settled".to_owned()));
+            let _ =
+                self.to.send(SettlementNotice::Hold("a received message was dropped without being settled".to_owned()));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-use super::handler::Completion;
+use super::handler::SettlementNotice;
 use super::{MessageHandler, Peer, ReceivedMessage, SessionHandler, SettlementHandle};
 use crate::session::{Receipt, Settled};
 use crate::wire::{Frame, Malformed, UserMessage};
@@ -15,8 +15,8 @@ pub struct LocalSession {
     intake: Box<dyn MessageHandler>,
     peer: Peer,
     submitted: u64,
-    verdicts: mpsc::UnboundedSender<Completion>,
-    settlements: mpsc::UnboundedReceiver<Completion>,
+    verdicts: mpsc::UnboundedSender<SettlementNotice>,
+    settlements: mpsc::UnboundedReceiver<SettlementNotice>,
     /// Why the reception has closed the session.
     closed: Option<String>,
 }
@@ -58,8 +58,8 @@ impl LocalSession {
         loop {
             self.check_open()?;
             match self.settlements.recv().await {
-                Some(Completion::Settled { receipt, how, .. }) => return Ok((receipt.number(), how)),
-                Some(Completion::Hold(reason)) => self.closed = Some(reason),
+                Some(SettlementNotice::Settled { receipt, how, .. }) => return Ok((receipt.number(), how)),
+                Some(SettlementNotice::Hold(reason)) => self.closed = Some(reason),
                 None => self.closed = Some("no message can be settled any more".to_owned()),
             }
             self.settlements.close();

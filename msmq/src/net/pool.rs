@@ -93,7 +93,7 @@ pub struct Unreachable {
 /// The outgoing session and the last failure for one machine.
 #[derive(Default)]
 struct PeerEntry {
-    lane: Option<SessionHandle>,
+    session_handle: Option<SessionHandle>,
     failure: Option<Unreachable>,
 }
 
@@ -120,10 +120,10 @@ impl SessionPool {
         let line = self.line(key);
         // Concurrent callers wait here for the outcome of a dial in progress.
         let mut line = line.lock().await;
-        if let Some(lane) = line.lane.as_ref().filter(|lane| lane.is_open()) {
-            return Ok(lane.clone());
+        if let Some(session_handle) = line.session_handle.as_ref().filter(|session_handle| session_handle.is_open()) {
+            return Ok(session_handle.clone());
         }
-        line.lane = None;
+        line.session_handle = None;
         let find = async || match locate().await {
             Ok(located) => Ok(self.opened_by(&located).map_or(SessionChoice::Call(located), SessionChoice::Open)),
             // No address is known, so use any open session whose peer claims this identity.
@@ -187,15 +187,15 @@ impl SessionPool {
             return Err(failure.clone());
         }
         let outcome = match (find().await, failure) {
-            (Ok(SessionChoice::Open(lane)), _) => return Ok(lane),
+            (Ok(SessionChoice::Open(session_handle)), _) => return Ok(session_handle),
             (Ok(SessionChoice::Call(_)), Some(failure)) => return Err(failure),
             (Ok(SessionChoice::Call(located)), None) => self.call(local, &located).await,
             (Err(reason), _) => Err(reason),
         };
         match outcome {
-            Ok(lane) => {
-                line.lane = Some(lane.clone());
-                Ok(lane)
+            Ok(session_handle) => {
+                line.session_handle = Some(session_handle.clone());
+                Ok(session_handle)
             }
             Err(reason) => Err(self.fail(line, reason)),
         }
@@ -209,9 +209,9 @@ impl SessionPool {
 
     /// Like `sessions_with`, for sessions in which this side represents the queue manager `local`.
     pub fn sessions_between(&self, local: Guid, machine: Guid) -> Vec<SessionHandle> {
-        let mut lanes = if machine.is_null() { Vec::new() } else { self.parts.sessions.lanes_to(machine) };
-        lanes.retain(|lane| lane.local() == local);
-        lanes
+        let mut pool = if machine.is_null() { Vec::new() } else { self.parts.sessions.lanes_to(machine) };
+        pool.retain(|session_handle| session_handle.local() == local);
+        pool
     }
 
     /// Resolves when the queue manager `known` next opens a session, which makes dialing it unnecessary. Never resolves
@@ -228,7 +228,7 @@ impl SessionPool {
 
     /// Returns an open session with the queue manager from one of its known addresses. The GUID alone can be forged.
     fn opened_by(&self, located: &PeerLocation) -> Option<SessionHandle> {
-        self.sessions_with(located.server).into_iter().find(|lane| located.is_at(lane.ip()))
+        self.sessions_with(located.server).into_iter().find(|session_handle| located.is_at(session_handle.ip()))
     }
 
     /// Records that a session with the machine `key` ended with messages in flight, and starts the backoff.
@@ -286,7 +286,7 @@ impl SessionPool {
         let mut failure = "the destination has no address".to_owned();
         for address in &located.addresses {
             match self.call_at(local, *address, located.server).await {
-                Ok(lane) => return Ok(lane),
+                Ok(session_handle) => return Ok(session_handle),
                 // This address may belong to another machine by now, so try the next.
                 Err(reason) => failure = reason,
             }

@@ -103,8 +103,8 @@ impl SessionHandle {
 
     /// Queues a message in order, waiting for capacity. Returns the message if the session has ended. Cancel safe: a
     /// cancelled call queues nothing.
-    pub async fn send(&self, consignment: SendRequest) -> Result<(), SendRequest> {
-        self.to.send(consignment).await.map_err(|refused| refused.0)
+    pub async fn send(&self, send_request: SendRequest) -> Result<(), SendRequest> {
+        self.to.send(send_request).await.map_err(|refused| refused.0)
     }
 }
 

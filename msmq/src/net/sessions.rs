@@ -62,7 +62,7 @@ struct RegistryState {
 #[derive(Debug)]
 struct OpenSession {
     report: SessionReport,
-    lane: SessionHandle,
+    session_handle: SessionHandle,
 }
 
 impl RegistryState {
@@ -204,7 +204,10 @@ impl Sessions {
     pub fn lanes_to(&self, queue_manager: Guid) -> Vec<SessionHandle> {
         let state = self.locked();
         let sessions = state.with(queue_manager);
-        sessions.filter(|session| session.lane.is_open()).map(|session| session.lane.clone()).collect()
+        sessions
+            .filter(|session| session.session_handle.is_open())
+            .map(|session| session.session_handle.clone())
+            .collect()
     }
 
     /// Resolves when the next session with a queue manager opens, incoming or outgoing. Cancel safe.
@@ -235,14 +238,20 @@ impl Sessions {
 impl SessionPermit {
     /// Marks the handshake as complete. Returns another peer that uses the same GUID from a different address, if there
     /// is one.
-    pub(super) fn open(&self, peer: Peer, since: Moment, role: SessionRole, lane: SessionHandle) -> Option<Peer> {
+    pub(super) fn open(
+        &self,
+        peer: Peer,
+        since: Moment,
+        role: SessionRole,
+        session_handle: SessionHandle,
+    ) -> Option<Peer> {
         let mut state = self.sessions.locked();
         let twin = state
             .with(peer.queue_manager)
             .map(|session| session.report.peer)
             .find(|other| is_duplicate_identity(other, &peer));
         let report = SessionReport { peer, role, since, received: 0 };
-        state.insert(self.number, OpenSession { report, lane });
+        state.insert(self.number, OpenSession { report, session_handle });
         drop(state);
         self.sessions.opened.send_replace(());
         self.sessions.tally.opened(role);

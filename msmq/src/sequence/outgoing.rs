@@ -55,7 +55,7 @@ pub enum SendAction {
 }
 
 /// The maximum number of unacknowledged messages. A receiver may take ten seconds to acknowledge a steady stream.
-const MOST_SENT: usize = 100_000;
+const MAX_SENT: usize = 100_000;
 /// The maximum number of completed messages remembered while they are being removed from the store.
 const MOST_FINISHED: usize = 10_000;
 
@@ -122,7 +122,7 @@ impl OutgoingSequence {
         if self.is_done(arrival) {
             return SendAction::Skip;
         }
-        if self.sent.len() >= MOST_SENT && !self.sent.contains_key(&arrival) {
+        if self.sent.len() >= MAX_SENT && !self.sent.contains_key(&arrival) {
             return SendAction::Wait;
         }
         // A new sequence may start only when the previous one is fully acknowledged, because its first message names no
@@ -424,13 +424,13 @@ mod tests {
     #[test]
     fn unacknowledged_messages_are_limited() {
         let mut sequence = sequence();
-        let queue: Vec<u64> = (1..=MOST_SENT as u64 + 1).collect();
-        assert_eq!(pass(&mut sequence, &queue, 0).len(), MOST_SENT);
-        assert_eq!(pass(&mut sequence, &queue, 1).len(), MOST_SENT, "those are sent again all the same");
+        let queue: Vec<u64> = (1..=MAX_SENT as u64 + 1).collect();
+        assert_eq!(pass(&mut sequence, &queue, 0).len(), MAX_SENT);
+        assert_eq!(pass(&mut sequence, &queue, 1).len(), MAX_SENT, "those are sent again all the same");
         order_ack(&mut sequence, 1, 2);
         assert_eq!(
-            sequence.step(MOST_SENT as u64 + 1),
-            SendAction::Send(numbering().place(MOST_SENT as u64 + 1, Some(MOST_SENT as u64)))
+            sequence.step(MAX_SENT as u64 + 1),
+            SendAction::Send(numbering().place(MAX_SENT as u64 + 1, Some(MAX_SENT as u64)))
         );
     }
 }

@@ -1,6 +1,6 @@
 use bytes::BytesMut;
 
-use super::open::Open;
+use super::open::OpenSession;
 use super::settings::{Timeouts, as_milliseconds};
 use super::{CloseCause, Event, Session, SessionState};
 use crate::timers::Timer;
@@ -108,7 +108,7 @@ impl Session {
     fn open(&mut self, timeouts: Timeouts, peer_window: u16) {
         self.timers.stop(Timer::Initialization);
         self.timers.start(Timer::Cleanup, self.clock, self.settings.cleanup_timeout);
-        self.state = SessionState::Open(Box::new(Open::new(self.settings.own_window(), peer_window, timeouts)));
+        self.state = SessionState::Open(Box::new(OpenSession::new(self.settings.own_window(), peer_window, timeouts)));
         self.events.push_back(Event::Opened { remote: self.remote.unwrap_or_default() });
     }
 

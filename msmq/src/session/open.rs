@@ -17,7 +17,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// The state of an open session: received and sent messages, and acknowledgment timing.
 #[derive(Debug)]
-pub(super) struct Open {
+pub(super) struct OpenSession {
     pub(super) inbound: ReceiveWindow,
     pub(super) outbound: SendWindow,
     own_window: u16,
@@ -144,7 +144,7 @@ impl Session {
     }
 }
 
-impl Open {
+impl OpenSession {
     pub(super) fn new(own_window: u16, peer_window: u16, timeouts: Timeouts) -> Self {
         Self {
             inbound: ReceiveWindow::default(),

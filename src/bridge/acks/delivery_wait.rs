@@ -18,7 +18,7 @@ pub(crate) struct DeliveryWait {
     store: Store,
     clock: Clock,
     /// The messages on which a wait has timed out.
-    overdue: Mutex<HashMap<QueueId, Snapshot>>,
+    overdue: Mutex<HashMap<QueueId, PendingAckSnapshot>>,
 }
 
 impl DeliveryWait {
@@ -38,7 +38,7 @@ impl DeliveryWait {
             }
             self.overdue().remove(&queue);
         }
-        let snapshot = Snapshot::default();
+        let snapshot = PendingAckSnapshot::default();
         let delivered = async {
             while !snapshot.is_delivered(&self.store, queue).await {
                 self.clock.sleep(POLL_INTERVAL).await;
@@ -51,7 +51,7 @@ impl DeliveryWait {
         }
     }
 
-    fn mark_overdue(&self, queue: QueueId, snapshot: Snapshot) {
+    fn mark_overdue(&self, queue: QueueId, snapshot: PendingAckSnapshot) {
         let mut overdue = self.overdue();
         overdue.retain(|queue, _| self.store.depth(*queue).messages > 0);
         if overdue.insert(queue, snapshot).is_none() {
@@ -63,16 +63,16 @@ impl DeliveryWait {
         }
     }
 
-    fn overdue(&self) -> MutexGuard<'_, HashMap<QueueId, Snapshot>> {
+    fn overdue(&self) -> MutexGuard<'_, HashMap<QueueId, PendingAckSnapshot>> {
         self.overdue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The messages that a queue held at the first successful check.
 #[derive(Clone, Debug, Default)]
-struct Snapshot(Arc<Mutex<Option<Reader>>>);
+struct PendingAckSnapshot(Arc<Mutex<Option<Reader>>>);
 
-impl Snapshot {
+impl PendingAckSnapshot {
     /// A read error counts as not delivered; the store reports it.
     async fn is_delivered(&self, store: &Store, queue: QueueId) -> bool {
         let (reader, store) = (Arc::clone(&self.0), store.clone());

@@ -40,7 +40,7 @@ enum DirectAckState {
 struct DirectAckTarget {
     id: QueueId,
     queue: Arc<OutgoingQueue>,
-    lane: SessionHandle,
+    session_handle: SessionHandle,
     /// Indices of this target's acknowledgments in the batch.
     places: Vec<usize>,
 }
@@ -91,7 +91,7 @@ impl Acknowledger {
             Some(DirectAckState::Acknowledged) => false,
             Some(DirectAckState::Sent(number)) => {
                 if let Some(way) = ways.get(number) {
-                    way.queue.lane().not_before = not_before;
+                    way.queue.session_handle().not_before = not_before;
                 }
                 true
             }
@@ -107,8 +107,8 @@ impl Acknowledger {
             return Some(number);
         }
         let queue = self.outgoing.by_number(id.number()).filter(|queue| is_order_queue(&queue.name))?;
-        let lane = queue.lane().get(now, self.return_addresses.ip_for_queue(&queue.name))?;
-        ways.push(DirectAckTarget { id, queue, lane, places: Vec::new() });
+        let session_handle = queue.session_handle().get(now, self.return_addresses.ip_for_queue(&queue.name))?;
+        ways.push(DirectAckTarget { id, queue, session_handle, places: Vec::new() });
         Some(ways.len() - 1)
     }
 
@@ -117,7 +117,7 @@ impl Acknowledger {
         if tracing::enabled!(tracing::Level::DEBUG)
             && let Ok(message) = read_packet(&acknowledgment.frame)
         {
-            way.queue.log_sent(message.id(), way.lane.peer(), self.clock.now() - began);
+            way.queue.log_sent(message.id(), way.session_handle.peer(), self.clock.now() - began);
         }
     }
 }
@@ -128,14 +128,14 @@ impl DirectAckTarget {
         for (place, acknowledgment) in
             self.places.iter().filter_map(|place| Some((*place, acknowledgments.get(*place)?)))
         {
-            let consignment = SendRequest {
+            let send_request = SendRequest {
                 token: place as u64,
                 packet: acknowledgment.frame.clone(),
                 recoverable: true,
                 alone: true,
                 acknowledged: acknowledged.clone(),
             };
-            if self.lane.send(consignment).await.is_err() {
+            if self.session_handle.send(send_request).await.is_err() {
                 return;
             }
         }

@@ -117,7 +117,7 @@ impl AckOrigin {
             Some(recipient) if recipient.queue_manager != peer.queue_manager => Self::OtherMachine,
             Some(recipient) if ip(recipient) == ip(peer) => Self::Recipient,
             // A machine with several addresses, such as a cluster, answers from any of them.
-            _ if queue.lane().is_with(peer.queue_manager) => Self::Recipient,
+            _ if queue.session_handle().is_with(peer.queue_manager) => Self::Recipient,
             // The peer connected from another address, or nothing has been sent since startup.
             _ => Self::Unverified,
         }

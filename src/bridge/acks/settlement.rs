@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use super::received::AckReceiver;
-use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::deliveries::ledger::SendOutcome;
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::queue_names::PREFIX;
@@ -114,7 +114,7 @@ impl AckReceiver {
             gone.push(position);
         }
         self.outgoing.count_sent(queue, gone.len());
-        self.deliveries.removed(queue.id, &gone, Outcome::Delivered);
+        self.deliveries.removed(queue.id, &gone, SendOutcome::Delivered);
         if let Some(verdict) = verdict {
             verdict.stored();
         }
@@ -214,7 +214,7 @@ impl AckReceiver {
                 // Move it out of the outgoing queue so that it does not block later messages.
                 (StoreError::QueueFull { .. }, Some(sent)) => match self.store.shift(queue.id, position, *sent).await {
                     Ok(()) => {
-                        self.deliveries.removed(queue.id, &[position], Outcome::DeadLetter);
+                        self.deliveries.removed(queue.id, &[position], SendOutcome::DeadLetter);
                         verdict.rejected();
                     }
                     Err(error) => verdict.hold(error.to_string()),
@@ -224,9 +224,9 @@ impl AckReceiver {
             };
         }
         let outcome = match fate {
-            FinalAckAction::DeadLetter => Outcome::DeadLetter,
-            _ if class == MessageClass::ACK_RECEIVE => Outcome::Delivered,
-            _ => Outcome::Removed,
+            FinalAckAction::DeadLetter => SendOutcome::DeadLetter,
+            _ if class == MessageClass::ACK_RECEIVE => SendOutcome::Delivered,
+            _ => SendOutcome::Removed,
         };
         self.deliveries.removed(queue.id, &[position], outcome);
         if class == MessageClass::ACK_RECEIVE {

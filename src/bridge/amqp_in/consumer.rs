@@ -12,7 +12,7 @@ use std::time::Duration;
 use connector_api::{Delivery, IncomingMessage, Receipt};
 
 use crate::bridge::deliveries::DeliveryIdentity;
-use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions, Ledger, Number};
+use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions, DeliveryLedger, EntryNumber};
 use crate::bridge::services::backoff::Backoff;
 use crate::mqqb::Moment;
 use crate::store::QueueId;
@@ -33,7 +33,7 @@ const PROBATION_AFTER_FULL: Duration = Duration::from_secs(5);
 const STALL_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Options {
+pub(crate) struct ConsumerOptions {
     pub(crate) channel: ChannelOptions,
     /// How long a blocked route keeps its deliveries.
     pub(crate) blocked_timeout: Duration,
@@ -46,7 +46,7 @@ pub(crate) struct Options {
 /// A new delivery that has to be translated.
 #[derive(Debug)]
 pub(crate) struct TranslationJob {
-    pub(crate) number: Number,
+    pub(crate) number: EntryNumber,
     pub(crate) message: IncomingMessage,
     since: Moment,
 }
@@ -54,7 +54,7 @@ pub(crate) struct TranslationJob {
 /// A translated message, ready to be stored. `content` is opaque to the state machine.
 #[derive(Debug)]
 pub(crate) struct PreparedMessage<P> {
-    pub(crate) number: Number,
+    pub(crate) number: EntryNumber,
     pub(crate) queue: QueueId,
     pub(crate) bytes: usize,
     pub(crate) content: P,
@@ -66,7 +66,7 @@ pub(crate) enum Event<P> {
     Delivered(Delivery, DeliveryIdentity),
     Prepared(PreparedMessage<P>),
     /// The message can never be sent.
-    Invalid(Number),
+    Invalid(EntryNumber),
     /// The message can't be translated yet, for example without its destination's key.
     Deferred(Box<TranslationJob>),
     Stored {
@@ -127,13 +127,13 @@ pub(crate) struct DroppedDeliveries {
 
 /// Deliveries whose bodies were dropped. Once one is dropped, so are all later ones, which must not overtake it.
 #[derive(Debug)]
-struct Overflow {
+struct OverflowedDeliveries {
     queue: Option<QueueId>,
     deliveries: Vec<(Receipt, DeliveryIdentity)>,
     bytes: u64,
 }
 
-impl Overflow {
+impl OverflowedDeliveries {
     fn push(&mut self, delivery: Delivery, identity: DeliveryIdentity) {
         self.bytes += size(&delivery.message) as u64;
         self.deliveries.push((delivery.receipt, identity));
@@ -142,14 +142,14 @@ impl Overflow {
 
 #[derive(Debug)]
 pub(crate) struct Consumer<P> {
-    options: Options,
+    options: ConsumerOptions,
     channel: ChannelId,
     backlog: VecDeque<(Delivery, DeliveryIdentity, Moment)>,
     backlog_bytes: usize,
-    overflow: Option<Overflow>,
+    overflow: Option<OverflowedDeliveries>,
     prepared: Option<PreparedMessage<P>>,
     deferred: Option<Box<TranslationJob>>,
-    failed: BTreeMap<Number, PreparedMessage<P>>,
+    failed: BTreeMap<EntryNumber, PreparedMessage<P>>,
     storing: usize,
     storing_bytes: usize,
     backoff: Backoff,
@@ -163,7 +163,7 @@ pub(crate) struct Consumer<P> {
 }
 
 impl<P> Consumer<P> {
-    pub(crate) fn new(options: Options, ledger: &mut Ledger, now: Moment) -> Self {
+    pub(crate) fn new(options: ConsumerOptions, ledger: &mut DeliveryLedger, now: Moment) -> Self {
         Self {
             options,
             channel: ledger.open_channel(options.channel, now),
@@ -207,7 +207,7 @@ impl<P> Consumer<P> {
     }
 
     /// Returns the latest time at which to poll again.
-    pub(crate) fn deadline(&self, ledger: &Ledger) -> Option<Moment> {
+    pub(crate) fn deadline(&self, ledger: &DeliveryLedger) -> Option<Moment> {
         if let Some((_, deadline)) = &self.end {
             return (self.storing == 0).then_some(*deadline);
         }
@@ -216,7 +216,7 @@ impl<P> Consumer<P> {
         [self.retry_at, healthy_at, self.stalled_at(ledger)].into_iter().flatten().min()
     }
 
-    pub(crate) fn handle(&mut self, event: Event<P>, ledger: &mut Ledger, now: Moment) {
+    pub(crate) fn handle(&mut self, event: Event<P>, ledger: &mut DeliveryLedger, now: Moment) {
         match event {
             Event::Delivered(delivery, identity) => {
                 if let Some(overflow) = &mut self.overflow {
@@ -226,9 +226,9 @@ impl<P> Consumer<P> {
                     self.backlog.push_back((delivery, identity, now));
                 }
             }
-            Event::Prepared(parcel) => {
+            Event::Prepared(prepared_message) => {
                 self.blocked_since = None;
-                self.prepared = Some(parcel);
+                self.prepared = Some(prepared_message);
             }
             Event::Invalid(number) => {
                 ledger.reject(number);
@@ -242,9 +242,9 @@ impl<P> Consumer<P> {
                 self.end_storing(bytes);
                 self.on_progress(now);
             }
-            Event::StoreFailed(parcel) => {
-                self.end_storing(parcel.bytes);
-                self.failed.insert(parcel.number, parcel);
+            Event::StoreFailed(prepared_message) => {
+                self.end_storing(prepared_message.bytes);
+                self.failed.insert(prepared_message.number, prepared_message);
                 (self.was_full, self.healthy_at) = (true, Some(now + PROBATION_AFTER_FULL));
             }
             Event::ChannelLost(reason) => self.drain(CloseReason::Lost(reason), ledger, now),
@@ -253,10 +253,10 @@ impl<P> Consumer<P> {
         }
     }
 
-    pub(crate) fn poll(&mut self, ledger: &mut Ledger, now: Moment) -> Option<Action<P>> {
-        if let Some(parcel) = self.prepared.take() {
-            self.begin_storing(&parcel);
-            return Some(Action::Store(parcel));
+    pub(crate) fn poll(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<Action<P>> {
+        if let Some(prepared_message) = self.prepared.take() {
+            self.begin_storing(&prepared_message);
+            return Some(Action::Store(prepared_message));
         }
         if self.end.is_none()
             && let Some(end) = self.reason_to_end(ledger, now)
@@ -288,13 +288,14 @@ impl<P> Consumer<P> {
         })
     }
 
-    fn reason_to_end(&mut self, ledger: &mut Ledger, now: Moment) -> Option<CloseReason> {
+    fn reason_to_end(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<CloseReason> {
         if self.stalled_at(ledger).is_some_and(|at| at <= now) {
             return Some(CloseReason::Stalled);
         }
         if !self.is_blocked() {
             // Closing earlier would discard what is stored, and the route would fetch the same messages again and again.
-            let Overflow { queue, deliveries, bytes } = self.overflow.as_ref().filter(|_| self.storing == 0)?;
+            let OverflowedDeliveries { queue, deliveries, bytes } =
+                self.overflow.as_ref().filter(|_| self.storing == 0)?;
             let shortfall = DroppedDeliveries { queue: *queue, count: deliveries.len(), bytes: *bytes };
             return ledger.is_settled(self.channel).then_some(CloseReason::Overflow(shortfall));
         }
@@ -312,13 +313,13 @@ impl<P> Consumer<P> {
         }
         // Settle the stored messages, which are due by now. Discarding them would only free space to fetch them again.
         ledger.on_tick(now);
-        let bytes = self.failed.values().map(|parcel| parcel.bytes as u64).sum();
+        let bytes = self.failed.values().map(|prepared_message| prepared_message.bytes as u64).sum();
         let no_space = queue.map(|queue| BlockReason::NoSpace(queue, bytes));
         no_space.or_else(|| self.deferred.take().map(BlockReason::Deferred)).map(CloseReason::Blocked)
     }
 
     fn begin_overflow(&mut self, queue: Option<QueueId>) {
-        let overflow = self.overflow.insert(Overflow { queue, deliveries: Vec::new(), bytes: 0 });
+        let overflow = self.overflow.insert(OverflowedDeliveries { queue, deliveries: Vec::new(), bytes: 0 });
         for (delivery, identity, _) in self.backlog.drain(..) {
             overflow.push(delivery, identity);
         }
@@ -335,19 +336,19 @@ impl<P> Consumer<P> {
             return self.deferred.take().map(|job| prepare(job, now));
         }
         let parcels: Vec<_> = std::mem::take(&mut self.failed).into_values().collect();
-        for parcel in &parcels {
-            self.begin_storing(parcel);
+        for prepared_message in &parcels {
+            self.begin_storing(prepared_message);
         }
         Some(Action::Retry(parcels))
     }
 
-    fn drain(&mut self, end: CloseReason, ledger: &mut Ledger, now: Moment) {
+    fn drain(&mut self, end: CloseReason, ledger: &mut DeliveryLedger, now: Moment) {
         let can_complete = matches!(end, CloseReason::Stopped | CloseReason::Blocked(_));
         self.end = Some((end, if can_complete { now + self.options.drain_timeout } else { now }));
         ledger.drain_channel(self.channel);
     }
 
-    fn poll_draining(&mut self, ledger: &mut Ledger, now: Moment) -> Option<Action<P>> {
+    fn poll_draining(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<Action<P>> {
         // These deliveries are requeued, but the ledger must still learn which of them are duplicates.
         let overflow = self.overflow.take().into_iter().flat_map(|overflow| overflow.deliveries);
         let backlog = self.backlog.drain(..).map(|(delivery, identity, _)| (delivery.receipt, identity));
@@ -371,7 +372,7 @@ impl<P> Consumer<P> {
         }
     }
 
-    fn stalled_at(&self, ledger: &Ledger) -> Option<Moment> {
+    fn stalled_at(&self, ledger: &DeliveryLedger) -> Option<Moment> {
         let is_confirmed = self.options.channel.settle_after.is_none();
         ledger.waiting_since(self.channel).filter(|_| is_confirmed).map(|since| since + STALL_TIMEOUT)
     }
@@ -380,9 +381,9 @@ impl<P> Consumer<P> {
         self.deferred.is_some() || !self.failed.is_empty()
     }
 
-    const fn begin_storing(&mut self, parcel: &PreparedMessage<P>) {
+    const fn begin_storing(&mut self, prepared_message: &PreparedMessage<P>) {
         self.storing += 1;
-        self.storing_bytes += parcel.bytes;
+        self.storing_bytes += prepared_message.bytes;
     }
 
     const fn end_storing(&mut self, bytes: usize) {

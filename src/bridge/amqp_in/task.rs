@@ -13,7 +13,7 @@ use tokio::sync::{OnceCell, mpsc};
 
 use self::preparation::Packet;
 use self::unblocking::describe;
-use super::consumer::{Action, CloseReason, Consumer, Event, Options, PreparedMessage};
+use super::consumer::{Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage};
 use crate::bridge::deliveries::ledger::ChannelOptions;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::decryptor::BodyDecryptor;
@@ -130,11 +130,11 @@ impl ConsumerTask {
             });
             match next {
                 Ok(Action::Prepare(job)) => event = Some(self.prepare(job).await),
-                Ok(Action::Store(parcel)) => self.store(parcel, false, &stream, &complete).await,
+                Ok(Action::Store(prepared_message)) => self.store(prepared_message, false, &stream, &complete).await,
                 Ok(Action::Retry(parcels)) => {
                     stream = Stream::new();
-                    for parcel in parcels {
-                        self.store(parcel, true, &stream, &complete).await;
+                    for prepared_message in parcels {
+                        self.store(prepared_message, true, &stream, &complete).await;
                     }
                 }
                 Ok(Action::ReportRepeat(id)) => self.report_repeat(id.as_deref()),
@@ -164,10 +164,10 @@ impl ConsumerTask {
         end
     }
 
-    fn options(&self) -> Options {
+    fn options(&self) -> ConsumerOptions {
         let from = &self.route.config.from;
         let settle_after = (self.route.options.acknowledge != Acknowledge::Confirmed).then_some(from.settle_after);
-        Options {
+        ConsumerOptions {
             channel: ChannelOptions { source: self.fingerprinter.source(), settle_after, prefetch: from.prefetch },
             blocked_timeout: from.settle_after,
             drain_timeout: self.shutdown_timeout.min(MAX_DRAIN),
@@ -210,31 +210,31 @@ impl ConsumerTask {
 
     async fn store(
         &self,
-        parcel: PreparedMessage<Packet>,
+        prepared_message: PreparedMessage<Packet>,
         is_retry: bool,
         stream: &Stream,
         complete: &mpsc::UnboundedSender<StoreCompletion>,
     ) {
         self.services.store.ready().await;
-        let PreparedMessage { queue, content: Packet { id, priority, kind, .. }, .. } = parcel;
+        let PreparedMessage { queue, content: Packet { id, priority, kind, .. }, .. } = prepared_message;
         let message = NewMessage {
             marks: if self.route.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 },
             queue_quota: self.route.config.to.quota,
             counts_too: self.outgoing.kept_until_final(queue),
             stream: Some(stream.clone()),
-            ..NewMessage::plain(queue, priority, parcel.content.frame.clone(), self.services.clock.unix_now())
+            ..NewMessage::plain(queue, priority, prepared_message.content.frame.clone(), self.services.clock.unix_now())
         };
-        let record = self.deliveries.with(|ledger, _| ledger.on_storing(parcel.number, queue, id));
+        let record = self.deliveries.with(|ledger, _| ledger.on_storing(prepared_message.number, queue, id));
         let (route, deliveries, complete) = (Arc::clone(&self.route), self.deliveries.clone(), complete.clone());
         // Runs on the store's thread, so that the ledger learns of a row before it can learn of its removal.
         let done = move |outcome| {
             let completion = match outcome {
                 Ok(position) => {
-                    route.counters.received(kind, parcel.bytes);
-                    deliveries.with(|ledger, _| ledger.on_stored(parcel.number, (queue, position)));
-                    Ok(parcel.bytes)
+                    route.counters.received(kind, prepared_message.bytes);
+                    deliveries.with(|ledger, _| ledger.on_stored(prepared_message.number, (queue, position)));
+                    Ok(prepared_message.bytes)
                 }
-                Err(error) => Err(Box::new((parcel, error))),
+                Err(error) => Err(Box::new((prepared_message, error))),
             };
             // The receiver is gone only if the whole bridge was dropped.
             let _ = complete.send(completion);
@@ -246,16 +246,16 @@ impl ConsumerTask {
     }
 
     fn on_completion(&self, completion: StoreCompletion) -> Event<Packet> {
-        let (parcel, error) = match completion {
+        let (prepared_message, error) = match completion {
             Ok(bytes) => return Event::Stored { bytes },
             Err(failure) => *failure,
         };
         self.route.counters.held();
         if error != StoreError::Interrupted {
-            self.deliveries.with(|ledger, _| ledger.on_store_failed(parcel.queue));
+            self.deliveries.with(|ledger, _| ledger.on_store_failed(prepared_message.queue));
             self.fail(describe(&error));
         }
-        Event::StoreFailed(parcel)
+        Event::StoreFailed(prepared_message)
     }
 
     fn report_repeat(&self, foreign_id: Option<&str>) {

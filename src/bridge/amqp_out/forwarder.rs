@@ -19,7 +19,7 @@ use super::set_aside::SetAsideHandler;
 use crate::bridge::queues::removals::Removals;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
-use crate::bridge::services::reader_lock::Published;
+use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::bridge::services::route_state::RouteState;
 use crate::config::{FailureDestination, Unroutable};
 use crate::net::Stop;
@@ -112,8 +112,8 @@ struct ForwarderDriver<'a> {
     opening: Option<BoxFuture<'a, Box<dyn Outlet>>>,
     outlet: Option<Box<dyn Outlet>>,
     status: watch::Receiver<Status>,
-    lock: Option<OwnedMutexGuard<Published>>,
-    askers: watch::Receiver<usize>,
+    lock: Option<OwnedMutexGuard<UnconfirmedPositions>>,
+    requesters: watch::Receiver<usize>,
     timer: Pin<Box<Sleep>>,
     was_forwarding: bool,
 }
@@ -138,7 +138,7 @@ impl<'a> ForwarderDriver<'a> {
             outlet: None,
             status,
             lock: None,
-            askers: route.reader_lock.askers(),
+            requesters: route.reader_lock.requesters(),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             was_forwarding: false,
         }
@@ -154,7 +154,7 @@ impl<'a> ForwarderDriver<'a> {
             if matches!(self.status.has_changed(), Ok(true)) {
                 self.update_link();
             }
-            let is_wanted = *self.askers.borrow_and_update() > 0;
+            let is_wanted = *self.requesters.borrow_and_update() > 0;
             let now = self.services.clock.now();
             self.machine.handle(now, Event::LockWanted(is_wanted));
             self.update_pace();
@@ -204,7 +204,7 @@ impl<'a> ForwarderDriver<'a> {
                 self.lock = Some(lock);
             }
             Ok(()) = self.status.changed() => self.update_link(),
-            Ok(()) = self.askers.changed() => {}
+            Ok(()) = self.requesters.changed() => {}
             () = stop.requested(), if !self.machine.is_stopping() => {}
         }
     }

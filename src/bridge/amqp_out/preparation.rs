@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longer_wait_counts_and_the_change_of_a_second_does_not() {
+    fn waiting_time_is_the_longer_of_both_clocks_ignoring_second_rounding() {
         let millis = Duration::from_millis;
         for (by_wall, steady, expected) in [
             (1000, Some(3), 3),

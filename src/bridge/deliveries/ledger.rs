@@ -22,13 +22,13 @@ use std::time::Duration;
 use connector_api::Receipt;
 
 use self::matching::RedeliveryProgress;
-pub(crate) use self::sending::{Outcome, SendPermission};
+pub(crate) use self::sending::{SendOutcome, SendPermission};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
 use crate::store::{DeliveryRecord, DeliveryUpdate, QueueId, RowKey};
 
 /// The number of a [`DeliveryRecord`].
-pub(crate) type Number = u64;
+pub(crate) type EntryNumber = u64;
 
 /// One consumer on one queue of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,7 +48,7 @@ pub(crate) enum Action {
     Accept(Receipt),
     Reject(Receipt),
     Requeue(Receipt),
-    /// Commit the update, then call [`Ledger::on_committed`].
+    /// Commit the update, then call [`DeliveryLedger::on_committed`].
     Commit(DeliveryUpdate),
     /// Wake the senders and consumers that are waiting for the ledger.
     Wake,
@@ -57,15 +57,15 @@ pub(crate) enum Action {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Ledger {
-    entries: BTreeMap<Number, Entry>,
-    by_fingerprint: BTreeSet<([u8; 16], Number)>,
+pub(crate) struct DeliveryLedger {
+    entries: BTreeMap<EntryNumber, LedgerEntry>,
+    by_fingerprint: BTreeSet<([u8; 16], EntryNumber)>,
     /// Entries whose channel ended before they were settled: the broker will deliver them again.
-    returned: BTreeSet<([u8; 16], Number)>,
-    by_kept_id: BTreeSet<([u8; MessageId::SIZE], Number)>,
-    by_row: HashMap<RowKey, Number>,
+    returned: BTreeSet<([u8; 16], EntryNumber)>,
+    by_kept_id: BTreeSet<([u8; MessageId::SIZE], EntryNumber)>,
+    by_row: HashMap<RowKey, EntryNumber>,
     /// Messages that are being stored. A sender can read a row before its commit is reported.
-    storing: HashMap<(QueueId, MessageId), Number>,
+    storing: HashMap<(QueueId, MessageId), EntryNumber>,
     /// Discarded rows that a sender may already have read, and whether their removal is committed.
     discarded: BTreeMap<RowKey, bool>,
     /// Queues that had no space for the last delivery.
@@ -76,7 +76,7 @@ pub(crate) struct Ledger {
     sources: BTreeMap<u64, RouteRecord>,
     /// Rows that arrived before this come from a restored copy of the store.
     restored_below: u64,
-    next_number: Number,
+    next_number: EntryNumber,
     next_channel: u64,
     next_expiry: Moment,
     has_waiters: bool,
@@ -85,7 +85,7 @@ pub(crate) struct Ledger {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct LedgerEntry {
     record: DeliveryRecord,
     row: RowState,
     /// Unsettled deliveries of the message. More than one if a duplicate arrived before settlement.
@@ -99,7 +99,7 @@ struct Entry {
     /// The redelivered flag of the delivery that created this entry.
     came_redelivered: Option<bool>,
     priority: u8,
-    outcome: Outcome,
+    outcome: SendOutcome,
 }
 
 /// The state of a delivery's message.
@@ -117,9 +117,9 @@ enum RowState {
 #[derive(Debug)]
 struct Channel {
     options: ChannelOptions,
-    open: BTreeSet<Number>,
+    open: BTreeSet<EntryNumber>,
     /// Open entries that are settled when their `OWNED` flag is committed.
-    settling: BTreeSet<Number>,
+    settling: BTreeSet<EntryNumber>,
     /// Deliveries of discarded messages. They are requeued together when the channel ends, to preserve their order.
     to_requeue: Vec<Receipt>,
     replay: RedeliveryProgress,
@@ -147,7 +147,7 @@ impl RowState {
     }
 }
 
-impl Entry {
+impl LedgerEntry {
     const fn new(record: DeliveryRecord, row: RowState, now: Moment) -> Self {
         Self {
             record,
@@ -158,7 +158,7 @@ impl Entry {
             is_settled: false,
             came_redelivered: None,
             priority: 0,
-            outcome: Outcome::Delivered,
+            outcome: SendOutcome::Delivered,
         }
     }
 
@@ -171,7 +171,7 @@ impl Entry {
     }
 }
 
-impl Ledger {
+impl DeliveryLedger {
     /// Rebuilds the ledger from the records on disk.
     pub(crate) fn recover(records: Vec<(DeliveryRecord, Option<RowKey>)>, now: Moment) -> Self {
         let mut ledger = Self::default();
@@ -182,9 +182,9 @@ impl Ledger {
             }
             ledger.by_row.extend(row.map(|row| (row, record.number)));
             ledger.by_kept_id.extend(record.kept_id.map(|(id, _)| (id.to_wire(), record.number)));
-            ledger.insert(Entry {
+            ledger.insert(LedgerEntry {
                 is_settled,
-                ..Entry::new(record, row.map_or(RowState::Gone, RowState::Recovered), now)
+                ..LedgerEntry::new(record, row.map_or(RowState::Gone, RowState::Recovered), now)
             });
             ledger.touch(record.source, now);
         }
@@ -244,7 +244,7 @@ impl Ledger {
     pub(crate) fn discard_unsent(&mut self, id: ChannelId) {
         let open = self.channels.get(&id).into_iter().flat_map(|channel| &channel.open).copied();
         let unsent: Vec<_> =
-            open.filter(|number| self.entries.get(number).is_some_and(Entry::is_discardable)).collect();
+            open.filter(|number| self.entries.get(number).is_some_and(LedgerEntry::is_discardable)).collect();
         for number in unsent {
             self.remove(number);
         }
@@ -290,7 +290,7 @@ impl Ledger {
     }
 
     /// Rejects a delivery that can't become an MSMQ message.
-    pub(crate) fn reject(&mut self, number: Number) {
+    pub(crate) fn reject(&mut self, number: EntryNumber) {
         if let Some(entry) = self.entries.get_mut(&number) {
             self.actions.extend(entry.receipts.drain(..).map(Action::Reject));
         }
@@ -298,7 +298,7 @@ impl Ledger {
     }
 
     /// Notes that a message is handed to the store, and returns the record to commit with it.
-    pub(crate) fn on_storing(&mut self, number: Number, queue: QueueId, id: MessageId) -> Option<DeliveryRecord> {
+    pub(crate) fn on_storing(&mut self, number: EntryNumber, queue: QueueId, id: MessageId) -> Option<DeliveryRecord> {
         self.end_replay(number);
         let entry = self.entries.get_mut(&number)?;
         entry.row = RowState::Storing(queue, id);
@@ -306,7 +306,7 @@ impl Ledger {
         Some(entry.record)
     }
 
-    pub(crate) fn on_stored(&mut self, number: Number, row: RowKey) {
+    pub(crate) fn on_stored(&mut self, number: EntryNumber, row: RowKey) {
         let Some(entry) = self.entries.get_mut(&number) else { return };
         let before = std::mem::replace(&mut entry.row, RowState::Unsent(row));
         self.end_storing(number, before);
@@ -335,7 +335,7 @@ impl Ledger {
         let mut due = Vec::new();
         for channel in self.channels.values() {
             let Some(settle_after) = channel.options.settle_after else { continue };
-            let is_due = |entry: &Entry| entry.row.key().is_some() && entry.changed_at + settle_after <= now;
+            let is_due = |entry: &LedgerEntry| entry.row.key().is_some() && entry.changed_at + settle_after <= now;
             due.extend(channel.open.iter().filter(|number| self.entries.get(number).is_some_and(is_due)));
         }
         for number in due {
@@ -348,20 +348,20 @@ impl Ledger {
     }
 
     /// Settles an open delivery although its message stays in the outgoing queue.
-    fn take_ownership(&mut self, number: Number) {
+    fn take_ownership(&mut self, number: EntryNumber) {
         if self.channel_of(number).is_some_and(|it| it.open.contains(&number) && it.settling.insert(number)) {
             self.set_flag(number, DeliveryRecord::OWNED);
         }
     }
 
-    fn set_flag(&mut self, number: Number, flag: u8) {
+    fn set_flag(&mut self, number: EntryNumber, flag: u8) {
         if let Some(entry) = self.entries.get_mut(&number) {
             entry.record.flags |= flag;
             self.update.set_flags.push((number, flag));
         }
     }
 
-    fn settle(&mut self, number: Number, now: Moment) {
+    fn settle(&mut self, number: EntryNumber, now: Moment) {
         let Some(entry) = self.entries.get_mut(&number) else { return };
         let Some(channel) = entry.channel.and_then(|id| self.channels.get_mut(&id)) else { return };
         if !channel.open.remove(&number) {
@@ -371,13 +371,13 @@ impl Ledger {
         channel.progress_at = now;
         (entry.is_settled, entry.changed_at) = (true, now);
         // With "confirmed" the disk may be lost, so a local dead letter is not enough.
-        let rejects = entry.outcome == Outcome::DeadLetter && channel.options.settle_after.is_none();
+        let rejects = entry.outcome == SendOutcome::DeadLetter && channel.options.settle_after.is_none();
         let action = if rejects { Action::Reject } else { Action::Accept };
         self.actions.extend(std::mem::take(&mut entry.receipts).into_iter().map(action));
         self.wake();
     }
 
-    fn insert(&mut self, entry: Entry) {
+    fn insert(&mut self, entry: LedgerEntry) {
         let DeliveryRecord { number, source, fingerprint, .. } = entry.record;
         self.next_number = number.saturating_add(1);
         self.by_fingerprint.insert((fingerprint, number));
@@ -386,7 +386,7 @@ impl Ledger {
     }
 
     /// Removes an entry whose redelivery is no longer expected, and counts its row if that is discarded.
-    fn remove_overdue(&mut self, number: Number) {
+    fn remove_overdue(&mut self, number: EntryNumber) {
         if let Some(entry) = self.entries.get(&number).filter(|entry| !entry.is_owned())
             && let RowState::Recovered((queue, _)) = entry.row
         {
@@ -396,7 +396,7 @@ impl Ledger {
     }
 
     /// Forgets an entry, and discards its row if the broker still owns the message.
-    fn remove(&mut self, number: Number) {
+    fn remove(&mut self, number: EntryNumber) {
         let Some(mut entry) = self.entries.remove(&number) else { return };
         self.by_fingerprint.remove(&(entry.record.fingerprint, number));
         self.returned.remove(&(entry.record.fingerprint, number));
@@ -424,7 +424,7 @@ impl Ledger {
         self.wake();
     }
 
-    fn end_storing(&mut self, number: Number, row: RowState) {
+    fn end_storing(&mut self, number: EntryNumber, row: RowState) {
         if let RowState::Storing(queue, id) = row
             && self.storing.get(&(queue, id)) == Some(&number)
         {
@@ -432,7 +432,7 @@ impl Ledger {
         }
     }
 
-    fn channel_of(&mut self, number: Number) -> Option<&mut Channel> {
+    fn channel_of(&mut self, number: EntryNumber) -> Option<&mut Channel> {
         self.channels.get_mut(&self.entries.get(&number)?.channel?)
     }
 

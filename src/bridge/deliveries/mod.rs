@@ -1,4 +1,4 @@
-//! Deliveries from brokers whose messages go to MSMQ. [`Ledger`] decides; [`Deliveries`] shares it and does its I/O.
+//! Deliveries from brokers whose messages go to MSMQ. [`DeliveryLedger`] decides; [`Deliveries`] shares it and does its I/O.
 
 mod fingerprint;
 pub(super) mod ledger;
@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 
 pub(super) use self::fingerprint::{DeliveryIdentity, Fingerprinter};
-use self::ledger::{Action, Ledger, Outcome};
+use self::ledger::{Action, DeliveryLedger, SendOutcome};
 use crate::bridge::services::stored::until_written;
 use crate::mqqb::Moment;
 use crate::net::{Clock, Stop};
@@ -25,7 +25,7 @@ pub(crate) struct Deliveries(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    ledger: Mutex<Ledger>,
+    ledger: Mutex<DeliveryLedger>,
     store: Store,
     clock: Clock,
     commits: mpsc::UnboundedSender<Commit>,
@@ -46,7 +46,7 @@ impl Deliveries {
         let records =
             tokio::task::spawn_blocking(move || reader.deliveries()).await.map_err(|_| StoreError::Closed)??;
         let (commits, started) = mpsc::unbounded_channel();
-        let ledger = Mutex::new(Ledger::recover(records, clock.now()).restored_below(store.restored_below()));
+        let ledger = Mutex::new(DeliveryLedger::recover(records, clock.now()).restored_below(store.restored_below()));
         let this =
             Self(Arc::new(Shared { ledger, store: store.clone(), clock, commits, wake: watch::Sender::new(()) }));
         Ok((this.clone(), async move {
@@ -59,7 +59,7 @@ impl Deliveries {
     }
 
     /// Calls the ledger and carries out the resulting actions. Never waits for I/O.
-    pub(crate) fn with<T>(&self, call: impl FnOnce(&mut Ledger, Moment) -> T) -> T {
+    pub(crate) fn with<T>(&self, call: impl FnOnce(&mut DeliveryLedger, Moment) -> T) -> T {
         let mut ledger = self.0.ledger.lock().unwrap_or_else(PoisonError::into_inner);
         let result = call(&mut ledger, self.0.clock.now());
         // Under the lock, so that a channel can't close before a settlement that was decided earlier.
@@ -91,15 +91,15 @@ impl Deliveries {
         self.0.wake.subscribe()
     }
 
-    /// See [`Ledger::on_removed`].
-    pub(crate) fn removed(&self, queue: QueueId, positions: &[Position], outcome: Outcome) {
+    /// See [`DeliveryLedger::on_removed`].
+    pub(crate) fn removed(&self, queue: QueueId, positions: &[Position], outcome: SendOutcome) {
         self.with(|ledger, now| ledger.on_removed(queue, positions, outcome, now));
     }
 
     async fn tick(&self) {
         loop {
             self.0.clock.sleep(TICK).await;
-            self.with(Ledger::on_tick);
+            self.with(DeliveryLedger::on_tick);
         }
     }
 

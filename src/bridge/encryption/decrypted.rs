@@ -14,15 +14,15 @@ pub(crate) struct DecryptedBodies(Arc<Mutex<HashMap<Position, ClearBody>>>);
 
 /// Removes its body from the table when dropped.
 #[derive(Debug)]
-pub(crate) struct HeldBody {
+pub(crate) struct DecryptedBodyGuard {
     bodies: DecryptedBodies,
     position: Position,
 }
 
 impl DecryptedBodies {
-    pub(crate) fn hold(&self, position: Position, body: ClearBody) -> HeldBody {
+    pub(crate) fn hold(&self, position: Position, body: ClearBody) -> DecryptedBodyGuard {
         self.locked().insert(position, body);
-        HeldBody { bodies: self.clone(), position }
+        DecryptedBodyGuard { bodies: self.clone(), position }
     }
 
     /// `None` if the message was written to disk or has been read before.
@@ -35,7 +35,7 @@ impl DecryptedBodies {
     }
 }
 
-impl Drop for HeldBody {
+impl Drop for DecryptedBodyGuard {
     fn drop(&mut self) {
         self.bodies.take(self.position);
     }

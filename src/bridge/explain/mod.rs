@@ -332,9 +332,11 @@ impl Explainer {
         let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
         let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
         let sealer = MessageProtector::new(own, None, locator.clone(), keys, opener.cpu_pool(), clock);
-        let foundation = RouteServices::from_config(&config, own, &store, &opener, &sealer).await;
+        let route_services = RouteServices::from_config(&config, own, &store, &opener, &sealer).await;
         let routes =
-            RouteTable::build_with(config.routes, &options, &foundation, &listed, &RouteTable::default(), |_| false)?;
+            RouteTable::build_with(config.routes, &options, &route_services, &listed, &RouteTable::default(), |_| {
+                false
+            })?;
         match &directory {
             Some(directory) if directory.is_kept_elsewhere() => {
                 routes.foreign().learn_guids(directory.as_ref()).await;

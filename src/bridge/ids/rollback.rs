@@ -26,12 +26,12 @@ pub(crate) struct RollbackGuard {
     store: Store,
     clock: Clock,
     pub(crate) ordinals: MessageIdAllocator,
-    lives: watch::Sender<EpochState>,
+    epochs: watch::Sender<EpochState>,
 }
 
 #[derive(Debug)]
 struct EpochState {
-    lives: Vec<(u64, u32)>,
+    epochs: Vec<(u64, u32)>,
     /// The number of new epochs that were requested and are not known to be committed.
     pending: usize,
 }
@@ -57,19 +57,19 @@ impl RollbackGuard {
         }
         let first_id = first_id(watermark, store.take_ordinals(0).await?, now);
         let stamp = next_stamp(clock).max(watermark.map_or(0, |watermark| watermark.life.saturating_add(1)));
-        let lives = watch::Sender::new(EpochState { lives: store.begin_life(stamp).await?, pending: 0 });
+        let epochs = watch::Sender::new(EpochState { epochs: store.begin_life(stamp).await?, pending: 0 });
         let (requests, requested) = mpsc::unbounded_channel();
         let on_gap = {
-            let (store, lives) = (store.clone(), lives.clone());
+            let (store, epochs) = (store.clone(), epochs.clone());
             move || {
-                lives.send_modify(|state| state.pending += 1);
+                epochs.send_modify(|state| state.pending += 1);
                 // Submit at once, ahead of the next message. After the stop, the result is not needed.
                 let _ = requests.send(store.begin_life(next_stamp(clock)).boxed());
             }
         };
         let ordinals =
             MessageIdAllocator::starting_at(own, store.clone(), first_id, ClockGapDetector::new(clock, on_gap)).await?;
-        let guard = Self { store: store.clone(), clock, ordinals, lives };
+        let guard = Self { store: store.clone(), clock, ordinals, epochs };
         guard.write_watermark(false).await;
         Ok((guard.clone(), async move {
             tokio::select! {
@@ -80,14 +80,14 @@ impl RollbackGuard {
         }))
     }
 
-    pub(crate) fn lives(&self) -> EpochWatch {
-        EpochWatch { state: self.lives.subscribe(), is_current: true }
+    pub(crate) fn epochs(&self) -> EpochWatch {
+        EpochWatch { state: self.epochs.subscribe(), is_current: true }
     }
 
     /// Writes the watermark. A failure is only logged, because the previous watermark stays valid.
     pub(crate) async fn write_watermark(&self, is_final: bool) {
         let (time, next_id) = (self.clock.since_epoch(), self.ordinals.peek());
-        let life = self.lives.borrow().lives.last().map_or(0, |(_, stamp)| *stamp);
+        let life = self.epochs.borrow().epochs.last().map_or(0, |(_, stamp)| *stamp);
         let (store, watermark) = (self.store.clone(), Watermark { time, next_id, is_final, life });
         let written = tokio::task::spawn_blocking(move || store.write_watermark(watermark)).await;
         if let Err(error) = written.unwrap_or_else(|error| Err(error.into())) {
@@ -115,8 +115,8 @@ impl RollbackGuard {
         while let Some(attempt) = requested.recv().await {
             let retry = || self.store.begin_life(next_stamp(self.clock)).boxed();
             // The store logs its failures.
-            if let Ok(lives) = until_written(self.clock, attempt, retry, |_: &StoreError| ()).await {
-                self.lives.send_modify(|state| *state = EpochState { lives, pending: state.pending - 1 });
+            if let Ok(epochs) = until_written(self.clock, attempt, retry, |_: &StoreError| ()).await {
+                self.epochs.send_modify(|state| *state = EpochState { epochs, pending: state.pending - 1 });
             }
         }
     }
@@ -131,7 +131,7 @@ pub(crate) struct EpochWatch {
 
 impl EpochWatch {
     pub(crate) fn latest(&self) -> Epochs {
-        Epochs::new(self.state.borrow().lives.iter().copied())
+        Epochs::new(self.state.borrow().epochs.iter().copied())
     }
 
     /// Passes new epochs to `sequence`. Returns `false` while one is being committed, because rows cannot be numbered
@@ -139,7 +139,7 @@ impl EpochWatch {
     pub(crate) fn update(&mut self, sequence: &mut OutgoingSequence) -> bool {
         if self.state.has_changed().unwrap_or(false) {
             let state = self.state.borrow_and_update();
-            sequence.add_lives(&Epochs::new(state.lives.iter().copied()));
+            sequence.add_lives(&Epochs::new(state.epochs.iter().copied()));
             self.is_current = state.pending == 0;
         }
         self.is_current

@@ -60,7 +60,7 @@ mod tests {
     use crate::mqqb::wire::{QueueField, SecurityItem, Sid};
 
     #[test]
-    fn a_message_is_known_by_source_queue_and_proven_sender() {
+    fn the_duplicate_key_covers_source_queue_and_verified_sender() {
         let message = |source: u8, sid: &str, certificate: &'static [u8]| {
             let id = MessageId { source: Guid::from_random([source; 16]), ordinal: 7 };
             let mut message = UserMessage::new(id, 0, Guid::NULL, QueueField::PrivateOnDestination(1));

@@ -146,8 +146,8 @@ impl Ingress {
     }
 
     /// Closes the session without acknowledging the message, so that the sender keeps it.
-    pub(crate) fn hold(judged: CheckedMessage, reason: &str) {
-        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, outcome, verdict, .. } = judged;
+    pub(crate) fn hold(checked: CheckedMessage, reason: &str) {
+        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, outcome, verdict, .. } = checked;
         if let Ok(route) = &outcome {
             route.counters.held();
         }
@@ -163,13 +163,13 @@ impl Ingress {
     /// Puts a message into its queue. The session acknowledges it once it is written or confirmed.
     pub(crate) fn store(
         &self,
-        judged: CheckedMessage,
+        checked: CheckedMessage,
         route: Arc<RouteEntry>,
         examined: SecurityCheckResult,
         stream: &Stream,
     ) {
         let SecurityCheckResult { marks, decrypted } = examined;
-        let CheckedMessage { arrival: ReceivedMessage { message, frame, peer }, sequence, verdict, now, .. } = judged;
+        let CheckedMessage { arrival: ReceivedMessage { message, frame, peer }, sequence, verdict, now, .. } = checked;
         let size = frame.bytes().len();
         let mut new = NewMessage {
             queue: route.queue,
@@ -204,14 +204,14 @@ impl Ingress {
         let (id, reply) = (message.id(), self.reply(Some(&route), &message, peer, sequence, verdict));
         let (stream, counters, clock) = (stream.clone(), Arc::clone(&self.services.counters), self.services.clock);
         let decrypted = decrypted.filter(|_| writing != WritePolicy::AtOnce);
-        let particulars =
+        let details =
             Some(OfferDetails { route, message, decrypted, size, peer, stream, is_to_be_kept, counters, clock });
         self.services.store.offer(Offer {
             message: new,
             id,
             writing,
             may_be_repeated,
-            waiter: Box::new(OfferedMessage { particulars, decoded: None, decrypted: None, reply }),
+            waiter: Box::new(OfferedMessage { details, decoded: None, decrypted: None, reply }),
         });
     }
 

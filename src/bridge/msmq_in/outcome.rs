@@ -8,7 +8,7 @@ use super::log_events::MessageLogFields;
 use super::refusal::note_dead_letter;
 use crate::bridge::acks::delayed_acks::DelayedAckSlot;
 use crate::bridge::acks::order_acks::OrderAcks;
-use crate::bridge::encryption::decrypted::HeldBody;
+use crate::bridge::encryption::decrypted::DecryptedBodyGuard;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
 use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
@@ -21,11 +21,11 @@ use crate::telemetry::{Counters, Kind};
 /// A message that was offered to the store.
 pub(super) struct OfferedMessage {
     /// Dropped once the message is queued, so that a waiting message does not keep its route alive.
-    pub(super) particulars: Option<OfferDetails>,
+    pub(super) details: Option<OfferDetails>,
     /// Kept from when the message is queued until the forwarder takes it.
     pub(super) decoded: Option<Box<UserMessage>>,
     /// The decrypted body, cached from when the message is queued until it is written or confirmed.
-    pub(super) decrypted: Option<HeldBody>,
+    pub(super) decrypted: Option<DecryptedBodyGuard>,
     pub(super) reply: PendingAck,
 }
 
@@ -80,7 +80,7 @@ impl PendingAck {
 
 impl OfferCallback for OfferedMessage {
     fn taken(&mut self, position: Position) {
-        let Some(OfferDetails { route, message, decrypted, size, peer, stream, clock, .. }) = self.particulars.take()
+        let Some(OfferDetails { route, message, decrypted, size, peer, stream, clock, .. }) = self.details.take()
         else {
             return;
         };
@@ -108,9 +108,9 @@ impl OfferCallback for OfferedMessage {
     }
 
     fn settled(self: Box<Self>, outcome: Result<Enqueued, StoreError>) {
-        let Self { particulars, reply, .. } = *self;
-        if let Some(particulars) = &particulars {
-            particulars.not_taken(&outcome, reply.sequence.as_ref());
+        let Self { details, reply, .. } = *self;
+        if let Some(details) = &details {
+            details.not_taken(&outcome, reply.sequence.as_ref());
         }
         match outcome {
             Ok(Enqueued::Stored(_) | Enqueued::Duplicate) => reply.done(SettlementHandle::stored),

@@ -18,25 +18,25 @@ impl Ingress {
     /// Refuses a message, notifies its sender, and dead-letters it if the sender requested that. A refused
     /// transactional message consumes its sequence number, in order with stored messages, unless it is addressed to
     /// another machine: then it stays with its sender.
-    pub(crate) fn refuse_message(&self, judged: CheckedMessage, rejection: Rejection, stream: &Stream) {
-        if let Some(reason) = judged.undecided.clone() {
+    pub(crate) fn refuse_message(&self, checked: CheckedMessage, rejection: Rejection, stream: &Stream) {
+        if let Some(reason) = checked.undecided.clone() {
             // Later messages must not overtake this one.
             stream.break_off();
-            return Self::hold(judged, &reason);
+            return Self::hold(checked, &reason);
         }
-        if judged.sequence.is_some() && rejection.is_for_others() {
-            return self.leave_with_sender(&judged.arrival, &rejection, judged.verdict);
+        if checked.sequence.is_some() && rejection.is_for_others() {
+            return self.leave_with_sender(&checked.arrival, &rejection, checked.verdict);
         }
-        let route = self.route_of(&judged);
-        match judged.sequence.filter(|_| rejection.takes_its_turn()) {
-            Some(sequence) => self.refuse_in_sequence(judged, &sequence, route, rejection, stream),
-            None => self.refuse(judged, route, &rejection, stream),
+        let route = self.route_of(&checked);
+        match checked.sequence.filter(|_| rejection.takes_its_turn()) {
+            Some(sequence) => self.refuse_in_sequence(checked, &sequence, route, rejection, stream),
+            None => self.refuse(checked, route, &rejection, stream),
         }
     }
 
     /// Returns the route of a message's queue, even if it refused the message.
-    fn route_of(&self, judged: &CheckedMessage) -> Option<Arc<RouteEntry>> {
-        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, outcome, .. } = judged;
+    fn route_of(&self, checked: &CheckedMessage) -> Option<Arc<RouteEntry>> {
+        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, outcome, .. } = checked;
         let found = || self.admission.find(&message.destination()?, peer.local.ip()).ok();
         outcome.as_ref().ok().cloned().or_else(found)
     }
@@ -66,8 +66,8 @@ impl Ingress {
 
     /// Refuses a message outside any sequence. The session acknowledges it only after its negative acknowledgment and
     /// dead letter are on disk.
-    fn refuse(&self, judged: CheckedMessage, route: Option<Arc<RouteEntry>>, rejection: &Rejection, stream: &Stream) {
-        let CheckedMessage { arrival: ReceivedMessage { message, frame, peer }, verdict, now, .. } = judged;
+    fn refuse(&self, checked: CheckedMessage, route: Option<Arc<RouteEntry>>, rejection: &Rejection, stream: &Stream) {
+        let CheckedMessage { arrival: ReceivedMessage { message, frame, peer }, verdict, now, .. } = checked;
         let traces = MessageLogFields::of(&message, peer);
         let diagnosis = RefusalDiagnosis::of(rejection, &message, route.as_ref().map(|route| &route.config));
         traces.refused(&self.services.counters, name_of(route.as_ref()), rejection, &diagnosis);
@@ -99,13 +99,13 @@ impl Ingress {
 
     fn refuse_in_sequence(
         &self,
-        judged: CheckedMessage,
+        checked: CheckedMessage,
         sequence: &InSequence,
         route: Option<Arc<RouteEntry>>,
         rejection: Rejection,
         stream: &Stream,
     ) {
-        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, verdict, now, .. } = judged;
+        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, verdict, now, .. } = checked;
         let (sequence, traces) = (*sequence, MessageLogFields::of(&message, peer));
         let diagnosis = RefusalDiagnosis::of(&rejection, &message, route.as_ref().map(|route| &route.config));
         let queue = order_queue(sequence.key.source, self.admission.addressed_computer(&message));

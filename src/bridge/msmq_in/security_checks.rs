@@ -79,7 +79,7 @@ impl From<Unavailable> for NotAdmitted {
 
 /// The directory entry of a message's sender.
 #[derive(Default)]
-enum Sender {
+enum SenderEntry {
     #[default]
     Unknown,
     User(Arc<User>),
@@ -253,7 +253,7 @@ impl SecurityChecker {
         let has_lists = !of_route.is_empty() || listed.is_some();
         let sender = match (&claimed, claim.is_some() || has_lists) {
             (Ok(claimed), true) => self.look_up(claimed, answers).await?,
-            _ => Sender::Unknown,
+            _ => SenderEntry::Unknown,
         };
         let claimant = ClaimedSender::of(message, certificate, |_| sender.certificates());
         let claimant = claimant.map_err(|wrong| match wrong {
@@ -265,8 +265,8 @@ impl SecurityChecker {
         })?;
         let trusted = match (certificate, &route.trust) {
             (Some(certificate), Some(trust)) => {
-                let judged = trust.judge(certificate, &claimant, self.clock.unix_now());
-                Some(judged.map_err(|wrong| Rejection::Untrusted { wrong, certificate: described(certificate) })?)
+                let checked = trust.judge(certificate, &claimant, self.clock.unix_now());
+                Some(checked.map_err(|wrong| Rejection::Untrusted { wrong, certificate: described(certificate) })?)
             }
             _ => None,
         };
@@ -281,8 +281,8 @@ impl SecurityChecker {
         Ok((claimant, demands))
     }
 
-    fn permit(&self, access: &AccessList, claimed: &SenderId, sender: &Sender) -> Result<(), AccessDenied> {
-        let (Sender::User(user), Some(directory)) = (sender, &self.directory) else {
+    fn permit(&self, access: &AccessList, claimed: &SenderId, sender: &SenderEntry) -> Result<(), AccessDenied> {
+        let (SenderEntry::User(user), Some(directory)) = (sender, &self.directory) else {
             return access.permit(claimed, Groups::default()).map(drop);
         };
         let groups = Groups { names: &directory.names_of_groups(user), sids: &user.group_sids };
@@ -327,10 +327,10 @@ impl SecurityChecker {
         Ok((verified.map_err(Rejection::BadSignature)?, body))
     }
 
-    async fn look_up(&self, sender: &SenderId, answers: CacheMode) -> Result<Sender, Unavailable> {
-        let Some(directory) = &self.directory else { return Ok(Sender::Unknown) };
+    async fn look_up(&self, sender: &SenderId, answers: CacheMode) -> Result<SenderEntry, Unavailable> {
+        let Some(directory) = &self.directory else { return Ok(SenderEntry::Unknown) };
         Ok(match (sender, answers) {
-            (SenderId::None, _) => Sender::Unknown,
+            (SenderId::None, _) => SenderEntry::Unknown,
             (SenderId::Sid(sid), CacheMode::Kept) => directory.user_by_sid(sid).await?.into(),
             (SenderId::Sid(sid), CacheMode::New) => directory.user_by_sid_anew(sid).await?.into(),
             (SenderId::QueueManager(guid), CacheMode::Kept) => directory.machine_by_guid(*guid).await?.into(),
@@ -408,7 +408,7 @@ fn described(certificate: &Certificate) -> String {
     format!("{}, MD5 {}", certificate.names(), CertificateDigest(certificate.digest()))
 }
 
-impl Sender {
+impl SenderEntry {
     fn certificates(&self) -> DirectoryAnswer<'_> {
         let (certificates, is_damaged) = match self {
             Self::Unknown => return DirectoryAnswer::Unknown,
@@ -419,13 +419,13 @@ impl Sender {
     }
 }
 
-impl From<Option<Arc<User>>> for Sender {
+impl From<Option<Arc<User>>> for SenderEntry {
     fn from(found: Option<Arc<User>>) -> Self {
         found.map_or(Self::Unknown, Self::User)
     }
 }
 
-impl From<Option<Arc<Machine>>> for Sender {
+impl From<Option<Arc<Machine>>> for SenderEntry {
     fn from(found: Option<Arc<Machine>>) -> Self {
         found.map_or(Self::Unknown, Self::Machine)
     }

@@ -85,15 +85,15 @@ fn is_short(message: &UserMessage) -> bool {
 fn begin(
     checker: &SecurityChecker,
     standing: &DecryptionFailures,
-    judged: CheckedMessage,
+    checked: CheckedMessage,
     route: Arc<RouteEntry>,
     mut session: SessionLiveness,
 ) -> SecurityCheckFuture {
     let (checker, trust_level) = (checker.clone(), standing.trust_level());
     Box::pin(async move {
-        let requester = DecryptionRequester::Sender { address: judged.arrival.peer.address.ip(), trust_level };
-        let outcome = checker.examine(&judged.arrival.message, &route, requester, &mut session).await;
-        (judged, route, outcome)
+        let requester = DecryptionRequester::Sender { address: checked.arrival.peer.address.ip(), trust_level };
+        let outcome = checker.examine(&checked.arrival.message, &route, requester, &mut session).await;
+        (checked, route, outcome)
     })
 }
 
@@ -118,17 +118,17 @@ impl SessionIngress {
 
     /// Checks a message that has none queued ahead of it. Tries inline first: with a cached session key, decryption
     /// costs less than the round trip to a task.
-    fn examine(&mut self, judged: CheckedMessage, route: Arc<RouteEntry>) {
-        if !is_short(&judged.arrival.message) {
-            return self.leave(SecurityCheckJob::Waiting(Box::new(judged)));
+    fn examine(&mut self, checked: CheckedMessage, route: Arc<RouteEntry>) {
+        if !is_short(&checked.arrival.message) {
+            return self.leave(SecurityCheckJob::Waiting(Box::new(checked)));
         }
-        let is_sealed = judged.arrival.message.is_encrypted();
+        let is_sealed = checked.arrival.message.is_encrypted();
         let session = self.session();
-        let mut examining = begin(&self.ingress.checker, &self.standing, judged, route, session);
+        let mut examining = begin(&self.ingress.checker, &self.standing, checked, route, session);
         match examining.as_mut().now_or_never() {
-            Some((judged, route, Ok(examined))) => {
+            Some((checked, route, Ok(examined))) => {
                 self.standing.note(is_sealed, None);
-                self.ingress.store(judged, route, examined, &self.stream);
+                self.ingress.store(checked, route, examined, &self.stream);
             }
             Some(examined) => self.leave(SecurityCheckJob::Begun(Box::pin(std::future::ready(examined)))),
             None => self.leave(SecurityCheckJob::Begun(examining)),
@@ -164,16 +164,16 @@ impl MessageHandler for SessionIngress {
         let sent = u64::from(arrival.message.user.sent_time);
         let now = self.ingress.services.clock.unix_now();
         self.skew.note(&self.ingress.services.counters.skew, sent, now);
-        let Some(judged) = self.ingress.judge(arrival, verdict, now, &mut self.destinations, &mut self.routes) else {
+        let Some(checked) = self.ingress.judge(arrival, verdict, now, &mut self.destinations, &mut self.routes) else {
             return;
         };
         if self.waiting.load(Ordering::Acquire) > 0 {
-            return self.leave(SecurityCheckJob::Waiting(Box::new(judged)));
+            return self.leave(SecurityCheckJob::Waiting(Box::new(checked)));
         }
-        match judged.outcome.clone() {
-            Err(rejection) => self.ingress.refuse_message(judged, rejection, &self.stream),
-            Ok(route) if SecurityChecker::is_needed(&judged.arrival.message, &route) => self.examine(judged, route),
-            Ok(route) => self.ingress.store(judged, route, SecurityCheckResult::default(), &self.stream),
+        match checked.outcome.clone() {
+            Err(rejection) => self.ingress.refuse_message(checked, rejection, &self.stream),
+            Ok(route) if SecurityChecker::is_needed(&checked.arrival.message, &route) => self.examine(checked, route),
+            Ok(route) => self.ingress.store(checked, route, SecurityCheckResult::default(), &self.stream),
         }
     }
 
@@ -212,25 +212,25 @@ impl SecurityCheckWorker {
                     waiting.fetch_sub(1, Ordering::AcqRel);
                     continue;
                 }
-                SecurityCheckJob::Waiting(judged) => match judged.outcome.clone() {
-                    Ok(route) if SecurityChecker::is_needed(&judged.arrival.message, &route) => {
-                        begin(&ingress.checker, &standing, *judged, route, session.clone())
+                SecurityCheckJob::Waiting(checked) => match checked.outcome.clone() {
+                    Ok(route) if SecurityChecker::is_needed(&checked.arrival.message, &route) => {
+                        begin(&ingress.checker, &standing, *checked, route, session.clone())
                     }
-                    Ok(route) => Box::pin(std::future::ready((*judged, route, Ok(SecurityCheckResult::default())))),
+                    Ok(route) => Box::pin(std::future::ready((*checked, route, Ok(SecurityCheckResult::default())))),
                     Err(rejection) => {
-                        ingress.refuse_message(*judged, rejection, &stream);
+                        ingress.refuse_message(*checked, rejection, &stream);
                         waiting.fetch_sub(1, Ordering::AcqRel);
                         continue;
                     }
                 },
             };
-            let (judged, route, outcome) = examining.await;
-            standing.note(judged.arrival.message.is_encrypted(), outcome.as_ref().err());
+            let (checked, route, outcome) = examining.await;
+            standing.note(checked.arrival.message.is_encrypted(), outcome.as_ref().err());
             match outcome {
-                Ok(examined) => ingress.store(judged, route, examined, &stream),
-                Err(NotAdmitted::Refused(rejection)) => ingress.refuse_message(judged, rejection, &stream),
+                Ok(examined) => ingress.store(checked, route, examined, &stream),
+                Err(NotAdmitted::Refused(rejection)) => ingress.refuse_message(checked, rejection, &stream),
                 Err(NotAdmitted::Later(reason)) => {
-                    Ingress::hold(judged, &reason);
+                    Ingress::hold(checked, &reason);
                     // Later messages must not overtake this one. Dropping their verdicts leaves them with the sender
                     // too.
                     return;

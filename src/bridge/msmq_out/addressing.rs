@@ -14,7 +14,7 @@ pub(super) fn addressed(
     frame: &Bytes,
     message: &UserMessage,
     place: Option<SequencePosition>,
-    lane: &SessionHandle,
+    session_handle: &SessionHandle,
     queue: &FormatName,
 ) -> Result<Bytes, String> {
     let is_addressed =
@@ -28,7 +28,7 @@ pub(super) fn addressed(
         message.user.destination = name;
     }
     if !is_addressed {
-        message.user.queue_manager_address = lane.peer().queue_manager;
+        message.user.queue_manager_address = session_handle.peer().queue_manager;
     }
     if let (DeliveryMode::Transactional(header), Some(place)) = (&mut message.delivery, place) {
         header.sequence_id = place.id;

@@ -30,7 +30,7 @@ pub(crate) struct SenderContext {
     pub(crate) clock: Clock,
     pub(crate) counters: Arc<Counters>,
     pub(crate) system_queues: SystemQueues,
-    pub(crate) lives: EpochWatch,
+    pub(crate) epochs: EpochWatch,
     pub(crate) deliveries: Deliveries,
     /// Notifies the original senders of messages that expire.
     pub(crate) acknowledger: Acknowledger,

@@ -11,8 +11,8 @@ use tokio::sync::{mpsc, watch};
 use super::SenderContext;
 use super::addressing::addressed;
 use super::expiry::ExpiryScanSchedule;
-use super::transmitter::{Action, AfterAck, Context, MAX_IN_FLIGHT, Transmission, Transmitter, Undeliverable};
-use crate::bridge::deliveries::ledger::Outcome;
+use super::transmitter::{Action, AfterAck, MAX_IN_FLIGHT, PollContext, Transmission, Transmitter, Undeliverable};
+use crate::bridge::deliveries::ledger::SendOutcome;
 use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::locator::{AddressTable, known_machine};
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
@@ -40,12 +40,12 @@ pub(super) struct OutgoingSender {
     pub(super) sweeps: ExpiryScanSchedule,
     removals: Removals,
     wakeups: watch::Receiver<()>,
-    lives: EpochWatch,
+    epochs: EpochWatch,
     stop: Stop,
 }
 
 struct Session {
-    lane: SessionHandle,
+    session_handle: SessionHandle,
     /// A message for which the session has no capacity yet.
     waiting: Option<SendRequest>,
     acknowledge: mpsc::UnboundedSender<u64>,
@@ -81,7 +81,7 @@ impl OutgoingSender {
             sweeps: ExpiryScanSchedule::default(),
             removals: Removals::new(context.store.clone(), context.clock, queue.id, queue.name.to_string()),
             wakeups: context.deliveries.wakeups(),
-            lives: context.lives.clone(),
+            epochs: context.epochs.clone(),
             stop: context.drain.clone(),
             context,
             queue,
@@ -108,7 +108,7 @@ impl OutgoingSender {
                 () = self.stop.requested() => break,
             };
             let result = match opened {
-                Ok(lane) => self.serve(lane, last_ip).await,
+                Ok(session_handle) => self.serve(session_handle, last_ip).await,
                 Err(unreachable) => Err(unreachable),
             };
             match result {
@@ -121,12 +121,16 @@ impl OutgoingSender {
     }
 
     /// Sends on a session until it ends. `last_ip` is the machine's last known address when the session was chosen.
-    async fn serve(&mut self, lane: SessionHandle, last_ip: Option<IpAddr>) -> Result<PauseReason, Unreachable> {
+    async fn serve(
+        &mut self,
+        session_handle: SessionHandle,
+        last_ip: Option<IpAddr>,
+    ) -> Result<PauseReason, Unreachable> {
         let (context, queue, mut stop) = (Arc::clone(&self.context), Arc::clone(&self.queue), self.stop.clone());
-        queue.lane().set(lane.clone(), last_ip);
+        queue.session_handle().set(session_handle.clone(), last_ip);
         self.transmitter.on_session_opened(&mut queue.sequence(), context.clock.now());
         let (acknowledge, acknowledgments) = mpsc::unbounded_channel();
-        let mut session = Session { lane, waiting: None, acknowledge, acknowledgments };
+        let mut session = Session { session_handle, waiting: None, acknowledge, acknowledgments };
         let pause = loop {
             let _lock = tokio::select! {
                 lock = queue.reader_lock.enter() => lock,
@@ -142,23 +146,23 @@ impl OutgoingSender {
                 PauseReason::Closed => break pause,
                 PauseReason::Stop | PauseReason::Dropped => return Ok(pause),
             }
-            if matches!(pause, PauseReason::Moved) || !session.lane.is_open() {
+            if matches!(pause, PauseReason::Moved) || !session.session_handle.is_open() {
                 break pause;
             }
         };
-        let orderly = matches!(pause, PauseReason::Moved) || session.lane.was_idle();
+        let orderly = matches!(pause, PauseReason::Moved) || session.session_handle.was_idle();
         let has_failed = self.transmitter.on_session_closed(orderly, &mut queue.sequence());
         if has_failed {
-            Err(context.connections.lanes.failed(&self.key, session.lane.reason()).await)
+            Err(context.connections.pool.failed(&self.key, session.session_handle.reason()).await)
         } else {
             Ok(pause)
         }
     }
 
     async fn transmit(&mut self, session: &mut Session) -> PauseReason {
-        let mut operators = self.queue.reader_lock.askers();
+        let mut operators = self.queue.reader_lock.requesters();
         while !self.stop.is_requested() {
-            if self.follow_address() || self.has_better_session(&session.lane).await {
+            if self.follow_address() || self.has_better_session(&session.session_handle).await {
                 return PauseReason::Moved;
             }
             self.act(Some(session)).await;
@@ -211,24 +215,25 @@ impl OutgoingSender {
 
     fn poll(&mut self, depth: u64) -> Option<Action> {
         let (unix_now, sequence) = (self.context.clock.unix_now(), &mut *self.queue.sequence());
-        if !self.lives.update(sequence) {
+        if !self.epochs.update(sequence) {
             return None;
         }
-        let poll = |ledger: &mut _, now| self.transmitter.poll(&mut Context { ledger, sequence, depth, now, unix_now });
+        let poll =
+            |ledger: &mut _, now| self.transmitter.poll(&mut PollContext { ledger, sequence, depth, now, unix_now });
         self.context.deliveries.with(poll)
     }
 
     /// Waits for a reason to poll, other than the session. Cancel safe.
     async fn wait_for_work(&mut self, can_send: bool) {
         let deadline =
-            self.transmitter.deadline(&self.queue.sequence()).filter(|_| can_send && self.lives.is_current());
+            self.transmitter.deadline(&self.queue.sequence()).filter(|_| can_send && self.epochs.is_current());
         let deadline = deadline.into_iter().chain(self.is_idle().then(|| self.queue.idle_from())).min();
         tokio::select! {
             biased;
             positions = self.removals.next() => self.on_removed(&positions),
             () = self.reader.wait(), if self.transmitter.waits_for_arrival() => self.transmitter.on_arrival(),
             _ = self.wakeups.changed(), if self.transmitter.waits_for_ledger() => {}
-            () = self.lives.committed() => {}
+            () = self.epochs.committed() => {}
             () = self.queue.progress.notified() => {}
             () = self.context.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
             () = self.stop.requested() => {}
@@ -263,7 +268,7 @@ impl OutgoingSender {
 
     async fn send(&mut self, transmission: Transmission, session: &mut Session) {
         let Transmission { token, stored, message, place } = transmission;
-        let packet = match addressed(&stored.frame, &message, place, &session.lane, &self.queue.name) {
+        let packet = match addressed(&stored.frame, &message, place, &session.session_handle, &self.queue.name) {
             Ok(packet) => packet,
             Err(reason) => {
                 self.transmitter.cancel(token);
@@ -272,18 +277,18 @@ impl OutgoingSender {
             }
         };
         if place.is_some() {
-            *self.queue.recipient() = Some(session.lane.peer());
+            *self.queue.recipient() = Some(session.session_handle.peer());
         }
         let (recoverable, alone) = (message.is_recoverable(), message.kind() != UserKind::Message);
-        let consignment = SendRequest { token, packet, recoverable, alone, acknowledged: session.acknowledge.clone() };
-        if hand_over(&session.lane, Some(&consignment)).now_or_never() != Some(true) {
-            session.waiting = Some(consignment);
+        let send_request = SendRequest { token, packet, recoverable, alone, acknowledged: session.acknowledge.clone() };
+        if hand_over(&session.session_handle, Some(&send_request)).now_or_never() != Some(true) {
+            session.waiting = Some(send_request);
         }
     }
 
     /// Processes this session acknowledgment and all others that have already arrived.
     async fn on_acknowledged(&mut self, first: u64, session: &mut Session) {
-        let (context, peer) = (&self.context, session.lane.peer());
+        let (context, peer) = (&self.context, session.session_handle.peer());
         let (now, mut positions) = (context.clock.now(), Vec::new());
         let tokens = std::iter::successors(Some(first), |_| session.acknowledgments.try_recv().ok());
         for ticket in tokens.filter_map(|token| self.transmitter.on_acknowledged(token)) {
@@ -305,12 +310,12 @@ impl OutgoingSender {
             context.outgoing.count_sent(&self.queue, positions.len());
             self.removals.start(positions, Vec::new());
         }
-        context.connections.lanes.worked(&self.key).await;
+        context.connections.pool.worked(&self.key).await;
     }
 
     fn on_removed(&mut self, positions: &[Position]) {
         self.transmitter.on_removed(positions.len());
-        self.context.deliveries.removed(self.queue.id, positions, Outcome::Delivered);
+        self.context.deliveries.removed(self.queue.id, positions, SendOutcome::Delivered);
     }
 
     /// Waits until the messages in flight are acknowledged or the session has ended, and for all removals.
@@ -339,17 +344,17 @@ impl OutgoingSender {
         previous != self.key
     }
 
-    /// Whether the machine has since sent from another address, and has a better session than `lane`.
-    async fn has_better_session(&mut self, lane: &SessionHandle) -> bool {
+    /// Whether the machine has since sent from another address, and has a better session than `session_handle`.
+    async fn has_better_session(&mut self, session_handle: &SessionHandle) -> bool {
         let (connections, queue) = (&self.context.connections, &self.queue);
         let last = connections.locator.last_ip(&queue.name);
-        if !queue.lane().is_in_doubt(last) {
+        if !queue.session_handle().is_in_doubt(last) {
             return false;
         }
         let way = connections.way(&queue.name).await;
-        let has_better = matches!(way, Ok(SessionChoice::Open(other)) if other.peer() != lane.peer());
+        let has_better = matches!(way, Ok(SessionChoice::Open(other)) if other.peer() != session_handle.peer());
         if !has_better {
-            queue.lane().set(lane.clone(), last);
+            queue.session_handle().set(session_handle.clone(), last);
         }
         has_better
     }
@@ -369,7 +374,7 @@ impl OutgoingSender {
         let context = Arc::clone(&self.context);
         self.queue.state.fails(&unreachable.reason, context.clock.unix_now(), unreachable.attempt);
         self.transmitter.rewind();
-        let mut called = std::pin::pin!(context.connections.lanes.called_by(known_machine(&self.queue.name)));
+        let mut called = std::pin::pin!(context.connections.pool.called_by(known_machine(&self.queue.name)));
         while context.clock.now() < unreachable.again_at && !self.stop.is_requested() && !self.follow_address() {
             self.sweep().await;
             tokio::select! {
@@ -387,19 +392,20 @@ impl Session {
         tokio::select! {
             biased;
             Some(token) = self.acknowledgments.recv() => SessionEvent::Acknowledged(token),
-            true = hand_over(&self.lane, self.waiting.as_ref()) => {
+            true = hand_over(&self.session_handle, self.waiting.as_ref()) => {
                 self.waiting = None;
                 SessionEvent::Writable
             }
-            () = self.lane.closed() => self.acknowledgments.try_recv().map_or(SessionEvent::Closed, SessionEvent::Acknowledged),
+            () = self.session_handle.closed() => self.acknowledgments.try_recv().map_or(SessionEvent::Closed, SessionEvent::Acknowledged),
         }
     }
 }
 
 /// Passes a message to the session, and returns whether the session accepted it. Cancel safe.
-async fn hand_over(lane: &SessionHandle, consignment: Option<&SendRequest>) -> bool {
-    let Some(next) = consignment else { return false };
-    lane.send(SendRequest { packet: next.packet.clone(), acknowledged: next.acknowledged.clone(), ..*next })
+async fn hand_over(session_handle: &SessionHandle, send_request: Option<&SendRequest>) -> bool {
+    let Some(next) = send_request else { return false };
+    session_handle
+        .send(SendRequest { packet: next.packet.clone(), acknowledged: next.acknowledged.clone(), ..*next })
         .await
         .is_ok()
 }

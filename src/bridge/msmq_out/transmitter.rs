@@ -7,7 +7,7 @@ mod tests;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
-use crate::bridge::deliveries::ledger::{Ledger, SendPermission};
+use crate::bridge::deliveries::ledger::{DeliveryLedger, SendPermission};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::services::stored::{deadline, read_packet};
 use crate::mqqb::Moment;
@@ -31,8 +31,8 @@ const MAX_STAMP_LEAD: u64 = 5;
 const STAMP_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state that a transmitter shares with others, borrowed for one poll.
-pub(crate) struct Context<'a> {
-    pub(crate) ledger: &'a mut Ledger,
+pub(crate) struct PollContext<'a> {
+    pub(crate) ledger: &'a mut DeliveryLedger,
     pub(crate) sequence: &'a mut OutgoingSequence,
     /// Messages in the queue.
     pub(crate) depth: u64,
@@ -188,7 +188,7 @@ impl Transmitter {
     }
 
     /// Returns the next action. To pause sending, stop polling.
-    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Option<Action> {
+    pub(crate) fn poll(&mut self, context: &mut PollContext<'_>) -> Option<Action> {
         (self.recheck_at, self.resume_at) = (None, None);
         if self.has_sent
             && context.sequence.first_unacknowledged().is_some_and(|first| context.sequence.is_in_doubt(first))
@@ -218,13 +218,13 @@ impl Transmitter {
                 }
             };
             match self.decide(&stored, &message, context) {
-                Decision::Skip => {}
-                Decision::Send(place) => return Some(self.send(stored, message, place, context)),
-                Decision::GiveUp(undeliverable) => return Some(Action::GiveUp(vec![undeliverable])),
-                Decision::InDoubt => return Some(self.give_up_in_doubt(stored.position, message, context)),
-                decision @ (Decision::Wait | Decision::Connect) => {
+                SendDecision::Skip => {}
+                SendDecision::Send(place) => return Some(self.send(stored, message, place, context)),
+                SendDecision::GiveUp(undeliverable) => return Some(Action::GiveUp(vec![undeliverable])),
+                SendDecision::InDoubt => return Some(self.give_up_in_doubt(stored.position, message, context)),
+                decision @ (SendDecision::Wait | SendDecision::Connect) => {
                     self.pending.push_front(stored);
-                    return matches!(decision, Decision::Connect).then_some(Action::Connect);
+                    return matches!(decision, SendDecision::Connect).then_some(Action::Connect);
                 }
             }
         }
@@ -309,7 +309,7 @@ impl Transmitter {
         (self.cursor, self.blocked_by, self.has_sent) = (Cursor::Start, None, false);
     }
 
-    fn poll_read(&mut self, context: &mut Context<'_>) -> Option<Action> {
+    fn poll_read(&mut self, context: &mut PollContext<'_>) -> Option<Action> {
         let from_start = self.cursor == Cursor::Start;
         // An acknowledged row must not be read again.
         if self.cursor == Cursor::End || from_start && self.removing > 0 {
@@ -324,41 +324,42 @@ impl Transmitter {
         Some(Action::Read { from_start })
     }
 
-    fn decide(&mut self, stored: &StoredMessage, message: &UserMessage, context: &mut Context<'_>) -> Decision {
+    fn decide(&mut self, stored: &StoredMessage, message: &UserMessage, context: &mut PollContext<'_>) -> SendDecision {
         let row = (self.queue, stored.position);
         let mut clearance = context.ledger.clearance(row, message.id());
         if clearance == SendPermission::Suspended && context.ledger.delays_others(self.queue, context.depth) {
-            let Some(opened) = self.session else { return Decision::Connect };
+            let Some(opened) = self.session else { return SendDecision::Connect };
             context.ledger.end_suspension(row, opened, context.now);
             clearance = context.ledger.clearance(row, message.id());
         }
         match clearance {
-            SendPermission::Discarded => return Decision::Skip,
+            SendPermission::Discarded => return SendDecision::Skip,
             SendPermission::Pending | SendPermission::Suspended => {
                 self.recheck_at = Some(context.now + RECHECK_INTERVAL);
-                return Decision::Wait;
+                return SendDecision::Wait;
             }
-            SendPermission::Send if self.session.is_none() => return Decision::Connect,
+            SendPermission::Send if self.session.is_none() => return SendDecision::Connect,
             SendPermission::Send => {}
         }
         let arrival = stored.position.arrival();
         let place = match message.transaction().map(|_| context.sequence.step(arrival)) {
-            Some(_) if context.sequence.is_in_doubt(arrival) => return Decision::InDoubt,
-            Some(SendAction::Skip) => return Decision::Skip,
+            Some(_) if context.sequence.is_in_doubt(arrival) => return SendDecision::InDoubt,
+            Some(SendAction::Skip) => return SendDecision::Skip,
             Some(SendAction::Wait) => {
                 self.time_restored_rows(context);
-                return Decision::Wait;
+                return SendDecision::Wait;
             }
-            Some(SendAction::Send(place)) if self.is_early(place.id.timestamp, context) => return Decision::Wait,
+            Some(SendAction::Send(place)) if self.is_early(place.id.timestamp, context) => return SendDecision::Wait,
             Some(SendAction::Send(place)) => Some(place),
             None => None,
         };
-        Undeliverable::if_expired(stored, message, context.unix_now).map_or(Decision::Send(place), Decision::GiveUp)
+        Undeliverable::if_expired(stored, message, context.unix_now)
+            .map_or(SendDecision::Send(place), SendDecision::GiveUp)
     }
 
     /// Whether a sequence's time stamp is still in the future. Never using one early ensures that the next start
     /// chooses a later one, even after a restore.
-    fn is_early(&mut self, stamp: u32, context: &Context<'_>) -> bool {
+    fn is_early(&mut self, stamp: u32, context: &PollContext<'_>) -> bool {
         let lead = u64::from(stamp).saturating_sub(context.unix_now);
         if !(1..=MAX_STAMP_LEAD).contains(&lead) {
             return false;
@@ -371,13 +372,13 @@ impl Transmitter {
     }
 
     /// The first row without an order acknowledgment, if it is restored and the receiver has read all that was sent.
-    fn unanswered_restored_row(&self, context: &Context<'_>) -> Option<u64> {
+    fn unanswered_restored_row(&self, context: &PollContext<'_>) -> Option<u64> {
         let first = context.sequence.first_unacknowledged();
         first.filter(|first| *first < self.restored_below && self.in_flight.is_empty())
     }
 
     /// Returns how often the resend timer has expired for the same restored row.
-    fn count_expiry(&mut self, context: &Context<'_>) -> u32 {
+    fn count_expiry(&mut self, context: &PollContext<'_>) -> u32 {
         let Some(first) = self.unanswered_restored_row(context) else { return 0 };
         self.expiries = (first, if self.expiries.0 == first { self.expiries.1 + 1 } else { 1 });
         self.expiries.1
@@ -385,7 +386,7 @@ impl Transmitter {
 
     /// Times out restored rows that the receiver has read but does not acknowledge. It may have silently moved on to a
     /// later sequence.
-    fn time_restored_rows(&mut self, context: &mut Context<'_>) {
+    fn time_restored_rows(&mut self, context: &mut PollContext<'_>) {
         let Some(first) = self.unanswered_restored_row(context) else { return };
         let since = self.blocked_by.filter(|(row, _)| *row == first).map_or(context.now, |(_, since)| since);
         self.blocked_by = Some((first, since));
@@ -396,7 +397,7 @@ impl Transmitter {
     }
 
     /// Adds the pending rows that are in doubt too, so that they share a commit.
-    fn give_up_in_doubt(&mut self, position: Position, message: UserMessage, context: &mut Context<'_>) -> Action {
+    fn give_up_in_doubt(&mut self, position: Position, message: UserMessage, context: &mut PollContext<'_>) -> Action {
         let mut rows = vec![Undeliverable::in_doubt(position, message)];
         while let Some(next) = self.pending.front()
             && let Ok(message) = read_packet(&next.frame)
@@ -415,7 +416,7 @@ impl Transmitter {
         stored: StoredMessage,
         message: UserMessage,
         place: Option<SequencePosition>,
-        context: &mut Context<'_>,
+        context: &mut PollContext<'_>,
     ) -> Action {
         let (position, bytes) = (stored.position, stored.frame.len());
         let is_journaled = message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL);
@@ -441,7 +442,7 @@ impl Transmitter {
 }
 
 /// What to do with the first pending row.
-enum Decision {
+enum SendDecision {
     Skip,
     Wait,
     Connect,

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use super::SenderContext;
 use super::sender::{OutgoingSender, READ_BYTES};
 use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
-use crate::bridge::deliveries::ledger::{Outcome, SendPermission};
+use crate::bridge::deliveries::ledger::{SendOutcome, SendPermission};
 use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::queue_names::PREFIX;
@@ -83,7 +83,7 @@ impl SenderContext {
                 self.deliveries.removed(
                     queue.id,
                     &[position],
-                    if keep { Outcome::DeadLetter } else { Outcome::Removed },
+                    if keep { SendOutcome::DeadLetter } else { SendOutcome::Removed },
                 );
                 if is_transactional {
                     queue.sequence().finish(position.arrival(), self.clock.now());

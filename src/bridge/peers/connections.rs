@@ -14,7 +14,7 @@ use crate::net::{Clock, PeerLocation, SessionChoice, SessionHandle, SessionPool,
 ///   machine that is in no directory, use an open session with the machine, or else its last known address. Among
 ///   several sessions, one from a directory address is preferred, then the one that the machine last sent on.
 pub(crate) struct Connections {
-    pub(crate) lanes: SessionPool,
+    pub(crate) pool: SessionPool,
     pub(crate) locator: Locator,
     pub(crate) clock: Clock,
     /// The GUID of this queue manager.
@@ -26,12 +26,12 @@ impl Connections {
     pub(crate) async fn open(&self, key: &str, name: &FormatName) -> Result<SessionHandle, Unreachable> {
         match name {
             FormatName::Private { machine, .. } => {
-                self.lanes
+                self.pool
                     .open_as(self.local(name), key, *machine, || self.way(name).map_err(|error| error.to_string()))
                     .await
             }
             name => {
-                self.lanes
+                self.pool
                     .open(key, Guid::NULL, || self.locator.locate(name.clone()).map_err(|error| error.to_string()))
                     .await
             }
@@ -46,7 +46,7 @@ impl Connections {
     /// Returns the best open session for the queue `name`, or else the addresses to connect to.
     pub(crate) async fn way(&self, name: &FormatName) -> Result<SessionChoice, LocateError> {
         let (machine, is_answer) = (known_machine(name), is_order_queue(name));
-        let sessions = self.lanes.sessions_between(self.local(name), machine);
+        let sessions = self.pool.sessions_between(self.local(name), machine);
         // Skip the directory when there is no choice, so that an unresponsive one does not delay acknowledgments.
         if is_answer
             && let [first, others @ ..] = &sessions[..]
@@ -63,14 +63,17 @@ impl Connections {
         let last = self.locator.last_address(machine).filter(|_| is_answer || !is_listed);
         // A failed directory lookup does not prove that the machine is unlisted.
         let anywhere = is_answer || !is_listed && reason.is_none();
-        let rank = |lane: &SessionHandle| match lane.ip() {
+        let rank = |session_handle: &SessionHandle| match session_handle.ip() {
             ip if located.is_at(ip) => 0,
             ip if last.is_some_and(|last| last.ip() == ip) => 1,
             _ => 2,
         };
-        let best = sessions.iter().min_by_key(|lane| rank(lane)).filter(|lane| anywhere || rank(lane) < 2);
-        if let Some(lane) = best {
-            return Ok(SessionChoice::Open(lane.clone()));
+        let best = sessions
+            .iter()
+            .min_by_key(|session_handle| rank(session_handle))
+            .filter(|session_handle| anywhere || rank(session_handle) < 2);
+        if let Some(session_handle) = best {
+            return Ok(SessionChoice::Open(session_handle.clone()));
         }
         // If the directory lists the same IP address, its entry wins, because it may have another port.
         if let Some(last) = last.filter(|last| !located.is_at(last.ip())) {

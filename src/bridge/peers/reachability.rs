@@ -19,7 +19,7 @@ impl Connections {
             on_failure(describe(&unreachable.reason));
             tokio::select! {
                 () = self.clock.sleep_until(unreachable.again_at) => {}
-                () = self.lanes.called_by(known_machine(name)) => {}
+                () = self.pool.called_by(known_machine(name)) => {}
                 _ = addresses.changed() => {}
             }
         }
@@ -29,7 +29,7 @@ impl Connections {
     pub(crate) async fn wait_until_unreachable(self: Arc<Self>, name: FormatName) -> String {
         loop {
             match self.open(&self.locator.session_key(&name), &name).await {
-                Ok(lane) => lane.closed().await,
+                Ok(session_handle) => session_handle.closed().await,
                 Err(unreachable) => return describe(&unreachable.reason),
             }
             self.clock.sleep(POLL_INTERVAL).await;
@@ -39,8 +39,8 @@ impl Connections {
     /// Connects to a destination to learn its queue manager GUID.
     pub(crate) async fn identify(&self, name: &FormatName) -> Option<Guid> {
         let key = self.locator.session_key(name);
-        let lane = tokio::time::timeout(IDENTIFY_TIMEOUT, self.open(&key, name)).await.ok()?.ok()?;
-        Some(lane.peer().queue_manager)
+        let session_handle = tokio::time::timeout(IDENTIFY_TIMEOUT, self.open(&key, name)).await.ok()?.ok()?;
+        Some(session_handle.peer().queue_manager)
     }
 }
 

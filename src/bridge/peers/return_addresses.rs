@@ -160,9 +160,9 @@ impl AddressCache {
 
     /// Inserts a machine as the most recently seen. Returns the evicted machine, if that must be deleted from the
     /// store.
-    fn enter(&mut self, machine: Guid, whereabouts: LastKnownAddress) -> Option<Guid> {
+    fn enter(&mut self, machine: Guid, last_known: LastKnownAddress) -> Option<Guid> {
         self.remove(machine);
-        let network = network(whereabouts.ip);
+        let network = network(last_known.ip);
         let own = self.networks.get(&network);
         let free = self.most.saturating_sub(self.machines.len());
         let quietest = if own.map_or(0, LruCache::len) >= free {
@@ -172,7 +172,7 @@ impl AddressCache {
             None
         };
         let forgotten = quietest.and_then(|quietest| self.remove(quietest).map(|known| (quietest, known)));
-        self.machines.put(machine, whereabouts);
+        self.machines.put(machine, last_known);
         self.networks.entry(network).or_insert_with(LruCache::unbounded).put(machine, ());
         forgotten.filter(|(_, known)| known.stored.is_some()).map(|(machine, _)| machine)
     }

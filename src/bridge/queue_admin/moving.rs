@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::naming::{QueueKind, ResolvedQueue};
 use super::{Condition, OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode, decode_beginning};
-use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::deliveries::ledger::SendOutcome;
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::store::{IfFull, NewMessage, Reason, SetAside, StoredMessage, Transfer, TransferItem};
@@ -192,7 +192,7 @@ impl Move {
                 reader_lock.published.remove(position);
             }
         }
-        self.queues.deliveries.removed(self.from.id, &done.moved, Outcome::Removed);
+        self.queues.deliveries.removed(self.from.id, &done.moved, SendOutcome::Removed);
         self.tally.messages += done.moved.len() as u64;
         let moved = |position| done.moved.binary_search(position).is_ok();
         self.tally.bytes += sizes.iter().filter(|(position, _)| moved(position)).map(|(_, size)| size).sum::<u64>();

@@ -2,7 +2,7 @@
 
 use super::naming::{QueueKind, ResolvedQueue};
 use super::{OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode};
-use crate::bridge::deliveries::ledger::Outcome;
+use crate::bridge::deliveries::ledger::SendOutcome;
 use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
 use crate::mqqb::wire::MessageClass;
 
@@ -64,7 +64,7 @@ impl Purge {
                 reader_lock.published.remove(position);
             }
         }
-        self.queues.deliveries.removed(self.queue.id, &positions, Outcome::Removed);
+        self.queues.deliveries.removed(self.queue.id, &positions, SendOutcome::Removed);
         self.tally.messages += count;
         self.tally.bytes += bytes;
         Ok(true)

@@ -401,7 +401,7 @@ impl RouteTable {
         for entry in &self.entries {
             entry.access.replace(access_lists(&entry.config, listed.get(&entry.path)));
         }
-        self.source.ask_anew(self);
+        self.source.refresh_lookup(self);
     }
 
     /// Returns the queue GUIDs and numbers learned from directories.

@@ -107,7 +107,7 @@ impl QueueObject {
     }
 
     /// Marks the last answer as stale until the next lookup.
-    fn ask_anew(&self) {
+    fn refresh_lookup(&self) {
         self.known().pending_reason = Some(LOOKUP_PENDING.to_owned());
     }
 
@@ -162,13 +162,13 @@ struct Inner {
 impl DirectoryRefresh {
     /// Refreshes the entries of these routes' queues: at once from a file directory, in the background from an external
     /// one.
-    pub(crate) fn ask_anew(&self, routes: &RouteTable) {
+    pub(crate) fn refresh_lookup(&self, routes: &RouteTable) {
         let Some((directory, name)) = self.0.asked.get() else { return };
         if !directory.is_kept_elsewhere() {
             return take_over(routes, directory.as_ref(), name, |route| route.config.from.private_id.is_some());
         }
         for object in routes.entries().iter().filter_map(|route| route.object.as_ref()) {
-            object.ask_anew();
+            object.refresh_lookup();
         }
         *self.0.routes.lock().unwrap_or_else(PoisonError::into_inner) = routes.entries().to_vec();
         *self.0.computers.lock().unwrap_or_else(PoisonError::into_inner) = routes.foreign().clone();
@@ -248,7 +248,7 @@ impl DirectoryPoller {
         let source = table.source().clone();
         // Cannot be set already, because the route table belongs to one bridge.
         let _ = source.0.asked.set((Arc::clone(&directory), name.clone()));
-        source.ask_anew(&table);
+        source.refresh_lookup(&table);
         directory.is_kept_elsewhere().then(|| Self { directory, source, name, guid, clock })
     }
 

@@ -174,7 +174,7 @@ impl Bridge {
         let clean = self.operations.finish(&self.drain).await;
         self.outbound.senders.finished().await;
         self.hang_up.stop();
-        self.outbound.connections.lanes.finished().await;
+        self.outbound.connections.pool.finished().await;
         self.outbound.ack_receiver.finish(self.outbound.timeout).await;
         while self.background.join_next().await.is_some() {}
         self.operations.close_connectors().await;
@@ -204,6 +204,6 @@ impl Drop for OutboundTasks {
     fn drop(&mut self) {
         self.senders.abandon();
         self.ack_receiver.abandon();
-        self.connections.lanes.abandon();
+        self.connections.pool.abandon();
     }
 }

@@ -31,7 +31,7 @@ pub struct Reloader(Arc<Inner>);
 pub(crate) struct Inner {
     /// The queue manager's name.
     pub(crate) name: String,
-    pub(crate) foundation: RouteServices,
+    pub(crate) route_services: RouteServices,
     pub(crate) locator: Locator,
     pub(crate) operations: RouteSupervisor,
     pub(crate) routes: Reloadable<RouteTable>,
@@ -108,7 +108,7 @@ impl Reloader {
     /// # Errors
     /// Returns every problem found in the new configuration.
     pub async fn plan_with(&self, renewal: ReloadInput<'_>, options: &Options) -> Result<ReloadPlan, Vec<Problem>> {
-        let Inner { name, foundation, locator, operations, .. } = &*self.0;
+        let Inner { name, route_services, locator, operations, .. } = &*self.0;
         let ReloadInput { config, connectors: others, routes: renewed, directory } = renewal;
         let before = operations.active_routes();
         let fault = |route: &str, key: Option<&str>, text: String| of_route(config, route, key, text);
@@ -123,7 +123,7 @@ impl Reloader {
         let table = build(
             config.routes.clone(),
             options.clone(),
-            foundation.clone(),
+            route_services.clone(),
             listed.clone(),
             Arc::clone(&before),
             anew,
@@ -186,14 +186,14 @@ impl Reloader {
     /// # Errors
     /// Fails if the bridge is stopping.
     pub async fn carry_out(&self, plan: ReloadPlan) -> Result<ReloadChanges, Stopping> {
-        let Inner { foundation, locator, operations, routes, admission, .. } = &*self.0;
+        let Inner { route_services, locator, operations, routes, admission, .. } = &*self.0;
         let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, changes } = plan;
         let configs: Vec<_> = return_routes.iter().map(|entry| entry.config.clone()).collect();
         let replies = reply_addresses(&configs, locator).await;
         let table = Arc::new(table);
         table.list(&listed);
         locator.set_addresses(addresses);
-        foundation.replies.replace(replies);
+        route_services.replies.replace(replies);
         operations.own_queues().replace(own_queues);
         let has_other_computers = !routes.now().foreign().is_same(table.foreign());
         routes.replace(Arc::clone(&table));
@@ -216,13 +216,13 @@ impl Reloader {
 async fn build(
     routes: Vec<Route>,
     options: Options,
-    foundation: RouteServices,
+    route_services: RouteServices,
     listed: BTreeMap<String, DirectoryAccess>,
     before: Arc<ActiveRoutes>,
     anew: BTreeSet<String>,
 ) -> Result<RouteTable, Vec<RouteTableError>> {
     let build = move || {
-        RouteTable::build_with(routes, &options, &foundation, &listed, &before.routes, |route| {
+        RouteTable::build_with(routes, &options, &route_services, &listed, &before.routes, |route| {
             anew.contains(&route.name)
         })
     };

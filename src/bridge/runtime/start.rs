@@ -85,8 +85,8 @@ impl Bridge {
             Ingress::new(Arc::clone(&services), acknowledger.clone(), Arc::clone(&ack_receiver), dead_letters, checker);
         background.spawn(ingress.order_acks.clone().run(services.store.clone(), acknowledger.clone(), drain.clone()));
         let reception: Arc<dyn SessionHandler> = Arc::new(ingress);
-        let lanes = lanes(manager, clock, &reception, &sessions, &switches.hang_up.1, guid);
-        let connections = Arc::new(Connections { lanes, locator: routing.locator.clone(), clock, own: guid });
+        let pool = pool(manager, clock, &reception, &sessions, &switches.hang_up.1, guid);
+        let connections = Arc::new(Connections { pool, locator: routing.locator.clone(), clock, own: guid });
         let senders = SenderTasks::start(queues.sender_context(&services, &connections, manager, drain), opened);
         let outbound = OutboundTasks {
             senders,
@@ -95,8 +95,8 @@ impl Bridge {
             timeout: manager.shutdown_timeout,
         };
 
-        let RoutingLayer { foundation, routes, own_queues, admission, locator, .. } = routing;
-        let keys = KeySlots { opener: foundation.opener.clone(), sealer: foundation.sealer.clone() };
+        let RoutingLayer { route_services, routes, own_queues, admission, locator, .. } = routing;
+        let keys = KeySlots { opener: route_services.opener.clone(), sealer: route_services.sealer.clone() };
         let internal = queues.admin(&services, &config, stop);
         let (active_routes, reconnects) = (Reloadable::<ActiveRoutes>::default(), Reconnects::default());
         let view = Arc::new(BridgeView::new(BridgeViewParts {
@@ -149,7 +149,8 @@ impl Bridge {
             stop,
         );
         let (name, shared) = (manager.name.clone(), operations.clone());
-        let refit = Reloader::new(reload::Inner { name, foundation, locator, operations: shared, routes, admission });
+        let refit =
+            Reloader::new(reload::Inner { name, route_services, locator, operations: shared, routes, admission });
         let StopSignals { close: (close, _), drain: (drain, _), hang_up: (hang_up, _) } = switches;
         Ok(Self {
             view,
@@ -171,7 +172,7 @@ impl Bridge {
 
 /// The route table and admission.
 struct RoutingLayer {
-    foundation: RouteServices,
+    route_services: RouteServices,
     routes: Reloadable<RouteTable>,
     own_queues: Reloadable<OwnQueues>,
     admission: Arc<Admission>,
@@ -196,12 +197,13 @@ impl RoutingLayer {
         let return_addresses = ReturnAddresses::load(&services.store)?;
         let locator = Locator::new(directory, return_addresses.clone()).with_addresses(options);
         let sealer = sealer(config, own, credentials, &locator, &opener, services.clock)?;
-        let foundation = RouteServices::from_config(config, own, &services.store, &opener, &sealer).await;
+        let route_services = RouteServices::from_config(config, own, &services.store, &opener, &sealer).await;
         let own_queues = Reloadable::new(OwnQueues::with_foreign(&manager.name, &routes, &options.foreign));
-        let routes = RouteTable::build_with(routes, options, &foundation, &listed, &RouteTable::default(), |_| false);
+        let routes =
+            RouteTable::build_with(routes, options, &route_services, &listed, &RouteTable::default(), |_| false);
         let routes = Reloadable::new(routes.map_err(StartError::first)?);
         let admission = Arc::new(Admission::from_config(manager, own, routes.clone()));
-        Ok(Self { foundation, routes, own_queues, admission, locator, return_addresses })
+        Ok(Self { route_services, routes, own_queues, admission, locator, return_addresses })
     }
 }
 
@@ -231,7 +233,7 @@ impl QueueLayer {
         let (deliveries, ledger_task) = Deliveries::load(store, clock, switches.drain.1.clone()).await?;
         background.spawn(rollback_task);
         background.spawn(ledger_task);
-        let (outgoing, opened) = OutgoingQueues::open(services, Arc::clone(&routing.admission), rollback.lives());
+        let (outgoing, opened) = OutgoingQueues::open(services, Arc::clone(&routing.admission), rollback.epochs());
         let acknowledger = Acknowledger {
             admission: Arc::clone(&routing.admission),
             outgoing: outgoing.clone(),
@@ -269,7 +271,7 @@ impl QueueLayer {
             clock: services.clock,
             counters: Arc::clone(&services.counters),
             system_queues: self.system_queues.clone(),
-            lives: self.rollback.lives(),
+            epochs: self.rollback.epochs(),
             deliveries: self.deliveries.clone(),
             acknowledger: self.acknowledger.clone(),
             drain: drain.clone(),
@@ -332,7 +334,7 @@ fn sealer(
     Ok(MessageProtector::new(own, credentials, locator.clone(), keys, opener.cpu_pool(), clock))
 }
 
-fn lanes(
+fn pool(
     manager: &QueueManagerConfig,
     clock: Clock,
     reception: &Arc<dyn SessionHandler>,

@@ -10,17 +10,17 @@ use crate::store::{Position, QueueId};
 /// confirmed message is moved and no moved message is sent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ReaderLock {
-    published: Arc<Mutex<Published>>,
-    askers: watch::Sender<usize>,
+    published: Arc<Mutex<UnconfirmedPositions>>,
+    requesters: watch::Sender<usize>,
 }
 
 /// Messages that were published but neither confirmed nor returned. They are marked as redelivered when published
 /// again.
-pub(crate) type Published = HashSet<Position>;
+pub(crate) type UnconfirmedPositions = HashSet<Position>;
 
 /// An operator's guard on a queue's reader lock.
 pub(crate) struct OperatorLockGuard {
-    pub(crate) published: OwnedMutexGuard<Published>,
+    pub(crate) published: OwnedMutexGuard<UnconfirmedPositions>,
     _asks: LockRequest,
 }
 
@@ -29,23 +29,23 @@ struct LockRequest(watch::Sender<usize>);
 
 impl ReaderLock {
     pub(crate) fn new() -> Self {
-        Self { published: Arc::default(), askers: watch::Sender::new(0) }
+        Self { published: Arc::default(), requesters: watch::Sender::new(0) }
     }
 
     /// Acquires the lock for a forwarder or sender, in FIFO order. Cancel safe.
-    pub(crate) async fn enter(&self) -> OwnedMutexGuard<Published> {
+    pub(crate) async fn enter(&self) -> OwnedMutexGuard<UnconfirmedPositions> {
         Arc::clone(&self.published).lock_owned().await
     }
 
     /// Subscribes to the number of operators who wait for or hold the lock.
-    pub(crate) fn askers(&self) -> watch::Receiver<usize> {
-        self.askers.subscribe()
+    pub(crate) fn requesters(&self) -> watch::Receiver<usize> {
+        self.requesters.subscribe()
     }
 
     /// Acquires the lock for an operator, after the messages in flight are settled. Cancel safe.
     pub(crate) async fn take(&self) -> OperatorLockGuard {
-        self.askers.send_modify(|askers| *askers += 1);
-        let asks = LockRequest(self.askers.clone());
+        self.requesters.send_modify(|requesters| *requesters += 1);
+        let asks = LockRequest(self.requesters.clone());
         OperatorLockGuard { published: Arc::clone(&self.published).lock_owned().await, _asks: asks }
     }
 }
@@ -79,13 +79,13 @@ impl ReaderLocks {
 
 impl Drop for LockRequest {
     fn drop(&mut self) {
-        self.0.send_modify(|askers| *askers -= 1);
+        self.0.send_modify(|requesters| *requesters -= 1);
     }
 }
 
 /// Resolves when an operator requests the lock. Cancel safe.
-pub(crate) async fn asked_for(askers: &mut watch::Receiver<usize>) {
-    if askers.wait_for(|askers| *askers > 0).await.is_err() {
+pub(crate) async fn asked_for(requesters: &mut watch::Receiver<usize>) {
+    if requesters.wait_for(|requesters| *requesters > 0).await.is_err() {
         // The lock was dropped, so no request can come.
         std::future::pending::<()>().await;
     }

@@ -389,7 +389,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_more_is_said_than_is_left_and_never_nothing_of_what_still_lives() {
+    fn expiration_is_the_remaining_time_and_at_least_1_ms_until_expiry() {
         let left = |limit, millis| left(limit, Duration::from_millis(millis));
         assert_eq!([0, 5, 1000, 2999].map(|used| left(3, used)), [Some(3000), Some(2995), Some(2000), Some(1)]);
         assert_eq!([3000, 3999, 4000, 11_000].map(|used| left(3, used)), [Some(1), Some(1), None, None]);

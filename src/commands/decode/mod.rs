@@ -55,20 +55,20 @@ const LARGEST: u64 = 256 << 20;
 const BEGINNING: usize = 4;
 
 /// Runs `mqbridge decode`.
-pub fn run(args: &DecodeArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub fn run(args: &DecodeArgs, context: &mut CommandContext<'_>) -> Exit {
     let looked = looking(args).map_err(|error| error.to_string()).and_then(|looking| Ok((looking, open(&args.file)?)));
     let (looking, mut input) = match looked {
         Ok(looked) => looked,
-        Err(why) => return report_failure(surroundings, &why),
+        Err(why) => return report_failure(context, &why),
     };
     let cannot_read = |error: &io::Error| format!("{} can't be read: {error}", args.file.display());
     let mut beginning = Vec::new();
     if let Err(error) = (&mut input).take(BEGINNING as u64).read_to_end(&mut beginning) {
-        return report_failure(surroundings, &cannot_read(&error));
+        return report_failure(context, &cannot_read(&error));
     }
     let report = args.report.then(SpecReport::default);
     let mut printer =
-        Printer { out: surroundings.out, looking: &looking, report, is_json: args.json, printed: 0, is_whole: true };
+        Printer { out: context.out, looking: &looking, report, is_json: args.json, printed: 0, is_whole: true };
     if is_capture(&beginning) {
         let ports = Ports { session: args.port };
         let mut show = |sighting: CapturedPacket| {
@@ -76,14 +76,14 @@ pub fn run(args: &DecodeArgs, surroundings: &mut CommandContext<'_>) -> Exit {
         };
         let read = read_capture(beginning.as_slice().chain(input), ports, &mut show);
         let is_whole = printer.end();
-        return after_capture(args, read, is_whole, surroundings);
+        return after_capture(args, read, is_whole, context);
     }
     let mut file = beginning;
     match input.take(LARGEST + 1).read_to_end(&mut file) {
-        Err(error) => return report_failure(surroundings, &cannot_read(&error)),
+        Err(error) => return report_failure(context, &cannot_read(&error)),
         Ok(_) if file.len() as u64 > LARGEST => {
             let why = format!("{} is not a capture and is larger than {LARGEST} bytes", args.file.display());
-            return report_failure(surroundings, &why);
+            return report_failure(context, &why);
         }
         Ok(_) => {}
     }
@@ -96,11 +96,11 @@ pub fn run(args: &DecodeArgs, surroundings: &mut CommandContext<'_>) -> Exit {
             if args.report && !pieces.iter().any(DecodedRange::is_whole) {
                 let why =
                     "is not a pcap or pcapng capture and has no MSMQ packet; convert an .etl file to pcapng first";
-                return report_failure(surroundings, &format!("{} {why}", args.file.display()));
+                return report_failure(context, &format!("{} {why}", args.file.display()));
             }
             if is_whole { Exit::Done } else { Exit::Failed }
         }
-        Err(error) => report_failure(surroundings, &format!("{}: {error}", args.file.display())),
+        Err(error) => report_failure(context, &format!("{}: {error}", args.file.display())),
     }
 }
 
@@ -109,7 +109,7 @@ fn after_capture(
     args: &DecodeArgs,
     read: Result<CaptureCounts, (CaptureCounts, CaptureError)>,
     is_whole: bool,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> Exit {
     let file = args.file.display();
     let (tally, error) = match read {
@@ -118,18 +118,16 @@ fn after_capture(
     };
     let mut exit = if is_whole { Exit::Done } else { Exit::Failed };
     for link in &tally.unknown_links {
-        exit = report_failure(
-            surroundings,
-            &format!("{file}: frames of link type {link} can't be read; capture on Ethernet"),
-        );
+        exit =
+            report_failure(context, &format!("{file}: frames of link type {link} can't be read; capture on Ethernet"));
     }
     if tally.fragments > 0 {
         let why =
             format!("{file}: {} IP fragments were skipped; their data is missing from the output", tally.fragments);
-        exit = report_failure(surroundings, &why);
+        exit = report_failure(context, &why);
     }
     if let Some(error) = error {
-        return report_failure(surroundings, &format!("{file}: {error}"));
+        return report_failure(context, &format!("{file}: {error}"));
     }
     if tally.sightings == 0 {
         let why = format!(
@@ -137,7 +135,7 @@ fn after_capture(
              another port",
             tally.frames, args.port
         );
-        return report_failure(surroundings, &why);
+        return report_failure(context, &why);
     }
     exit
 }

@@ -83,8 +83,8 @@ pub fn survey_line(base_dn: &str, survey: &DirectoryCounts) -> String {
 }
 
 /// Logs in to Active Directory and prints the object counts.
-pub async fn check_domain(config: &Config, ldap: &LdapConfig, surroundings: &mut CommandContext<'_>) -> Exit {
-    survey(config, ldap, &open(ldap), surroundings).await.map_or_else(|exit| exit, |_| Exit::Done)
+pub async fn check_domain(config: &Config, ldap: &LdapConfig, context: &mut CommandContext<'_>) -> Exit {
+    survey(config, ldap, &open(ldap), context).await.map_or_else(|exit| exit, |_| Exit::Done)
 }
 
 /// Like `check_domain`, but also tries each server and compares the bridge's names and routes with the domain.
@@ -93,16 +93,16 @@ pub async fn check_domain(config: &Config, ldap: &LdapConfig, surroundings: &mut
 pub async fn check_domain_online(
     config: &Config,
     ldap: &LdapConfig,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> (Exit, Problems) {
-    check_domain_with(&config.clone().into(), ldap, surroundings).await
+    check_domain_with(&config.clone().into(), ldap, context).await
 }
 
 /// [`check_domain_online`], including the foreign computers.
 pub(crate) async fn check_domain_with(
     config: &Settings,
     ldap: &LdapConfig,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> (Exit, Problems) {
     let directory = open(ldap);
     let mut found = Vec::new();
@@ -113,9 +113,9 @@ pub(crate) async fn check_domain_with(
     if ldap.uris.len() > 1 {
         for (server, outcome) in directory.try_servers().await {
             let _ = match outcome {
-                Ok(()) => writeln!(surroundings.out, "directory server {server}: connected and logged in"),
+                Ok(()) => writeln!(context.out, "directory server {server}: connected and logged in"),
                 Err(why) => {
-                    let written = writeln!(surroundings.err, "mqbridge: warning: directory server {why}");
+                    let written = writeln!(context.err, "mqbridge: warning: directory server {why}");
                     found.push(warning("directory.uris", format!("directory server {why}")));
                     written
                 }
@@ -123,17 +123,17 @@ pub(crate) async fn check_domain_with(
         }
     }
     let sorted = |found| Problems::sorted(found, &config.source_files);
-    match survey(config, ldap, &directory, surroundings).await {
+    match survey(config, ldap, &directory, context).await {
         Ok(nobody) => found.extend(nobody.map(|text| warning("directory.base_dn", text))),
         Err(exit) => return (exit, sorted(found)),
     }
     match warnings(config, &directory).await {
         Ok(warnings) => {
             let warnings = sorted(warnings);
-            show(&warnings, surroundings.err);
+            show(&warnings, context.err);
             (Exit::Done, sorted(found).and(warnings))
         }
-        Err(error) => (report_failure(surroundings, &error), sorted(found)),
+        Err(error) => (report_failure(context, &error), sorted(found)),
     }
 }
 
@@ -238,37 +238,37 @@ async fn survey(
     config: &Config,
     ldap: &LdapConfig,
     directory: &LdapDirectory,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> Result<Option<String>, Exit> {
     let name = &config.queue_manager.name;
     match directory.survey(name).await {
         Ok(survey) => {
-            let _ = write!(surroundings.out, "{}", survey_line(&ldap.base_dn, &survey));
+            let _ = write!(context.out, "{}", survey_line(&ldap.base_dn, &survey));
             let warning = survey.warning(&ldap.base_dn);
             if let Some(warning) = &warning {
-                let _ = writeln!(surroundings.err, "warning: {warning}");
+                let _ = writeln!(context.err, "warning: {warning}");
             }
             if !survey.is_registered {
                 let _ = writeln!(
-                    surroundings.out,
+                    context.out,
                     "this queue manager, {name}, is not registered: senders find neither its queues nor its key \
                      in the domain"
                 );
             }
             Ok(warning)
         }
-        Err(error) => Err(report_failure(surroundings, &error)),
+        Err(error) => Err(report_failure(context, &error)),
     }
 }
 
 /// Runs `directory show`: prints the object counts and this queue manager's entries.
-pub async fn run_show(config: &Config, ldap: &LdapConfig, json: bool, surroundings: &mut CommandContext<'_>) -> Exit {
+pub async fn run_show(config: &Config, ldap: &LdapConfig, json: bool, context: &mut CommandContext<'_>) -> Exit {
     match find(config, ldap).await {
         Ok(found) => {
-            show_domain(&found).print(json, surroundings.out);
+            show_domain(&found).print(json, context.out);
             Exit::Done
         }
-        Err(error) => report_failure(surroundings, &error),
+        Err(error) => report_failure(context, &error),
     }
 }
 

@@ -68,8 +68,8 @@ pub(super) enum RegistrationError {
 
 impl RegistrationError {
     /// Prints the error and returns its exit code.
-    pub(super) fn report(&self, surroundings: &mut CommandContext<'_>) -> Exit {
-        let failed = report_failure(surroundings, self);
+    pub(super) fn report(&self, context: &mut CommandContext<'_>) -> Exit {
+        let failed = report_failure(context, self);
         if matches!(self, Self::NoDirectory) { Exit::Configuration } else { failed }
     }
 }

@@ -100,29 +100,28 @@ pub struct AddMachineArgs {
 }
 
 /// Runs a `directory` subcommand on the directory file.
-pub fn directory(command: &DirectoryFileCommand, surroundings: &mut CommandContext<'_>) -> Exit {
+pub fn directory(command: &DirectoryFileCommand, context: &mut CommandContext<'_>) -> Exit {
     let (said, json) = match command {
         DirectoryFileCommand::Check(args) => {
-            (read(&args.config.config, surroundings).map(|(snapshot, path)| counts(&snapshot, &path)), args.json)
+            (read(&args.config.config, context).map(|(snapshot, path)| counts(&snapshot, &path)), args.json)
         }
         DirectoryFileCommand::Show(args) => {
-            let shown = read(&args.config.config, surroundings).map(|(snapshot, _)| {
+            let shown = read(&args.config.config, context).map(|(snapshot, _)| {
                 let shown = DirectoryView::of(&snapshot);
                 CommandOutput::new(render(&shown), serde_json::to_value(&shown).unwrap_or_default())
             });
             (shown, args.json)
         }
         DirectoryFileCommand::AddCert(args) if args.ldif => {
-            let ldif =
-                certificate_as_ldif(&args.owner, &args.certificate).map_err(|why| report_failure(surroundings, &why));
+            let ldif = certificate_as_ldif(&args.owner, &args.certificate).map_err(|why| report_failure(context, &why));
             (ldif.map(|text| CommandOutput::new(text, Value::Null)), false)
         }
-        DirectoryFileCommand::AddCert(args) => (add_certificate(args, surroundings), args.json),
-        DirectoryFileCommand::AddMachine(args) => (add_machine(args, surroundings), args.json),
+        DirectoryFileCommand::AddCert(args) => (add_certificate(args, context), args.json),
+        DirectoryFileCommand::AddMachine(args) => (add_machine(args, context), args.json),
     };
     match said {
         Ok(said) => {
-            said.print(json, surroundings.out);
+            said.print(json, context.out);
             Exit::Done
         }
         Err(exit) => exit,
@@ -136,13 +135,13 @@ fn counts(snapshot: &Snapshot, path: &Path) -> CommandOutput {
     CommandOutput::new(format!("{}: {users}, {machines}, {}\n", path.display(), counted(queues, "queue")), json)
 }
 
-fn add_certificate(args: &AddCertArgs, surroundings: &mut CommandContext<'_>) -> Result<CommandOutput, Exit> {
-    let path = file_of(&args.config.config, surroundings)?;
+fn add_certificate(args: &AddCertArgs, context: &mut CommandContext<'_>) -> Result<CommandOutput, Exit> {
+    let path = file_of(&args.config.config, context)?;
     let new_user = args.name.clone().map(|name| NewUser { name, groups: args.groups.clone() });
     let new = NewCertificate { owner: args.owner.clone(), file: args.certificate.clone(), new_user };
-    let added = file::add_certificate(&path, &new, surroundings.environment);
-    let (owner, warnings) = added.map_err(|error| refuse(&error, &path, surroundings))?;
-    show(&warnings, surroundings.err);
+    let added = file::add_certificate(&path, &new, context.environment);
+    let (owner, warnings) = added.map_err(|error| refuse(&error, &path, context))?;
+    show(&warnings, context.err);
     let what = if args.name.is_some() { "user and certificate" } else { "certificate" };
     let json = json!({ "file": path, "added": what, "owner": owner });
     Ok(CommandOutput::new(format!("added {what} of {owner} to {}\n{RELOAD}", path.display()), json))
@@ -163,20 +162,20 @@ fn certificate_as_ldif(user_dn: &str, file: &Path) -> Result<String, String> {
     Ok(head.to_owned() + &render_ldif(&[change]))
 }
 
-fn add_machine(args: &AddMachineArgs, surroundings: &mut CommandContext<'_>) -> Result<CommandOutput, Exit> {
-    let path = file_of(&args.config.config, surroundings)?;
+fn add_machine(args: &AddMachineArgs, context: &mut CommandContext<'_>) -> Result<CommandOutput, Exit> {
+    let path = file_of(&args.config.config, context)?;
     let AddMachineArgs { guid, name, addresses, key_files, certificates, .. } = args.clone();
     let new = NewMachine { guid, name, addresses, key_files, certificates };
-    let added = file::add_machine(&path, &new, surroundings.environment);
-    let warnings = added.map_err(|error| refuse(&error, &path, surroundings))?;
-    show(&warnings, surroundings.err);
+    let added = file::add_machine(&path, &new, context.environment);
+    let warnings = added.map_err(|error| refuse(&error, &path, context))?;
+    show(&warnings, context.err);
     let json = json!({ "file": path, "added": "machine", "name": new.name, "guid": guid.to_string() });
     Ok(CommandOutput::new(format!("added machine {} ({guid}) to {}\n{RELOAD}", new.name, path.display()), json))
 }
 
 const RELOAD: &str = "Run \"mqbridge reload\" to apply the change to a running bridge.\n";
 
-fn refuse(error: &EditError, path: &Path, surroundings: &mut CommandContext<'_>) -> Exit {
+fn refuse(error: &EditError, path: &Path, context: &mut CommandContext<'_>) -> Exit {
     let path = path.display();
     let (problems, what) = match error {
         EditError::Faulty(problems) => (problems, format!("{path} has errors, and was not changed")),
@@ -184,11 +183,11 @@ fn refuse(error: &EditError, path: &Path, surroundings: &mut CommandContext<'_>)
             (problems, format!("{path} was not changed, because the change would cause errors"))
         }
         EditError::Refused(_) | EditError::Write { .. } => {
-            return report_failure(surroundings, error);
+            return report_failure(context, error);
         }
     };
-    show(problems, surroundings.err);
-    let _ = writeln!(surroundings.err, "mqbridge: {what}");
+    show(problems, context.err);
+    let _ = writeln!(context.err, "mqbridge: {what}");
     if matches!(error, EditError::Faulty(_)) { Exit::Configuration } else { Exit::Failed }
 }
 
@@ -208,24 +207,24 @@ pub(super) fn key_file(text: &str) -> Result<(Option<Provider>, PathBuf), NoFile
 
 /// Reads the directory file and prints its problems, or those of the configuration. Does not check other files that the
 /// configuration refers to.
-fn read(config: &Path, surroundings: &mut CommandContext<'_>) -> Result<(Snapshot, PathBuf), Exit> {
-    let path = file_of(config, surroundings)?;
-    match file::read(&path, surroundings.environment) {
+fn read(config: &Path, context: &mut CommandContext<'_>) -> Result<(Snapshot, PathBuf), Exit> {
+    let path = file_of(config, context)?;
+    match file::read(&path, context.environment) {
         Ok((snapshot, warnings)) => {
-            show(&warnings, surroundings.err);
+            show(&warnings, context.err);
             Ok((snapshot, path))
         }
         Err(problems) => {
-            show(&problems, surroundings.err);
+            show(&problems, context.err);
             Err(Exit::Configuration)
         }
     }
 }
 
 /// Returns the path of the directory file.
-fn file_of(config_file: &Path, surroundings: &mut CommandContext<'_>) -> Result<PathBuf, Exit> {
-    let config = config::Settings::load(config_file, surroundings.environment).map_err(|problems| {
-        show(&problems, surroundings.err);
+fn file_of(config_file: &Path, context: &mut CommandContext<'_>) -> Result<PathBuf, Exit> {
+    let config = config::Settings::load(config_file, context.environment).map_err(|problems| {
+        show(&problems, context.err);
         Exit::Configuration
     })?;
     let why = match &config.directory {
@@ -236,6 +235,6 @@ fn file_of(config_file: &Path, surroundings: &mut CommandContext<'_>) -> Result<
         }
         None => "has no [directory]; add one with kind = \"file\" and path = \"directory.toml\"",
     };
-    let _ = writeln!(surroundings.err, "mqbridge: {} {why}", config_file.display());
+    let _ = writeln!(context.err, "mqbridge: {} {why}", config_file.display());
     Err(Exit::Configuration)
 }

@@ -50,36 +50,34 @@ pub enum DirectoryCommand {
 }
 
 /// Runs `mqbridge directory`.
-pub(super) async fn run(args: &DirectoryArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub(super) async fn run(args: &DirectoryArgs, context: &mut CommandContext<'_>) -> Exit {
     match &args.command {
-        DirectoryCommand::File(command) => run_directory(command, surroundings).await,
-        DirectoryCommand::Register(args) => register::run(args, surroundings).await,
-        DirectoryCommand::Verify(args) => verify::run(args, surroundings).await,
+        DirectoryCommand::File(command) => run_directory(command, context).await,
+        DirectoryCommand::Register(args) => register::run(args, context).await,
+        DirectoryCommand::Verify(args) => verify::run(args, context).await,
     }
 }
 
 /// Runs `check` and `show` against Active Directory if that is configured, and everything else on the directory file.
-pub async fn run_directory(command: &DirectoryFileCommand, surroundings: &mut CommandContext<'_>) -> Exit {
+pub async fn run_directory(command: &DirectoryFileCommand, context: &mut CommandContext<'_>) -> Exit {
     let (args, shows) = match command {
         DirectoryFileCommand::Check(args) => (args, false),
         DirectoryFileCommand::Show(args) => (args, true),
-        _ => return directory(command, surroundings),
+        _ => return directory(command, context),
     };
     // `directory` loads the configuration again and reports its errors.
-    let Ok(config) = config::Settings::load(&args.config.config, surroundings.environment) else {
-        return directory(command, surroundings);
+    let Ok(config) = config::Settings::load(&args.config.config, context.environment) else {
+        return directory(command, context);
     };
     match (&config.directory, shows, args.json) {
-        (Some(DirectoryConfig::Ldap(ldap)), false, false) => check_domain(&config, ldap, surroundings).await,
+        (Some(DirectoryConfig::Ldap(ldap)), false, false) => check_domain(&config, ldap, context).await,
         (Some(DirectoryConfig::Ldap(ldap)), false, true) => {
-            let check = async |surroundings: &mut CommandContext<'_>, _: &mut Map<String, Value>| {
-                check_domain(&config, ldap, surroundings).await
+            let check = async |context: &mut CommandContext<'_>, _: &mut Map<String, Value>| {
+                check_domain(&config, ldap, context).await
             };
-            said_as_json(Map::new(), surroundings, check).await
+            said_as_json(Map::new(), context, check).await
         }
-        (Some(DirectoryConfig::Ldap(ldap)), true, json) => {
-            run_show(&config.own_machine(), ldap, json, surroundings).await
-        }
-        _ => directory(command, surroundings),
+        (Some(DirectoryConfig::Ldap(ldap)), true, json) => run_show(&config.own_machine(), ldap, json, context).await,
+        _ => directory(command, context),
     }
 }

@@ -61,8 +61,8 @@ pub struct RegisterArgs {
 }
 
 /// Runs `directory register --ldif` without querying the directory. `--site` must give GUIDs.
-pub fn print_ldif(config: &Config, args: &RegisterArgs, surroundings: &mut CommandContext<'_>) -> Exit {
-    print_ldif_for(&config.clone().into(), args, site_guids(args), surroundings)
+pub fn print_ldif(config: &Config, args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit {
+    print_ldif_for(&config.clone().into(), args, site_guids(args), context)
 }
 
 /// Parses the values of `--site` as GUIDs. Fails if there are none.
@@ -87,16 +87,16 @@ fn print_ldif_for(
     settings: &Settings,
     args: &RegisterArgs,
     sites: Result<Vec<Guid>, RegistrationError>,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> Exit {
     match ldif(settings, args, sites) {
         Ok((text, notes)) => {
-            warn(&notes, surroundings);
+            warn(&notes, context);
             // A closed pipe is not an error.
-            let _ = surroundings.out.write_all(text.as_bytes());
+            let _ = context.out.write_all(text.as_bytes());
             Exit::Done
         }
-        Err(why) => report_failure(surroundings, &why),
+        Err(why) => report_failure(context, &why),
     }
 }
 
@@ -148,23 +148,23 @@ fn ldif(
 }
 
 /// Runs `mqbridge directory register`.
-pub async fn run(args: &RegisterArgs, surroundings: &mut CommandContext<'_>) -> Exit {
-    let config = match load_without_directory(&args.config.config, surroundings) {
+pub async fn run(args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit {
+    let config = match load_without_directory(&args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,
     };
     if args.ldif && !args.missing {
         let sites = sites_for_ldif(&config, args).await;
-        return print_ldif_for(&config, args, sites, surroundings);
+        return print_ldif_for(&config, args, sites, context);
     }
-    let register = async |surroundings: &mut CommandContext<'_>| {
-        let outcome = register(&config, args, surroundings).await;
-        outcome.unwrap_or_else(|failure| failure.report(surroundings))
+    let register = async |context: &mut CommandContext<'_>| {
+        let outcome = register(&config, args, context).await;
+        outcome.unwrap_or_else(|failure| failure.report(context))
     };
     if args.json {
-        said_as_json(Map::new(), surroundings, async |surroundings, _| register(surroundings).await).await
+        said_as_json(Map::new(), context, async |context, _| register(context).await).await
     } else {
-        register(surroundings).await
+        register(context).await
     }
 }
 
@@ -175,7 +175,7 @@ const fn placement<'a>(args: &'a RegisterArgs, own: Guid, sites: &'a [Guid]) -> 
 async fn register(
     settings: &Settings,
     args: &RegisterArgs,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> Result<Exit, RegistrationError> {
     let config = &settings.own_machine();
     permit(config, &args.object)?;
@@ -194,7 +194,7 @@ async fn register(
     let choices = choices(computer_dn, args.create_computer, &args.object, sites);
     let PreparedRegistration { registration, own, own_keys, published, notes } =
         prepare(config, &args.object, &choices)?;
-    warn(&notes, surroundings);
+    warn(&notes, context);
     if !args.take_over && found.manager.as_ref().is_some_and(|manager| is_of_another(manager, own, &own_keys)) {
         return Err(RegistrationError::OtherInstallation { dn: choices.computer_dn });
     }
@@ -205,9 +205,9 @@ async fn register(
     if args.ldif {
         let text = head(&registration, own) + &render(&changes);
         // A closed pipe is not an error.
-        let _ = surroundings.out.write_all(text.as_bytes());
+        let _ = context.out.write_all(text.as_bytes());
         if changes.is_empty() {
-            let _ = writeln!(surroundings.out, "# Nothing is missing.");
+            let _ = writeln!(context.out, "# Nothing is missing.");
         }
         return Ok(Exit::Done);
     }
@@ -216,31 +216,31 @@ async fn register(
             .apply(change)
             .await
             .map_err(|reason| RegistrationError::NotChanged { what: subject(change).to_owned(), reason })?;
-        let _ = writeln!(surroundings.out, "{}", told(change));
+        let _ = writeln!(context.out, "{}", told(change));
     }
     if changes.is_empty() {
-        let _ = writeln!(surroundings.out, "nothing to change in the directory");
+        let _ = writeln!(context.out, "nothing to change in the directory");
     }
     let after = registrar.find(&choices.computer_dn).await.map_err(RegistrationError::Ldap)?;
-    let adopted = follow(config, &after, own, surroundings)?;
+    let adopted = follow(config, &after, own, context)?;
     let own = after.manager.as_ref().and_then(Object::guid).filter(|_| adopted).unwrap_or(own);
     // Queue GUIDs are derived from the bridge's GUID, which may just have changed.
     let PreparedRegistration { registration, .. } = prepare(config, &args.object, &choices)?;
     let (unread, notes) = unread(config, &published).await;
-    warn(&notes, surroundings);
+    warn(&notes, context);
     let mut findings = report(&registration, &after, own, &unread);
     findings.extend(placement(args, own, &[]).findings(settings, &registrar).await?);
     let mut left: Vec<&str> = findings.iter().filter_map(|finding| finding.next.as_deref()).collect();
     // One file may have the keys of all providers.
     left.dedup();
     for next in &left {
-        let _ = writeln!(surroundings.out, "NEXT: {next}");
+        let _ = writeln!(context.out, "NEXT: {next}");
     }
     // Warn of findings that registration can't fix, as `verify` does. A GUID mismatch was already reported when
     // adoption failed.
     let others = |finding: &&Finding| !finding.is_good && finding.next.is_none() && adopted;
     let others: Vec<String> = findings.iter().filter(others).map(|finding| finding.text.clone()).collect();
-    warn(&others, surroundings);
+    warn(&others, context);
     Ok(if adopted { Exit::Done } else { Exit::Failed })
 }
 
@@ -254,20 +254,20 @@ fn follow(
     config: &Config,
     found: &ExistingObjects,
     own: Guid,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> Result<bool, RegistrationError> {
     let guid = found.manager.as_ref().and_then(Object::guid);
     let Some(guid) = guid else {
         return Err(RegistrationError::UnreadableGuid);
     };
-    match adopt(config, guid, surroundings.now) {
+    match adopt(config, guid, context.now) {
         Ok(true) => {
-            let _ = writeln!(surroundings.out, "adopted the GUID {guid} of Active Directory in place of {own}");
+            let _ = writeln!(context.out, "adopted the GUID {guid} of Active Directory in place of {own}");
             Ok(true)
         }
         Ok(false) => Ok(true),
         Err(why) => {
-            let _ = writeln!(surroundings.err, "mqbridge: {why}");
+            let _ = writeln!(context.err, "mqbridge: {why}");
             Ok(false)
         }
     }

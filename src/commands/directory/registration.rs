@@ -51,9 +51,9 @@ pub struct LoginArgs {
 }
 
 /// Prints each note as a warning.
-pub(super) fn warn(notes: &[String], surroundings: &mut CommandContext<'_>) {
+pub(super) fn warn(notes: &[String], context: &mut CommandContext<'_>) {
     for note in notes {
-        let _ = writeln!(surroundings.err, "warning: {note}");
+        let _ = writeln!(context.err, "warning: {note}");
     }
 }
 

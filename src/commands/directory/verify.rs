@@ -32,19 +32,19 @@ pub struct VerifyArgs {
 }
 
 /// Runs `mqbridge directory verify`.
-pub async fn run(args: &VerifyArgs, surroundings: &mut CommandContext<'_>) -> Exit {
-    let config = match load_without_directory(&args.config.config, surroundings) {
+pub async fn run(args: &VerifyArgs, context: &mut CommandContext<'_>) -> Exit {
+    let config = match load_without_directory(&args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,
     };
-    let outcome = verify(&config, args, surroundings).await;
-    outcome.unwrap_or_else(|failure| failure.report(surroundings))
+    let outcome = verify(&config, args, context).await;
+    outcome.unwrap_or_else(|failure| failure.report(context))
 }
 
 async fn verify(
     settings: &Settings,
     args: &VerifyArgs,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> Result<Exit, RegistrationError> {
     let config = &settings.own_machine();
     needs_reader(&args.object)?;
@@ -63,7 +63,7 @@ async fn verify(
     if signers == Ok(0) && found.computer.is_none() {
         notes.push(registrar.nothing_below_base());
     }
-    warn(&notes, surroundings);
+    warn(&notes, context);
     let mut findings = vec![signing(&registration, signers)];
     findings.extend(report(&registration, &found, own, &unread));
     let foreign = ForeignRegistrationOptions { object: &args.object, own, create_computer: false, sites: &[] };
@@ -75,17 +75,17 @@ async fn verify(
             |finding: &Finding| json!({ "good": finding.is_good, "text": finding.text, "next": finding.next });
         let findings: Vec<_> = findings.iter().map(finding).collect();
         let shown = json!({ "server": registrar.server().to_string(), "good": is_good, "findings": findings });
-        let _ = print_json(&shown, surroundings.out);
+        let _ = print_json(&shown, context.out);
         return Ok(exit);
     }
-    let _ = writeln!(surroundings.out, "Windows senders, according to {}:", registrar.server());
+    let _ = writeln!(context.out, "Windows senders, according to {}:", registrar.server());
     for finding in &findings {
         let mark = if finding.is_good { "ok " } else { "NO " };
-        let _ = writeln!(surroundings.out, "{mark} {}", finding.text);
+        let _ = writeln!(context.out, "{mark} {}", finding.text);
     }
     // A registered key does not mean that the routes accept its ciphers.
     for note in admissibility::notes(settings) {
-        let _ = writeln!(surroundings.out, "note: {note}");
+        let _ = writeln!(context.out, "note: {note}");
     }
     Ok(exit)
 }

@@ -77,18 +77,18 @@ struct NewFile {
     mode: u32,
 }
 
-pub(super) fn run(args: &NewArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub(super) fn run(args: &NewArgs, context: &mut CommandContext<'_>) -> Exit {
     let Some(template) = Template::all().find(|template| template.name == args.template) else { return Exit::Usage };
     let files = match prepare(template, args).and_then(|files| write_all(&files).map(|()| files)) {
         Ok(files) => files,
         Err(error @ (NewError::Uri(_) | NewError::SeveralBrokers)) => {
-            report_failure(surroundings, &error);
+            report_failure(context, &error);
             return Exit::Usage;
         }
-        Err(error) => return report_failure(surroundings, &error),
+        Err(error) => return report_failure(context, &error),
     };
     let paths: Vec<_> = files.iter().map(|file| file.path.to_string_lossy()).collect();
-    let steps = preamble(&args.folder, (surroundings.environment)(VARIABLE).map(OsString::from))
+    let steps = preamble(&args.folder, (context.environment)(VARIABLE).map(OsString::from))
         + &adapt_steps(template.next_steps(), args.listen);
     let mut text = String::new();
     for path in &paths {
@@ -96,7 +96,7 @@ pub(super) fn run(args: &NewArgs, surroundings: &mut CommandContext<'_>) -> Exit
     }
     let commands: Vec<_> = steps.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     let json = json!({ "template": template.name, "files": paths, "next": commands });
-    CommandOutput::new(format!("{text}\n{steps}"), json).print(args.json, surroundings.out);
+    CommandOutput::new(format!("{text}\n{steps}"), json).print(args.json, context.out);
     Exit::Done
 }
 

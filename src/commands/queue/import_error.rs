@@ -3,7 +3,7 @@
 use std::io;
 
 use super::export_file::VERSION;
-use super::packet_file::MOST_MIB;
+use super::packet_file::MAX_MIB;
 use crate::admin::queues::record::RecordError;
 
 /// Why a file can't be imported. The messages are worded to follow the file's name.
@@ -31,7 +31,7 @@ pub(super) enum ImportFileError {
     Shrunk,
     #[error("is UTF-16 text; save JSON as UTF-8, and packets byte for byte")]
     Utf16,
-    #[error("is larger than {MOST_MIB} MiB; save fewer messages in each file")]
+    #[error("is larger than {MAX_MIB} MiB; save fewer messages in each file")]
     TooLarge,
     #[error("is not a list of messages from RabbitMQ: {0}")]
     NotAList(#[source] serde_json::Error),

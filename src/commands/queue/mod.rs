@@ -167,32 +167,32 @@ pub struct QueueFileArgs {
 }
 
 /// Runs `mqbridge queue`.
-pub async fn run(args: QueueArgs, surroundings: &mut CommandContext<'_>) -> Exit {
-    let socket = match control_socket(&args.command.config().config, surroundings) {
+pub async fn run(args: QueueArgs, context: &mut CommandContext<'_>) -> Exit {
+    let socket = match control_socket(&args.command.config().config, context) {
         Ok(socket) => socket,
         Err(exit) => return exit,
     };
     let socket = &socket;
     let done = match args.command {
-        QueueCommand::List(args) => list(socket, args.json, surroundings).await,
-        QueueCommand::Peek(args) => peek(socket, args, surroundings).await,
-        QueueCommand::Move(args) => shift(socket, args, surroundings).await,
-        QueueCommand::Purge(args) => purge(socket, args, surroundings).await,
-        QueueCommand::Export(args) => export(socket, args, surroundings).await,
-        QueueCommand::Import(args) => import(socket, args, surroundings).await,
+        QueueCommand::List(args) => list(socket, args.json, context).await,
+        QueueCommand::Peek(args) => peek(socket, args, context).await,
+        QueueCommand::Move(args) => shift(socket, args, context).await,
+        QueueCommand::Purge(args) => purge(socket, args, context).await,
+        QueueCommand::Export(args) => export(socket, args, context).await,
+        QueueCommand::Import(args) => import(socket, args, context).await,
     };
     match done {
         Ok(exit) => exit,
-        Err(why) => report_failure(surroundings, &why),
+        Err(why) => report_failure(context, &why),
     }
 }
 
 /// The exit code of a subcommand, or its error message.
 type Done = Result<Exit, String>;
 
-async fn list(socket: &Path, json: bool, surroundings: &mut CommandContext<'_>) -> Done {
+async fn list(socket: &Path, json: bool, context: &mut CommandContext<'_>) -> Done {
     let queues: Vec<QueueStatus> = queues(socket).await?;
-    CommandOutput::new(table::list(&queues), json!(queues)).print(json, surroundings.out);
+    CommandOutput::new(table::list(&queues), json!(queues)).print(json, context.out);
     Ok(Exit::Done)
 }
 
@@ -202,7 +202,7 @@ async fn queues(socket: &Path) -> Result<Vec<QueueStatus>, String> {
         .map_err(|_| in_words(&ControlError::Unknown { socket: socket.display().to_string() }))
 }
 
-async fn peek(socket: &Path, args: PeekArgs, surroundings: &mut CommandContext<'_>) -> Done {
+async fn peek(socket: &Path, args: PeekArgs, context: &mut CommandContext<'_>) -> Done {
     let (queue, limit) = (args.queue.clone(), args.limit);
     let request =
         if args.body { Request::QueuePeekBodies { queue, limit } } else { Request::QueuePeek { queue, limit } };
@@ -218,7 +218,7 @@ async fn peek(socket: &Path, args: PeekArgs, surroundings: &mut CommandContext<'
                 } else {
                     row.to_text()
                 };
-                print(surroundings, &text);
+                print(context, &text);
                 is_first = false;
             }
             ResponseLine::End(end) => break end.get("left").and_then(Value::as_u64).unwrap_or_default(),
@@ -226,17 +226,17 @@ async fn peek(socket: &Path, args: PeekArgs, surroundings: &mut CommandContext<'
         }
     };
     if args.json {
-        print(surroundings, if is_first { "[]\n" } else { "\n]\n" });
+        print(context, if is_first { "[]\n" } else { "\n]\n" });
     }
     if left > 0 {
         // Write to standard error, so that programs can parse standard output.
         let (what, queue) = (counted(left, "message"), &args.queue);
-        let _ = writeln!(surroundings.err, "mqbridge: {what} more in {queue}; use --limit to show more");
+        let _ = writeln!(context.err, "mqbridge: {what} more in {queue}; use --limit to show more");
     }
     Ok(Exit::Done)
 }
 
-async fn shift(socket: &Path, args: MoveArgs, surroundings: &mut CommandContext<'_>) -> Done {
+async fn shift(socket: &Path, args: MoveArgs, context: &mut CommandContext<'_>) -> Done {
     let (from, to) = (args.from.clone(), args.to.clone());
     let waiting = if args.dry_run { None } else { Progress::total(socket, &from).await };
     let total = waiting.map(|total| args.limit.map_or(total, |limit| limit.min(total)));
@@ -252,31 +252,30 @@ async fn shift(socket: &Path, args: MoveArgs, surroundings: &mut CommandContext<
     let done = if args.dry_run { "would be moved" } else { "moved" };
     let text = format!("{}, {} bytes, {done} from {from} to {to}\n", counted(tally.messages, "message"), tally.bytes);
     let json = json!({ "from": from, "to": to, "dry_run": args.dry_run, "moved": tally });
-    CommandOutput::new(text, json).print(args.json, surroundings.out);
-    Ok(report(&tally, surroundings))
+    CommandOutput::new(text, json).print(args.json, context.out);
+    Ok(report(&tally, context))
 }
 
-async fn purge(socket: &Path, args: PurgeArgs, surroundings: &mut CommandContext<'_>) -> Done {
+async fn purge(socket: &Path, args: PurgeArgs, context: &mut CommandContext<'_>) -> Done {
     let PurgeArgs { queue, yes, json, .. } = args;
-    let total =
-        if yes { Progress::total(socket, &queue).await } else { confirmed(socket, &queue, surroundings).await? };
+    let total = if yes { Progress::total(socket, &queue).await } else { confirmed(socket, &queue, context).await? };
     let request = Request::QueuePurge { queue: queue.clone() };
     let tally: OperationCounts = long(socket, &request, Progress::begin(total)).await?;
     let text = format!("{}, {} bytes, removed from {queue}\n", counted(tally.messages, "message"), tally.bytes);
-    CommandOutput::new(text, json!({ "queue": queue, "removed": tally })).print(json, surroundings.out);
-    Ok(report(&tally, surroundings))
+    CommandOutput::new(text, json!({ "queue": queue, "removed": tally })).print(json, context.out);
+    Ok(report(&tally, context))
 }
 
 /// Asks the user to confirm the purge. Returns the number of messages in the queue, if known.
-async fn confirmed(socket: &Path, queue: &str, surroundings: &mut CommandContext<'_>) -> Result<Option<u64>, String> {
+async fn confirmed(socket: &Path, queue: &str, context: &mut CommandContext<'_>) -> Result<Option<u64>, String> {
     if !io::stdin().is_terminal() {
         return Err("purge deletes messages: add --yes when standard input is not a terminal".to_owned());
     }
     let found = queues(socket).await?.into_iter().find(|found| found.name.eq_ignore_ascii_case(queue));
     let total = found.map(|found| found.messages);
     let what = total.map_or_else(|| "all messages".to_owned(), |total| counted(total, "message"));
-    let _ = write!(surroundings.err, "permanently remove {what} from {queue}? [y/N] ");
-    let _ = surroundings.err.flush();
+    let _ = write!(context.err, "permanently remove {what} from {queue}? [y/N] ");
+    let _ = context.err.flush();
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).map_err(|error| error.to_string())?;
     match answer.trim().to_ascii_lowercase().as_str() {
@@ -285,7 +284,7 @@ async fn confirmed(socket: &Path, queue: &str, surroundings: &mut CommandContext
     }
 }
 
-async fn export(socket: &Path, args: QueueFileArgs, surroundings: &mut CommandContext<'_>) -> Done {
+async fn export(socket: &Path, args: QueueFileArgs, context: &mut CommandContext<'_>) -> Done {
     let QueueFileArgs { queue, file, json, .. } = args;
     let failed = |error: io::Error| format!("{} can't be written: {error}", file.display());
     let request = Request::QueueExport { queue: queue.clone() };
@@ -296,7 +295,7 @@ async fn export(socket: &Path, args: QueueFileArgs, surroundings: &mut CommandCo
         match conversation.next().await.map_err(|error| in_words(&error))? {
             ResponseLine::Begin(head) => {
                 let text = |key: &str| head.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-                let (queue, manager, now) = (text("queue"), text("queue_manager"), surroundings.now.to_string());
+                let (queue, manager, now) = (text("queue"), text("queue_manager"), context.now.to_string());
                 writer = Some(export_file::ExportWriter::create(&file, queue, manager, now).map_err(failed)?);
             }
             ResponseLine::Item(record) => match &mut writer {
@@ -315,9 +314,9 @@ async fn export(socket: &Path, args: QueueFileArgs, surroundings: &mut CommandCo
     let (count, bytes) = writer.finish().map_err(failed)?;
     let text = format!("{}, {bytes} bytes, copied from {queue} to {}\n", counted(count, "message"), file.display());
     let shown = json!({ "queue": queue, "file": file, "messages": count, "bytes": bytes, "unreadable": unreadable });
-    CommandOutput::new(text, shown).print(json, surroundings.out);
+    CommandOutput::new(text, shown).print(json, context.out);
     let tally = OperationCounts { unreadable, ..OperationCounts::default() };
-    Ok(report(&tally, surroundings))
+    Ok(report(&tally, context))
 }
 
 /// A validated input file for `queue import`.
@@ -340,10 +339,10 @@ impl ImportFile {
     }
 }
 
-async fn import(socket: &Path, args: QueueFileArgs, surroundings: &mut CommandContext<'_>) -> Done {
+async fn import(socket: &Path, args: QueueFileArgs, context: &mut CommandContext<'_>) -> Done {
     let QueueFileArgs { queue, file, json, .. } = args;
     let shown = file.display();
-    let now = u64::try_from(surroundings.now.as_second()).unwrap_or(0);
+    let now = u64::try_from(context.now.as_second()).unwrap_or(0);
     let ImportFile { head, messages, lines } =
         ImportFile::open(&file, now).map_err(|why| format!("{shown} {why}; nothing was imported"))?;
     let export = head.map(|head| (format!("{} of queue manager {}", head.queue, head.queue_manager), head.exported_at));
@@ -386,12 +385,12 @@ async fn import(socket: &Path, args: QueueFileArgs, surroundings: &mut CommandCo
         "exported_from": from,
         "exported_at": exported_at,
     });
-    CommandOutput::new(text, told).print(json, surroundings.out);
+    CommandOutput::new(text, told).print(json, context.out);
     if duplicates > 0 {
-        let _ = writeln!(surroundings.err, "{duplicates} of them were already in the queue, which now has them twice");
+        let _ = writeln!(context.err, "{duplicates} of them were already in the queue, which now has them twice");
     }
     let tally = OperationCounts { unfit, unfit_reason, ..OperationCounts::default() };
-    Ok(report(&tally, surroundings))
+    Ok(report(&tally, context))
 }
 
 /// Sends a long-running request, shows its progress and returns its final result.
@@ -412,22 +411,22 @@ async fn long<T: DeserializeOwned>(socket: &Path, request: &Request, progress: P
 }
 
 /// Reports the messages that were skipped, and returns the exit code.
-fn report(tally: &OperationCounts, surroundings: &mut CommandContext<'_>) -> Exit {
+fn report(tally: &OperationCounts, context: &mut CommandContext<'_>) -> Exit {
     let OperationCounts { unfit, unfit_reason, unreadable, stopped, .. } = tally;
     if *unfit > 0 {
         let why = unfit_reason.as_deref().unwrap_or_default();
-        let _ = writeln!(surroundings.err, "{} skipped; the first because {why}", counted(*unfit, "message"));
+        let _ = writeln!(context.err, "{} skipped; the first because {why}", counted(*unfit, "message"));
     }
     if *unreadable > 0 {
         let _ = writeln!(
-            surroundings.err,
+            context.err,
             "{} can't be read and stay where they are; if the store is damaged, see \"mqbridge store verify\" and \"mqbridge store salvage\"",
             counted(*unreadable, "message")
         );
     }
     match stopped {
         Some(why) => {
-            let _ = writeln!(surroundings.err, "mqbridge: stopped before the end: {why}");
+            let _ = writeln!(context.err, "mqbridge: stopped before the end: {why}");
             Exit::Failed
         }
         None => Exit::Done,
@@ -442,7 +441,7 @@ fn in_words(error: &ControlError) -> String {
     error.to_string()
 }
 
-fn print(surroundings: &mut CommandContext<'_>, text: &str) {
+fn print(context: &mut CommandContext<'_>, text: &str) {
     // A closed pipe is not an error.
-    let _ = surroundings.out.write_all(text.as_bytes());
+    let _ = context.out.write_all(text.as_bytes());
 }

@@ -14,7 +14,7 @@ use crate::bridge::Record;
 use crate::mqqb::wire::{Frame, FrameSplitter, UserMessage};
 
 /// Maximum file size, because the whole file is read into memory.
-pub(super) const MOST_MIB: u64 = 256;
+pub(super) const MAX_MIB: u64 = 256;
 /// Number of leading bytes used to detect the format.
 const BEGINNING: u64 = 256;
 const BOM: &[u8] = "\u{feff}".as_bytes();
@@ -47,8 +47,8 @@ pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, ImportF
         _ if is_list(&bytes) => |bytes| listed(&bytes),
         _ => return Ok(None),
     };
-    file.take(MOST_MIB << 20).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MOST_MIB << 20 {
+    file.take(MAX_MIB << 20).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_MIB << 20 {
         return Err(ImportFileError::TooLarge);
     }
     let record = |(index, frame): (usize, Frame)| {

@@ -76,31 +76,31 @@ enum ReceiveError {
     Interrupted { received: u64, wanted: u64 },
 }
 
-pub(super) async fn run(args: &ReceiveArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub(super) async fn run(args: &ReceiveArgs, context: &mut CommandContext<'_>) -> Exit {
     let keys = match args.key.as_deref().map(files::private_key).transpose() {
         Ok(key) => key.as_ref().map(Keyring::new),
-        Err(why) => return report_failure(surroundings, &why),
+        Err(why) => return report_failure(context, &why),
     };
     // Sessions log why they fail, for example when a sender addresses another GUID. They run on this thread.
     let warnings = tracing_subscriber::fmt().with_writer(io::stderr).with_max_level(tracing::Level::WARN);
     let _warnings = tracing::subscriber::set_default(warnings.with_target(false).without_time().finish());
-    match listen(args, DecodeOptions { bodies: true, keys }, surroundings).await {
+    match listen(args, DecodeOptions { bodies: true, keys }, context).await {
         Ok(()) => Exit::Done,
-        Err(error) => report_failure(surroundings, &error),
+        Err(error) => report_failure(context, &error),
     }
 }
 
 async fn listen(
     args: &ReceiveArgs,
     looking: DecodeOptions,
-    surroundings: &mut CommandContext<'_>,
+    context: &mut CommandContext<'_>,
 ) -> Result<(), ReceiveError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ReceiveError::Signals)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(ReceiveError::Signals)?;
     let listener = Listener::bind(args.listen).await?;
     let (clock, guid) = (Clock::start(), args.id.unwrap_or_else(|| Guid::from_random(rand::random())));
     let _ = writeln!(
-        surroundings.err,
+        context.err,
         "listening at {} as machine {guid}; messages for any queue are printed, acknowledged and discarded",
         listener.address()
     );
@@ -132,7 +132,7 @@ async fn listen(
         }
         tokio::select! {
             Some((arrival, verdict)) = arrivals.recv() => {
-                if let Err(error) = receiver.take(&arrival, verdict, surroundings).await {
+                if let Err(error) = receiver.take(&arrival, verdict, context).await {
                     break Err(ReceiveError::Output(error));
                 }
                 continue;
@@ -192,7 +192,7 @@ impl Receiver {
         &mut self,
         arrival: &ReceivedMessage,
         verdict: SettlementHandle,
-        surroundings: &mut CommandContext<'_>,
+        context: &mut CommandContext<'_>,
     ) -> io::Result<()> {
         let message = arrival.message.as_ref();
         if message.kind() != UserKind::Message {
@@ -206,14 +206,14 @@ impl Receiver {
             OrderCheck::Now => {
                 let printed = PrintedMessage::new(arrival, &self.looking);
                 let text = if self.as_json { json_line(&printed) } else { printed.to_text() };
-                surroundings.out.write_all(text.as_bytes())?;
-                surroundings.out.flush()?;
+                context.out.write_all(text.as_bytes())?;
+                context.out.flush()?;
                 self.received += 1;
                 acks = self.acks.administrative(arrival);
             }
             OrderCheck::Past => {}
             OrderCheck::NotYet | OrderCheck::Stale => {
-                let _ = writeln!(surroundings.err, "{} is out of order and stays with its sender", message.id());
+                let _ = writeln!(context.err, "{} is out of order and stays with its sender", message.id());
                 verdict.rejected();
                 return Ok(());
             }
@@ -222,7 +222,7 @@ impl Receiver {
         acks.extend(sequence.map(|sequence| self.acks.transactional(arrival, sequence)).unwrap_or_default());
         for ack in acks {
             if !self.send(&ack, arrival.peer).await && self.stalled.replace(arrival.peer) != Some(arrival.peer) {
-                let _ = writeln!(surroundings.err, "{} does not accept acknowledgment messages", arrival.peer);
+                let _ = writeln!(context.err, "{} does not accept acknowledgment messages", arrival.peer);
             }
         }
         Ok(())

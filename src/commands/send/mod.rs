@@ -235,37 +235,37 @@ pub(super) fn number(text: &str) -> Result<u32, OptionError> {
 }
 
 /// Runs `mqbridge send`.
-pub async fn run(args: SendArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub async fn run(args: SendArgs, context: &mut CommandContext<'_>) -> Exit {
     let (as_json, waits, is_transactional) = (args.json, args.wait_final, args.delivery == Delivery::Transactional);
     if waits && !is_transactional && args.admin_queue.is_some() {
         report_failure(
-            surroundings,
+            context,
             &"--wait-final reads the acknowledgments itself: leave out --admin-queue, or use --delivery transactional",
         );
         return Exit::Usage;
     }
     if readers_of_stdin(&args) > 1 {
-        report_failure(surroundings, &"only one option can read standard input (-); name a file for the others");
+        report_failure(context, &"only one option can read standard input (-); name a file for the others");
         return Exit::Usage;
     }
     let request = match request(args) {
         Ok(request) => request,
-        Err(why) => return report_failure(surroundings, &why),
+        Err(why) => return report_failure(context, &why),
     };
     let (sent, have_arrived) = match deliver(&request, Clock::start()).await {
         Ok(delivered) => delivered,
         Err(error @ (SendError::Destination { .. } | SendError::Queue(_))) => {
-            report_failure(surroundings, &error);
+            report_failure(context, &error);
             return Exit::Usage;
         }
-        Err(error) => return report_failure(surroundings, &error),
+        Err(error) => return report_failure(context, &error),
     };
     let what = match sent.count {
         1 => sent.first.to_string(),
         count => format!("{count} messages from {} on", sent.first),
     };
     if waits && !have_arrived {
-        return report_failure(surroundings, &silence(sent.taken_by, &what, &request.to));
+        return report_failure(context, &silence(sent.taken_by, &what, &request.to));
     }
     let class = if is_transactional { MessageClass::ACK_RECEIVE } else { MessageClass::ACK_REACH_QUEUE };
     let json = json!({
@@ -286,7 +286,7 @@ pub async fn run(args: SendArgs, surroundings: &mut CommandContext<'_>) -> Exit 
         ),
     };
     let text = format!("sent {what}: acknowledged{in_order} by queue manager {}\n{meaning}", sent.taken_by);
-    CommandOutput::new(text, json).print(as_json, surroundings.out);
+    CommandOutput::new(text, json).print(as_json, context.out);
     Exit::Done
 }
 

@@ -22,8 +22,8 @@ use crate::store::watermark;
 use crate::telemetry::text::counted;
 use crate::version::VERSION;
 
-pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &CommandContext<'_>) -> StoreCommandResult {
-    let config = load(args, surroundings)?;
+pub(super) async fn run(path: &Path, args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
+    let config = load(args, context)?;
     if path == Path::new("-") {
         return Err(StoreCommandError::Refused("a backup can't be written to standard output; name a file".to_owned()));
     }
@@ -37,12 +37,12 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &CommandCont
     let members = {
         // Hold the lock, so that keys and certificate are consistent.
         let _alone = KeyLock::wait(state_dir, KeyLock::BRIDGE)?;
-        read_members(&config, &args.config.config, surroundings)?
+        read_members(&config, &args.config.config, context)?
     };
     let identity = state_dir.join(IDENTITY_FILE);
     let origin = BackupOrigin {
         version: VERSION.to_owned(),
-        created: surroundings.now.as_second(),
+        created: context.now.as_second(),
         queue_manager: config.queue_manager.name.clone(),
         config: normalized(&args.config.config)?,
         owner: FileOwner::of(&fs::metadata(&identity).map_err(StoreCommandError::of("read", identity))?),
@@ -77,17 +77,13 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &CommandCont
 }
 
 /// Reads all files to back up, except the store.
-fn read_members(
-    config: &Config,
-    main: &Path,
-    surroundings: &CommandContext<'_>,
-) -> Result<Vec<Member>, StoreCommandError> {
+fn read_members(config: &Config, main: &Path, context: &CommandContext<'_>) -> Result<Vec<Member>, StoreCommandError> {
     let mut paths = config.source_files.clone();
     paths.extend(config.named_files.iter().map(|file| file.path.clone()));
     // The default directory file is optional.
     if let Some(file) = config.directory_file().filter(|file| fs::symlink_metadata(file).is_ok()) {
         paths.push(file.clone());
-        paths.extend(directory::file::named_files(file, surroundings.environment));
+        paths.extend(directory::file::named_files(file, context.environment));
     }
     let state_dir = normalized(&config.queue_manager.state_dir)?;
     let holds_config = normalized(main)?.starts_with(&state_dir);

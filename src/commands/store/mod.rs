@@ -85,34 +85,34 @@ impl StoreCommandError {
 
 type StoreCommandResult = Result<(CommandOutput, Exit), StoreCommandError>;
 
-pub(super) async fn run(args: StoreArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub(super) async fn run(args: StoreArgs, context: &mut CommandContext<'_>) -> Exit {
     let (outcome, args) = match &args.command {
-        StoreCommand::Backup(FileArgs { file, common }) => (backup::run(file, common, surroundings).await, common),
-        StoreCommand::Restore(FileArgs { file, common }) => (restore::run(file, common, surroundings).await, common),
-        StoreCommand::Verify(common) => (repair::verify(common, surroundings).await, common),
-        StoreCommand::Salvage(common) => (repair::salvage(common, surroundings).await, common),
+        StoreCommand::Backup(FileArgs { file, common }) => (backup::run(file, common, context).await, common),
+        StoreCommand::Restore(FileArgs { file, common }) => (restore::run(file, common, context).await, common),
+        StoreCommand::Verify(common) => (repair::verify(common, context).await, common),
+        StoreCommand::Salvage(common) => (repair::salvage(common, context).await, common),
     };
     match outcome {
         Ok((said, exit)) => {
-            said.print(args.json, surroundings.out);
+            said.print(args.json, context.out);
             exit
         }
         Err(StoreCommandError::Configuration(problems)) => {
-            show(&problems, surroundings.err);
+            show(&problems, context.err);
             Exit::Configuration
         }
-        Err(failure) => report_failure(surroundings, &failure),
+        Err(failure) => report_failure(context, &failure),
     }
 }
 
 /// Finds the state paths even if the configuration has other errors, such as an unset password variable, so that these
 /// do not prevent a salvage or a restore.
-fn locate(args: &JsonArgs, surroundings: &CommandContext<'_>) -> Result<StatePaths, StoreCommandError> {
-    load(args, surroundings)
+fn locate(args: &JsonArgs, context: &CommandContext<'_>) -> Result<StatePaths, StoreCommandError> {
+    load(args, context)
         .map(|config| StatePaths::of(&config))
-        .or_else(|failure| StatePaths::read(&args.config.config, surroundings.environment).ok_or(failure))
+        .or_else(|failure| StatePaths::read(&args.config.config, context.environment).ok_or(failure))
 }
 
-fn load(args: &JsonArgs, surroundings: &CommandContext<'_>) -> Result<Config, StoreCommandError> {
-    Ok(Settings::load(&args.config.config, surroundings.environment).map_err(StoreCommandError::Configuration)?.config)
+fn load(args: &JsonArgs, context: &CommandContext<'_>) -> Result<Config, StoreCommandError> {
+    Ok(Settings::load(&args.config.config, context.environment).map_err(StoreCommandError::Configuration)?.config)
 }

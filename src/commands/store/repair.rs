@@ -15,8 +15,8 @@ use crate::store::StoreError;
 use crate::store::recovery::{QueueReport, Report, StoreFile};
 use crate::telemetry::text::counted;
 
-pub(super) async fn verify(args: &JsonArgs, surroundings: &CommandContext<'_>) -> StoreCommandResult {
-    let state = locate(args, surroundings)?;
+pub(super) async fn verify(args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
+    let state = locate(args, context)?;
     let report = read_store(&state, |store, meter| Ok(store.verify(meter)?)).await?;
     let mut said = describe(&state.directory.join(STORE_FILE), &report);
     if !report.is_damaged() {
@@ -26,13 +26,13 @@ pub(super) async fn verify(args: &JsonArgs, surroundings: &CommandContext<'_>) -
     Ok((said, Exit::Failed))
 }
 
-pub(super) async fn salvage(args: &JsonArgs, surroundings: &CommandContext<'_>) -> StoreCommandResult {
-    let path = locate(args, surroundings)?.directory.join(STORE_FILE);
+pub(super) async fn salvage(args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
+    let path = locate(args, context)?.directory.join(STORE_FILE);
     let store = StoreFile::lock(&path).map_err(|error| match error {
         StoreError::InUse { .. } => StoreCommandError::Refused(format!("{error}. Stop the bridge first")),
         error => error.into(),
     })?;
-    let now = surroundings.now;
+    let now = context.now;
     let name = format!("{STORE_FILE}.damaged-{}", now.strftime("%Y%m%dT%H%M%SZ"));
     let names = std::iter::once(name.clone()).chain((2..100).map(|number| format!("{name}-{number}")));
     let kept = names.map(|name| path.with_file_name(name)).find(|path| !path.exists());

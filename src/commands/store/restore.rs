@@ -20,13 +20,13 @@ use crate::store::StoreError;
 use crate::store::recovery::StoreFile;
 use crate::telemetry::text::counted;
 
-pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &CommandContext<'_>) -> StoreCommandResult {
+pub(super) async fn run(path: &Path, args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
     let Backup { origin, members, store } = Backup::open(path)?;
     let main = normalized(&args.config.config)?;
     let config_files: Vec<_> = members.iter().filter_map(|it| Some((config_path(it, &origin, &main)?, it))).collect();
     // Check first, so that a running bridge never sees a restored route.
     if main.exists() {
-        require_empty(&locate(args, surroundings)?, &config_files)?;
+        require_empty(&locate(args, context)?, &config_files)?;
     }
     let mut created = CreatedFiles::default();
     let (present, missing): (Vec<_>, Vec<_>) =
@@ -34,7 +34,7 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, surroundings: &CommandCont
     for (path, member) in &missing {
         created.file(path, &member.contents[..], member.mode, member.owner)?;
     }
-    let state_dir = require_empty(&locate(args, surroundings)?, &config_files)?;
+    let state_dir = require_empty(&locate(args, context)?, &config_files)?;
     // If the package created the directory, its owner is the user that runs the bridge here.
     let user =
         fs::metadata(&state_dir).map(|it| FileOwner::of(&it)).ok().filter(|it| it.uid != 0).unwrap_or(origin.owner);

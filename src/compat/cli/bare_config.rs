@@ -11,20 +11,18 @@ use crate::config::{Config, Problems, Settings};
 use crate::directory::file::Snapshot;
 
 /// Reads a configuration, inspects the files that it names, and prints the problems.
-pub fn load(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Config, Exit> {
-    configuration::load(path, surroundings)?.into_config().map_err(|problems| fail(&problems, surroundings))
+pub fn load(path: &Path, context: &mut CommandContext<'_>) -> Result<Config, Exit> {
+    configuration::load(path, context)?.into_config().map_err(|problems| fail(&problems, context))
 }
 
 /// Like [`load`], but does not read the directory.
-pub fn load_without_directory(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Config, Exit> {
-    configuration::load_without_directory(path, surroundings)?
-        .into_config()
-        .map_err(|problems| fail(&problems, surroundings))
+pub fn load_without_directory(path: &Path, context: &mut CommandContext<'_>) -> Result<Config, Exit> {
+    configuration::load_without_directory(path, context)?.into_config().map_err(|problems| fail(&problems, context))
 }
 
 /// Like [`load`], but prints nothing if there are only warnings.
-pub fn load_to_run(path: &Path, surroundings: &mut CommandContext<'_>) -> Result<Config, Exit> {
-    configuration::load_to_run(path, surroundings)?.into_config().map_err(|problems| fail(&problems, surroundings))
+pub fn load_to_run(path: &Path, context: &mut CommandContext<'_>) -> Result<Config, Exit> {
+    configuration::load_to_run(path, context)?.into_config().map_err(|problems| fail(&problems, context))
 }
 
 /// Returns the configuration and the directory, as far as they could be read, and their problems.
@@ -37,18 +35,18 @@ pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> (Optio
 }
 
 /// The offline part of `mqbridge check`. Returns the configuration if it is valid, and the output for `--json`.
-pub fn check(args: &CheckArgs, surroundings: &mut CommandContext<'_>) -> (Result<Config, Exit>, Map<String, Value>) {
-    let (settings, mut found) = commands::check::check(args, surroundings);
+pub fn check(args: &CheckArgs, context: &mut CommandContext<'_>) -> (Result<Config, Exit>, Map<String, Value>) {
+    let (settings, mut found) = commands::check::check(args, context);
     let config = settings.and_then(|settings| {
         settings.into_config().map_err(|problems| {
             add_problems(&mut found, &problems);
-            fail(&problems, surroundings)
+            fail(&problems, context)
         })
     });
     (config, found)
 }
 
-fn fail(problems: &Problems, surroundings: &mut CommandContext<'_>) -> Exit {
-    show(problems, surroundings.err);
+fn fail(problems: &Problems, context: &mut CommandContext<'_>) -> Exit {
+    show(problems, context.err);
     Exit::Configuration
 }

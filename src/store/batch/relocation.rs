@@ -2,7 +2,7 @@
 
 use redb::ReadableTable;
 
-use super::{Batch, Past, QuotaMode, in_stream};
+use super::{Batch, MessageHistory, QuotaMode, in_stream};
 use crate::store::engine_errors::DatabaseFailure;
 use crate::store::schema::{self, Row, RowHeader};
 use crate::store::{
@@ -68,7 +68,7 @@ impl<'r> Batch<'_, 'r> {
         message: &'r NewMessage,
         reason: Option<&SetAside>,
     ) -> Result<Enqueued, StoreError> {
-        let past = Past { may_be_repeated: true, reason };
+        let past = MessageHistory { may_be_repeated: true, reason };
         in_stream(message.stream.as_ref(), || self.store_row(message, QuotaMode::WithinQuotas, past))
     }
 
@@ -76,7 +76,7 @@ impl<'r> Batch<'_, 'r> {
     pub(super) fn replace(&mut self, instead: &'r OverflowAction, room: QuotaMode) -> bool {
         self.store_companions(&instead.answers, room);
         let Some((letter, why)) = instead.dead_letter.as_deref() else { return false };
-        let past = Past { may_be_repeated: false, reason: Some(why) };
+        let past = MessageHistory { may_be_repeated: false, reason: Some(why) };
         self.store_row(letter, QuotaMode::WithinQuotas, past).is_ok()
     }
 

@@ -9,7 +9,7 @@ use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
 use crate::mqqb::wire::MessageId;
 use crate::store::batch::WriterState;
 use crate::store::depth::Queue;
-use crate::store::request_queue::{Done, Request};
+use crate::store::request_queue::{CompletionCallback, Request};
 use crate::store::writer::catch_panic;
 use crate::store::{
     Depth, Enqueued, InSequence, NewMessage, Position, QueueId, SequenceKey, Shared, StoreError, Stream,
@@ -80,7 +80,7 @@ pub(in crate::store) type BatchScopes = HashSet<OrderingScope>;
 #[must_use]
 pub(in crate::store) struct Completions {
     settled: Vec<(Box<dyn OfferCallback>, Result<Enqueued, StoreError>)>,
-    removed: Option<Done<u64>>,
+    removed: Option<CompletionCallback<u64>>,
 }
 
 impl Completions {

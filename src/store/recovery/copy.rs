@@ -14,7 +14,7 @@ use super::survey::{IntegrityCheck, queue_of};
 use crate::store::deliveries;
 use crate::store::engine_errors::DatabaseFailure;
 use crate::store::schema::{
-    self, FOREIGN, HISTORY, LIVES, MESSAGES, META, MessageKey, NOTES, QUEUES, QueueRow, Row, RowHeader, SEQUENCES,
+    self, EPOCHS, FOREIGN, HISTORY, MESSAGES, META, MessageKey, NOTES, QUEUES, QueueRow, Row, RowHeader, SEQUENCES,
     SLICES,
 };
 
@@ -129,10 +129,10 @@ impl Copy<'_> {
         })?;
         match self.target {
             // All waiting messages get new sequence numbers.
-            Some((_, CopyPurpose::Salvage(now))) if survey.has_gaps(&LIVES) => {
-                self.put(&LIVES, &0_u64.to_le_bytes(), &now.saturating_add(1).to_le_bytes())
+            Some((_, CopyPurpose::Salvage(now))) if survey.has_gaps(&EPOCHS) => {
+                self.put(&EPOCHS, &0_u64.to_le_bytes(), &now.saturating_add(1).to_le_bytes())
             }
-            _ => self.table(&LIVES),
+            _ => self.table(&EPOCHS),
         }
     }
 
@@ -201,7 +201,7 @@ impl Copy<'_> {
             ),
             (!survey.is_whole(&NOTES), "Messages that the broker delivers again may be sent to Windows twice."),
             (
-                survey.has_gaps(&LIVES),
+                survey.has_gaps(&EPOCHS),
                 "Transactional messages for Windows get new sequence numbers. Those that were sent and not acknowledged arrive twice.",
             ),
         ];

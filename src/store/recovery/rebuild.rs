@@ -60,7 +60,7 @@ impl StoreBuilder {
             insert(&transaction, schema::SLICES, &mut batch)?;
             insert(&transaction, schema::FOREIGN, &mut batch)?;
             insert(&transaction, schema::HISTORY, &mut batch)?;
-            insert(&transaction, schema::LIVES, &mut batch)?;
+            insert(&transaction, schema::EPOCHS, &mut batch)?;
             insert(&transaction, schema::SEQUENCES, &mut batch)?;
             insert(&transaction, schema::NOTES, &mut batch)?;
             Ok(transaction.commit()?)

@@ -12,7 +12,7 @@ use super::root::{CommitRoot, next_arrival, read_queues};
 use super::scan::{OrphanRow, PageUsage, Scan, ScanResults};
 use super::tree::TreeDamage;
 use crate::store::engine_errors::DatabaseFailure;
-use crate::store::schema::{self, LIVES, MESSAGES, META, MessageKey, QUEUES, QueueRow, Row, SLICES, SliceKey};
+use crate::store::schema::{self, EPOCHS, MESSAGES, META, MessageKey, QUEUES, QueueRow, Row, SLICES, SliceKey};
 
 pub(super) struct IntegrityCheck<'a> {
     pub(super) file: PageFile<'a>,
@@ -139,8 +139,8 @@ impl<'a> IntegrityCheck<'a> {
 
     fn first_epoch(&self) -> u64 {
         let mut first = None;
-        self.root.table(&LIVES).walk(&self.file, None, |row| first = first.or(array(row.key, 0)));
-        first.filter(|_| !self.has_gaps(&LIVES)).map_or(0, u64::from_le_bytes)
+        self.root.table(&EPOCHS).walk(&self.file, None, |row| first = first.or(array(row.key, 0)));
+        first.filter(|_| !self.has_gaps(&EPOCHS)).map_or(0, u64::from_le_bytes)
     }
 
     /// Returns whether an outgoing message is older than the first known epoch. An epoch is dropped only after its last

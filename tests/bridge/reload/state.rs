@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use mqbridge::mqqb::session::SendToken;
 use test_support::sender;
-use test_support::wait::{PATIENCE, eventually, until};
+use test_support::wait::{TIMEOUT, eventually, until};
 use tokio::sync::Barrier;
 
 use super::fixture::{Setup, send};
 
 /// A queue keeps its messages when its route is removed or replaced.
 #[tokio::test]
-async fn what_is_in_the_queue_of_a_removed_route_waits_for_the_next_one() {
+async fn messages_of_a_removed_route_wait_for_its_successor() {
     let setup = Setup::new("");
     setup.route("orders", "orders", "", "");
     setup.route("other", "other", "", "");
@@ -57,7 +57,7 @@ async fn a_route_that_moves_to_another_queue_is_removed_and_added() {
 
 /// Connectors close concurrently, so a slow one does not delay the others.
 #[tokio::test]
-async fn connectors_close_at_once_when_they_go_and_when_the_bridge_stops() {
+async fn connectors_close_concurrently_on_removal_and_on_stop() {
     let (second, third) = ("[connectors.second]", "[connectors.third]");
     let another = "type = \"amqp091\"\nuris = [\"amqp://127.0.0.1\"]\n";
     let setup = Setup::new("");
@@ -78,7 +78,7 @@ async fn connectors_close_at_once_when_they_go_and_when_the_bridge_stops() {
 
 /// A changed route inherits neither the stopped state nor the failure of its predecessor.
 #[tokio::test]
-async fn a_changed_route_begins_anew() {
+async fn a_changed_route_starts_with_fresh_state() {
     let setup = Setup::new("");
     setup.route("orders", "orders", "", "");
     setup.route("steady", "steady", "", "");
@@ -99,7 +99,7 @@ async fn a_changed_route_begins_anew() {
 
 /// Two queues may swap their private numbers. A reload that gives both the same number is rejected.
 #[tokio::test]
-async fn numbers_change_hands_and_are_never_shared() {
+async fn private_queue_numbers_can_be_swapped_but_not_shared() {
     let setup = Setup::new("");
     setup.route("one", "one", "private_id = 1001", "");
     setup.route("two", "two", "private_id = 1002", "");
@@ -127,7 +127,7 @@ async fn numbers_change_hands_and_are_never_shared() {
 }
 
 #[tokio::test]
-async fn a_changed_connector_takes_its_routes_with_it_and_no_others() {
+async fn a_changed_connector_restarts_only_its_own_routes() {
     const SECOND: &str = "[connectors.second]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.2\"]\n";
     let setup = Setup::new("");
     setup.process("", SECOND);
@@ -163,7 +163,7 @@ async fn a_changed_connector_takes_its_routes_with_it_and_no_others() {
 
 /// `/metrics` lists the current routes and connectors. New ones start at zero, and their connections are monitored.
 #[tokio::test]
-async fn the_figures_are_those_of_the_routes_and_connectors_that_there_are() {
+async fn metrics_follow_the_current_routes_and_connectors() {
     const SECOND: &str = "[connectors.second]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.2\"]\n";
     let setup = Setup::new("");
     setup.route("one", "one", "", "");
@@ -198,7 +198,7 @@ async fn the_figures_are_those_of_the_routes_and_connectors_that_there_are() {
 
 /// A reload cannot add a route that needs a directory to a bridge that was started without one.
 #[tokio::test]
-async fn a_route_that_needs_a_directory_is_not_taken_by_a_bridge_without_one() {
+async fn a_route_that_needs_a_directory_is_rejected_without_one() {
     let setup = Setup::new("");
     setup.route("orders", "orders", "", "");
     let mut running = setup.start().await;
@@ -272,29 +272,29 @@ async fn a_changed_option_restarts_its_route() {
 /// A session caches the route of its last destination.
 #[tokio::test]
 async fn an_open_session_follows_changed_routes_and_names() {
-    let site = Site::new("accept_as = [\"old.example\"]");
-    site.route("orders", "orders", "", "");
-    let mut running = site.start().await;
+    let setup = Setup::new("accept_as = [\"old.example\"]");
+    setup.route("orders", "orders", "", "");
+    let mut running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
     let mut send = async |ordinal| {
         let message = sender::message_to(r"OS:old.example\private$\orders", ordinal);
         dialed.send(SendToken(0), sender::encoded(&message), true).unwrap();
-        tokio::time::timeout(PATIENCE, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
+        tokio::time::timeout(TIMEOUT, dialed.acknowledged()).await.expect("an acknowledgment").unwrap();
     };
     send(1).await;
-    site.route("orders", "orders", "transactional = true", "");
-    running.reload(&site).await.unwrap();
+    setup.route("orders", "orders", "transactional = true", "");
+    running.reload(&setup).await.unwrap();
     send(2).await;
-    site.route("orders", "orders", "", "");
-    running.reload(&site).await.unwrap();
+    setup.route("orders", "orders", "", "");
+    running.reload(&setup).await.unwrap();
     send(3).await;
-    site.process("", "");
-    running.reload(&site).await.unwrap();
+    setup.process("", "");
+    running.reload(&setup).await.unwrap();
     send(4).await;
-    site.process("accept_as = [\"old.example\"]", "");
-    running.reload(&site).await.unwrap();
+    setup.process("accept_as = [\"old.example\"]", "");
+    running.reload(&setup).await.unwrap();
     send(5).await;
-    until("the last message arrives", || site.arrived("orders").contains(&5)).await;
-    assert_eq!(site.arrived("orders"), [1, 3, 5]);
+    until("the last message arrives", || setup.arrived("orders").contains(&5)).await;
+    assert_eq!(setup.arrived("orders"), [1, 3, 5]);
     running.bridge.stop().await.unwrap();
 }

@@ -3,23 +3,23 @@ use connector_api::{Address, Receipt};
 
 use super::*;
 use crate::bridge::deliveries::ledger;
-use crate::bridge::deliveries::ledger::{Outcome, SendPermission};
+use crate::bridge::deliveries::ledger::{SendOutcome, SendPermission};
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::Position;
 
 const QUEUE: QueueId = QueueId(1);
 
 struct Rig {
-    ledger: Ledger,
+    ledger: DeliveryLedger,
     consumer: Consumer<()>,
     now: Moment,
 }
 
 impl Rig {
     fn new() -> Self {
-        let (mut ledger, now, minute) = (Ledger::default(), Moment::default(), Duration::from_mins(1));
+        let (mut ledger, now, minute) = (DeliveryLedger::default(), Moment::default(), Duration::from_mins(1));
         let channel = ChannelOptions { source: 1, settle_after: Some(minute), prefetch: 256 };
-        let options = Options { channel, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
+        let options = ConsumerOptions { channel, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
         Self { consumer: Consumer::new(options, &mut ledger, now), ledger, now }
     }
 
@@ -50,9 +50,11 @@ impl Rig {
 
     fn submit(&mut self, bytes: usize) -> PreparedMessage<()> {
         let Some(Action::Prepare(job)) = self.deliver(bytes) else { panic!("not prepared") };
-        let parcel = PreparedMessage { number: job.number, queue: QUEUE, bytes, content: () };
-        let Some(Action::Store(parcel)) = self.after(Event::Prepared(parcel)) else { panic!("not stored") };
-        parcel
+        let prepared_message = PreparedMessage { number: job.number, queue: QUEUE, bytes, content: () };
+        let Some(Action::Store(prepared_message)) = self.after(Event::Prepared(prepared_message)) else {
+            panic!("not stored")
+        };
+        prepared_message
     }
 }
 
@@ -68,11 +70,11 @@ fn a_slow_disk_stops_receiving() {
 #[test]
 fn failed_messages_are_retried_together_and_nothing_overtakes_them() {
     let mut rig = Rig::new();
-    for parcel in [rig.submit(1), rig.submit(2)] {
-        assert!(rig.after(Event::StoreFailed(parcel)).is_none() && rig.deliver(3).is_none());
+    for prepared_message in [rig.submit(1), rig.submit(2)] {
+        assert!(rig.after(Event::StoreFailed(prepared_message)).is_none() && rig.deliver(3).is_none());
     }
     let Some(Action::Retry(parcels)) = rig.at_deadline() else { panic!("not retried") };
-    assert_eq!(parcels.iter().map(|parcel| parcel.bytes).collect::<Vec<_>>(), [1, 2]);
+    assert_eq!(parcels.iter().map(|prepared_message| prepared_message.bytes).collect::<Vec<_>>(), [1, 2]);
     assert!(rig.consumer.poll(&mut rig.ledger, rig.now).is_none(), "the backlog waits for the result");
 }
 
@@ -91,8 +93,8 @@ fn a_deferred_message_ages_and_is_returned_after_the_timeout() {
 #[test]
 fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_settled() {
     let mut rig = Rig::new();
-    let mut parcel = rig.submit(1);
-    rig.after(Event::StoreFailed(parcel));
+    let mut prepared_message = rig.submit(1);
+    rig.after(Event::StoreFailed(prepared_message));
     for _ in 0..32 {
         assert!(rig.deliver(1 << 20).is_none());
     }
@@ -100,18 +102,18 @@ fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_se
         let is_paused = !rig.consumer.wants_delivery();
         assert_eq!(is_paused, rig.now.since_start() < OVERFLOW_TIMEOUT);
         let Some(Action::Retry(mut parcels)) = rig.at_deadline() else { panic!("not retried") };
-        parcel = parcels.remove(0);
+        prepared_message = parcels.remove(0);
         if !is_paused {
             break;
         }
-        assert!(rig.after(Event::StoreFailed(parcel)).is_none());
+        assert!(rig.after(Event::StoreFailed(prepared_message)).is_none());
     }
     let position = Position::of_lowest_priority(0);
-    rig.ledger.on_stored(parcel.number, (QUEUE, position));
+    rig.ledger.on_stored(prepared_message.number, (QUEUE, position));
     assert!(rig.after(Event::Stored { bytes: 1 }).is_none(), "the stored message is still open");
     assert!(rig.deliver(1 << 20).is_none(), "it would overtake the dropped ones");
     assert_eq!((rig.consumer.backlog_bytes, rig.consumer.deadline(&rig.ledger)), (0, None));
-    rig.ledger.on_removed(QUEUE, &[position], Outcome::Delivered, rig.now);
+    rig.ledger.on_removed(QUEUE, &[position], SendOutcome::Delivered, rig.now);
     let Some(Action::Close(CloseReason::Overflow(shortfall))) = rig.consumer.poll(&mut rig.ledger, rig.now) else {
         panic!("not closed")
     };
@@ -134,7 +136,7 @@ fn unsent_rows_are_discarded_in_one_commit_once_all_are_stored() {
     let [first, second] = [rig.submit(1), rig.submit(1)];
     rig.ledger.on_stored(first.number, rows[0]);
     rig.consumer.handle(Event::Stop, &mut rig.ledger, rig.now);
-    let removals = |ledger: &mut Ledger| match ledger.poll() {
+    let removals = |ledger: &mut DeliveryLedger| match ledger.poll() {
         Some(ledger::Action::Commit(update)) => update.remove_rows,
         _ => Vec::new(),
     };

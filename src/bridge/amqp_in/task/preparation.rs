@@ -5,7 +5,7 @@ use connector_api::IncomingMessage;
 
 use super::{ConsumerTask, jose};
 use crate::bridge::amqp_in::consumer::{Event, PreparedMessage, TranslationJob};
-use crate::bridge::deliveries::ledger::Number;
+use crate::bridge::deliveries::ledger::EntryNumber;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::queues::outgoing::queue::OutgoingQueueGuard;
 use crate::bridge::queues::outgoing::{OutgoingQueueError, QueuePurpose};
@@ -31,7 +31,7 @@ pub(super) struct Packet {
 }
 
 /// A delivery translated to an MSMQ message, with its encoded packet and outgoing queue.
-pub(super) struct Prepared {
+pub(super) struct PreparedPacket {
     message: UserMessage,
     packet: Bytes,
     destination: FormatName,
@@ -46,7 +46,7 @@ impl ConsumerTask {
     pub(super) async fn prepare(&self, job: Box<TranslationJob>) -> Event<Packet> {
         let (config, incoming) = (&self.route.config, &job.message);
         match self.translate(&job).await {
-            Ok(Prepared { message, packet, destination, queue, unwritten, is_opened }) => {
+            Ok(PreparedPacket { message, packet, destination, queue, unwritten, is_opened }) => {
                 if let Some(reason) = unwritten {
                     self.route.counters.unread_body();
                     tracing::warn!(
@@ -103,7 +103,7 @@ impl ConsumerTask {
     }
 
     /// Builds the final packet before it is stored, so that a body to be encrypted never reaches the disk as plaintext.
-    pub(super) async fn translate(&self, job: &TranslationJob) -> Result<Prepared, ProtectError> {
+    pub(super) async fn translate(&self, job: &TranslationJob) -> Result<PreparedPacket, ProtectError> {
         let (config, incoming) = (&self.route.config, &job.message);
         let (now, own_queues) = (self.services.clock.unix_now(), self.own_queues.now());
         let world = TranslationContext {
@@ -138,7 +138,7 @@ impl ConsumerTask {
         if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
             self.outgoing.keep_until_final(queue).map_err(no_queue)?;
         }
-        Ok(Prepared { message, packet, destination, queue, unwritten, is_opened: opened.is_some() })
+        Ok(PreparedPacket { message, packet, destination, queue, unwritten, is_opened: opened.is_some() })
     }
 
     fn arrived(&self, incoming: &IncomingMessage, is_opened: bool) -> DeliveryEncryption {
@@ -166,7 +166,7 @@ impl ConsumerTask {
     }
 
     /// Whether a message may keep the MSMQ id in its `message-id`.
-    async fn keep_id(&self, number: Number, id: MessageId, destination: &FormatName) -> bool {
+    async fn keep_id(&self, number: EntryNumber, id: MessageId, destination: &FormatName) -> bool {
         if !self.route.options.keep_message_id {
             return false;
         }

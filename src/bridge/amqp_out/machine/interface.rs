@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use connector_api::DeliveryError;
 
-use crate::bridge::services::reader_lock::Published;
+use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
@@ -77,7 +77,7 @@ pub(crate) enum Event<M, T> {
     Link(BrokerLink),
     OutletOpened,
     /// The queue's lock is held. Carries the messages published without a confirm under earlier holders.
-    Locked(Published),
+    Locked(UnconfirmedPositions),
     /// Whether an operator holds the lock or waits for it.
     LockWanted(bool),
     /// The forwarding cursor may have more messages.
@@ -115,7 +115,7 @@ pub(crate) enum Event<M, T> {
 pub(crate) enum Action<M, T> {
     /// Replaces the outlet.
     OpenOutlet,
-    Unlock(Published),
+    Unlock(UnconfirmedPositions),
     /// Reads at the forwarding cursor.
     Read {
         rewind: bool,

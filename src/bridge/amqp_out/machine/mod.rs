@@ -23,7 +23,7 @@ use self::lookahead::Lookahead;
 use self::positions::{PositionMap, PositionSet};
 use self::window::Window;
 use crate::bridge::services::backoff::Backoff;
-use crate::bridge::services::reader_lock::Published;
+use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 use crate::store::Position;
@@ -52,7 +52,7 @@ pub(crate) struct ForwarderMachine<M, T> {
     /// Finished messages that the store still has. They must be neither published nor expired.
     removing: PositionSet,
     /// Messages whose publish failed, and which the broker may have nevertheless.
-    in_doubt: Published,
+    in_doubt: UnconfirmedPositions,
     expiry: ExpiryTracker,
     actions: VecDeque<Action<M, T>>,
 }
@@ -110,7 +110,7 @@ impl<M, T> ForwarderMachine<M, T> {
             active: PositionMap::default(),
             active_bytes: 0,
             removing: PositionSet::default(),
-            in_doubt: Published::new(),
+            in_doubt: UnconfirmedPositions::new(),
             expiry: ExpiryTracker::new(settings.max_deadlines),
             actions: VecDeque::new(),
         };
@@ -229,7 +229,7 @@ impl<M, T> ForwarderMachine<M, T> {
     }
 
     /// Returns the messages that the lock's next holder must mark as redelivered.
-    pub(crate) fn into_unconfirmed(mut self) -> Published {
+    pub(crate) fn into_unconfirmed(mut self) -> UnconfirmedPositions {
         let in_flight = self.active.into_iter().filter(|(_, active)| active.stage == MessageStage::Published);
         self.in_doubt.extend(in_flight.map(|(position, _)| position));
         self.in_doubt

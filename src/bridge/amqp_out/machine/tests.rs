@@ -42,7 +42,7 @@ impl Fixture {
     fn forwarding(settings: Settings) -> Self {
         let mut it =
             Self { machine: ForwarderMachine::new(settings, BrokerLink::Up), now: Moment::default(), clock_offset: 0 };
-        assert_eq!(it.on(Event::Locked(Published::new())), [Action::OpenOutlet]);
+        assert_eq!(it.on(Event::Locked(UnconfirmedPositions::new())), [Action::OpenOutlet]);
         assert_eq!(it.on(Event::OutletOpened), [Action::ReportForwarding, read(false, 8)]);
         it
     }
@@ -139,7 +139,7 @@ fn a_stop_times_out_for_confirms_but_not_for_removals() {
     assert_eq!(it.answer(1, Ok(())), [Action::Remove(vec![1])]);
     assert_eq!(it.next_timer(3), []);
     assert_eq!(it.on(Event::RemovalsEnded), [Action::Exit { is_settled: false }]);
-    assert_eq!(it.machine.into_unconfirmed(), Published::from([at(2)]));
+    assert_eq!(it.machine.into_unconfirmed(), UnconfirmedPositions::from([at(2)]));
 }
 
 #[test]

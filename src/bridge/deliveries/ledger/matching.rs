@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use connector_api::Receipt;
 
-use super::{Channel, ChannelId, Entry, Ledger, Number, RowState};
+use super::{Channel, ChannelId, DeliveryLedger, EntryNumber, LedgerEntry, RowState};
 use crate::bridge::deliveries::DeliveryIdentity;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId};
@@ -12,15 +12,15 @@ use crate::store::DeliveryRecord;
 
 /// The progress of a channel's redeliveries, per priority.
 #[derive(Debug, Default)]
-pub(super) struct RedeliveryProgress(BTreeMap<u8, Option<Number>>);
+pub(super) struct RedeliveryProgress(BTreeMap<u8, Option<EntryNumber>>);
 
 impl RedeliveryProgress {
     /// The first settled entry that can still be redelivered; `None` once redeliveries have passed all entries.
-    fn next(&self, priority: u8) -> Option<Number> {
+    fn next(&self, priority: u8) -> Option<EntryNumber> {
         self.0.get(&priority).copied().unwrap_or(Some(0))
     }
 
-    fn advance(&mut self, priority: u8, number: Number) {
+    fn advance(&mut self, priority: u8, number: EntryNumber) {
         self.0.insert(priority, self.next(priority).map(|next| next.max(number)));
     }
 
@@ -29,7 +29,7 @@ impl RedeliveryProgress {
     }
 }
 
-impl Ledger {
+impl DeliveryLedger {
     /// Records a delivery. Returns the number of a new message, which the caller must store, or `None` for a duplicate.
     pub(crate) fn admit(
         &mut self,
@@ -37,7 +37,7 @@ impl Ledger {
         identity: DeliveryIdentity,
         receipt: Receipt,
         now: Moment,
-    ) -> Option<Number> {
+    ) -> Option<EntryNumber> {
         let channel = self.channels.get(&id)?;
         let DeliveryIdentity { fingerprint, priority, has_id, redelivered, .. } = identity;
         let (source, is_draining) = (channel.options.source, channel.is_draining);
@@ -59,7 +59,11 @@ impl Ledger {
         }
         let number = self.next_number;
         let record = DeliveryRecord { number, source, fingerprint, flags, kept_id: None };
-        self.insert(Entry { came_redelivered: redelivered, priority, ..Entry::new(record, RowState::Preparing, now) });
+        self.insert(LedgerEntry {
+            came_redelivered: redelivered,
+            priority,
+            ..LedgerEntry::new(record, RowState::Preparing, now)
+        });
         self.attach(number, id, receipt, now);
         if is_draining {
             self.end_replay(number);
@@ -69,7 +73,7 @@ impl Ledger {
 
     /// Reserves a message's original MSMQ id. Fails if `machine` (null if unknown) may get that id for another message or
     /// queue: it would drop one of the two (MS-MQQB 3.1.5.8.1).
-    pub(crate) fn keep_id(&mut self, number: Number, id: MessageId, machine: Guid) -> bool {
+    pub(crate) fn keep_id(&mut self, number: EntryNumber, id: MessageId, machine: Guid) -> bool {
         let Some(fingerprint) = self.entries.get(&number).map(|entry| entry.record.fingerprint) else { return false };
         for other in numbers(&self.by_kept_id, id.to_wire()).filter_map(|other| self.entries.get(&other)) {
             if other.record.fingerprint == fingerprint {
@@ -87,9 +91,10 @@ impl Ledger {
 
     /// Stops matching redeliveries once an unrecorded one arrives. Redeliveries are ordered, so no recorded one can
     /// follow.
-    pub(super) fn end_replay(&mut self, number: Number) {
-        let was_unrecorded =
-            |entry: &&Entry| entry.came_redelivered != Some(false) && !entry.record.has(DeliveryRecord::NOT_UNIQUE);
+    pub(super) fn end_replay(&mut self, number: EntryNumber) {
+        let was_unrecorded = |entry: &&LedgerEntry| {
+            entry.came_redelivered != Some(false) && !entry.record.has(DeliveryRecord::NOT_UNIQUE)
+        };
         if let Some(priority) = self.entries.get(&number).filter(was_unrecorded).map(|entry| entry.priority)
             && let Some(channel) = self.channel_of(number)
         {
@@ -97,7 +102,7 @@ impl Ledger {
         }
     }
 
-    fn on_repeat(&mut self, number: Number, id: ChannelId, priority: u8, receipt: Receipt, now: Moment) {
+    fn on_repeat(&mut self, number: EntryNumber, id: ChannelId, priority: u8, receipt: Receipt, now: Moment) {
         self.attach(number, id, receipt, now);
         let (Some(entry), Some(channel)) = (self.entries.get(&number), self.channels.get_mut(&id)) else { return };
         if !entry.record.has(DeliveryRecord::NOT_UNIQUE) {
@@ -111,7 +116,7 @@ impl Ledger {
         }
     }
 
-    fn attach(&mut self, number: Number, id: ChannelId, receipt: Receipt, now: Moment) {
+    fn attach(&mut self, number: EntryNumber, id: ChannelId, receipt: Receipt, now: Moment) {
         let (Some(entry), Some(channel)) = (self.entries.get_mut(&number), self.channels.get_mut(&id)) else { return };
         if channel.open.is_empty() {
             channel.progress_at = now;
@@ -125,7 +130,7 @@ impl Ledger {
 }
 
 /// Whether a delivery is a duplicate of an open or settled entry with the same fingerprint.
-fn is_repeat(delivery: DeliveryIdentity, entry: &Entry, id: ChannelId, channel: &Channel) -> bool {
+fn is_repeat(delivery: DeliveryIdentity, entry: &LedgerEntry, id: ChannelId, channel: &Channel) -> bool {
     // A message that was republished after a failed delivery must be sent again.
     if delivery.has_id && delivery.republished && !entry.record.has(DeliveryRecord::UNDELIVERED) {
         return true;
@@ -147,6 +152,6 @@ fn is_repeat(delivery: DeliveryIdentity, entry: &Entry, id: ChannelId, channel: 
     }
 }
 
-fn numbers<K: Ord + Copy>(index: &BTreeSet<(K, Number)>, key: K) -> impl DoubleEndedIterator<Item = Number> {
-    index.range((key, 0)..=(key, Number::MAX)).map(|(_, number)| *number)
+fn numbers<K: Ord + Copy>(index: &BTreeSet<(K, EntryNumber)>, key: K) -> impl DoubleEndedIterator<Item = EntryNumber> {
+    index.range((key, 0)..=(key, EntryNumber::MAX)).map(|(_, number)| *number)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{ChannelId, Entry, Ledger, Number, RowState};
+use super::{ChannelId, DeliveryLedger, EntryNumber, LedgerEntry, RowState};
 use crate::mqqb::Moment;
 use crate::store::DeliveryRecord;
 
@@ -14,10 +14,10 @@ pub(super) const HISTORY: usize = 100_000;
 const MIN_SHARE: usize = 4096;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
 
-impl Ledger {
+impl DeliveryLedger {
     /// Handles the broker's confirmation that a channel is closed, which means that its settlements have taken effect.
     pub(crate) fn on_close_confirmed(&mut self, id: ChannelId) {
-        let is_useful = |entry: &Entry| entry.record.has(DeliveryRecord::HAS_ID | DeliveryRecord::NOT_UNIQUE);
+        let is_useful = |entry: &LedgerEntry| entry.record.has(DeliveryRecord::HAS_ID | DeliveryRecord::NOT_UNIQUE);
         self.remove_if(|_, entry| entry.channel == Some(id) && entry.is_settled && !is_useful(entry));
     }
 
@@ -42,28 +42,28 @@ impl Ledger {
     }
 
     /// A busy route must not evict the entries of one that is waiting for its broker.
-    fn is_evictable(&self, entry: &Entry, now: Moment) -> bool {
+    fn is_evictable(&self, entry: &LedgerEntry, now: Moment) -> bool {
         let source = self.sources.get(&entry.record.source);
         let exceeds_share = source.is_none_or(|it| it.entries > MIN_SHARE.max(2 * usize::from(it.prefetch)));
         is_finished(entry) && (exceeds_share && entry.is_settled || !self.may_be_redelivered(entry, now))
     }
 
-    fn may_be_redelivered(&self, entry: &Entry, now: Moment) -> bool {
+    fn may_be_redelivered(&self, entry: &LedgerEntry, now: Moment) -> bool {
         self.sources.get(&entry.record.source).is_some_and(|source| {
             let is_disconnected = source.routes > 0 && source.channels == 0;
             is_disconnected || now < entry.changed_at.max(source.changed_at) + REDELIVERY_HORIZON
         })
     }
 
-    fn remove_if(&mut self, condition: impl Fn(&Self, &Entry) -> bool) {
+    fn remove_if(&mut self, condition: impl Fn(&Self, &LedgerEntry) -> bool) {
         let found = self.entries.values().filter(|entry| condition(self, entry));
-        for number in found.map(|entry| entry.record.number).collect::<Vec<Number>>() {
+        for number in found.map(|entry| entry.record.number).collect::<Vec<EntryNumber>>() {
             self.remove_overdue(number);
         }
     }
 }
 
 /// Whether an entry is kept only to detect duplicates.
-fn is_finished(entry: &Entry) -> bool {
+fn is_finished(entry: &LedgerEntry) -> bool {
     entry.receipts.is_empty() && (entry.row == RowState::Gone || entry.is_owned())
 }

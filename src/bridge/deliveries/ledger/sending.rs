@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Action, Entry, Ledger, RowState};
+use super::{Action, DeliveryLedger, LedgerEntry, RowState};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
 use crate::store::{DeliveryRecord, Position, QueueId, RowKey};
@@ -23,14 +23,14 @@ pub(crate) enum SendPermission {
 
 /// Why a message left its outgoing queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum SendOutcome {
     Delivered,
     DeadLetter,
     /// An operator moved or purged it, or its route keeps no dead letters.
     Removed,
 }
 
-impl Ledger {
+impl DeliveryLedger {
     pub(crate) fn clearance(&mut self, row: RowKey, id: MessageId) -> SendPermission {
         let clearance = match self.entry_at(row) {
             Some(entry) if self.is_suspended(entry) => SendPermission::Suspended,
@@ -46,7 +46,8 @@ impl Ledger {
     /// Whether the suspended rows of a queue with `depth` messages delay others, behind them or for lack of space.
     pub(crate) fn delays_others(&self, queue: QueueId, depth: u64) -> bool {
         let returned = self.returned.iter().filter_map(|(_, number)| self.entries.get(number));
-        let is_here = |entry: &&Entry| entry.row.key().is_some_and(|row| row.0 == queue) && self.is_suspended(entry);
+        let is_here =
+            |entry: &&LedgerEntry| entry.row.key().is_some_and(|row| row.0 == queue) && self.is_suspended(entry);
         let discarded = self.discarded.iter().filter(|(row, is_removed)| row.0 == queue && !**is_removed);
         self.full_queues.contains(&queue) || depth > (returned.filter(is_here).count() + discarded.count()) as u64
     }
@@ -93,7 +94,7 @@ impl Ledger {
     }
 
     /// Settles the deliveries of rows whose removal has been committed.
-    pub(crate) fn on_removed(&mut self, queue: QueueId, positions: &[Position], outcome: Outcome, now: Moment) {
+    pub(crate) fn on_removed(&mut self, queue: QueueId, positions: &[Position], outcome: SendOutcome, now: Moment) {
         for position in positions {
             let Some(number) = self.by_row.remove(&(queue, *position)) else { continue };
             let Some(entry) = self.entries.get_mut(&number) else { continue };
@@ -102,7 +103,7 @@ impl Ledger {
                 self.discarded.insert((queue, *position), true);
             }
             (entry.row, entry.outcome) = (RowState::Gone, outcome);
-            if outcome != Outcome::Delivered {
+            if outcome != SendOutcome::Delivered {
                 self.set_flag(number, DeliveryRecord::UNDELIVERED);
             }
             self.settle(number, now);
@@ -113,7 +114,7 @@ impl Ledger {
     /// Settles a dead letter that stays in its outgoing queue because the dead-letter queue is full.
     pub(crate) fn on_dead_in_place(&mut self, row: RowKey) {
         let Some(&number) = self.by_row.get(&row) else { return };
-        self.entries.entry(number).and_modify(|entry| entry.outcome = Outcome::DeadLetter);
+        self.entries.entry(number).and_modify(|entry| entry.outcome = SendOutcome::DeadLetter);
         self.set_flag(number, DeliveryRecord::UNDELIVERED);
         self.take_ownership(number);
     }
@@ -127,11 +128,11 @@ impl Ledger {
         }
     }
 
-    fn is_suspended(&self, entry: &Entry) -> bool {
+    fn is_suspended(&self, entry: &LedgerEntry) -> bool {
         matches!(entry.row, RowState::Recovered(_)) && !entry.is_owned() && !self.is_consuming(entry.channel)
     }
 
-    fn entry_at(&self, row: RowKey) -> Option<&Entry> {
+    fn entry_at(&self, row: RowKey) -> Option<&LedgerEntry> {
         self.entries.get(self.by_row.get(&row)?)
     }
 }

@@ -10,11 +10,11 @@ const ID: MessageId = MessageId { source: Guid::NULL, ordinal: 1 };
 const START: Moment = Moment::from_start(Duration::ZERO);
 const MINUTE: Duration = Duration::from_mins(1);
 
-fn open(ledger: &mut Ledger, source: u64) -> ChannelId {
+fn open(ledger: &mut DeliveryLedger, source: u64) -> ChannelId {
     ledger.open_channel(ChannelOptions { source, settle_after: Some(MINUTE), prefetch: 9 }, START)
 }
 
-fn reconnect(ledger: &mut Ledger, channel: ChannelId) -> ChannelId {
+fn reconnect(ledger: &mut DeliveryLedger, channel: ChannelId) -> ChannelId {
     ledger.drain_channel(channel);
     ledger.discard_unsent(channel);
     ledger.close_channel(channel, START);
@@ -36,7 +36,7 @@ const fn again(content: u128) -> DeliveryIdentity {
 }
 
 /// Stores a delivery and returns its row, or `None` for a duplicate.
-fn store(ledger: &mut Ledger, channel: ChannelId, identity: DeliveryIdentity) -> Option<RowKey> {
+fn store(ledger: &mut DeliveryLedger, channel: ChannelId, identity: DeliveryIdentity) -> Option<RowKey> {
     let number = ledger.admit(channel, identity, Receipt::new(drop), START)?;
     let row = (QUEUE, Position::of_lowest_priority(number));
     ledger.on_storing(number, QUEUE, ID);
@@ -46,28 +46,28 @@ fn store(ledger: &mut Ledger, channel: ChannelId, identity: DeliveryIdentity) ->
 }
 
 /// Returns whether the message was new.
-fn deliver(ledger: &mut Ledger, channel: ChannelId, identity: DeliveryIdentity) -> bool {
+fn deliver(ledger: &mut DeliveryLedger, channel: ChannelId, identity: DeliveryIdentity) -> bool {
     let Some(row) = store(ledger, channel, identity) else { return false };
     ledger.on_sent(row);
-    ledger.on_removed(QUEUE, &[row.1], Outcome::Delivered, START);
+    ledger.on_removed(QUEUE, &[row.1], SendOutcome::Delivered, START);
     true
 }
 
-fn actions(ledger: &mut Ledger) -> Vec<Action> {
+fn actions(ledger: &mut DeliveryLedger) -> Vec<Action> {
     std::iter::from_fn(|| ledger.poll()).filter(|action| !matches!(action, Action::Wake)).collect()
 }
 
-fn with_suspended_row() -> (Ledger, RowKey) {
+fn with_suspended_row() -> (DeliveryLedger, RowKey) {
     let row = (QUEUE, Position::of_lowest_priority(0));
     let record = DeliveryRecord { number: 0, source: 1, fingerprint: first(1).fingerprint, flags: 0, kept_id: None };
-    let mut ledger = Ledger::recover(vec![(record, Some(row))], START);
+    let mut ledger = DeliveryLedger::recover(vec![(record, Some(row))], START);
     ledger.on_route_started(1, START);
     (ledger, row)
 }
 
 #[test]
 fn the_timer_settles_only_after_ownership_is_committed() {
-    let ledger = &mut Ledger::default();
+    let ledger = &mut DeliveryLedger::default();
     let channel = open(ledger, 1);
     let row = store(ledger, channel, first(1)).unwrap();
     ledger.on_tick(START + MINUTE);
@@ -88,7 +88,7 @@ fn without_an_id_a_settled_message_matches_only_at_its_position_among_redeliveri
         ([again(9), again(2)], [true, true]),
         ([again(2), again(2)], [false, true]),
     ] {
-        let ledger = &mut Ledger::default();
+        let ledger = &mut DeliveryLedger::default();
         let channel = open(ledger, 1);
         assert!(deliver(ledger, channel, first(1)) && deliver(ledger, channel, first(2)));
         let channel = reconnect(ledger, channel);
@@ -98,7 +98,7 @@ fn without_an_id_a_settled_message_matches_only_at_its_position_among_redeliveri
 
 #[test]
 fn a_priority_queue_redelivers_in_another_order() {
-    let ledger = &mut Ledger::default();
+    let ledger = &mut DeliveryLedger::default();
     let urgent = |identity| DeliveryIdentity { priority: 5, ..identity };
     let channel = open(ledger, 1);
     assert!(deliver(ledger, channel, first(1)) && deliver(ledger, channel, urgent(first(2))));
@@ -110,25 +110,25 @@ fn a_priority_queue_redelivers_in_another_order() {
 #[test]
 fn a_message_is_sent_again_when_it_is_republished_after_a_failure() {
     let message = DeliveryIdentity { has_id: true, republished: true, ..first(1) };
-    for outcome in [Outcome::Delivered, Outcome::DeadLetter, Outcome::Removed] {
-        let ledger = &mut Ledger::default();
+    for outcome in [SendOutcome::Delivered, SendOutcome::DeadLetter, SendOutcome::Removed] {
+        let ledger = &mut DeliveryLedger::default();
         let channel = open(ledger, 1);
         let row = store(ledger, channel, message).unwrap();
         ledger.on_removed(QUEUE, &[row.1], outcome, START);
-        assert_eq!(deliver(ledger, channel, message), outcome != Outcome::Delivered, "{outcome:?}");
+        assert_eq!(deliver(ledger, channel, message), outcome != SendOutcome::Delivered, "{outcome:?}");
         assert!(!deliver(ledger, channel, message), "{outcome:?}");
     }
 }
 
 #[test]
 fn an_identical_message_is_new_once_it_cannot_be_a_redelivery() {
-    let reasons: [fn(&mut Ledger, ChannelId); 3] = [
+    let reasons: [fn(&mut DeliveryLedger, ChannelId); 3] = [
         |ledger, channel| assert!(store(ledger, channel, first(1)).is_some()),
         |ledger, channel| ledger.on_close_confirmed(channel),
         |ledger, _| ledger.on_tick(START + REDELIVERY_HORIZON),
     ];
     for reason in reasons {
-        let ledger = &mut Ledger::default();
+        let ledger = &mut DeliveryLedger::default();
         let channel = open(ledger, 1);
         deliver(ledger, channel, first(1));
         reason(ledger, channel);
@@ -164,7 +164,7 @@ fn a_suspended_row_is_discarded_only_if_the_broker_could_have_redelivered_it() {
 
 #[test]
 fn a_damaged_row_is_fetched_again() {
-    let ledger = &mut Ledger::default();
+    let ledger = &mut DeliveryLedger::default();
     let channel = open(ledger, 1);
     let row = store(ledger, channel, first(1)).unwrap();
     ledger.on_unreadable(row);
@@ -181,7 +181,8 @@ fn the_history_is_bounded_and_a_busy_route_does_not_evict_another() {
         flags: 0,
         kept_id: None,
     };
-    let ledger = &mut Ledger::recover((0..HISTORY as u64 + 10).map(|number| (record(number), None)).collect(), START);
+    let ledger =
+        &mut DeliveryLedger::recover((0..HISTORY as u64 + 10).map(|number| (record(number), None)).collect(), START);
     ledger.on_tick(START);
     assert_eq!((ledger.entries.len(), ledger.by_fingerprint.len()), (HISTORY, HISTORY));
     let channel = open(ledger, 1);

@@ -20,9 +20,9 @@ impl Rig {
 
     /// Polls to the end, and returns the numbers of the rows that are sent.
     fn sent(&mut self) -> Vec<u32> {
-        let (ledger, now, mut sent) = (&mut Ledger::default(), self.now, Vec::new());
+        let (ledger, now, mut sent) = (&mut DeliveryLedger::default(), self.now, Vec::new());
         loop {
-            match self.transmitter.poll(&mut Context {
+            match self.transmitter.poll(&mut PollContext {
                 ledger,
                 sequence: &mut self.sequence,
                 depth: 0,

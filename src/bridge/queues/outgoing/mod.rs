@@ -49,9 +49,9 @@ struct OutgoingTable {
     store: Store,
     clock: Clock,
     counters: Arc<Counters>,
-    lives: EpochWatch,
+    epochs: EpochWatch,
     queues: Mutex<QueueIndex>,
-    askers: AckRequesters,
+    requesters: AckRequesters,
     opened: mpsc::UnboundedSender<Arc<OutgoingQueue>>,
 }
 
@@ -95,16 +95,16 @@ pub(crate) enum OutgoingQueueError {
 
 impl OutgoingQueues {
     /// Loads the outgoing queues that are in the store.
-    pub(crate) fn open(services: &Services, admission: Arc<Admission>, lives: EpochWatch) -> (Self, OpenedQueues) {
+    pub(crate) fn open(services: &Services, admission: Arc<Admission>, epochs: EpochWatch) -> (Self, OpenedQueues) {
         let (opened, queues) = mpsc::unbounded_channel();
         let outgoing = Self(Arc::new(OutgoingTable {
             admission,
             store: services.store.clone(),
             clock: services.clock,
             counters: Arc::clone(&services.counters),
-            lives,
+            epochs,
             queues: Mutex::default(),
-            askers: AckRequesters::new(),
+            requesters: AckRequesters::new(),
             opened,
         }));
         outgoing.load();
@@ -176,7 +176,7 @@ impl OutgoingQueues {
         if matches!(purpose, QueuePurpose::Messages | QueuePurpose::OrderAcknowledgments) {
             return Ok(None);
         }
-        let requester = self.0.askers.of(name);
+        let requester = self.0.requesters.of(name);
         let held = alike().filter(|queue| queue.requester == Some(requester)).count();
         if held >= free {
             let why = format!(
@@ -214,7 +214,7 @@ impl OutgoingQueues {
         let mut queues = self.locked();
         let QueueIndex { by_name, by_number } = &mut *queues;
         by_name.entry(DestinationKey::of(&name)).or_insert_with(|| {
-            let numbering = SequenceNumbering::new(self.0.lives.latest(), id.number());
+            let numbering = SequenceNumbering::new(self.0.epochs.latest(), id.number());
             let queue = Arc::new(OutgoingQueue::new(name, id, sent_queue, requester, numbering, self.0.clock.now()));
             by_number.insert(id.number(), Arc::clone(&queue));
             // Fails only during shutdown. The queue then gets its sender task after the next start.
@@ -311,12 +311,12 @@ impl OutgoingQueues {
 
     /// Returns the queue manager that last answered for a destination. Names cannot identify it: a machine has several.
     pub(crate) fn machine_of(&self, name: &FormatName) -> Option<Guid> {
-        self.by_name(name)?.lane().machine()
+        self.by_name(name)?.session_handle().machine()
     }
 
     /// Records that a message from `address` requests acknowledgments to `queue`.
     pub(crate) fn note_requester(&self, queue: &FormatName, address: IpAddr) {
-        self.0.askers.note(queue, address);
+        self.0.requesters.note(queue, address);
     }
 
     /// Counts messages that the destination of `queue` has acknowledged.

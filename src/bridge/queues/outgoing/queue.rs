@@ -31,7 +31,7 @@ pub(crate) struct OutgoingQueue {
     /// The peer that transactional messages were last sent to since startup.
     recipient: Mutex<Option<Peer>>,
     /// The session in use.
-    open_lane: Mutex<CurrentSession>,
+    current_session: Mutex<CurrentSession>,
     pub(super) inbox: Mutex<PendingAcks>,
     /// Wakes the sender task after an acknowledgment.
     pub(crate) progress: Notify,
@@ -78,7 +78,7 @@ impl OutgoingQueue {
             stall: Mutex::default(),
             sequence: Mutex::new(OutgoingSequence::new(numbering)),
             recipient: Mutex::default(),
-            open_lane: Mutex::default(),
+            current_session: Mutex::default(),
             inbox: Mutex::default(),
             progress: Notify::new(),
             sent_queue: sent_queue.map(OnceLock::from).unwrap_or_default(),
@@ -107,8 +107,8 @@ impl OutgoingQueue {
         self.recipient.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn lane(&self) -> MutexGuard<'_, CurrentSession> {
-        self.open_lane.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn session_handle(&self) -> MutexGuard<'_, CurrentSession> {
+        self.current_session.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn log_sent(&self, message: MessageId, peer: Peer, elapsed: Duration) {
@@ -127,7 +127,7 @@ impl OutgoingQueue {
 /// The session that an outgoing queue currently uses.
 #[derive(Debug, Default)]
 pub(crate) struct CurrentSession {
-    lane: Option<SessionHandle>,
+    session_handle: Option<SessionHandle>,
     /// The machine's last known address when the session was chosen.
     chosen_at: Option<IpAddr>,
     /// No acknowledgments are sent directly before this time.
@@ -135,8 +135,8 @@ pub(crate) struct CurrentSession {
 }
 
 impl CurrentSession {
-    pub(crate) fn set(&mut self, lane: SessionHandle, last: Option<IpAddr>) {
-        (self.lane, self.chosen_at) = (Some(lane), last);
+    pub(crate) fn set(&mut self, session_handle: SessionHandle, last: Option<IpAddr>) {
+        (self.session_handle, self.chosen_at) = (Some(session_handle), last);
     }
 
     /// Whether the machine has sent from another address since the session was chosen.
@@ -146,16 +146,20 @@ impl CurrentSession {
 
     /// Returns the queue manager of the last session, open or not.
     pub(crate) fn machine(&self) -> Option<Guid> {
-        self.lane.as_ref().map(|lane| lane.peer().queue_manager)
+        self.session_handle.as_ref().map(|session_handle| session_handle.peer().queue_manager)
     }
 
     /// Whether the session is open and its peer is this queue manager.
     pub(crate) fn is_with(&self, machine: Guid) -> bool {
-        self.lane.as_ref().is_some_and(|lane| lane.is_open() && lane.peer().queue_manager == machine)
+        self.session_handle
+            .as_ref()
+            .is_some_and(|session_handle| session_handle.is_open() && session_handle.peer().queue_manager == machine)
     }
 
     pub(crate) fn get(&self, now: Moment, last: Option<IpAddr>) -> Option<SessionHandle> {
-        let is_good = |lane: &SessionHandle| now >= self.not_before && lane.is_open() && !self.is_in_doubt(last);
-        self.lane.clone().filter(is_good)
+        let is_good = |session_handle: &SessionHandle| {
+            now >= self.not_before && session_handle.is_open() && !self.is_in_doubt(last)
+        };
+        self.session_handle.clone().filter(is_good)
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct Stall {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Counts {
+struct StallSample {
     waiting: u64,
     acknowledged: u64,
     expired: u64,
@@ -35,12 +35,12 @@ pub(crate) struct StallTimer {
     /// The start of the stall, by the monotonic clock and by the wall clock.
     start: Option<(Moment, u64)>,
     /// The last sample in which messages waited.
-    last: (Moment, Counts),
+    last: (Moment, StallSample),
 }
 
 impl StallTimer {
     /// Returns `None` while the queue is empty.
-    fn sample(&mut self, counts: Counts, now: Moment, unix_now: u64) -> Option<Stall> {
+    fn sample(&mut self, counts: StallSample, now: Moment, unix_now: u64) -> Option<Stall> {
         let (last_at, last) = self.last;
         let is_empty = counts.waiting == 0;
         // The stall ends if the queue was purged or moved, or was emptied by expiry long ago.
@@ -67,7 +67,7 @@ impl OutgoingQueues {
     fn sample(&self, queue: &OutgoingQueue) -> Option<Stall> {
         // The counters are read under the lock, so that concurrent samples apply in order.
         let mut timer = queue.stall.lock().unwrap_or_else(PoisonError::into_inner);
-        let counts = Counts {
+        let counts = StallSample {
             waiting: self.0.store.depth(queue.id).messages,
             acknowledged: queue.sent.load(Ordering::Relaxed),
             expired: queue.expired.load(Ordering::Relaxed),
@@ -86,7 +86,7 @@ mod tests {
         let mut stall = None;
         for &(second, waiting, acknowledged, expired) in samples {
             let now = Moment::from_start(Duration::from_secs(second));
-            stall = timer.sample(Counts { waiting, acknowledged, expired }, now, 1000 + second);
+            stall = timer.sample(StallSample { waiting, acknowledged, expired }, now, 1000 + second);
             assert!(stall.is_none_or(|stall| stall.since + stall.duration.as_secs() == 1000 + second));
         }
         stall.map(|stall| stall.duration.as_secs())

@@ -10,7 +10,7 @@ use super::audit::{Fate, Id};
 use crate::bridge::amqp_out::machine::{
     Action, BrokerLink, Event, ForwarderMachine, OnExpiry, OnUnroutable, QueuedMessage, SetAsideOutcome, Settings,
 };
-use crate::bridge::services::reader_lock::Published;
+use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 use crate::store::Position;
@@ -60,7 +60,7 @@ pub(super) struct Node {
     read_from: u64,
     scan_from: u64,
     /// `None` while the machine holds the lock.
-    lock: Option<Published>,
+    lock: Option<UnconfirmedPositions>,
     outlet: Outlet,
     channel: VecDeque<Publish>,
     /// Messages in flight to the set-aside exchange.
@@ -83,7 +83,7 @@ impl Node {
             arrivals: 0,
             read_from: 0,
             scan_from: 0,
-            lock: Some(Published::new()),
+            lock: Some(UnconfirmedPositions::new()),
             outlet: Outlet::Broken,
             channel: VecDeque::new(),
             diverted: Vec::new(),
@@ -129,7 +129,7 @@ impl Node {
 
     pub(super) fn crash(&mut self, now: Moment) {
         self.restart_route(now);
-        self.lock = Some(Published::new());
+        self.lock = Some(UnconfirmedPositions::new());
         self.removals.clear();
         if self.is_diskless() {
             self.rows.clear();

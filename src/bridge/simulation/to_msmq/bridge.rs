@@ -12,7 +12,7 @@ use self::courier::Courier;
 use self::intake::Intake;
 use super::disk::{Disk, body};
 use super::{Fault, QUEUES, Scenario, World};
-use crate::bridge::deliveries::ledger::{Action, Ledger, Outcome};
+use crate::bridge::deliveries::ledger::{Action, DeliveryLedger, SendOutcome};
 use crate::bridge::ids::ordinals::ids_to_skip;
 use crate::config::{ReturnOptions, ReturnRoute, Settings};
 use crate::mqqb::Moment;
@@ -53,8 +53,8 @@ pub(super) struct Bridge {
 }
 
 struct Process {
-    ledger: Ledger,
-    intakes: Vec<Intake>,
+    ledger: DeliveryLedger,
+    consumers: Vec<Intake>,
     couriers: Vec<Courier>,
     writes: VecDeque<Write>,
     /// Writes that are committed but not yet reported.
@@ -65,14 +65,14 @@ struct Process {
 enum Write {
     Store(intake::Submission),
     Update(DeliveryUpdate),
-    Remove(RowKey, Outcome, courier::Cause),
+    Remove(RowKey, SendOutcome, courier::Cause),
 }
 
 /// The environment available to a simulated consumer or sender.
 struct Io<'a> {
     world: &'a mut World,
     disk: &'a mut Disk,
-    ledger: &'a mut Ledger,
+    ledger: &'a mut DeliveryLedger,
     writes: &'a mut VecDeque<Write>,
     unix_now: u64,
 }
@@ -95,7 +95,7 @@ impl Io<'_> {
             Write::Store(submission) => submission.commit(self.disk),
             Write::Update(update) => self.disk.update(update),
             Write::Remove(row, outcome, _) => {
-                let dead_letter = self.disk.rows.remove(row).filter(|_| *outcome == Outcome::DeadLetter);
+                let dead_letter = self.disk.rows.remove(row).filter(|_| *outcome == SendOutcome::DeadLetter);
                 self.world.audit.dead_letters[row.0.0 as usize].extend(dead_letter.as_ref().map(body));
             }
         }
@@ -132,8 +132,10 @@ impl Bridge {
                 }
             }
             Fault::Restart => process.is_stopping = true,
-            Fault::Reload => process.intakes.iter_mut().for_each(|intake| intake.stop(&mut process.ledger, world.now)),
-            Fault::BrokerCut => process.intakes.iter_mut().for_each(|intake| intake.cut(world)),
+            Fault::Reload => {
+                process.consumers.iter_mut().for_each(|intake| intake.stop(&mut process.ledger, world.now))
+            }
+            Fault::BrokerCut => process.consumers.iter_mut().for_each(|intake| intake.cut(world)),
             Fault::SessionCut => process.couriers.iter_mut().for_each(Courier::cut),
             Fault::WindowsOff => {
                 world.windows.off_until = world.now + Duration::from_secs(world.rng.random_range(1..12));
@@ -150,13 +152,15 @@ impl Bridge {
         if self.process.is_none() && now >= self.start_at {
             self.start(now, unix_now);
         }
-        let Some(Process { ledger, intakes, couriers, writes, committed, is_stopping }) = &mut self.process else {
+        let Some(Process { ledger, consumers, couriers, writes, committed, is_stopping }) = &mut self.process else {
             return;
         };
         let io = &mut Io { world, disk: &mut self.disk, ledger, writes, unix_now };
         for write in committed.drain(..) {
             match write {
-                Write::Store(submission) => intakes[submission.parcel.queue.0 as usize].on_committed(submission, io),
+                Write::Store(submission) => {
+                    consumers[submission.prepared_message.queue.0 as usize].on_committed(submission, io)
+                }
                 Write::Update(update) => io.ledger.on_committed(&update, now),
                 Write::Remove((queue, position), outcome, cause) => {
                     io.ledger.on_removed(queue, &[position], outcome, now);
@@ -173,30 +177,30 @@ impl Bridge {
         if now.since_start().subsec_millis() == 0 {
             io.ledger.on_tick(now);
         }
-        for (intake, courier) in intakes.iter_mut().zip(couriers) {
+        for (intake, courier) in consumers.iter_mut().zip(couriers) {
             intake.step(*is_stopping, io);
             courier.step(io);
             io.run_ledger();
         }
-        if *is_stopping && intakes.iter().all(Intake::is_closed) && writes.is_empty() {
+        if *is_stopping && consumers.iter().all(Intake::is_closed) && writes.is_empty() {
             self.exit(world);
         }
     }
 
     fn start(&mut self, now: Moment, unix_now: u64) {
-        self.disk.lives.insert(self.disk.next_arrival, unix_now as u32 + 1);
+        self.disk.epochs.insert(self.disk.next_arrival, unix_now as u32 + 1);
         let (time, restored_below) = (Duration::from_secs(self.epoch) + now.since_start(), self.disk.restored_below);
         self.disk.last_ordinal = self.disk.watermark.0.wrapping_add(ids_to_skip(time - self.disk.watermark.1));
         self.disk.watermark = (self.disk.last_ordinal, time);
-        let lives = Epochs::new(self.disk.lives.clone());
-        let mut ledger = Ledger::recover(self.disk.deliveries(), now).restored_below(restored_below);
+        let epochs = Epochs::new(self.disk.epochs.clone());
+        let mut ledger = DeliveryLedger::recover(self.disk.deliveries(), now).restored_below(restored_below);
         let queues = || (0..QUEUES as u32).map(QueueId);
         self.process = Some(Process {
-            intakes: queues()
+            consumers: queues()
                 .zip(&self.routes)
                 .map(|(queue, route)| Intake::new(queue, route.clone(), &mut ledger, now))
                 .collect(),
-            couriers: queues().map(|queue| Courier::new(queue, lives.clone(), restored_below)).collect(),
+            couriers: queues().map(|queue| Courier::new(queue, epochs.clone(), restored_below)).collect(),
             ledger,
             writes: VecDeque::new(),
             committed: Vec::new(),
@@ -205,7 +209,7 @@ impl Bridge {
     }
 
     fn exit(&mut self, world: &mut World) {
-        for mut intake in self.process.take().into_iter().flat_map(|process| process.intakes) {
+        for mut intake in self.process.take().into_iter().flat_map(|process| process.consumers) {
             intake.cut(world);
         }
         self.start_at = world.now + Duration::from_millis(world.rng.random_range(1000..2500));

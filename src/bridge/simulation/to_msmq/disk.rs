@@ -22,7 +22,7 @@ pub(super) struct Disk {
     pub(super) next_arrival: u64,
     /// Rows with a lower arrival number come from a restored copy.
     pub(super) restored_below: u64,
-    pub(super) lives: BTreeMap<u64, u32>,
+    pub(super) epochs: BTreeMap<u64, u32>,
     pub(super) rows: BTreeMap<RowKey, StoredMessage>,
     records: BTreeMap<u64, (DeliveryRecord, RowKey)>,
 }

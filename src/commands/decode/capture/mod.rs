@@ -24,7 +24,7 @@ use crate::mqqb::wire::Ping;
 pub use crate::compat::names::capture::*;
 
 /// Maximum number of bytes buffered across all connections. The longest idle connections are dropped first.
-const MOST_HELD: usize = 64 << 20;
+const MAX_HELD: usize = 64 << 20;
 /// Maximum number of TCP streams (one per direction) that are tracked at a time.
 const MOST_STREAMS: usize = 8192;
 
@@ -176,7 +176,7 @@ impl<'a> Streams<'a> {
             }
             TransportPayload::Fragment => self.tally.fragments += 1,
             TransportPayload::UnknownLink => {
-                if self.tally.unknown_links.len() < MOST_LINKS {
+                if self.tally.unknown_links.len() < MAX_LINKS {
                     self.tally.unknown_links.insert(frame.link.0);
                 }
             }
@@ -193,7 +193,7 @@ impl<'a> Streams<'a> {
         let now = self.last.0;
         self.by_age.insert(now, direction);
         self.streams.insert(direction, (now, stream));
-        while self.held > MOST_HELD || self.streams.len() > MOST_STREAMS {
+        while self.held > MAX_HELD || self.streams.len() > MOST_STREAMS {
             let Some((_, oldest)) = self.by_age.pop_first() else { break };
             self.end(oldest);
         }
@@ -221,4 +221,4 @@ impl<'a> Streams<'a> {
 }
 
 /// Maximum number of unsupported link types that are reported.
-const MOST_LINKS: usize = 16;
+const MAX_LINKS: usize = 16;

@@ -23,15 +23,15 @@ const MOST_ANSWERS: usize = 200;
 pub(super) struct SpecReport {
     packets: u64,
     /// Answers by the question's index in `QUESTIONS`.
-    answers: BTreeMap<usize, Answers>,
-    unreadable: Answers,
+    answers: BTreeMap<usize, SpecAnswers>,
+    unreadable: SpecAnswers,
 }
 
 #[derive(Default)]
-struct Answers(BTreeMap<(Option<IpAddr>, String), u64>);
+struct SpecAnswers(BTreeMap<(Option<IpAddr>, String), u64>);
 
 #[derive(Serialize)]
-struct Answer {
+struct SpecAnswer {
     from: Option<IpAddr>,
     reading: String,
     packets: u64,
@@ -84,7 +84,7 @@ impl SpecReport {
     }
 }
 
-impl Answers {
+impl SpecAnswers {
     fn add(&mut self, from: Option<IpAddr>, reading: String) {
         let mut key = (from, reading);
         if self.0.len() >= MOST_ANSWERS && !self.0.contains_key(&key) {
@@ -93,16 +93,16 @@ impl Answers {
         *self.0.entry(key).or_default() += 1;
     }
 
-    fn into_list(self) -> Vec<Answer> {
-        self.0.into_iter().map(|((from, reading), packets)| Answer { from, reading, packets }).collect()
+    fn into_list(self) -> Vec<SpecAnswer> {
+        self.0.into_iter().map(|((from, reading), packets)| SpecAnswer { from, reading, packets }).collect()
     }
 }
 
-fn section(text: &mut String, heading: &str, answers: &[Answer]) {
+fn section(text: &mut String, heading: &str, answers: &[SpecAnswer]) {
     if !answers.is_empty() {
         let _ = writeln!(text, "\n{heading}");
     }
-    for Answer { from, reading, packets } in answers {
+    for SpecAnswer { from, reading, packets } in answers {
         let from = from.map_or_else(String::new, |from| format!("{from}: "));
         let _ = writeln!(text, "    {from}{reading} ({})", counted(*packets, "packet"));
     }

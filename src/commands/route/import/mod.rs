@@ -54,15 +54,15 @@ struct SkippedQueue {
     why: String,
 }
 
-pub(super) fn run(args: &ImportArgs, surroundings: &mut CommandContext<'_>) -> Exit {
+pub(super) fn run(args: &ImportArgs, context: &mut CommandContext<'_>) -> Exit {
     let shown = args.file.display();
     let inventory = match Inventory::read(&args.file) {
         Ok(inventory) => inventory,
-        Err(why) => return report_failure(surroundings, &format!("{shown} {}", Escaped(&why.to_string()))),
+        Err(why) => return report_failure(context, &format!("{shown} {}", Escaped(&why.to_string()))),
     };
     if let Some(name) = args.queue.iter().find(|name| !inventory.queues.iter().any(|queue| queue.is_called(name))) {
         let why = format!("{shown} has no queue {}; --dry-run without --queue shows all", Escaped(name));
-        return report_failure(surroundings, &why);
+        return report_failure(context, &why);
     }
     let (mut routes, mut left_out, mut queues) = (Vec::new(), Vec::new(), Vec::new());
     for (queue, route) in inventory.queues.iter().zip(route_file::names(&inventory.queues)) {
@@ -80,9 +80,9 @@ pub(super) fn run(args: &ImportArgs, surroundings: &mut CommandContext<'_>) -> E
     let checklist = checklist::of(&inventory, &queues, &args.into);
     let text = in_words(&routes, &checklist, args.dry_run);
     let json = json!({ "dry_run": args.dry_run, "routes": routes, "left_out": left_out, "checklist": checklist });
-    CommandOutput::new(text, json).print(args.json, surroundings.out);
+    CommandOutput::new(text, json).print(args.json, context.out);
     for SkippedQueue { queue, why } in &left_out {
-        report_failure(surroundings, &Escaped(&format!("{queue} is left out: {why}")));
+        report_failure(context, &Escaped(&format!("{queue} is left out: {why}")));
     }
     if left_out.is_empty() { Exit::Done } else { Exit::Failed }
 }

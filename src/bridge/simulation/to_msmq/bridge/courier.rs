@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use super::{Io, Write};
 use crate::bridge::acks::settlement::FinalAckAction;
-use crate::bridge::deliveries::ledger::Outcome;
-use crate::bridge::msmq_out::transmitter::{Action, AfterAck, Context, Transmission, Transmitter};
+use crate::bridge::deliveries::ledger::SendOutcome;
+use crate::bridge::msmq_out::transmitter::{Action, AfterAck, PollContext, Transmission, Transmitter};
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::simulation::to_msmq::number;
 use crate::bridge::simulation::to_msmq::windows::Answer;
@@ -41,8 +41,8 @@ pub(super) enum Cause {
 }
 
 impl Courier {
-    pub(super) fn new(queue: QueueId, lives: Epochs, restored_below: u64) -> Self {
-        let sequence = OutgoingSequence::new(SequenceNumbering::new(lives, queue.0));
+    pub(super) fn new(queue: QueueId, epochs: Epochs, restored_below: u64) -> Self {
+        let sequence = OutgoingSequence::new(SequenceNumbering::new(epochs, queue.0));
         Self {
             queue,
             transmitter: Transmitter::new(queue, restored_below),
@@ -88,7 +88,7 @@ impl Courier {
         while self.awaits.is_none()
             && self.session.as_ref().is_none_or(|it| it.messages.len() + it.acknowledgments.len() < WINDOW)
         {
-            match self.transmitter.poll(&mut Context {
+            match self.transmitter.poll(&mut PollContext {
                 ledger: io.ledger,
                 sequence: &mut self.sequence,
                 depth,
@@ -127,7 +127,7 @@ impl Courier {
             if ticket.disposal != AfterAck::AwaitOrderAck {
                 io.writes.push_back(Write::Remove(
                     (self.queue, ticket.position),
-                    Outcome::Delivered,
+                    SendOutcome::Delivered,
                     Cause::SessionAck,
                 ));
             }
@@ -146,7 +146,7 @@ impl Courier {
             Some(Answer::Order(id, number)) => {
                 let done = self.sequence.on_order_ack(id, number, now);
                 io.writes.extend(
-                    done.iter().map(|done| Write::Remove(row(done.arrival), Outcome::Delivered, Cause::OrderAck)),
+                    done.iter().map(|done| Write::Remove(row(done.arrival), SendOutcome::Delivered, Cause::OrderAck)),
                 );
             }
             Some(Answer::Refused(place)) => {
@@ -167,7 +167,7 @@ impl Courier {
         self.awaits = Some(cause);
         io.writes.push_back(Write::Remove(
             (self.queue, position),
-            if keep { Outcome::DeadLetter } else { Outcome::Removed },
+            if keep { SendOutcome::DeadLetter } else { SendOutcome::Removed },
             cause,
         ));
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::{Io, Write};
-use crate::bridge::amqp_in::consumer::{Action, Consumer, Event, Options, PreparedMessage, TranslationJob};
+use crate::bridge::amqp_in::consumer::{Action, Consumer, ConsumerOptions, Event, PreparedMessage, TranslationJob};
 use crate::bridge::deliveries::Fingerprinter;
-use crate::bridge::deliveries::ledger::{ChannelOptions, Ledger};
+use crate::bridge::deliveries::ledger::{ChannelOptions, DeliveryLedger};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::simulation::to_msmq::World;
@@ -30,7 +30,7 @@ pub(super) struct Intake {
 }
 
 pub(super) struct Submission {
-    pub(super) parcel: PreparedMessage<Box<UserMessage>>,
+    pub(super) prepared_message: PreparedMessage<Box<UserMessage>>,
     marks: u8,
     record: DeliveryRecord,
     stream: Stream,
@@ -40,7 +40,12 @@ pub(super) struct Submission {
 impl Submission {
     pub(super) fn commit(&mut self, disk: &mut Disk) {
         if !self.stream.is_broken() {
-            self.row = disk.store(self.parcel.queue, encode(&self.parcel.content).unwrap(), self.marks, self.record);
+            self.row = disk.store(
+                self.prepared_message.queue,
+                encode(&self.prepared_message.content).unwrap(),
+                self.marks,
+                self.record,
+            );
         }
         if self.row.is_none() {
             self.stream.break_off();
@@ -52,7 +57,7 @@ impl Intake {
     pub(super) fn new(
         queue: QueueId,
         (route, options): (ReturnRoute, ReturnOptions),
-        ledger: &mut Ledger,
+        ledger: &mut DeliveryLedger,
         now: Moment,
     ) -> Self {
         let fingerprinter = Fingerprinter::new(&route);
@@ -68,19 +73,19 @@ impl Intake {
         world.broker.cut(self.channel, &mut world.audit);
     }
 
-    pub(super) fn stop(&mut self, ledger: &mut Ledger, now: Moment) {
+    pub(super) fn stop(&mut self, ledger: &mut DeliveryLedger, now: Moment) {
         if let Some(consumer) = self.consumer.as_mut().filter(|consumer| !consumer.is_draining()) {
             consumer.handle(Event::Stop, ledger, now);
         }
     }
 
-    pub(super) fn on_committed(&mut self, Submission { parcel, row, .. }: Submission, io: &mut Io<'_>) {
+    pub(super) fn on_committed(&mut self, Submission { prepared_message, row, .. }: Submission, io: &mut Io<'_>) {
         let event = if let Some(row) = row {
-            io.ledger.on_stored(parcel.number, row);
-            Event::Stored { bytes: parcel.bytes }
+            io.ledger.on_stored(prepared_message.number, row);
+            Event::Stored { bytes: prepared_message.bytes }
         } else {
             io.ledger.on_store_failed(self.queue);
-            Event::StoreFailed(parcel)
+            Event::StoreFailed(prepared_message)
         };
         self.consumer.as_mut().unwrap().handle(event, io.ledger, io.world.now);
     }
@@ -107,11 +112,11 @@ impl Intake {
                 Some(Action::Prepare(job)) => {
                     consumer.handle(Event::Prepared(self.translate(&job, io)), io.ledger, now);
                 }
-                Some(Action::Store(parcel)) => self.store(parcel, io),
+                Some(Action::Store(prepared_message)) => self.store(prepared_message, io),
                 Some(Action::Retry(parcels)) => {
                     self.stream = Stream::new();
-                    for parcel in parcels {
-                        self.store(parcel, io);
+                    for prepared_message in parcels {
+                        self.store(prepared_message, io);
                     }
                 }
                 Some(Action::ReportRepeat(_) | Action::ReportHealthy) => {}
@@ -135,7 +140,7 @@ impl Intake {
 
     fn open(&mut self, io: &mut Io<'_>) {
         let settle_after = io.world.scenario.settle_after;
-        let options = Options {
+        let options = ConsumerOptions {
             channel: ChannelOptions { source: self.fingerprinter.source(), settle_after, prefetch: PREFETCH },
             blocked_timeout: settle_after.unwrap_or(Duration::from_mins(1)),
             drain_timeout: Duration::from_secs(5),
@@ -165,10 +170,10 @@ impl Intake {
         }
     }
 
-    fn store(&self, parcel: PreparedMessage<Box<UserMessage>>, io: &mut Io<'_>) {
-        let record = io.ledger.on_storing(parcel.number, self.queue, parcel.content.id()).unwrap();
+    fn store(&self, prepared_message: PreparedMessage<Box<UserMessage>>, io: &mut Io<'_>) {
+        let record = io.ledger.on_storing(prepared_message.number, self.queue, prepared_message.content.id()).unwrap();
         let marks = if self.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 };
         let stream = self.stream.clone();
-        io.writes.push_back(Write::Store(Submission { parcel, marks, record, stream, row: None }));
+        io.writes.push_back(Write::Store(Submission { prepared_message, marks, record, stream, row: None }));
     }
 }
