@@ -26,6 +26,8 @@ pub(super) struct DuplicateHistory {
     by_age: BTreeMap<(u64, u64), (Guid, u32)>,
     /// Runs changed since the last commit.
     changed: BTreeSet<(Guid, u32)>,
+    /// A run that is known to be in `changed`, which saves a lookup for most messages.
+    last_extended: Option<(Guid, u32)>,
     /// Serial number for the next run.
     next_serial: u64,
     /// Seconds for which a message id is remembered.
@@ -51,6 +53,7 @@ impl DuplicateHistory {
             runs: HashMap::new(),
             by_age: BTreeMap::new(),
             changed: BTreeSet::new(),
+            last_extended: None,
             next_serial: 0,
             lifetime,
             limit,
@@ -135,7 +138,7 @@ impl DuplicateHistory {
         run.last = id.ordinal;
         if run.last_seen < now {
             self.touch(id.source, first, now);
-        } else {
+        } else if self.last_extended.replace((id.source, first)) != Some((id.source, first)) {
             self.changed.insert((id.source, first));
         }
         true
@@ -172,6 +175,7 @@ impl DuplicateHistory {
     /// Marks all changes as committed.
     pub(super) fn saved(&mut self) {
         self.changed.clear();
+        self.last_extended = None;
     }
 
     /// Marks a run as changed and last seen at `now`.
@@ -407,5 +411,15 @@ mod tests {
         };
         assert!(!plain(&history).is_empty());
         assert_eq!(plain(&loaded), plain(&history));
+    }
+
+    #[test]
+    fn a_run_that_grows_after_a_commit_is_written_again() {
+        let mut history = DuplicateHistory::new(LIFETIME, 100);
+        for ordinals in [1..4, 4..7] {
+            ordinals.for_each(|ordinal| history.learn(id(1, ordinal), 0));
+            assert_eq!(history.changed().count(), 1);
+            history.saved();
+        }
     }
 }

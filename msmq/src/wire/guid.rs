@@ -1,4 +1,4 @@
-use std::fmt::{self, Write};
+use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::str::FromStr;
 
@@ -126,8 +126,12 @@ impl MessageId {
         let mut text = String::with_capacity(36 /* GUID */ + 1 + 10 /* digits */);
         text.push_str(self.source.0.hyphenated().encode_lower(&mut Uuid::encode_buffer()));
         text.push('\\');
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{}", self.ordinal);
+        let (mut digits, mut rest) = ([0; 10], self.ordinal);
+        let digits = &mut digits[..=rest.checked_ilog10().unwrap_or(0) as usize];
+        for digit in digits.iter_mut().rev() {
+            (*digit, rest) = (b'0' + (rest % 10) as u8, rest / 10);
+        }
+        text.extend(digits.iter().map(|digit| char::from(*digit)));
         text
     }
 }
@@ -174,7 +178,7 @@ mod tests {
     fn to_text_equals_to_string() {
         let source = Guid::from_wire(std::array::from_fn(|index| 0xA0 + index as u8));
         assert_eq!(source.to_text(), source.to_string());
-        for id in [0, u32::MAX].map(|ordinal| MessageId { source, ordinal }) {
+        for id in [0, 9, 10, 1_234_567, u32::MAX].map(|ordinal| MessageId { source, ordinal }) {
             assert_eq!(id.to_text(), id.to_string());
         }
     }

@@ -69,8 +69,15 @@ impl MemoryHead {
         self.has_woken_readers = false;
     }
 
-    pub(super) fn take_decoded(&mut self, position: Position) -> Option<Box<UserMessage>> {
-        self.messages.get_mut(&position)?.waiter.take_decoded()
+    /// `messages` are in reading order, so one walk finds them all.
+    pub(super) fn take_decoded(&mut self, messages: &[StoredMessage]) -> Vec<Option<Box<UserMessage>>> {
+        let Some(first) = messages.first() else { return Vec::new() };
+        let mut offers = self.messages.range_mut(first.position..).peekable();
+        let take = |message: &StoredMessage| {
+            while offers.next_if(|(position, _)| **position < message.position).is_some() {}
+            offers.next_if(|(position, _)| **position == message.position)?.1.waiter.take_decoded()
+        };
+        messages.iter().map(take).collect()
     }
 
     pub(super) fn remove(&mut self, position: Position) -> Option<Box<Offer>> {

@@ -135,9 +135,7 @@ impl Store {
 
     /// Takes the decoded form of each of these messages that is still in memory with it. See [`OfferCallback::take_decoded`].
     pub(crate) fn take_decoded(&self, queue: QueueId, messages: &[StoredMessage]) -> Vec<Option<Box<UserMessage>>> {
-        let queue = self.writer.shared.queues.by_id_or_empty(queue);
-        let mut head = queue.head();
-        messages.iter().map(|message| head.take_decoded(message.position)).collect()
+        self.writer.shared.queues.by_id_or_empty(queue).head().take_decoded(messages)
     }
 
     /// Ends a stream whose session has closed. Its parked messages are abandoned; the sender still has them.

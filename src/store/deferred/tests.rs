@@ -77,9 +77,12 @@ async fn the_decoded_form_is_handed_over_once_and_does_not_survive_the_write() {
     offer(&store, queue, 0..3).await;
     let messages = store.reader(queue).next(10, 10_000).unwrap();
     assert_eq!(ordinals(&store, queue, &messages[1..2]), [Some(1)]);
-    assert_eq!(ordinals(&store, queue, &messages[..2]), [Some(0), None]);
-    store.write_head(queue).await.unwrap();
+    assert_eq!(ordinals(&store, queue, &[0, 2].map(|index| messages[index].clone())), [Some(0), Some(2)]);
     assert_eq!(ordinals(&store, queue, &messages), [None; 3]);
+    offer(&store, queue, [3]).await;
+    let messages = store.reader(queue).next(10, 10_000).unwrap();
+    store.write_head(queue).await.unwrap();
+    assert_eq!(ordinals(&store, queue, &messages), [None; 4]);
 }
 
 #[tokio::test]
