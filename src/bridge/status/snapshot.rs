@@ -214,7 +214,7 @@ impl BridgeView {
             unacknowledged: outgoing.iter().map(|queue| queue.unacknowledged_messages).sum(),
             outgoing,
             final_acks_owed: self.outgoing.final_acks_owed(),
-            final_acks_awaited: messages_of(&stored, QueueKind::Sent, ""),
+            final_acks_awaited: messages_of(stored.iter(), QueueKind::Sent),
             stored,
             sessions: self.session_figures(moment),
             signatures: self.counters.signatures.read(),
@@ -258,16 +258,20 @@ impl BridgeView {
     }
 
     fn routes(&self, active_routes: &ActiveRoutes, stored: &[QueueStatus]) -> Vec<RouteStats> {
+        // A search of all queues for each route would take quadratic time.
+        let by_name: BTreeMap<_, _> = stored.iter().map(|queue| (queue.name.as_str(), queue)).collect();
         let figures = active_routes.routes.entries().iter().map(|route| {
             let (config, path) = (&route.config, route.path());
             let status = active_routes.outlet(&config.to.connector);
+            let prefix = route.sub_queue("");
+            let below = by_name.range(prefix.as_str()..).take_while(|(name, _)| name.starts_with(&prefix));
             RouteStats {
                 queue: route.queue_name.clone(),
                 format_names: route.format_names(self.guid).iter().map(ToString::to_string).collect(),
                 is_required: config.required,
                 latency: Some(route.counters.latency.read()),
-                waiting: stored.iter().find(|queue| queue.name == path).cloned().unwrap_or_default(),
-                set_aside: messages_of(stored, QueueKind::SubQueue, &route.sub_queue("")),
+                waiting: by_name.get(path.as_str()).copied().cloned().unwrap_or_default(),
+                set_aside: messages_of(below.map(|(_, queue)| *queue), QueueKind::SubQueue),
                 ..self.route(active_routes, (&config.name, &config.to.connector), status, &route.counters)
             }
         });
@@ -366,10 +370,9 @@ impl BridgeView {
     }
 }
 
-/// Counts the messages in the queues of one kind whose names start with `beginning`.
-fn messages_of(stored: &[QueueStatus], kind: QueueKind, beginning: &str) -> u64 {
-    let queues = stored.iter().filter(|queue| queue.kind == kind.word() && queue.name.starts_with(beginning));
-    queues.map(|queue| queue.messages).sum()
+/// Counts the messages in the queues of one kind.
+fn messages_of<'a>(queues: impl Iterator<Item = &'a QueueStatus>, kind: QueueKind) -> u64 {
+    queues.filter(|queue| queue.kind == kind.word()).map(|queue| queue.messages).sum()
 }
 
 /// Returns a count for every possible refusal of the current routes, and of no route, with 0 for those that have not
