@@ -9,6 +9,8 @@ use connector_api::{BrokerUri, Credentials, SharedCredentials, Status};
 use tokio::sync::watch;
 use tokio::task;
 use tokio::time::{Duration, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::Settings;
 use crate::connection::Connection;
@@ -18,15 +20,6 @@ pub(crate) const CLOSED: &str = "the connector is closed";
 const REMOVED: &str = "the broker was removed from the configured URIs";
 /// A connection that the broker closes sooner than this was not closed for being idle.
 const LEAST_IDLE: Duration = Duration::from_secs(1);
-
-pub(crate) struct Stop(pub(crate) watch::Receiver<bool>);
-
-impl Stop {
-    /// Waits until the connector is closed or dropped.
-    pub(crate) async fn requested(&mut self) {
-        let _ = self.0.wait_for(|stop| *stop).await;
-    }
-}
 
 /// The reason why the broker's flow control is blocking an outlet.
 #[derive(Clone, PartialEq, Eq)]
@@ -39,6 +32,10 @@ pub(crate) struct Direction {
     /// The settings with the initial URIs and password; `credentials` has the current ones.
     pub(crate) settings: Arc<Settings>,
     credentials: Arc<SharedCredentials>,
+    /// Cancelled when the connector is closed or dropped.
+    pub(crate) stop: CancellationToken,
+    /// All tasks of the connector, which `close` waits for.
+    pub(crate) tasks: TaskTracker,
     purpose: &'static str,
     started: Once,
     status: watch::Sender<Status>,
@@ -59,11 +56,15 @@ impl Direction {
         purpose: &'static str,
         settings: &Arc<Settings>,
         credentials: &Arc<SharedCredentials>,
+        stop: &CancellationToken,
+        tasks: &TaskTracker,
     ) -> Arc<Self> {
         let status = watch::Sender::new(Status::Connecting { attempt: 0, reason: None });
         Arc::new(Self {
             settings: Arc::clone(settings),
             credentials: Arc::clone(credentials),
+            stop: stop.clone(),
+            tasks: tasks.clone(),
             purpose,
             started: Once::new(),
             status,
@@ -71,8 +72,8 @@ impl Direction {
         })
     }
 
-    pub(crate) fn start(self: &Arc<Self>, stop: Stop) -> watch::Receiver<Status> {
-        self.started.call_once(|| drop(tokio::spawn(Arc::clone(self).run(stop))));
+    pub(crate) fn start(self: &Arc<Self>) -> watch::Receiver<Status> {
+        self.started.call_once(|| drop(self.tasks.spawn(Arc::clone(self).run())));
         self.status.subscribe()
     }
 
@@ -181,11 +182,11 @@ impl Direction {
         });
     }
 
-    async fn run(self: Arc<Self>, mut stop: Stop) {
+    async fn run(self: Arc<Self>) {
         let mut connection = None;
         tokio::select! {
             biased;
-            () = stop.requested() => {}
+            () = self.stop.cancelled() => {}
             () = self.keep(&mut connection) => {}
         }
         if let Some(connection) = &mut connection {

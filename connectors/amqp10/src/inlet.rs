@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use crate::connection::within;
 use crate::dialect::BrokerDialect;
-use crate::direction::{CLOSED, Direction, Stop};
+use crate::direction::{CLOSED, Direction};
 use crate::error::BrokerError;
 use crate::receiver::{MAX_MESSAGE, RawDelivery, Receiver};
 use crate::{decode, node_checks};
@@ -49,13 +49,19 @@ enum InletCommand {
 pub(crate) struct InletTasks(Mutex<Vec<(String, CommandSender)>>);
 
 impl InletTasks {
-    pub(crate) fn open(&self, lane: Arc<Direction>, options: InletOptions, stop: Stop) -> Box<dyn Inlet> {
+    pub(crate) fn open(&self, direction: Arc<Direction>, options: InletOptions) -> Box<dyn Inlet> {
         let ((commands, inbox), (outbox, messages)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         self.living().push((options.address.clone(), commands.clone()));
         let (failure, shared) = (Arc::default(), Arc::default());
-        let task =
-            InletTask { lane, options, inbox, outbox, shared: Arc::clone(&shared), book: DeliveryTracker::default() };
-        tokio::spawn(task.run(Arc::clone(&failure), stop));
+        let task = InletTask {
+            direction,
+            options,
+            inbox,
+            outbox,
+            shared: Arc::clone(&shared),
+            book: DeliveryTracker::default(),
+        };
+        task.direction.tasks.clone().spawn(task.run(Arc::clone(&failure)));
         Box::new(InletHandle { commands, messages, failure, shared, saw_dead_letter: false, handed: 0, done: None })
     }
 
@@ -148,7 +154,7 @@ struct DeliveryTracker {
 }
 
 struct InletTask {
-    lane: Arc<Direction>,
+    direction: Arc<Direction>,
     options: InletOptions,
     inbox: mpsc::UnboundedReceiver<InletCommand>,
     outbox: mpsc::UnboundedSender<(IncomingMessage, usize)>,
@@ -157,17 +163,18 @@ struct InletTask {
 }
 
 impl InletTask {
-    async fn run(mut self, failure: Arc<OnceLock<String>>, mut stop: Stop) {
+    async fn run(mut self, failure: Arc<OnceLock<String>>) {
+        let stop = self.direction.stop.clone();
         let mut receiver = None;
         let outcome = tokio::select! {
             biased;
-            () = stop.requested() => Ok(()),
+            () = stop.cancelled() => Ok(()),
             outcome = self.work(&mut receiver) => outcome,
         };
         if let Err(fault) = outcome {
             let InletOptions { route, address: queue, .. } = &self.options;
             let reason = failure.get_or_init(|| format!("{queue:?}: {fault}"));
-            if self.lane.failed(route, reason) {
+            if self.direction.failed(route, reason) {
                 tracing::warn!(event = "inlet_failed", route, queue, reason, "cannot consume from the queue");
             }
             return;
@@ -183,16 +190,16 @@ impl InletTask {
 
     async fn attach(&self) -> Result<Receiver, BrokerError> {
         let InletOptions { route, address, .. } = &self.options;
-        let mut connection = self.lane.connect(route).await?;
+        let mut connection = self.direction.connect(route).await?;
         if connection.dialect == BrokerDialect::RabbitMq {
             node_checks::refuse_stream(connection, address).await?;
-            connection = self.lane.connect(route).await?;
+            connection = self.direction.connect(route).await?;
         }
         Receiver::attach(connection, address).await
     }
 
     async fn work(&mut self, slot: &mut Option<Receiver>) -> Result<(), BrokerError> {
-        let limit = self.lane.settings.broker.confirm_timeout;
+        let limit = self.direction.settings.broker.confirm_timeout;
         let receiver = slot.insert(within(limit, Box::pin(self.attach())).await?);
         self.shared.dialect.get_or_init(|| receiver.connection.dialect);
         let mut steady = Box::pin(sleep(reconnect::STEADY).fuse());
@@ -217,7 +224,7 @@ impl InletTask {
                 biased;
                 Some(command) = self.inbox.recv() => self.handle_command(command, receiver)?,
                 arrival = receiver.next() => self.take(arrival?, receiver)?,
-                () = &mut steady => self.lane.reset_backoff(&self.options.route),
+                () = &mut steady => self.direction.reset_backoff(&self.options.route),
             }
         }
     }
@@ -260,7 +267,7 @@ impl InletTask {
         let size = payload.as_ref().map_or(0, BytesMut::len);
         let message = match payload {
             Some(payload) => {
-                decode::incoming(&payload.freeze(), queue, receiver.connection.dialect, self.lane.settings.clock)
+                decode::incoming(&payload.freeze(), queue, receiver.connection.dialect, self.direction.settings.clock)
                     .ok_or_else(|| "its sections are malformed, or it has too many properties".to_owned())
             }
             None => Err(format!("it has more than {MAX_MESSAGE} bytes")),
@@ -284,7 +291,7 @@ impl InletTask {
             }
         }
         if self.book.arrived == 0 {
-            self.lane.reset_backoff(route);
+            self.direction.reset_backoff(route);
         }
         self.book.unsettled.insert(self.book.arrived, id);
         self.book.arrived += 1;

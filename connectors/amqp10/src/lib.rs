@@ -36,10 +36,12 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
 
 pub use crate::settings::{ConfigError, Login, Settings};
 
-use crate::direction::{Direction, Stop};
+use crate::direction::Direction;
 use crate::inlet::InletTasks;
 use crate::node_checks::NodeCheck;
 
@@ -53,8 +55,8 @@ pub struct Amqp10Connector {
     publishing: Arc<Direction>,
     consuming: Arc<Direction>,
     inlets: InletTasks,
-    /// The stop signal. Each task holds a receiver until it ends, which lets `close` wait for them.
-    stop: watch::Sender<bool>,
+    stop: DropGuard,
+    tasks: TaskTracker,
 }
 
 impl Amqp10Connector {
@@ -63,10 +65,11 @@ impl Amqp10Connector {
         settings.check()?;
         let settings = Arc::new(settings);
         let credentials = Arc::new(SharedCredentials::new(settings.to_credentials()));
+        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let [publishing, consuming] =
-            ["publishing", "consuming"].map(|purpose| Direction::new(purpose, &settings, &credentials));
-        let (inlets, stop) = (InletTasks::default(), watch::Sender::new(false));
-        Ok(Self { settings, credentials, publishing, consuming, inlets, stop })
+            ["publishing", "consuming"].map(|purpose| Direction::new(purpose, &settings, &credentials, &stop, &tasks));
+        let (inlets, stop) = (InletTasks::default(), stop.drop_guard());
+        Ok(Self { settings, credentials, publishing, consuming, inlets, stop, tasks })
     }
 
     async fn ask(&self, questions: Vec<NodeCheck<'_>>, limit: Duration) -> Result<Vec<String>, String> {
@@ -74,13 +77,9 @@ impl Amqp10Connector {
         node_checks::ask(&settings, questions, limit).await.map_err(|error| error.text)
     }
 
-    fn stop(&self) -> Stop {
-        Stop(self.stop.subscribe())
-    }
-
     /// Waits for the route's backoff to end and for the broker to be connected.
-    async fn turn(lane: &Direction, mut status: watch::Receiver<Status>, route: &str) {
-        lane.pause(route).await;
+    async fn turn(direction: &Direction, mut status: watch::Receiver<Status>, route: &str) {
+        direction.pause(route).await;
         if status.wait_for(Status::is_connected).await.is_err() {
             pending::<()>().await;
         }
@@ -93,11 +92,11 @@ impl Connector for Amqp10Connector {
     }
 
     fn status(&self) -> watch::Receiver<Status> {
-        self.publishing.start(self.stop())
+        self.publishing.start()
     }
 
     fn inlet_status(&self) -> watch::Receiver<Status> {
-        self.consuming.start(self.stop())
+        self.consuming.start()
     }
 
     fn set_credential_source(&self, source: CredentialSource) {
@@ -124,7 +123,7 @@ impl Connector for Amqp10Connector {
         let status = self.status();
         Box::pin(async move {
             Self::turn(&self.publishing, status, &options.route).await;
-            outlet::open(Arc::clone(&self.publishing), options.route, self.stop())
+            outlet::open(Arc::clone(&self.publishing), options.route)
         })
     }
 
@@ -133,7 +132,7 @@ impl Connector for Amqp10Connector {
         Box::pin(async move {
             self.inlets.wait_for_predecessors(&options.address).await;
             Self::turn(&self.consuming, status, &options.route).await;
-            self.inlets.open(Arc::clone(&self.consuming), options, self.stop())
+            self.inlets.open(Arc::clone(&self.consuming), options)
         })
     }
 
@@ -163,10 +162,11 @@ impl Connector for Amqp10Connector {
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
-        self.stop.send_replace(true);
+        self.stop.token().cancel();
+        self.tasks.close();
         self.publishing.show(Status::Closed);
         self.consuming.show(Status::Closed);
-        timeout(CLOSE_LIMIT, self.stop.closed()).map(drop).boxed()
+        timeout(CLOSE_LIMIT, self.tasks.wait()).map(drop).boxed()
     }
 }
 

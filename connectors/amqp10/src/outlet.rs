@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::direction::{CLOSED, Direction, Stop};
+use crate::direction::{CLOSED, Direction};
 use crate::error::{BrokerError, TOO_LARGE};
 use crate::frame_stream::ticker;
 use crate::sender::{QueuedMessage, Sender, log_idle};
@@ -18,10 +18,10 @@ const TICK: Duration = Duration::from_millis(250);
 /// A wait for credit is reported as blocked only after this long; shorter waits are ordinary flow control.
 const HELD_AFTER: Duration = Duration::from_secs(1);
 
-pub(crate) fn open(lane: Arc<Direction>, route: String, stop: Stop) -> Box<dyn Outlet> {
+pub(crate) fn open(direction: Arc<Direction>, route: String) -> Box<dyn Outlet> {
     let (bursts, inbox) = mpsc::unbounded_channel();
     let failure = Arc::default();
-    tokio::spawn(OutletTask { lane, route, inbox }.run(Arc::clone(&failure), stop));
+    direction.tasks.clone().spawn(OutletTask { direction, route, inbox }.run(Arc::clone(&failure)));
     Box::new(OutletHandle { bursts, failure })
 }
 
@@ -48,27 +48,28 @@ impl Outlet for OutletHandle {
 }
 
 struct OutletTask {
-    lane: Arc<Direction>,
+    direction: Arc<Direction>,
     route: String,
     inbox: mpsc::UnboundedReceiver<Vec<QueuedMessage>>,
 }
 
 impl OutletTask {
-    async fn run(mut self, failure: Arc<OnceLock<String>>, mut stop: Stop) {
+    async fn run(mut self, failure: Arc<OnceLock<String>>) {
+        let stop = self.direction.stop.clone();
         // Declared outside `work`, so that no message is dropped before the failure reason is recorded.
         let (mut first, mut sender) = (Vec::new(), None);
-        self.lane.note_outlet(&self.route, None);
+        self.direction.note_outlet(&self.route, None);
         let outcome = tokio::select! {
             biased;
-            () = stop.requested() => Ok(()),
+            () = stop.cancelled() => Ok(()),
             outcome = self.work(&mut first, &mut sender) => outcome,
         };
-        self.lane.forget_outlet();
+        self.direction.forget_outlet();
         if let Err(fault) = outcome {
             let (route, reason) = (self.route.as_str(), failure.get_or_init(|| fault.text.clone()));
             tracing::warn!(event = "outlet_failed", route, reason, "cannot publish the route's messages");
             if !sender.is_some_and(|sender| sender.refuse_culprits(&fault)) {
-                self.lane.failed(route, reason);
+                self.direction.failed(route, reason);
             }
         } else if let Some(sender) = &mut sender {
             sender.connection.close().await;
@@ -79,8 +80,8 @@ impl OutletTask {
     async fn work(&mut self, first: &mut Vec<QueuedMessage>, slot: &mut Option<Sender>) -> Result<(), BrokerError> {
         while let Some(burst) = self.inbox.recv().await {
             *first = burst;
-            let connection = self.lane.connect(&self.route).await?;
-            let sender = slot.insert(Sender::new(connection, self.route.clone(), self.lane.settings.clock));
+            let connection = self.direction.connect(&self.route).await?;
+            let sender = slot.insert(Sender::new(connection, self.route.clone(), self.direction.settings.clock));
             sender.push(std::mem::take(first));
             match self.serve(sender).await {
                 Err(fault) if sender.is_idle() && fault.condition != TOO_LARGE => log_idle(&self.route, &fault),
@@ -92,17 +93,17 @@ impl OutletTask {
     }
 
     async fn serve(&mut self, sender: &mut Sender) -> Result<(), BrokerError> {
-        let (mut ticks, limit) = (ticker(TICK), self.lane.settings.broker.confirm_timeout);
+        let (mut ticks, limit) = (ticker(TICK), self.direction.settings.broker.confirm_timeout);
         let (mut is_open, mut is_backoff_reset, mut shown) = (true, false, None);
         loop {
             sender.send()?;
             let hold = if sender.starved > HELD_AFTER { sender.hold() } else { None };
             if hold != shown {
-                self.lane.note_outlet(&self.route, hold.clone());
+                self.direction.note_outlet(&self.route, hold.clone());
                 shown = hold;
             }
             if sender.has_succeeded && !std::mem::replace(&mut is_backoff_reset, true) {
-                self.lane.reset_backoff(&self.route);
+                self.direction.reset_backoff(&self.route);
             }
             let is_idle = sender.is_idle();
             if is_idle && !is_open {

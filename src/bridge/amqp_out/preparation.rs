@@ -78,8 +78,8 @@ impl<'a> PublishPreparer<'a> {
                 place,
             )
         };
-        let message =
-            message.map_err(|reason| undeliverable(None, MessageClass::NACK_DELETED, reason, &config.refused))?;
+        let message = message
+            .map_err(|error| undeliverable(None, MessageClass::NACK_DELETED, error.to_string(), &config.refused))?;
         let contents = match self.open(position, &message).await {
             Ok(contents) => contents,
             // Decryption succeeded on arrival, so the key has been removed since.
@@ -200,7 +200,7 @@ pub(super) fn stay(
 
 /// Marks a message that expired in the queue as undeliverable.
 pub(super) fn expired(DecodedMessage { stored, message }: DecodedMessage, unix_now: u64) -> UndeliverableMessage {
-    let reason = message.as_ref().map_or_else(String::clone, |message| {
+    let reason = message.as_ref().map_or_else(ToString::to_string, |message| {
         let limit = message.user.time_to_be_received;
         // The sender's clock may be ahead of ours.
         let age = unix_now.saturating_sub(message.user.sent_time.into()).max(u64::from(limit) + 1);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::machine::{QueuedMessage, READ_BYTES};
 use super::preparation::stay;
 use crate::bridge::routes::RouteEntry;
-use crate::bridge::services::stored::read_packet;
+use crate::bridge::services::stored::{InvalidStoredPacket, read_packet};
 use crate::bridge::translate::time_left;
 use crate::mqqb::wire::UserMessage;
 use crate::net::Clock;
@@ -17,7 +17,7 @@ const SCAN_BATCH: usize = 512;
 
 pub(super) struct DecodedMessage {
     pub(super) stored: StoredMessage,
-    pub(super) message: Result<Box<UserMessage>, String>,
+    pub(super) message: Result<Box<UserMessage>, InvalidStoredPacket>,
 }
 
 pub(super) struct Cursors {

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use connector_api::DeliveryError;
 use tracing::field::DisplayValue;
 
+use super::machine::SetAsideOutcome;
 use crate::bridge::acks::Acknowledger;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::routes::RouteEntry;
@@ -48,7 +49,7 @@ impl SetAsideHandler {
     pub(crate) async fn move_all(
         &self,
         undeliverables: Vec<(UndeliverableMessage, Option<&str>)>,
-    ) -> Vec<(Position, Result<(), String>)> {
+    ) -> Vec<(Position, SetAsideOutcome)> {
         // All are submitted before any is awaited, so that they keep their order and share a sync.
         let mut moves = Vec::with_capacity(undeliverables.len());
         for (undeliverable, sub_queue) in undeliverables {
@@ -76,7 +77,10 @@ impl SetAsideHandler {
                 Ok(()) => self.note_dead_letter(&undeliverable, &name),
                 Err(_) => {}
             }
-            results.push((undeliverable.position, result));
+            results.push((
+                undeliverable.position,
+                result.map_or_else(SetAsideOutcome::Failed, |()| SetAsideOutcome::Moved),
+            ));
         }
         results
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::{DeliveryMode, DirectField, FormatName, QueueField, UserMessage, WideText};
+use crate::mqqb::wire::{DeliveryMode, DirectField, FormatName, Malformed, QueueField, UserMessage, WideText};
 use crate::net::SessionHandle;
 
 /// Returns the packet to send on this session, with the fields that are known only now:
@@ -16,7 +16,7 @@ pub(super) fn addressed(
     place: Option<SequencePosition>,
     session_handle: &SessionHandle,
     queue: &FormatName,
-) -> Result<Bytes, String> {
+) -> Result<Bytes, Malformed> {
     let is_addressed =
         !matches!(message.user.destination, QueueField::Public(_)) || !message.user.queue_manager_address.is_null();
     let other_name = other_name(message, queue);
@@ -36,7 +36,7 @@ pub(super) fn addressed(
         header.previous_sequence_number = place.previous;
         header.set_transaction_index(place.number);
     }
-    message.to_packet().map_err(|malformed| malformed.to_string())
+    message.to_packet()
 }
 
 /// Returns the destination to write into a message that names a different queue. A signed message keeps its

@@ -270,9 +270,9 @@ impl OutgoingSender {
         let Transmission { token, stored, message, place } = transmission;
         let packet = match addressed(&stored.frame, &message, place, &session.session_handle, &self.queue.name) {
             Ok(packet) => packet,
-            Err(reason) => {
+            Err(malformed) => {
                 self.transmitter.cancel(token);
-                let invalid = Undeliverable::invalid(stored.position, Some(message), reason);
+                let invalid = Undeliverable::invalid(stored.position, Some(message), malformed.to_string());
                 return self.context.give_up(&self.queue, invalid).await;
             }
         };

@@ -213,8 +213,9 @@ impl Transmitter {
             }
             let message = match read_packet(&stored.frame) {
                 Ok(message) => message,
-                Err(reason) => {
-                    return Some(Action::GiveUp(vec![Undeliverable::invalid(stored.position, None, reason)]));
+                Err(error) => {
+                    let invalid = Undeliverable::invalid(stored.position, None, error.to_string());
+                    return Some(Action::GiveUp(vec![invalid]));
                 }
             };
             match self.decide(&stored, &message, context) {

@@ -4,18 +4,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::mqqb::wire::{BaseHeader, Frame, UserMessage};
+use crate::mqqb::wire::{BaseHeader, Frame, Malformed, UserMessage};
 use crate::net::Clock;
 use crate::store::StoreError;
 
 /// The delay before a failed write is retried.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// A packet in the store is not a valid message.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot decode the stored packet: {0}")]
+pub(crate) struct InvalidStoredPacket(#[from] Malformed);
+
 /// Decodes the message in a stored packet.
-pub(crate) fn read_packet(packet: &Bytes) -> Result<UserMessage, String> {
-    Frame::new(packet.clone())
-        .and_then(|frame| UserMessage::decode(&frame))
-        .map_err(|malformed| format!("cannot decode the stored packet: {malformed}"))
+pub(crate) fn read_packet(packet: &Bytes) -> Result<UserMessage, InvalidStoredPacket> {
+    Ok(UserMessage::decode(&Frame::new(packet.clone())?)?)
 }
 
 /// Awaits a write, and retries it with `again` until it succeeds. Fails only if the store is closed or the message is

@@ -257,17 +257,17 @@ impl<'a> ForwarderDriver<'a> {
             }
         }
         let results = self.set_aside_handler.move_all(moves).await;
-        let failure = results.iter().find_map(|(_, result)| result.clone().err());
+        let failure = results.iter().find_map(|(_, outcome)| match outcome {
+            SetAsideOutcome::Failed(reason) => Some(reason.clone()),
+            _ => None,
+        });
         self.on_moved(results);
         failure
     }
 
-    fn on_moved(&mut self, results: Vec<(Position, Result<(), String>)>) {
-        for (position, result) in results {
-            self.handle(Event::Finished(
-                position,
-                result.map_or_else(SetAsideOutcome::Failed, |()| SetAsideOutcome::Moved),
-            ));
+    fn on_moved(&mut self, outcomes: Vec<(Position, SetAsideOutcome)>) {
+        for (position, outcome) in outcomes {
+            self.handle(Event::Finished(position, outcome));
         }
     }
 
