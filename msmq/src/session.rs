@@ -372,7 +372,7 @@ impl Session {
         match std::mem::replace(&mut self.state, SessionState::Closed) {
             SessionState::Closed => return,
             SessionState::Open(mut open) if !cause.is_count_mismatch() => {
-                self.transmit.extend(open.last_acknowledgments())
+                self.transmit.extend(open.last_acknowledgments());
             }
             _ => {}
         }

@@ -167,7 +167,7 @@ fn other_files_are_refused_with_the_cause() {
         (inventory(json!([{ "private": "yes" }])).into(), "queues: entry 1: private: invalid type"),
         (inventory(json!([])).repeat(2).into(), "trailing characters"),
         (format!("{{\"queues\":{}", "[".repeat(100_000)).into(), "recursion limit"),
-        (vec![b' '; (32 << 20) + 1], "longer than 32 MiB"),
+        (vec![b' '; (32 << 20) + 1], "larger than the limit of 32 MiB"),
     ] {
         let (code, said) = ImportFixture::with(content).import(&[]);
         assert!(code == 1 && said.contains(cause), "{said}");

@@ -32,7 +32,7 @@ pub(crate) fn incoming(
         let mut body: &[u8] = &[];
         match section {
             Section::Header => {
-                was_acquired = header(&mut message, &item.children()?) && dialect == BrokerDialect::RabbitMq
+                was_acquired = header(&mut message, &item.children()?) && dialect == BrokerDialect::RabbitMq;
             }
             Section::Annotations => {
                 let entries = item.entries()?;

@@ -144,7 +144,7 @@ fn signatures_are_checked_and_bodies_decrypted() {
     let keyless = StreamingCommand::receive(&["--count", "1"]);
     send(keyless.address(), ORDERS, &["--body", "secret", "--sign", &signer, "--encrypt", &format!("rc4,{own}")]);
     let out = keyless.wait().out;
-    for part in ["signature   not checked", "encryption  rc4, not decrypted: --key", "6 bytes of ciphertext"] {
+    for part in ["signature   not checked", "encryption  rc4, not decrypted: use --key", "6 bytes of ciphertext"] {
         assert!(out.contains(part), "{out}");
     }
 }

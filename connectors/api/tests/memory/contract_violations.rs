@@ -367,10 +367,10 @@ impl Inlet for FaultyInlet {
             let receipt = Receipt::new(move |disposition| match (crime, disposition) {
                 (ContractViolation::ForgetsToAccept, Disposition::Accept) => std::mem::forget(honest),
                 (ContractViolation::AcceptsRequeued, Disposition::Requeue) | (_, Disposition::Accept) => {
-                    honest.accept()
+                    honest.accept();
                 }
                 (ContractViolation::RequeuesRefused, Disposition::Refuse) | (_, Disposition::Requeue) => {
-                    honest.requeue()
+                    honest.requeue();
                 }
                 (_, Disposition::Refuse) => honest.refuse(),
             });
