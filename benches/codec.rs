@@ -1,4 +1,4 @@
-//! What it costs to cut, decode and encode one message.
+//! Measures splitting, decoding and encoding one message.
 
 #![allow(clippy::unwrap_used, reason = "a benchmark fails by panicking")]
 #![allow(missing_docs, reason = "the macros of criterion make public items")]

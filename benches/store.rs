@@ -1,7 +1,7 @@
-//! What a message costs in the store: messages per second, and CPU time of the whole process per message.
+//! Measures the store: messages per second, and the process's CPU time per message.
 //!
-//! `cargo bench --bench store` prints a table. Frames are of 1 KiB unless the row says otherwise. "Batch" is the number
-//! of messages under way at a time, and so in a commit: a disk that syncs slowly makes its own batches.
+//! `cargo bench --bench store` prints a table. Frames are 1 KiB unless the row says otherwise. "Batch" is the number of
+//! messages in flight, and so in one commit; a slow disk forms larger batches by itself.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout, reason = "it measures and prints")]
 #![allow(clippy::cast_precision_loss, reason = "figures are rounded")]
@@ -74,7 +74,7 @@ fn main() {
     }
 }
 
-/// What depends on how much is stored: a commit notes which pages are free, and opening must not look at everything.
+/// Measures what depends on the store's size: a commit records the free pages, and opening must not scan everything.
 fn large_backlogs(scale: usize) {
     let directory = tempfile::tempdir().unwrap();
     let (store, queue) = open(directory.path());
@@ -125,7 +125,7 @@ fn measure(store: &Store, count: usize, work: impl FnOnce()) -> Figures {
     }
 }
 
-/// Time on the CPU of all threads that live, from the kernel's own count in nanoseconds.
+/// Returns the CPU time of all live threads, from the kernel's nanosecond counters.
 fn cpu_time() -> Duration {
     let tasks = fs::read_dir("/proc/self/task").unwrap();
     let nanoseconds = tasks.map(|task| {
@@ -146,14 +146,13 @@ fn open(directory: &Path) -> (Store, QueueId) {
     (store, queue)
 }
 
-/// Messages that are submitted as others are stored, from where the writer calls back: so that each commit takes as
-/// many as are under way.
+/// Submits a new message from the callback of each stored one, so that each commit has the full batch size.
 struct Feed {
     store: Store,
     queue: QueueId,
     frame: Bytes,
     left: AtomicI64,
-    /// Nothing is sent: that all have dropped it tells that all are stored, and costs nothing.
+    /// Never used to send: the channel closes when all messages are stored.
     _stored: mpsc::Sender<()>,
 }
 

@@ -1,4 +1,4 @@
-//! From a queue of RabbitMQ to an MSMQ machine, beside what a program of one's own would do between two queues.
+//! Measures RabbitMQ to MSMQ, compared with a minimal relay between two RabbitMQ queues.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use super::publisher::publish;
 use super::queues::{Queue, channel};
 use super::{BURST, TIMEOUT, WINDOW};
 
-/// Deliveries that are open at a time, of the relay and of the recoverable route. Transactional routes have their default.
+/// The prefetch of the relay and of the recoverable route. Transactional routes use their default.
 const PREFETCH: u16 = 256;
 
 pub(super) async fn recoverable(queue: &Queue<'_>, messages: usize, table: &mut Table) {
@@ -48,7 +48,7 @@ pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mu
 
 #[derive(Clone, Copy)]
 struct Case<'a> {
-    /// More keys of the route's two sections.
+    /// Additional keys for the route's `[from]` and `[to]` sections.
     from: &'a str,
     to: &'a str,
     order_acks: OrderAckMode,
@@ -105,8 +105,7 @@ async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Cas
     figures
 }
 
-/// Consumes, publishes what is there in a burst, and acknowledges what is confirmed: nothing is lost, and no more is done
-/// than that needs.
+/// A minimal lossless relay: consumes, publishes in bursts, and acknowledges each delivery once it is confirmed.
 async fn relay(queue: &Queue<'_>, messages: usize, prefetch: u16) -> Figures {
     let other = queue.other().await;
     let (broker, from, to) = (queue.broker, queue.name.as_str(), other.name.as_str());

@@ -1,4 +1,4 @@
-//! What ten times the backlog costs: storing it while the broker is away, a start after a crash, and forwarding.
+//! Measures how storing, crash recovery and forwarding scale with the backlog.
 
 use bytes::Bytes;
 use testkit::Proxy;

@@ -1,4 +1,4 @@
-//! What `mqbridge store` costs with ten times the messages, and what a backup costs a bridge under load.
+//! Measures how `mqbridge store` scales with the number of messages, and how a backup slows a busy bridge.
 
 use std::path::Path;
 use std::process::Stdio;

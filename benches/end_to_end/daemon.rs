@@ -1,4 +1,4 @@
-//! The bridge as a process of its own, as an operator runs it.
+//! Runs the bridge as a separate process.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -95,7 +95,7 @@ impl Bridge {
         assert!(self.child.wait().unwrap().success());
     }
 
-    /// What senders encrypt for.
+    /// Returns the public key that senders encrypt with.
     pub(super) fn public_key(&self) -> PublicKey {
         PrivateKey::from_pem(&std::fs::read_to_string(&self.key).unwrap()).unwrap().public().clone()
     }
@@ -116,7 +116,7 @@ impl Bridge {
         texts.map(|text| Duration::from_nanos(text.split(' ').next().unwrap().parse().unwrap())).sum()
     }
 
-    /// Its memory, in MiB.
+    /// Returns the process's memory in MiB.
     pub(super) fn resident(&self) -> f64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("it runs");

@@ -1,4 +1,4 @@
-//! Rates and CPU times, of the bridge, the broker and whoever else works.
+//! Collects and prints the rates and CPU times of the bridge, the broker and the reference programs.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ impl Figures {
         vec![("messages/s", self.rate), ("CPU µs", self.client_cpu), ("broker CPU µs", self.broker_cpu)]
     }
 
-    /// With the ratios to another measurement of the same round.
+    /// Adds the ratios to a reference measurement of the same round.
     pub(super) fn beside(self, other: Self) -> Cells {
         let ratios = vec![("rate ratio", self.rate / other.rate), ("CPU ratio", self.client_cpu / other.client_cpu)];
         [self.cells(), ratios].concat()
@@ -87,7 +87,7 @@ pub(super) fn own_cpu() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap()
 }
 
-/// What the kernel says of how busy the machine is: processes that ran or waited, over the last minute.
+/// Returns the one-minute load average.
 pub(super) fn load() -> String {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap();
     text.split_whitespace().next().unwrap().to_owned()

@@ -1,7 +1,7 @@
-//! What a machine that floods the bridge with keys takes from honest machines, whose keys are known.
+//! Measures how a machine that floods the bridge with new keys slows machines whose keys are cached.
 //!
-//! The flooder waits for acknowledgments, so it takes little of the processors itself; what it makes the bridge do shows in
-//! the bridge's CPU time.
+//! The flooder waits for acknowledgments and uses little CPU itself; the work that it causes shows in the bridge's CPU
+//! time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -25,7 +25,7 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
         let bridge = Bridge::with_routes(directory.path(), &queue.broker.uri(), &routes, "");
         let (packets, acknowledged) = (flood.packets(&bridge.public_key()), Arc::new(AtomicUsize::new(0)));
         let flooder = tokio::spawn(flood.run(from_elsewhere(bridge.address).await, packets, Arc::clone(&acknowledged)));
-        // The flood is there first.
+        // Let the flood start first.
         while acknowledged.load(Ordering::Relaxed) < flood.unhindered() {
             assert!(bridge.started.elapsed() < TIMEOUT, "the flood does not begin");
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,4 +1,4 @@
-//! When a sender or a publisher sends its next message.
+//! Paces senders and publishers.
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ impl Flow {
         Self { rate: Some(rate), burst, ..self }
     }
 
-    /// When the message with this index may leave.
+    /// Returns when the message with this index is due.
     pub(super) fn due(self, began: Instant, index: usize) -> Instant {
         let first = index - index % self.burst;
         began + self.rate.map_or(Duration::ZERO, |rate| Duration::from_secs_f64(first as f64 / rate as f64))

@@ -1,4 +1,4 @@
-//! How long a message of one sender takes to its acknowledgment, and to a consumer.
+//! Measures the latency from a sender to its acknowledgment, and to a consumer.
 
 use std::time::Instant;
 
@@ -44,7 +44,7 @@ pub(super) async fn compare(queue: &Queue<'_>, table: &mut Table) {
 async fn published(name: &str, first: &Queue<'_>, last: &Queue<'_>, table: &mut Table) {
     let channel = channel(first.broker).await;
     let publishing = |rate, messages| publish(&channel, &first.name, messages, flow(rate), |_| properties(None));
-    // The way is open once a message has gone it.
+    // Warm up the path with one message.
     consumed(last, 1, publishing(1, 1)).await;
     for (rate, messages) in LOADS {
         table.add(format!("{name}, {rate}/s"), consumed(last, messages, publishing(rate, messages)).await);

@@ -47,10 +47,10 @@ const WINDOW: usize = 512;
 const BURST: usize = 64;
 /// The values of `from.acknowledge`.
 const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
-/// How long anything is waited for.
+/// The timeout of every wait.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Each with the types of queue that it runs on by default.
+/// The sections, each with its default queue types.
 const SECTIONS: [(&str, &str); 19] = [
     ("there", "quorum,classic"),
     ("instructions", "quorum"),

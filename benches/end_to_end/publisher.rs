@@ -57,7 +57,7 @@ pub(super) async fn publish(
     times
 }
 
-/// What the bridge gives to a message of the benchmark, with `msmq-transaction` for a transactional one.
+/// Returns the properties that the bridge sets on a benchmark message, with `msmq-transaction` for a transactional one.
 pub(super) fn properties(transaction: Option<FieldTable>) -> BasicProperties {
     let mut headers = FieldTable::default();
     headers.insert("msmq-body-type".into(), AMQPValue::LongLongInt(0));

@@ -48,12 +48,12 @@ impl<'a> Queue<'a> {
         depth(&self.channel, &self.name).await
     }
 
-    /// Until it has exactly so many messages.
+    /// Waits until the queue has exactly this many messages.
     pub(super) async fn wait_for(&self, messages: usize) {
         assert_eq!(self.reaches(messages).await, messages);
     }
 
-    /// Until it has at least so many; gives their number. Asks seldom at first and often near the end.
+    /// Waits until the queue has at least this many messages, and returns their number. Polls more often near the end.
     pub(super) fn reaches(&self, messages: usize) -> impl Future<Output = usize> + Send + use<> {
         let (channel, name) = (self.channel.clone(), self.name.clone());
         async move {

@@ -1,4 +1,4 @@
-//! What ten times the sessions, routes and busy queues cost.
+//! Measures how the bridge scales with the number of sessions, routes and busy queues.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -45,7 +45,7 @@ pub(super) async fn routes(queue: &Queue<'_>, messages: usize, table: &mut Table
     }
 }
 
-/// Each sender sends to all queues by turns.
+/// Each sender sends to all queues in rotation.
 pub(super) async fn queues(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     for count in [10, 100, 1000] {
         let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Machines that send, honest ones and others.
+//! Simulated MSMQ senders, well-behaved and flooding.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) struct Sender {
     source: Guid,
     ordinal: u32,
     queue: WideText,
-    /// What its bodies are encrypted with.
+    /// The session key for its bodies.
     key: Option<BodyEncryptionKey>,
 }
 
@@ -55,7 +55,7 @@ impl Sender {
         self.packets_with(count, |_| {})
     }
 
-    /// Who it is.
+    /// Returns the machine's queue manager GUID.
     pub(super) const fn source(&self) -> Guid {
         self.source
     }
@@ -140,8 +140,7 @@ pub(super) async fn connect(address: SocketAddr, window: u16) -> OutgoingSession
     dial(Clock::start(), &[address], Guid::NULL, settings, Duration::from_secs(5)).await.unwrap()
 }
 
-/// Passes on what comes to the address that it gives, as a machine of another address than the honest ones have: the bridge
-/// judges by addresses.
+/// Starts a proxy and returns its address. The bridge limits by source address, so the flooder needs its own.
 pub(super) async fn from_elsewhere(bridge: SocketAddr) -> SocketAddr {
     const ELSEWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2)), 0);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -151,23 +150,23 @@ pub(super) async fn from_elsewhere(bridge: SocketAddr) -> SocketAddr {
             let socket = TcpSocket::new_v4().unwrap();
             socket.bind(ELSEWHERE).unwrap();
             let mut far = socket.connect(bridge).await.unwrap();
-            // Until either side has enough.
+            // Runs until either side closes.
             tokio::spawn(async move { copy_bidirectional(&mut near, &mut far).await });
         }
     });
     address
 }
 
-/// Ways to make the bridge do RSA.
+/// Kinds of floods that force RSA operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flood {
-    /// Encrypted keys that are noise, over one session.
+    /// Random bytes as encrypted keys, over one session.
     Invented,
     /// The same, over a new session for each eight of them.
     InventedOverManySessions,
-    /// Noise and a body that opens, by turns.
+    /// Random keys alternating with valid messages.
     InventedAmongGood,
-    /// A new key with each message, and bodies that open.
+    /// Valid messages, each with a new key.
     Fresh,
 }
 
@@ -184,8 +183,7 @@ impl Flood {
         }
     }
 
-    /// Messages after which the bridge knows what it has to do with: the first ones of an address cost it nothing but their
-    /// RSA operations.
+    /// The number of messages before throttling starts: an address's first RSA operations are not limited.
     pub(super) const fn unhindered(self) -> usize {
         match self {
             Self::Fresh => 64,

@@ -1,4 +1,4 @@
-//! How fast senders get rid of their messages while the broker confirms after 300 ms.
+//! Measures the senders' rate when the broker confirms after 300 ms.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
     queue.purge().await;
 }
 
-/// Until either side hangs up.
+/// Runs until either side closes.
 async fn delay_answers(mut client: TcpStream, mut broker: TcpStream) {
     client.set_nodelay(true).and(broker.set_nodelay(true)).unwrap();
     let ((mut from_client, mut to_client), (mut from_broker, mut to_broker)) = (client.split(), broker.split());

@@ -1,5 +1,4 @@
-//! What it costs that messages are transactional: the same messages beside recoverable ones, and until each sender has the
-//! final acknowledgment of each of its messages.
+//! Compares transactional with recoverable messages, with and without final acknowledgments.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -55,17 +54,17 @@ struct Case {
     transactional_order: bool,
 }
 
-/// What is sent.
+/// The kind of message that is sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Recoverable,
-    /// Transactional, and nobody asks whether it was read.
+    /// Transactional, without final acknowledgments.
     Ordered,
     /// Transactional, with a final acknowledgment for each.
     Final,
 }
 
-/// That of a message which is its transaction.
+/// Returns the header of a single-message transaction.
 fn transaction() -> FieldTable {
     let mut table = FieldTable::default();
     table.insert("index".into(), AMQPValue::LongLongInt(0));
@@ -101,7 +100,7 @@ async fn run(queue: &Queue<'_>, messages: usize, case: Case) -> Figures {
     figures
 }
 
-/// A machine that takes what is sent to it on its own session.
+/// A sender that receives acknowledgments on its own session.
 struct Machine {
     guid: Guid,
     packets: Vec<Bytes>,
@@ -113,7 +112,7 @@ struct Machine {
 struct Inbox(Arc<Finals>);
 
 struct Finals {
-    /// By the numbers of the messages that they are for.
+    /// The numbers of the acknowledged messages.
     came: Vec<AtomicBool>,
     count: AtomicUsize,
 }

@@ -16,9 +16,9 @@ use super::{BODY, SOURCES};
 pub(super) struct Trial {
     pub(super) acknowledge: &'static str,
     pub(super) senders: usize,
-    /// Of each sender.
+    /// The pacing of each sender.
     pub(super) flow: Flow,
-    /// Of all senders together.
+    /// The number of messages of all senders together.
     pub(super) messages: usize,
     pub(super) body: usize,
     pub(super) is_sealed: bool,
@@ -38,7 +38,7 @@ impl Trial {
         }
     }
 
-    /// On a bridge of its own.
+    /// Runs the trial on a new bridge.
     pub(super) async fn run(self, queue: &Queue<'_>) -> Figures {
         self.run_with(&Program::under_test(), queue).await.unwrap()
     }
@@ -51,7 +51,7 @@ impl Trial {
         Some(self.on(&Bridge::start(program, directory.path()), queue).await)
     }
 
-    /// On a bridge that has had no messages yet.
+    /// Runs the trial on a bridge that has received no messages yet.
     pub(super) async fn on(self, bridge: &Bridge, queue: &Queue<'_>) -> Figures {
         bridge.wait_until_forwarding().await;
         let receiver = bridge.public_key();
@@ -75,7 +75,7 @@ impl Trial {
             for share in shares {
                 sending.spawn(send_as(bridge.address, share, self.flow, self.is_recoverable));
             }
-            // Not for the senders: their last acknowledgment waits for a timer of the protocol.
+            // Do not wait for the senders: their last acknowledgment is delayed by a protocol timer.
             queue.wait_for(self.senders + messages).await;
         })
         .await;

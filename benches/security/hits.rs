@@ -1,4 +1,4 @@
-//! A hit among 1,000 machines with 4 keys each, beside two general caches with as many entries.
+//! Measures a key cache hit among 1,000 machines with 4 keys each, compared with two general-purpose caches.
 
 use std::hint::black_box;
 use std::sync::{Arc, Barrier};
@@ -15,7 +15,7 @@ use super::{key, message, policy, sealing_key};
 const MACHINES: u32 = 1000;
 const KEYS_PER_MACHINE: usize = 4;
 const TOTAL: usize = MACHINES as usize * KEYS_PER_MACHINE;
-/// Steps through all of them, each in another order than they came in and than the other.
+/// Strides that visit every key, in orders that differ from the insertion order and from each other.
 const STEPS: [usize; 2] = [1579, 2741];
 
 type Id = (Guid, Provider, Cipher, Bytes);
@@ -25,8 +25,8 @@ struct Caches {
     ours: KeyCache,
     moka: moka::sync::Cache<Id, Arc<UnwrappedKeys>>,
     quick_cache: quick_cache::sync::Cache<Id, Arc<UnwrappedKeys>>,
-    /// For each thread a message under each key. As those that come from the network they share no memory: threads that count
-    /// references to the same bytes wait for each other, whatever the cache does.
+    /// One message for each thread and key. They share no memory, because shared reference counts would cause
+    /// contention that is not the cache's.
     bodies: [Vec<EncryptedBody>; STEPS.len()],
 }
 
@@ -68,7 +68,7 @@ impl Caches {
         caches
     }
 
-    /// Looks all of them up.
+    /// Looks up every key.
     fn all_of_ours(&self, thread: usize) {
         for body in self.in_order(thread) {
             let Lookup::Hit(keys) = self.ours.look_up(body, Moment::ZERO) else { panic!("all are there") };
@@ -84,8 +84,8 @@ impl Caches {
         self.in_order(thread).for_each(|body| drop(black_box(self.quick_cache.get(&id(body)).unwrap())));
     }
 
-    /// Only what any cache has to: the message is read, which is seldom in the processor's own memory here. In a bridge it has
-    /// just been decoded.
+    /// The baseline: only reads the message, which here is seldom in the CPU cache. In a bridge it has just been
+    /// decoded.
     fn none(&self, thread: usize) {
         for body in self.in_order(thread) {
             black_box(body.encryption_key().iter().fold(0, |sum, byte| sum ^ byte));
@@ -120,7 +120,7 @@ pub(super) fn by_two_threads(criterion: &mut Criterion) {
     compare(criterion, "security/hit with two threads", STEPS.len());
 }
 
-/// The time is that of one of the threads on its processor: clocks on the wall would count what else a busy machine does.
+/// Measures the CPU time of one thread, because wall-clock time would include the machine's other work.
 fn compare(criterion: &mut Criterion, title: &str, threads: usize) {
     let caches = Caches::fill();
     let mut group = criterion.benchmark_group(title);
@@ -151,7 +151,7 @@ fn compare(criterion: &mut Criterion, title: &str, threads: usize) {
     assert_eq!(caches.ours.figures().rsa_operations, TOTAL as u64, "one for each key, however often it is looked up");
 }
 
-/// Of this thread.
+/// Returns the CPU time of this thread.
 fn time_on_processor() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.try_into().unwrap())

@@ -1,4 +1,4 @@
-//! What it costs to find a body's key, to open a body, and to verify and make a signature.
+//! Measures key lookup, decryption, and verifying and creating signatures.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a benchmark fails by panicking")]
 #![allow(clippy::cast_precision_loss, reason = "counts of tries are small")]
@@ -96,7 +96,8 @@ fn signatures(criterion: &mut Criterion) {
                 Authenticity::of(black_box(&message), &mut body, &policy).unwrap()
             });
         });
-        // The worst there is: signed well, but something else, so that every reading is tried.
+        // Worst case: the message is changed after signing, so verification tries every signature layout before it
+        // fails.
         let mut altered = message.clone();
         altered.properties.correlation_id = [1; 20];
         group.bench_function(BenchmarkId::new("refuse 1 KiB", bits), |bencher| {

@@ -1,8 +1,8 @@
-//! Whether the refusals of bodies can be told apart by their time.
+//! Measures whether the causes of a decryption failure can be told apart by timing.
 //!
-//! Four kinds of bodies that don't open, by turns in a random order, 20,000 tries each (`MQBRIDGE_BENCH_TRIES`). Of each
-//! kind there are two sets of 32 bodies, made in the same way: what the sets of one kind differ by is what values, their
-//! places in memory and chance do, and only what goes beyond that tells anything of the kinds.
+//! Four kinds of undecryptable bodies are tried in random order, 20,000 times each (`MQBRIDGE_BENCH_TRIES`). Each kind
+//! has two sets of 32 bodies, made in the same way. The difference between those sets is noise; only a larger
+//! difference between kinds leaks information.
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -37,7 +37,7 @@ impl Kind {
         }
     }
 
-    /// What decides for whom Bleichenbacher's question is: whether the RSA block was well formed.
+    /// Whether the RSA block is well formed, which is what Bleichenbacher's attack needs to learn.
     const fn fails_in_rsa(self) -> bool {
         matches!(self, Self::RsaBlock | Self::WrongKey)
     }
@@ -75,7 +75,7 @@ impl Forger {
             blob.extend(self.value(kind).iter().rev());
             *item = SecurityItem::new(Bytes::from(blob));
             let sealed = EncryptedBody::of(&message, &policy()).unwrap();
-            // Noise may be padded well by chance.
+            // Random bytes may have valid padding by chance.
             if sealed.open(&self.keyring.unwrap(&sealed, &mut rand::rng()), &policy()).is_err() {
                 return sealed;
             }
@@ -114,7 +114,7 @@ pub(super) fn compare(_: &mut Criterion) {
         .flatten()
         .map(|kind| Set { kind, bodies: Vec::with_capacity(BODIES), times: Vec::with_capacity(tries) })
         .collect();
-    // By turns, so that no kind has a corner of the memory to itself.
+    // Interleave the kinds, so that memory layout favours none of them.
     for _ in 0..BODIES {
         for set in &mut sets {
             set.bodies.push(forger.body(set.kind));

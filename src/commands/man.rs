@@ -128,8 +128,8 @@ fn files(roff: &mut Roff) {
         ),
         (
             "/run/mqbridge/admin.sock",
-            "The control socket of the running bridge in the packaged configuration. Without the key \
-             admin.socket it is admin.sock in queue_manager.state_dir.",
+            "The control socket of the running bridge in the packaged configuration. If admin.socket is not set, \
+         it is admin.sock in queue_manager.state_dir.",
         ),
     ];
     roff.control("SH", ["FILES"]);

@@ -658,7 +658,7 @@ fn read_reseal(security: &Section<'_>, mode: SecurityMode, surroundings: RouteCo
     Some(Reseal { machine: machine.value, form: form.map_or(ResealForm::Msmq, |form| form.value) })
 }
 
-/// Reads `[on_failure]`. The returned flag is set for `unroutable = "drop"`.
+/// Reads `[on_failure]`. The returned `bool` is true for `unroutable = "drop"`.
 fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (FailureDestination, Unroutable, bool) {
     let refused = section.text("refused");
     let refused = refused.and_then(|text| section.parsed("refused", &text, |text| aside(text, "")));

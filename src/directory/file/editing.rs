@@ -48,7 +48,7 @@ pub struct NewMachine {
     pub name: String,
     /// Network addresses in order of preference.
     pub addresses: Vec<String>,
-    /// Public key files: one for all providers, or one per named provider.
+    /// Public key files: one for all cryptographic providers (`None`), or one for each of them.
     pub key_files: Vec<(Option<Provider>, PathBuf)>,
     /// Paths of the machine's signing certificates.
     pub certificates: Vec<PathBuf>,

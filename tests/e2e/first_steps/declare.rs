@@ -31,7 +31,7 @@ fn with_channel<T>(broker: &PrivateBroker, work: impl AsyncFnOnce(&Channel) -> T
         let connection = Connection::connect(&broker.uri(), ConnectionProperties::default()).await.unwrap();
         let channel = connection.create_channel().await.unwrap();
         let result = work(&channel).await;
-        // lapin reports `Closing` if the broker closes the socket before the reply has been processed.
+        // On a busy machine lapin can report the state `Closing` as the result of this very close.
         if let Err(error) = connection.close(200, "OK".into()).await {
             assert!(matches!(error.kind(), lapin::ErrorKind::InvalidConnectionState(_)), "{error}");
         }
