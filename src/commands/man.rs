@@ -129,7 +129,7 @@ fn files(roff: &mut Roff) {
         (
             "/run/mqbridge/admin.sock",
             "The control socket of the running bridge in the packaged configuration. If admin.socket is not set, \
-         it is admin.sock in queue_manager.state_dir.",
+             it is admin.sock in queue_manager.state_dir.",
         ),
     ];
     roff.control("SH", ["FILES"]);

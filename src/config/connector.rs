@@ -209,7 +209,7 @@ fn read_login(entry: &Section<'_>, secret_line: &mut Option<u32>) -> Option<(Str
     let file = entry.path("password_file", FileUse::Secret).map(|file| PasswordSource::File(file.value));
     match (entry.has("user"), entry.has("password"), entry.has("password_file")) {
         (_, true, true) => {
-            entry.key_error("password_file", "conflicts with password; write only one of them".to_owned())
+            entry.key_error("password_file", "conflicts with password; write only one of them".to_owned());
         }
         (true, false, false) => {
             entry.missing("password_file", "write the file that holds the user's password, or password");

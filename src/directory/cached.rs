@@ -408,7 +408,7 @@ impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
                 return CacheProbe::Flight(flight.clone());
             }
             Some(LookupState::Failed { failures: so_far, .. } | LookupState::Asked { failures: so_far, .. }) => {
-                failures = *so_far
+                failures = *so_far;
             }
             Some(LookupState::Absent { .. }) | None => {}
         }

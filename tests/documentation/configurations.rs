@@ -122,7 +122,7 @@ fn is_read(text: &str) -> Result<(), String> {
     match kind {
         ConfigFileKind::Process => write("mqbridge.toml", &piece_of(PROCESS)),
         ConfigFileKind::Route if block.get("to").is_some_and(|to| to.get("address").is_some()) => {
-            write("routes/it.toml", &block)
+            write("routes/it.toml", &block);
         }
         ConfigFileKind::Route => write("routes/it.toml", &piece_of(ROUTE)),
         ConfigFileKind::ReturnRoute => write("routes/it.toml", &piece_of(RETURN_ROUTE)),

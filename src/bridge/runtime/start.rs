@@ -78,11 +78,8 @@ impl Bridge {
         let (stop, drain) = (&switches.close.1, &switches.drain.1);
 
         let ack_receiver = queues.ack_receiver(&services, &routing);
-        let checker =
-            SecurityChecker::new(directory.clone(), services.cpu_pool.clone(), clock, Arc::clone(&services.counters));
         let (acknowledger, dead_letters) = (queues.acknowledger.clone(), queues.dead_letters);
-        let ingress =
-            Ingress::new(Arc::clone(&services), acknowledger.clone(), Arc::clone(&ack_receiver), dead_letters, checker);
+        let ingress = queues.ingress(&services, &ack_receiver, directory.clone());
         background.spawn(ingress.order_acks.clone().run(services.store.clone(), acknowledger.clone(), drain.clone()));
         let reception: Arc<dyn SessionHandler> = Arc::new(ingress);
         let pool = pool(manager, clock, &reception, &sessions, &switches.hang_up.1, guid);
@@ -143,11 +140,8 @@ impl Bridge {
             config.return_routes.into_iter().map(|route| Arc::new(ReturnEntry::new(route, options, &[])));
         operations.run(ActiveRoutes::new(routes.now(), return_routes.collect(), connectors))?;
         let settings = link_settings(manager, guid);
-        let net = ports.serve(
-            ListenerContext { clock, settings, reception: Arc::clone(&reception), sessions },
-            active_routes,
-            stop,
-        );
+        let listener = ListenerContext { clock, settings, reception: Arc::clone(&reception), sessions };
+        let net = ports.serve(listener, active_routes, stop);
         let (name, shared) = (manager.name.clone(), operations.clone());
         let refit =
             Reloader::new(reload::Inner { name, route_services, locator, operations: shared, routes, admission });
@@ -255,6 +249,23 @@ impl QueueLayer {
             deliveries: self.deliveries.clone(),
             tasks: Mutex::default(),
         })
+    }
+
+    fn ingress(
+        &self,
+        services: &Arc<Services>,
+        ack_receiver: &Arc<AckReceiver>,
+        directory: Option<Arc<dyn Directory>>,
+    ) -> Ingress {
+        let checker =
+            SecurityChecker::new(directory, services.cpu_pool.clone(), services.clock, Arc::clone(&services.counters));
+        Ingress::new(
+            Arc::clone(services),
+            self.acknowledger.clone(),
+            Arc::clone(ack_receiver),
+            self.dead_letters,
+            checker,
+        )
     }
 
     fn sender_context(

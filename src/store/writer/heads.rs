@@ -97,7 +97,7 @@ impl Writer<'_> {
                 let request = match request {
                     Request::Offer(offer) => {
                         next.round.insert(OrderingScope::Queue(offer.message.queue));
-                        self.into_store_request(*offer)
+                        self.prepare_for_disk(*offer)
                     }
                     request => request,
                 };
@@ -114,7 +114,7 @@ impl Writer<'_> {
         }
     }
 
-    fn into_store_request(&self, offer: Offer) -> Request {
+    fn prepare_for_disk(&self, offer: Offer) -> Request {
         let Offer { message, id, may_be_repeated, mut waiter, .. } = offer;
         let done = Box::new(move |outcome| {
             if let Ok(Enqueued::Stored(position)) = outcome {

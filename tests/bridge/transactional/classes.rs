@@ -245,7 +245,7 @@ async fn each_class_is_sent_in_its_scenario() {
             ExpectedAcks::Both | ExpectedAcks::HeldBack => tokio::join!(provoke(row, false), provoke(row, true)).1,
             ExpectedAcks::Plain => provoke(row, false).await,
             ExpectedAcks::TransactionalOnly | ExpectedAcks::Arrival | ExpectedAcks::Order | ExpectedAcks::Report => {
-                provoke(row, true).await
+                provoke(row, true).await;
             }
         }
         if row.told == ExpectedAcks::HeldBack {

@@ -133,7 +133,7 @@ impl Bridge {
             }
             Fault::Restart => process.is_stopping = true,
             Fault::Reload => {
-                process.consumers.iter_mut().for_each(|intake| intake.stop(&mut process.ledger, world.now))
+                process.consumers.iter_mut().for_each(|intake| intake.stop(&mut process.ledger, world.now));
             }
             Fault::BrokerCut => process.consumers.iter_mut().for_each(|intake| intake.cut(world)),
             Fault::SessionCut => process.couriers.iter_mut().for_each(Courier::cut),
@@ -159,7 +159,7 @@ impl Bridge {
         for write in committed.drain(..) {
             match write {
                 Write::Store(submission) => {
-                    consumers[submission.prepared_message.queue.0 as usize].on_committed(submission, io)
+                    consumers[submission.prepared_message.queue.0 as usize].on_committed(submission, io);
                 }
                 Write::Update(update) => io.ledger.on_committed(&update, now),
                 Write::Remove((queue, position), outcome, cause) => {

@@ -122,7 +122,7 @@ impl HeaderListParser {
         match (self.depth, &mut self.item) {
             (0, _) if name != LIST => return Err(HeaderParseError::Root),
             (1, _) if name == ITEM => {
-                self.item = Some(HeaderInfoElement { is_nil: is_nil(element), ..HeaderInfoElement::default() })
+                self.item = Some(HeaderInfoElement { is_nil: is_nil(element), ..HeaderInfoElement::default() });
             }
             (2, Some(item)) if name == KEY || name == VALUE => {
                 self.part = Some(match name {
