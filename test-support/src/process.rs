@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -199,7 +199,7 @@ impl BridgeProcess {
                 return found;
             }
             let left = deadline.saturating_duration_since(Instant::now());
-            assert!(!left.is_zero(), "{} of {count} lines came; the log:\n{}", found.len(), show(&lines));
+            assert!(!left.is_zero(), "{} of {count} lines came", found.len());
             lines = self.log.news.wait_timeout(lines, left.min(Duration::from_millis(200))).unwrap().0;
         }
     }
@@ -284,7 +284,7 @@ impl BridgeProcess {
                 }
                 return status;
             }
-            assert!(Instant::now() < deadline, "the bridge does not end; its log:\n{}", show(&self.log()));
+            assert!(Instant::now() < deadline, "the bridge does not end");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -294,6 +294,11 @@ impl Drop for BridgeProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+        if std::thread::panicking() {
+            // A failed wait for the log has poisoned the lock.
+            let lines = self.log.lines.lock().unwrap_or_else(PoisonError::into_inner);
+            eprintln!("the end of the log of bridge {}:\n{}", self.pid(), show(&lines));
+        }
     }
 }
 
