@@ -1,7 +1,7 @@
 //! Shuts down closed inlets and returns their prefetched messages to the queue.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::Peekable;
@@ -9,7 +9,6 @@ use futures_util::{FutureExt, StreamExt};
 use lapin::Consumer;
 use lapin::options::{BasicCancelOptions, BasicQosOptions};
 use tokio::runtime::Handle;
-use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
@@ -30,9 +29,16 @@ pub(crate) struct ClosingInlets(Mutex<HashMap<String, Vec<ClosingInlet>>>);
 #[derive(Debug)]
 struct ClosingInlet {
     /// Dropped to make the task requeue the prefetched messages without further waiting.
-    wanted: oneshot::Sender<()>,
+    wanted: Option<oneshot::Sender<()>>,
     /// Closed when the messages are back in the queue.
-    returned: oneshot::Receiver<()>,
+    returned: watch::Receiver<()>,
+}
+
+/// The task's side of a [`ClosingInlet`]. The next inlet of the queue waits until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Registration {
+    is_wanted: oneshot::Receiver<()>,
+    returning: watch::Sender<()>,
 }
 
 impl ClosingInlets {
@@ -45,28 +51,41 @@ impl ClosingInlets {
         consumer: Peekable<Consumer>,
         lost: watch::Receiver<Option<String>>,
     ) -> oneshot::Receiver<()> {
-        let queue = deliveries.source.queue.to_string();
-        let (returning, returned) = oneshot::channel();
-        let (wanted, is_wanted) = oneshot::channel();
+        let registration = self.register(deliveries.source.queue.as_str());
         let (tell, told) = oneshot::channel();
-        runtime.spawn(depart(deliveries, consumer, lost, is_wanted, tell, returning));
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        queues.retain(|_, departures| {
-            departures.retain_mut(|departure| departure.returned.try_recv() == Err(TryRecvError::Empty));
-            !departures.is_empty()
-        });
-        queues.entry(queue).or_default().push(ClosingInlet { wanted, returned });
+        runtime.spawn(depart(deliveries, consumer, lost, registration, tell));
         told
     }
 
-    /// Waits until all closed inlets of `queue` have requeued their prefetched messages.
+    /// Records that an inlet of `queue` is shutting down.
+    pub(crate) fn register(&self, queue: &str) -> Registration {
+        let (returning, returned) = watch::channel(());
+        let (wanted, is_wanted) = oneshot::channel();
+        let mut queues = self.queues();
+        queues.retain(|_, inlets| {
+            inlets.retain(|inlet| inlet.returned.has_changed().is_ok());
+            !inlets.is_empty()
+        });
+        queues.entry(queue.to_owned()).or_default().push(ClosingInlet { wanted: Some(wanted), returned });
+        Registration { is_wanted, returning }
+    }
+
+    /// Waits until all closed inlets of `queue` have requeued their prefetched messages. Cancel safe: a later call waits
+    /// for the same inlets.
     pub(crate) async fn finish(&self, queue: &str) {
-        let departures = self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(queue);
-        for ClosingInlet { wanted, returned } in departures.into_iter().flatten() {
-            drop(wanted);
-            // Completion is signaled by dropping the sender.
-            let _ = returned.await;
+        let mut pending = Vec::new();
+        for inlet in self.queues().get_mut(queue).into_iter().flatten() {
+            inlet.wanted = None;
+            pending.push(inlet.returned.clone());
         }
+        for mut returned in pending {
+            // Completion is signaled by dropping the sender.
+            let _ = returned.changed().await;
+        }
+    }
+
+    fn queues(&self) -> MutexGuard<'_, HashMap<String, Vec<ClosingInlet>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -74,9 +93,8 @@ async fn depart(
     deliveries: Arc<ChannelDeliveries>,
     mut consumer: Peekable<Consumer>,
     mut lost: watch::Receiver<Option<String>>,
-    mut is_wanted: oneshot::Receiver<()>,
+    Registration { mut is_wanted, returning }: Registration,
     tell: oneshot::Sender<()>,
-    returning: oneshot::Sender<()>,
 ) {
     let (mut tell, mut returning) = (Some(tell), Some(returning));
     let giving_back = async {
@@ -141,4 +159,23 @@ async fn requeue_individually(deliveries: &ChannelDeliveries, consumer: &mut Pee
     // Settlements have no reply, but a channel handles commands in order: the reply to this one shows that they were
     // processed.
     let _ = channel.basic_qos(1, BasicQosOptions::default()).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cancelled_wait_does_not_let_the_next_inlet_overtake() {
+        let inlets = ClosingInlets::default();
+        let registration = inlets.register("orders");
+        assert_eq!(inlets.finish("other").now_or_never(), Some(()));
+        for _ in 0..2 {
+            assert_eq!(inlets.finish("orders").now_or_never(), None);
+        }
+        drop(registration);
+        assert_eq!(inlets.finish("orders").now_or_never(), Some(()));
+        let _other = inlets.register("other");
+        assert_eq!(inlets.queues().len(), 1, "finished inlets are forgotten");
+    }
 }

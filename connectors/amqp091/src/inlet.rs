@@ -30,7 +30,7 @@ use crate::{CONNECTION_LOST, entity_checks, large_properties};
 const LOSS_LIMIT: Duration = Duration::from_secs(3);
 
 /// Starts consuming. Problems with the queue are reported through the returned inlet; an `Err` means that the caller
-/// should retry.
+/// should retry. Not cancel safe: see [`opening`](crate::opening).
 pub(crate) async fn inlet(
     link: Arc<BrokerConnection>,
     options: InletOptions,

@@ -39,6 +39,7 @@ mod in_flight;
 mod inlet;
 mod large_properties;
 mod login;
+mod opening;
 mod outlet;
 mod pool;
 mod pool_status;
@@ -226,7 +227,8 @@ impl Connector for Amqp091Connector {
             let options = &options;
             let open = |link: Arc<BrokerConnection>, _| async move {
                 self.declarations.declare(&options.route, &link).await?;
-                inlet::inlet(link, options.clone(), Arc::clone(&lane.routes), Arc::clone(&self.departures)).await
+                let inlet = inlet::inlet(link, options.clone(), Arc::clone(&lane.routes), Arc::clone(&self.departures));
+                opening::cancel_safe(inlet.boxed(), &options.address, &self.departures).await
             };
             lane.open(&options.route, open).await
         }

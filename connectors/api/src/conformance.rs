@@ -113,6 +113,7 @@ macro_rules! conformance_tests {
             tells_that_a_queue_is_missing
             fails_when_its_queue_is_deleted
             loses_no_delivery_when_receiving_is_given_up
+            leaves_nothing_behind_when_opening_an_inlet_is_cancelled
             leaves_nothing_behind_when_an_inlet_is_dropped
             opens_inlets_that_do_not_disturb_each_other
             goes_on_receiving_while_sending_is_blocked

@@ -1,10 +1,12 @@
 //! Conformance checks for inlets.
 
 use std::collections::BTreeSet;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -290,6 +292,35 @@ pub async fn loses_no_delivery_when_receiving_is_given_up<R: TestBroker>(rig: &R
     assert_eq!(taken, (0..TOTAL).collect::<Vec<_>>());
 }
 
+/// Checks that cancelling [`Connector::inlet`] at any point leaves no consumer behind, and that the next inlet receives
+/// every message in order.
+pub async fn leaves_nothing_behind_when_opening_an_inlet_is_cancelled<R: TestBroker>(rig: &R) {
+    /// A limit for connectors that wake their task very often.
+    const MAX_POLLS: usize = 32;
+    const PER_ROUND: usize = 4;
+    let (connector, source) = (rig.connector(), rig.source().await);
+    for polls in 1..=MAX_POLLS {
+        let first = polls * PER_ROUND;
+        send_numbered(&*connector, &source, first..first + PER_ROUND).await;
+        // The cancelled call begins while this inlet is still returning its prefetched message.
+        let mut previous = open_inlet(&*connector, &source, 2).await;
+        receive(&mut *previous).await.accept();
+        drop(previous);
+        let opening = cancel_after(polls, connector.inlet(options(&source, 2)));
+        let has_opened = timeout(TIMEOUT, opening).await.expect("opening makes progress").is_some();
+        let mut next = open_inlet(&*connector, &source, 10).await;
+        for expected in first + 1..first + PER_ROUND {
+            let delivery = receive(&mut *next).await;
+            assert_eq!(number(&delivery), expected, "after a call that was cancelled after {polls} polls");
+            delivery.accept();
+        }
+        timeout(TIMEOUT, next.close()).await.expect("the inlet closes in time");
+        if has_opened {
+            break;
+        }
+    }
+}
+
 /// Checks that dropping an inlet requeues its prefetched messages, and that its unsettled deliveries can still be
 /// settled.
 pub async fn leaves_nothing_behind_when_an_inlet_is_dropped<R: TestBroker>(rig: &R) {
@@ -410,6 +441,18 @@ fn source_of(source: &SourceQueue) -> Address {
 
 async fn open_inlet(connector: &dyn Connector, source: &SourceQueue, prefetch: u16) -> Box<dyn Inlet> {
     timeout(TIMEOUT, connector.inlet(options(source, prefetch))).await.expect("an inlet opens")
+}
+
+/// Polls a future at most `polls` times, each time after it was woken. Returns `None` if it was still pending.
+async fn cancel_after<T>(mut polls: usize, mut future: BoxFuture<'_, T>) -> Option<T> {
+    std::future::poll_fn(|context| {
+        polls -= 1;
+        match future.poll_unpin(context) {
+            Poll::Pending if polls == 0 => Poll::Ready(None),
+            poll => poll.map(Some),
+        }
+    })
+    .await
 }
 
 async fn receive(inlet: &mut dyn Inlet) -> Delivery {

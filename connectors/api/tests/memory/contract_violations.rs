@@ -1,5 +1,6 @@
 //! Checks that the conformance tests detect connectors that violate the contract.
 
+use std::mem::ManuallyDrop;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
@@ -56,6 +57,8 @@ enum ContractViolation {
     HidesErrors,
     /// Loses a delivery when `receive` is cancelled.
     IsNotCancelSafe,
+    /// Never returns a prefetched message when `inlet` is cancelled.
+    AbandonsConsumers,
     /// Requeues unsettled deliveries only some time after closing.
     GivesBackLate,
     /// Reports every queue and exchange as existing.
@@ -114,6 +117,7 @@ caught! {
     a_silent_end: HidesErrors by closes_its_inlets;
     a_silent_end_of_a_frozen_system: HidesErrors by closes_its_inlets_when_the_system_is_frozen;
     a_lost_delivery: IsNotCancelSafe by loses_no_delivery_when_receiving_is_given_up;
+    an_abandoned_consumer: AbandonsConsumers by leaves_nothing_behind_when_opening_an_inlet_is_cancelled;
     a_hidden_absence_from_inlets: HidesAbsence by waits_with_inlets_for_a_system_that_is_not_there;
     a_found_absentee: FindsEverything by says_which_places_are_missing;
 }
@@ -146,6 +150,7 @@ async fn a_conforming_connector_passes() {
     conformance::delivers_again_what_was_put_back(&honest()).await;
     conformance::leaves_what_it_had_to_the_next_inlet(&honest()).await;
     conformance::leaves_nothing_behind_when_an_inlet_is_dropped(&honest()).await;
+    conformance::leaves_nothing_behind_when_opening_an_inlet_is_cancelled(&honest()).await;
     conformance::keeps_within_the_prefetch(&honest()).await;
     conformance::tells_that_a_queue_is_missing(&honest()).await;
     conformance::fails_when_its_queue_is_deleted(&honest()).await;
@@ -264,8 +269,16 @@ impl Connector for FaultyConnector {
         if matches!(crime, ContractViolation::IgnoresThePrefetch) {
             options.prefetch = 1000;
         }
-        let honest = self.honest.inlet(options);
-        honest.map(move |honest| Box::new(FaultyInlet { honest, crime }) as Box<dyn Inlet>).boxed()
+        async move {
+            let mut honest = self.honest.inlet(options).await;
+            if matches!(crime, ContractViolation::AbandonsConsumers) {
+                let prefetched = ManuallyDrop::new(honest.receive().now_or_never());
+                tokio::task::yield_now().await;
+                drop(ManuallyDrop::into_inner(prefetched));
+            }
+            Box::new(FaultyInlet { honest, crime }) as Box<dyn Inlet>
+        }
+        .boxed()
     }
 
     fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), String>> {
