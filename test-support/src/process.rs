@@ -256,17 +256,7 @@ impl BridgeProcess {
 
     /// Pauses the process with SIGSTOP, and waits until all of its threads have stopped.
     pub fn freeze(&self) {
-        self.signal("STOP");
-        until("it stands still", || self.stands_still());
-    }
-
-    fn stands_still(&self) -> bool {
-        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).unwrap();
-        // The state follows the thread's name, which is in parentheses.
-        let is_stopped = |stat: &str| stat.rsplit_once(')').is_some_and(|(_, rest)| rest.starts_with(" T"));
-        // A thread that has exited counts as stopped.
-        let mut stats = threads.map(|thread| std::fs::read_to_string(thread.unwrap().path().join("stat")));
-        stats.all(|stat| stat.is_err() || stat.is_ok_and(|stat| is_stopped(&stat)))
+        testkit::freeze(self.pid()).unwrap();
     }
 
     pub fn signal(&self, name: &str) {

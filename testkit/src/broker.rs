@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::cluster::{Peers, name};
-use crate::process::{Watchdog, run, signal};
+use crate::process::{Watchdog, freeze, run, signal};
 use crate::scratch::private_dir;
 use crate::{Certificates, PortBlock, Release, ScratchDir, TestkitError};
 
@@ -176,7 +176,7 @@ impl PrivateBroker {
 
     /// Freezes the node (SIGSTOP): the kernel still accepts its connections, but nothing answers.
     pub fn pause(&self) -> Result<(), TestkitError> {
-        signal("STOP", self.pid()?)
+        freeze(self.pid()?)
     }
 
     /// Resumes a paused node (SIGCONT).

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::install::{Programs, is_root};
-use crate::process::{Watchdog, run, signal};
+use crate::process::{Watchdog, freeze, run, signal};
 use crate::scratch::{private_dir, random, user_root};
 use crate::{Certificates, ScratchDir, TestkitError};
 
@@ -127,7 +127,7 @@ impl PrivateDomain {
 
     /// Freezes the controller (SIGSTOP): the kernel still accepts its connections, but nothing answers.
     pub fn pause(&self) -> Result<(), TestkitError> {
-        signal("STOP", self.pid()?)
+        freeze(self.pid()?)
     }
 
     /// Resumes a paused controller (SIGCONT).

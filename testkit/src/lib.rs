@@ -39,6 +39,7 @@ pub use mono::Mono;
 pub use node::node_with_amqplib;
 pub use packaging::PackagingTools;
 pub use ports::PortBlock;
+pub use process::freeze;
 pub use prometheus::PrivatePrometheus;
 pub use proton::ProtonBroker;
 pub use proxy::Proxy;

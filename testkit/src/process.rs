@@ -1,9 +1,14 @@
-use std::io::Write;
+use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Output, Stdio};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use crate::TestkitError;
+
+/// Generous, because a thread that waits for the disk stops only afterwards.
+const FREEZE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Kills the registered processes and removes a directory when this process ends for any reason. It is a shell that
 /// waits on a pipe, which the kernel closes when this process exits.
@@ -69,6 +74,33 @@ impl Drop for Watchdog {
 /// Sends a signal by name, such as `STOP`. Uses the shell's `kill`, which exists on every system.
 pub(crate) fn signal(name: &str, pid: u32) -> Result<(), TestkitError> {
     run(Command::new("sh").args(["-c", "kill -$0 $1", name, &pid.to_string()])).map(drop)
+}
+
+/// Pauses a process with SIGSTOP, and waits until all of its threads have stopped. On a busy machine they can still answer
+/// requests after the signal was sent.
+pub fn freeze(pid: u32) -> Result<(), TestkitError> {
+    signal("STOP", pid)?;
+    let (threads, deadline) = (PathBuf::from(format!("/proc/{pid}/task")), Instant::now() + FREEZE_TIMEOUT);
+    while !are_stopped(&threads).map_err(TestkitError::file("reading", &threads))? {
+        if Instant::now() >= deadline {
+            let source = io::ErrorKind::TimedOut.into();
+            return Err(TestkitError::Io { what: format!("stopping process {pid}"), source });
+        }
+        thread::sleep(Duration::from_millis(5));
+    }
+    Ok(())
+}
+
+fn are_stopped(threads: &Path) -> io::Result<bool> {
+    for thread in fs::read_dir(threads)? {
+        // The thread has exited since the directory was read.
+        let Ok(stat) = fs::read_to_string(thread?.path().join("stat")) else { continue };
+        // The state follows the thread's name, which is in parentheses.
+        if !stat.rsplit_once(')').is_some_and(|(_, rest)| rest.starts_with(" T")) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Runs a command and returns its standard output. If it fails, the error contains all of its output.
