@@ -66,6 +66,7 @@ impl FakeQueueManager {
             task.abort();
             let _ = task.await;
             drop(switch);
+            testkit::wait_until_closed(self.address).unwrap();
         }
     }
 

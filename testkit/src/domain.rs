@@ -1,6 +1,6 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::install::{Programs, is_root};
+use crate::ports::is_free;
 use crate::process::{Watchdog, freeze, run, signal};
 use crate::scratch::{private_dir, random, user_root};
 use crate::{Certificates, ScratchDir, TestkitError};
@@ -373,8 +374,7 @@ fn claim_address() -> Result<(Ipv4Addr, Claim), TestkitError> {
         let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 0, 53, 0)) + last);
         let path = locks.join(address.to_string());
         let claim = File::create(&path).map_err(TestkitError::file("creating", &path))?;
-        let is_free = |port: &u16| TcpListener::bind((address, *port)).is_ok();
-        if claim.try_lock().is_ok() && PORTS.iter().all(is_free) {
+        if claim.try_lock().is_ok() && PORTS.iter().all(|port| is_free((address, *port).into())) {
             return Ok((address, Claim(claim)));
         }
     }

@@ -38,7 +38,7 @@ pub use install::{install_journald_if_missing, install_jq_if_missing, install_ma
 pub use mono::Mono;
 pub use node::node_with_amqplib;
 pub use packaging::PackagingTools;
-pub use ports::PortBlock;
+pub use ports::{PortBlock, wait_until_closed};
 pub use process::freeze;
 pub use prometheus::PrivatePrometheus;
 pub use proton::ProtonBroker;

@@ -1,5 +1,8 @@
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpListener};
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use crate::TestkitError;
 use crate::scratch::{random, user_root};
@@ -8,6 +11,7 @@ use crate::scratch::{random, user_root};
 /// between its allocation and its use.
 const FIRST: u16 = 20_000;
 const LAST: u16 = 31_999;
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A block of consecutive free loopback ports. A lock file reserves it until it is dropped, so that concurrent test
 /// runs use different ports.
@@ -46,8 +50,44 @@ impl PortBlock {
 }
 
 fn all_free(base: u16) -> bool {
-    // Keep all listeners open, to check that the whole block is free at the same time.
-    let held: Vec<_> =
-        (base..base + PortBlock::SIZE).map_while(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()).collect();
-    held.len() == usize::from(PortBlock::SIZE)
+    (base..base + PortBlock::SIZE).all(|port| is_free((Ipv4Addr::LOCALHOST, port).into()))
+}
+
+/// Returns whether a listener can be bound to the address.
+pub(crate) fn is_free(address: SocketAddr) -> bool {
+    TcpListener::bind(address).map(drop).is_ok() && wait_until_closed(address).is_ok()
+}
+
+/// Waits until a port whose listener was dropped refuses connections, and so can be bound again. A child process that
+/// another thread is spawning holds a copy of every socket until its `exec`.
+pub fn wait_until_closed(address: SocketAddr) -> Result<(), TestkitError> {
+    let deadline = Instant::now() + CLOSE_TIMEOUT;
+    while !TcpStream::connect_timeout(&address, CLOSE_TIMEOUT)
+        .is_err_and(|it| it.kind() == ErrorKind::ConnectionRefused)
+    {
+        if Instant::now() >= deadline {
+            return Err(TestkitError::Io { what: format!("closing {address}"), source: ErrorKind::TimedOut.into() });
+        }
+        thread::sleep(Duration::from_millis(10));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_closed_only_once_every_copy_of_its_listener_is() {
+        let ports = PortBlock::claim().unwrap();
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, ports.port(0)));
+        let copy = TcpListener::bind(address).unwrap().try_clone().unwrap();
+        let child = thread::spawn(move || {
+            thread::sleep(Duration::from_millis(200));
+            drop(copy);
+        });
+        wait_until_closed(address).unwrap();
+        TcpListener::bind(address).unwrap();
+        child.join().unwrap();
+    }
 }

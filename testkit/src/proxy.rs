@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use crate::{PortBlock, TestkitError};
+use crate::{PortBlock, TestkitError, wait_until_closed};
 
 /// The longest time until a forwarding thread notices a stall or a close.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -103,6 +103,7 @@ impl Proxy {
         self.shared.stalled.store(false, Ordering::SeqCst);
         let mut accepting = lock(&self.shared.accepting);
         if accepting.is_none() {
+            wait_until_closed((Ipv4Addr::LOCALHOST, self.port()).into())?;
             let listener =
                 TcpListener::bind((Ipv4Addr::LOCALHOST, self.port())).map_err(TestkitError::running("a proxy"))?;
             let flag = Arc::new(AtomicBool::new(true));

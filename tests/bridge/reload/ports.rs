@@ -1,6 +1,6 @@
 //! The listening ports close while no route can acknowledge messages, so that senders fail over to another bridge.
 
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 use mqbridge::mqqb::session::SendToken;
@@ -49,7 +49,7 @@ async fn the_ports_close_during_a_broker_outage_and_reopen_once_they_are_free() 
     dialed.send(SendToken(0), sender::encoded(&sender::message("orders", 2)), true).unwrap();
     assert!(timeout(TIMEOUT, dialed.acknowledged()).await.unwrap().is_err(), "closed, and nothing acknowledged");
     closed_because(&running, CUT_OFF).await;
-    assert!(TcpStream::connect(running.address).is_err());
+    testkit::wait_until_closed(running.address).unwrap();
     assert!(!answers_ping(ping, Duration::from_millis(200)).await);
 
     let other_program = TcpListener::bind(running.address).unwrap();

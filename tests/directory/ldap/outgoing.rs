@@ -71,6 +71,7 @@ async fn outgoing_messages_use_the_address_and_key_from_the_domain() {
         assert_eq!(why.kind(), ErrorKind::AddrInUse, "{why}");
         return skip("port-1801", &format!("{}: {why}", machine.address));
     }
+    testkit::wait_until_closed(machine.address).unwrap();
     machine.switch_on().await;
     let server = FakeServer::new(but(win02(machine.guid)));
     let names = [format!("PUBLIC={}", replies()), format!("PRIVATE={}\\0000000a", machine.guid)];
