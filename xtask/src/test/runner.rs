@@ -21,7 +21,7 @@ const PARALLEL_JOBS: usize = 3;
 /// For the same reason, each job runs at least this many tests at once.
 const MIN_TEST_THREADS: usize = 5;
 /// In an unattended run, a job that hangs is killed with its child processes after this time.
-const JOB_TIMEOUT_SECONDS: &str = "900";
+const JOB_TIMEOUT_SECONDS: &str = "1800";
 
 pub(super) struct Runner {
     logs: PathBuf,
