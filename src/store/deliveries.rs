@@ -3,12 +3,11 @@
 //! A record is committed together with its message and outlives it, so that a redelivery is recognized after a crash.
 
 use std::ops::Bound;
-use std::sync::PoisonError;
 
 use bytes::{Buf, BufMut};
-use redb::{ReadableDatabase, ReadableTable, Table};
+use redb::{ReadableTable, Table};
 
-use super::engine_errors::{DatabaseFailure, catch_engine_panic};
+use super::engine_errors::DatabaseFailure;
 use super::request_queue::Request;
 use super::{Enqueued, NewMessage, Position, QueueId, Store, StoreError, answer, schema};
 use crate::mqqb::wire::{Guid, MessageId};
@@ -128,11 +127,7 @@ impl Store {
 
     /// Reads all records in order, each with its row if the message is still there.
     pub(crate) fn deliveries(&self) -> Result<Vec<(DeliveryRecord, Option<RowKey>)>, StoreError> {
-        let shared = &self.writer.shared;
-        let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-        let records = catch_engine_panic(|| {
-            let transaction = engine.get()?.begin_read()?;
+        self.writer.shared.read(|transaction| {
             let messages = transaction.open_table(schema::MESSAGES)?;
             let (mut records, mut damaged) = (Vec::new(), 0_u64);
             for entry in transaction.open_table(schema::NOTES)?.range::<&[u8]>(&key(0)[..]..=&key(u64::MAX)[..])? {
@@ -152,10 +147,6 @@ impl Store {
                 );
             }
             Ok(records)
-        });
-        records.map_err(|fault| {
-            shared.suspect();
-            shared.failed(&fault)
         })
     }
 }

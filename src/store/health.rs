@@ -116,6 +116,7 @@ mod tests {
     use std::{fs, thread};
 
     use super::super::StoreOptions;
+    use super::super::engine_errors::DatabaseFailure;
     use super::*;
 
     fn eventually(what: &str, is_so: impl Fn() -> bool) {
@@ -137,7 +138,7 @@ mod tests {
         let before = store.condition();
         assert!(before.is_writable && before.failures == 0, "{before:?}");
         fs::rename(&file, &elsewhere).unwrap();
-        store.writer.shared.suspect();
+        store.writer.shared.request_reopening(&DatabaseFailure::new("a read error"));
         eventually("it has failed", || store.condition().failures > 0);
         assert!(!store.condition().is_writable);
         fs::rename(&elsewhere, &file).unwrap();

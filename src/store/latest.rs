@@ -1,10 +1,5 @@
 //! Reads the most recently enqueued messages of a queue.
 
-use std::sync::PoisonError;
-
-use redb::ReadableDatabase;
-
-use super::engine_errors::catch_engine_panic;
 use super::reader::{ReadFailure, read_message};
 use super::schema::{self, MessageKey};
 use super::{Position, QueueId, Shared, StoreError, StoredMessage};
@@ -20,10 +15,7 @@ pub struct LatestMessages {
 
 /// See [`super::Store::latest`].
 pub(super) fn read(shared: &Shared, queue: QueueId, limit: usize, bytes: usize) -> Result<LatestMessages, StoreError> {
-    let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
-    let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-    let read = catch_engine_panic(|| {
-        let transaction = engine.get()?.begin_read()?;
+    shared.read(|transaction| {
         let table = transaction.open_table(schema::MESSAGES)?;
         let mut positions: Vec<Position> = Vec::new();
         for inverse_priority in 0..=schema::LOWEST {
@@ -41,7 +33,7 @@ pub(super) fn read(shared: &Shared, queue: QueueId, limit: usize, bytes: usize) 
             }
             let key = schema::message_key(queue, position);
             let Some(value) = table.get(&key)? else { continue };
-            match read_message(&transaction, shared.repeated_below, &key, value.value()) {
+            match read_message(transaction, shared.repeated_below, &key, value.value()) {
                 Ok(message) => {
                     left = left.saturating_sub(message.frame.len());
                     latest.messages.push(message);
@@ -51,9 +43,5 @@ pub(super) fn read(shared: &Shared, queue: QueueId, limit: usize, bytes: usize) 
             }
         }
         Ok(latest)
-    });
-    read.map_err(|fault| {
-        shared.suspect();
-        shared.failed(&fault)
     })
 }

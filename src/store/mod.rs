@@ -54,6 +54,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
+use redb::{ReadTransaction, ReadableDatabase};
 use tokio::sync::oneshot;
 
 use self::batch::WriterState;
@@ -630,7 +631,20 @@ impl Shared {
         }
     }
 
-    fn suspect(&self) {
+    /// Runs `read` in a read transaction.
+    fn read<T>(&self, read: impl FnOnce(&ReadTransaction) -> Result<T, DatabaseFailure>) -> Result<T, StoreError> {
+        let engine = self.engine.read().unwrap_or_else(PoisonError::into_inner);
+        let Some(engine) = engine.as_ref() else { return Err(self.not_open()) };
+        catch_engine_panic(|| read(&engine.get()?.begin_read()?)).map_err(|fault| {
+            self.request_reopening(&fault);
+            self.failed(&fault)
+        })
+    }
+
+    /// Makes the writer reopen the database after a failed read.
+    fn request_reopening(&self, cause: &DatabaseFailure) {
+        // Record damage first, so that reads during the reopening report it.
+        self.note_damage(cause);
         self.suspect.store(true, Ordering::Release);
         self.line.nudge();
     }

@@ -3,7 +3,6 @@
 
 use std::future::Future;
 use std::path::Path;
-use std::sync::PoisonError;
 
 use redb::ReadableDatabase;
 
@@ -56,14 +55,7 @@ impl Store {
 
     /// Returns all committed notes of a category.
     pub fn notes(&self, subject: NoteCategory) -> Result<Vec<NoteEntry>, StoreError> {
-        let shared = &self.writer.shared;
-        let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-        let rows = catch_engine_panic(|| read(&engine.get()?.begin_read()?, subject));
-        rows.map_err(|fault| {
-            shared.suspect();
-            shared.failed(&fault)
-        })
+        self.writer.shared.read(|transaction| read(transaction, subject))
     }
 }
 

@@ -117,8 +117,8 @@ impl Reader {
             Ok(ReadEnd::Queue) => self.drained = true,
             Ok(ReadEnd::Limit) => {}
             Ok(ReadEnd::Damaged(position, damage)) => {
-                if let ReadFailure::Engine(_) = damage {
-                    self.shared.suspect();
+                if let ReadFailure::Engine(fault) = &damage {
+                    self.shared.request_reopening(fault);
                 }
                 // Return the preceding messages first; the next read reports the damaged one.
                 if messages.is_empty() {
@@ -126,7 +126,7 @@ impl Reader {
                 }
             }
             Err(fault) => {
-                self.shared.suspect();
+                self.shared.request_reopening(&fault);
                 if messages.is_empty() {
                     return Err(self.shared.failed(&fault));
                 }
@@ -305,10 +305,8 @@ impl ReadState {
 /// Returns the highest arrival number in a queue, or 0 if it is empty.
 fn newest(shared: &Shared, queue: QueueId) -> Result<u64, StoreError> {
     let in_head = shared.queues.by_id_or_empty(queue).head().span().map_or(0, |(_, newest)| newest);
-    let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
-    let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-    let newest = catch_engine_panic(|| {
-        let table = engine.get()?.begin_read()?.open_table(schema::MESSAGES)?;
+    shared.read(|transaction| {
+        let table = transaction.open_table(schema::MESSAGES)?;
         let mut newest = in_head;
         for inverse_priority in 0..=schema::LOWEST {
             let end = |arrival| schema::message_key(queue, Position { inverse_priority, arrival });
@@ -317,10 +315,6 @@ fn newest(shared: &Shared, queue: QueueId) -> Result<u64, StoreError> {
             }
         }
         Ok(newest)
-    });
-    newest.map_err(|fault| {
-        shared.suspect();
-        shared.failed(&fault)
     })
 }
 
@@ -371,71 +365,53 @@ pub(super) fn message(
     if let Some(offer) = shared.queues.by_id_or_empty(queue).head().get(position) {
         return Ok(Some(offer.read(position)));
     }
-    let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
-    let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
     let key = schema::message_key(queue, position);
-    let read = catch_engine_panic(|| {
-        let transaction = engine.get()?.begin_read()?;
+    let read = shared.read(|transaction| {
         let table = transaction.open_table(schema::MESSAGES)?;
         let Some(value) = table.get(&key)? else { return Ok(None) };
-        Ok(Some(read_message(&transaction, shared.repeated_below, &key, value.value())))
-    });
-    match read {
-        Ok(None) => Ok(None),
-        Ok(Some(Ok(message))) => Ok(Some(message)),
-        Ok(Some(Err(damage))) => Err(shared.unreadable(position, damage)),
-        Err(fault) => {
-            shared.suspect();
-            Err(shared.failed(&fault))
+        Ok(Some(read_message(transaction, shared.repeated_below, &key, value.value())))
+    })?;
+    read.transpose().map_err(|damage| {
+        if let ReadFailure::Engine(fault) = &damage {
+            shared.request_reopening(fault);
         }
-    }
+        shared.unreadable(position, damage)
+    })
 }
 
 /// Returns when the first message in the queue was received.
 pub(super) fn oldest(shared: &Shared, queue: QueueId) -> Result<Option<u64>, StoreError> {
     let without_row =
         shared.queues.by_id_or_empty(queue).head().iter().next().map(|(at, offer)| (at, offer.message.received_at));
-    let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
-    let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
     let end = |inverse_priority, arrival| schema::message_key(queue, Position { inverse_priority, arrival });
-    let head = catch_engine_panic(|| {
-        let table = engine.get()?.begin_read()?.open_table(schema::MESSAGES)?;
+    let head = shared.read(|transaction| {
+        let table = transaction.open_table(schema::MESSAGES)?;
         let Some(entry) = table.range::<&MessageKey>(&end(0, 0)..=&end(u8::MAX, u64::MAX))?.next() else {
             return Ok(None);
         };
         let (key, value) = entry?;
         let received_at = Row::decode(key.value(), value.value()).map(|row| row.head.received_at);
         Ok(Some((schema::position_of(key.value()), received_at)))
-    });
+    })?;
     match head {
-        Ok(None) => Ok(without_row.map(|(_, received_at)| received_at)),
-        Ok(Some((row, Ok(received_at)))) => {
+        None => Ok(without_row.map(|(_, received_at)| received_at)),
+        Some((row, Ok(received_at))) => {
             Ok(Some(without_row.filter(|(at, _)| *at < row).map_or(received_at, |(_, first)| first)))
         }
-        Ok(Some((position, Err(why)))) => Err(shared.unreadable(position, ReadFailure::Row(why))),
-        Err(fault) => {
-            shared.suspect();
-            Err(shared.failed(&fault))
-        }
+        Some((position, Err(why))) => Err(shared.unreadable(position, ReadFailure::Row(why))),
     }
 }
 
 /// Returns the committed state of every incoming transactional sequence.
 pub(super) fn sequences(shared: &Shared) -> Result<Vec<(SequenceKey, SequenceState)>, StoreError> {
-    let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
-    let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-    let rows = catch_engine_panic(|| {
-        let table = engine.get()?.begin_read()?.open_table(schema::SEQUENCES)?;
+    shared.read(|transaction| {
+        let table = transaction.open_table(schema::SEQUENCES)?;
         let mut rows = Vec::new();
         for entry in table.iter()? {
             let (key, row) = entry?;
             rows.push(sequences::decode(key.value(), row.value()));
         }
         Ok(rows)
-    });
-    rows.map_err(|fault| {
-        shared.suspect();
-        shared.failed(&fault)
     })
 }
 

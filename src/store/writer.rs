@@ -424,7 +424,8 @@ impl Writer<'_> {
         self.shared.look_for_file()?;
         self.writer_state.is_stale = true;
         drop(self.shared.engine.write().unwrap_or_else(PoisonError::into_inner).take());
-        let engine = self.shared.place.reopen()?;
+        let engine =
+            shared.place.reopen().inspect_err(|error| shared.note_damage(&DatabaseFailure::new(error.to_string())))?;
         let writer_state = &mut self.writer_state;
         let result = catch_engine_panic(|| {
             let transaction = engine.get()?.begin_read()?;

@@ -17,6 +17,8 @@ pub use crate::wait::TIMEOUT;
 
 /// The unit in which a write is torn.
 const SECTOR: usize = 512;
+/// The size of a database page.
+const PAGE: usize = 4096;
 
 /// An in-memory disk with fault injection.
 #[derive(Debug, Default)]
@@ -145,6 +147,12 @@ impl MemoryDisk {
             change(&mut state.live[at..at + old.len()]);
         }
         found.is_some()
+    }
+
+    /// Zeroes the first page that contains `bytes`. Returns whether there is one.
+    pub fn zero_page_of(&self, bytes: &[u8]) -> bool {
+        let contains_them = |page: &&mut [u8]| page.windows(bytes.len()).any(|window| window == bytes);
+        self.state().live.chunks_mut(PAGE).find(contains_them).map(|page| page.fill(0)).is_some()
     }
 
     pub fn flip(&self, bit: usize) {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use mqbridge::store::{Depth, Position, Store, StoreError};
 use test_support::memory_store::{
     SeededRng, TIMEOUT, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
+    submit_together, wait_until,
 };
 
 /// Retries `attempt` until it succeeds.
@@ -269,4 +270,39 @@ fn a_damaged_row_header_is_detected_and_the_counts_recover_when_the_queue_is_emp
     assert_eq!(store.depth(queue).messages, 1);
     block_on(store.remove(queue, vec![good])).unwrap();
     assert_eq!(store.total_depth(), Depth::default());
+}
+
+/// The read that finds the damage succeeds with the messages before it, so only later errors can report the damage.
+#[test]
+fn errors_name_the_remedy_after_a_read_stopped_at_a_damaged_page() {
+    let (disk, store, queue) = memory();
+    let sent: Vec<_> = (0..60).map(|seed| SeededRng(seed).bytes(900)).collect();
+    // A single commit leaves no old copies of the pages.
+    for outcome in submit_together(&store, sent.iter().map(|frame| message(queue, 3, frame.clone())).collect()) {
+        stored(&outcome);
+    }
+    drop(store);
+    assert!(disk.zero_page_of(&sent[30]));
+    let store = Store::open_on(disk.clone(), options()).unwrap();
+    // The reopening that the reader requests fails, so the database stays closed.
+    disk.die_in(0);
+    let mut reader = store.reader(queue);
+    let before = reader.next(60, usize::MAX).unwrap();
+    assert!((1..=30).contains(&before.len()), "{}", before.len());
+    wait_until("the reopening fails", || store.condition().failures > 0);
+    let error = reader.next(60, usize::MAX).unwrap_err().to_string();
+    assert!(error.contains("mqbridge store salvage"), "{error}");
+}
+
+#[test]
+fn errors_name_the_remedy_after_the_reopening_found_damage() {
+    let (disk, store, queue) = memory();
+    put(&store, message(queue, 3, "a"));
+    disk.die_in(0);
+    submit(&store, message(queue, 3, "b")).unwrap_err();
+    // The file begins with redb's magic number.
+    disk.flip(0);
+    wait_until("readers report the damage", || {
+        store.oldest(queue).is_err_and(|error| error.to_string().contains("mqbridge store salvage"))
+    });
 }

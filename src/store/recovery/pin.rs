@@ -34,7 +34,7 @@ impl Pins {
 }
 
 impl Store {
-    /// Pins the current commit so that another process can read it. Blocks while the store is being reopened.
+    /// Pins the current commit so that another process can read it. Fails while the store is being reopened.
     pub(crate) fn pin(&self) -> Result<Pin, StoreError> {
         let shared = &self.writer.shared;
         shared.look_for_file()?;
