@@ -1,4 +1,4 @@
-//! Waits until a channel can be closed without losing settlements.
+//! Waits until a queue has applied a channel's settlements, before the channel is closed or its consumer cancelled.
 //!
 //! A RabbitMQ channel with more than 32 commands pending at a quorum queue keeps further settlements in its own memory
 //! (`rabbit_fifo_client`, `unsent_commands`), and `channel.close` discards them. `basic.cancel` would wait for the queue, but it
@@ -33,16 +33,31 @@ pub(crate) async fn wait(deliveries: &ChannelDeliveries) -> Option<Consumer> {
     probe
 }
 
+/// Waits until the queue has sent the replacement for each settled delivery, or has none to send. RabbitMQ requeues a
+/// delivery that arrives after `basic.cancel` at once, ahead of the prefetched ones.
+pub(crate) async fn wait_for_replacements(deliveries: &ChannelDeliveries) {
+    let replaced = async {
+        while deliveries.source.may_inspect && !deliveries.is_refilled() && is_empty(deliveries).await == Ok(false) {
+            sleep(POLL).await;
+        }
+    };
+    deliveries.flush();
+    // A consumer that the broker has cancelled or deactivated gets no replacements.
+    let _ = timeout(TIMEOUT, replaced).await;
+}
+
+async fn is_empty(deliveries: &ChannelDeliveries) -> lapin::Result<bool> {
+    let queue = entity_checks::inspect(&deliveries.channel, &deliveries.source.queue).await?;
+    // A quorum queue that is too busy to answer reports no messages and no consumers.
+    Ok(queue.message_count() == 0 && queue.consumer_count() > 0)
+}
+
 async fn observe(deliveries: &ChannelDeliveries, probe: &mut Option<Consumer>) -> lapin::Result<()> {
     let ChannelDeliveries { channel, source, .. } = deliveries;
     let mut was_empty = false;
     // While the queue has messages, it sends one for each settlement that it has applied.
     while channel.status().connected() && !deliveries.is_refilled() {
-        let is_empty = source.may_inspect && {
-            let queue = entity_checks::inspect(channel, &source.queue).await?;
-            // A quorum queue that is too busy to answer reports no messages and no consumers.
-            queue.message_count() == 0 && queue.consumer_count() > 0
-        };
+        let is_empty = source.may_inspect && is_empty(deliveries).await?;
         if is_empty && was_empty {
             // Adding a consumer goes through the queue's log, behind the pending commands. Its priority leaves new messages
             // to the inlet's consumer.

@@ -12,10 +12,11 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
+use crate::barrier;
 use crate::connection::loss;
 use crate::deliveries::ChannelDeliveries;
 
-/// How long to wait for the replacement that the broker sends for each settled delivery.
+/// How long to wait for a delivery that has left the queue but has not arrived yet.
 const IN_TRANSIT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Inlets that are shutting down, by queue name.
@@ -146,6 +147,7 @@ async fn discarding<T>(
 async fn requeue_individually(deliveries: &ChannelDeliveries, consumer: &mut Peekable<Consumer>) {
     let channel = &deliveries.channel;
     let _request = deliveries.account.backlog.request();
+    discarding(deliveries, consumer, barrier::wait_for_replacements(deliveries)).await;
     while let Ok(Some(Ok(delivery))) = timeout(IN_TRANSIT_TIMEOUT, consumer.next()).await {
         deliveries.put_back(delivery.delivery_tag);
     }

@@ -195,7 +195,7 @@ impl ChannelDeliveries {
     }
 
     /// Sends one acknowledgment for the accepted tags before the first held one, and one each for the rest.
-    fn flush(&self) {
+    pub(crate) fn flush(&self) {
         let mut state = self.state();
         let mut tags = std::mem::take(&mut state.accepted);
         tags.sort_unstable();

@@ -240,7 +240,8 @@ pub trait Inlet: Send {
     /// receipts after the last `receive` and before awaiting this.
     ///
     /// If no receipt is open, all earlier accepts and refusals have taken effect when it resolves, and the other
-    /// messages are back in their original order, also for another consumer.
+    /// messages are back in their original order, also for another consumer. A queue that stalls for seconds may lose the
+    /// last settlements and deliver those messages again.
     fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
 }
 

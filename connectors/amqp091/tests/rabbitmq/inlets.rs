@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::conformance::{numbered, numbers};
+use connector_api::conformance::{ArrivedMessage, numbered, numbers};
 use connector_api::{
     BrokerEntity, Connector, Delivery, Headers, Inlet, InletError, InletOptions, MAX_DEPTH, MAX_VALUES, Value,
 };
 use lapin::options::{QueueBindOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
-use testkit::Release;
+use testkit::{Proxy, Release};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::peer::{BrokerClient, ExclusiveBroker, TIMEOUT, config, connector, deliver, fresh_name, make, open};
@@ -222,8 +222,7 @@ async fn an_inlet_that_ends_leaves_a_quorum_queue_in_order() {
     let connector = connector(&[peer.uri()]);
     let burst = (0..TOTAL).map(|number| numbered(&address, number)).collect();
     assert!(deliver(&mut *open(&connector, "outward").await, burst).await.iter().all(Result::is_ok));
-    let number =
-        |delivery: &Delivery| numbers(&[connector_api::conformance::ArrivedMessage::from(&delivery.message)])[0];
+    let number = |delivery: &Delivery| numbers(&[ArrivedMessage::from(&delivery.message)])[0];
 
     // Vary whether deliveries are dropped before or after closing, and whether the close is awaited.
     for round in 0..12 {
@@ -367,7 +366,7 @@ async fn a_second_connection_is_made_only_for_inlets_and_shows_what_it_is_for() 
     let mut inlet = open_inlet(&connector, &address.routing_key).await;
     for number in 0..3 {
         let delivery = receive(&mut *inlet).await;
-        let arrived = connector_api::conformance::ArrivedMessage::from(&delivery.message);
+        let arrived = ArrivedMessage::from(&delivery.message);
         assert_eq!(numbers(&[arrived]), [number]);
         delivery.accept();
     }
@@ -392,4 +391,41 @@ async fn await_names(fragile: &ExclusiveBroker, count: usize) -> Vec<String> {
         assert!(Instant::now() < deadline, "{list}");
         sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// The broker replaces each acknowledged delivery. It would requeue a replacement that follows the consumer's
+/// cancellation ahead of the prefetched messages.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_delayed_acknowledgment_does_not_reorder_messages_for_the_next_inlet() {
+    let peer = BrokerClient::shared().await;
+    let (address, proxy) = (peer.queue(&[]).await, Proxy::to(peer.port()).unwrap());
+    let connector = connector(&[&proxy.uri()]);
+    let messages = (0..15).map(|number| numbered(&address, number)).collect();
+    assert!(deliver(&mut *open(&connector, "outward").await, messages).await.iter().all(Result::is_ok));
+    let mut inlet = open_inlet(&connector, &address.routing_key).await;
+    let (first, unsettled) = (receive(&mut *inlet).await, receive(&mut *inlet).await);
+    // Prefetched deliveries that are still on their way would be delayed too.
+    let mut prefetched = Vec::new();
+    for _ in 2..10 {
+        prefetched.push(receive(&mut *inlet).await);
+    }
+    drop(prefetched);
+
+    proxy.stall();
+    first.accept();
+    timeout(TIMEOUT, inlet.close()).await.unwrap();
+    let heal = async {
+        sleep(Duration::from_millis(300)).await;
+        proxy.heal().unwrap();
+    };
+    let (mut next, ()) = tokio::join!(open_inlet(&connector, &address.routing_key), heal);
+    let mut arrived = Vec::new();
+    for _ in 2..15 {
+        let delivery = receive(&mut *next).await;
+        arrived.push(ArrivedMessage::from(&delivery.message));
+        delivery.accept();
+    }
+    assert_eq!(numbers(&arrived), (2..15).collect::<Vec<_>>());
+    unsettled.accept();
+    connector.close().await;
 }
