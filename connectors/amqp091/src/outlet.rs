@@ -29,7 +29,7 @@ pub(crate) async fn outlet(
     permit: Option<OwnedSemaphorePermit>,
 ) -> Result<Box<dyn Outlet>, OpenError> {
     let (channel, place) = open_channel(&link).await?;
-    let publisher = Arc::new(Publisher::new(channel, write, route, routes));
+    let publisher = Arc::new(Publisher::new(channel, write, route, routes, link.lost.subscribe()));
     // The task ends when the outlet is dropped and everything is settled, when the connection is lost, or on a confirm
     // timeout.
     let confirm_wait = ConfirmTimeout { limit: confirm_timeout, blocked: link.blocked.subscribe() };

@@ -71,6 +71,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
         write: fn(Arc<Channel>, Publish) -> W,
         route: String,
         routes: Arc<RouteFailures>,
+        lost: watch::Receiver<Option<String>>,
     ) -> Self {
         let cautious = routes.cautious(&route);
         Self(Mutex::new(PublisherState {
@@ -85,6 +86,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
                 cautious,
                 succeeded: false,
                 close_reason: None,
+                lost,
                 unexplained: Vec::new(),
             },
             last_address: None,
@@ -282,6 +284,8 @@ struct ConfirmHandler {
     succeeded: bool,
     /// The reason why the channel is unusable; `None` while it is open.
     close_reason: Option<String>,
+    /// The reason why the connection ended. A publish can fail before [`Publisher::run`] has seen it.
+    lost: watch::Receiver<Option<String>>,
     /// Messages that failed on a closed channel before the close reason was known.
     unexplained: Vec<PendingPublish>,
 }
@@ -356,9 +360,9 @@ impl ConfirmHandler {
     }
 
     fn explain(&mut self, others: impl Iterator<Item = PendingPublish>) {
-        let reason = self.close_reason.as_deref().unwrap_or("the channel is closed");
         for ticket in self.unexplained.drain(..).chain(others) {
-            ticket.settle(Err(DeliveryError::retry(reason)));
+            let reason = self.close_reason.clone().or_else(|| self.lost.borrow().clone());
+            ticket.settle(Err(DeliveryError::retry(reason.as_deref().unwrap_or("the channel is closed"))));
         }
     }
 }

@@ -143,7 +143,9 @@ impl SupervisedConnection {
     pub(crate) async fn closed(&self) {
         let mut status = self.board.status.subscribe();
         // The supervisor has its own timeout; this one applies if the runtime is too busy to run it.
-        let _ = timeout(CLOSE_LIMIT + CLOSE_LIMIT / 5, status.wait_for(|status| *status == Status::Closed)).await;
+        if timeout(CLOSE_LIMIT + CLOSE_LIMIT / 5, status.wait_for(|status| *status == Status::Closed)).await.is_err() {
+            self.board.set_status(Status::Closed);
+        }
     }
 
     fn course(&self) -> MutexGuard<'_, Lifecycle> {

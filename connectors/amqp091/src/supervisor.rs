@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use connector_api::Status;
 use connector_api::reconnect::{self, FailedAttempt};
-use futures_util::StreamExt;
+use futures_util::{Stream, StreamExt};
 use lapin::Event;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
@@ -73,9 +73,11 @@ impl Supervisor {
             let is_news = limit.as_ref().is_none_or(|limit| limit.most > 0);
             link.channels = ChannelLimiter::within(limit);
             let link = Arc::new(link);
+            // Subscribe before anyone can publish: lapin discards events that have no listener.
+            let events = link.connection.events_listener();
             self.show_up(&link.peer, is_news);
             self.board.link.send_replace(Some(Arc::clone(&link)));
-            let end = self.watch(&link, &mut failures).await;
+            let end = self.watch(&link, events, &mut failures).await;
             self.board.link.send_replace(None);
             match end {
                 ConnectionEnd::Lost(why) => {
@@ -119,9 +121,14 @@ impl Supervisor {
 
     /// Monitors the connection until it ends. A connection lost within `reconnect::STEADY` counts as a failed attempt,
     /// so that the backoff also applies to a broker that accepts connections and then drops them.
-    async fn watch(&self, link: &BrokerConnection, failures: &mut u32) -> ConnectionEnd {
+    async fn watch(
+        &self,
+        link: &BrokerConnection,
+        events: impl Stream<Item = Event>,
+        failures: &mut u32,
+    ) -> ConnectionEnd {
         let connection = &link.connection;
-        let mut events = Box::pin(connection.events_listener());
+        let mut events = Box::pin(events);
         let mut state_poll = interval(STATE_POLL_INTERVAL);
         let mut backlog_tick = interval(backlog::TICK);
         backlog_tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -212,11 +212,13 @@ async fn a_forced_close_of_all_connections_is_reported_and_recovered_from() {
     let mut outlet = open(&connector, "operator").await;
     assert!(deliver_one(&mut *outlet, numbered(&address, 0)).await.is_ok());
     let mut status = connector.status();
+    status.mark_unchanged();
     fragile
         .act(|broker| {
             broker.rabbitmqctl(&["close_all_connections", "maintenance tonight"]).unwrap();
         })
         .await;
+    timeout(TIMEOUT, status.changed()).await.unwrap().unwrap();
     let outcome = deliver_one(&mut *outlet, numbered(&address, 1)).await;
     let Err(DeliveryError::Retry { reason }) = outcome else { panic!("{outcome:?}") };
     assert!(reason.contains("320") && reason.contains("maintenance tonight"), "{reason}");
