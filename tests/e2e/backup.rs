@@ -1,7 +1,9 @@
 //! `mqbridge store`, and the commands in `docs/backup.md` exactly as written.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -133,6 +135,30 @@ fn the_manual_backs_up_restores_and_salvages() {
     assert!(arrived.iter().all(ReceivedDelivery::redelivered), "they come from a backup");
     assert!(files_below(&setup.path().join("state")).iter().any(|file| text(file).contains("store.redb.damaged-")));
     assert!(bridge.unwrap().stop().success());
+}
+
+/// A backup reads the file under a pin, which ends when another reader runs into the damage.
+#[test]
+fn the_bridge_reports_damage_when_it_ends_a_pin() {
+    let setup = setup("pinned");
+    let bridge = setup.start();
+    deliver(bridge.address, &orders(1..=200));
+    assert!(bridge.stop().success());
+    zero_pages_of(&setup.path().join("state/store.redb"), 100);
+    let _damaged = setup.start();
+    let export = setup.path().join("export");
+    let end = eventually("the store is reopened during a pin", || {
+        let socket = UnixStream::connect(setup.path().join("admin.sock")).unwrap();
+        let mut answers = BufReader::new(&socket).lines();
+        let mut ask = |line: &str| -> Value {
+            writeln!(&socket, "{line}").unwrap();
+            serde_json::from_str(&answers.next().unwrap().unwrap()).unwrap()
+        };
+        ask(r#"{"command":"store-pin"}"#).get("begin")?;
+        fails(&setup.config(), &["queue", "export", r"private$\orders", text(&export)], "mqbridge store salvage");
+        Some(ask(r#"{"end":true}"#)).filter(|end| end["ok"]["held"] == false)
+    });
+    assert_eq!(end["ok"]["damaged"], true);
 }
 
 /// Each round restores an earlier state and sends one message to a receiver that drops known IDs.

@@ -36,12 +36,8 @@ pub(super) async fn read_store<T: Send + 'static>(
         job(&file, meter)
     };
     let result = with_progress(Some(&mut pin), job).await;
-    if pin.release().await {
-        return result;
-    }
-    Err(StoreCommandError::Refused(
-        "the bridge has stopped or reopened its store while it was being read; try again, or stop it first".to_owned(),
-    ))
+    pin.release().await.map_err(|lost| StoreCommandError::Refused(lost.to_string()))?;
+    result
 }
 
 /// Runs `job` with a progress bar. Renews `pin` only while the job makes progress, because a pin makes the store file
