@@ -11,6 +11,7 @@ use mqbridge::admin::describe::capture::{CaptureCounts, CapturedPacket, Ports, i
 use mqbridge::admin::describe::{Looking as DecodeOptions, Piece as DecodedRange, decode_file, in_words};
 use mqbridge::security::{Keyring, PrivateKey};
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use test_support::oracles::captures;
 
 const CLIENT: &str = "10.0.0.1:1050";
@@ -459,7 +460,9 @@ fn the_corpus_satisfies_the_invariants() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 64, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
+    })]
 
     /// Splitting, duplicating and reordering segments does not change the decoded packets.
     #[test]

@@ -8,6 +8,7 @@ use mqbridge::security::{
     PrivateKey, Provider, SignError, SignatureForm, SignatureVersion, Signer,
 };
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use test_support::corpus;
 use test_support::oracles::security;
 use test_support::strategies;
@@ -18,7 +19,7 @@ static USER: LazyLock<(PrivateKey, Certificate)> =
 static RECEIVER: LazyLock<PrivateKey> = LazyLock::new(|| key("qm-local-512"));
 
 fn config(cases: u32) -> ProptestConfig {
-    ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
+    ProptestConfig { cases, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default() }
 }
 
 /// Generates messages that are neither signed nor encrypted.

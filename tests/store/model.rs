@@ -10,6 +10,7 @@ use mqbridge::store::{
     Depth, Enqueued, NewMessage, Position, QueueId, Reader, SetAside, Store, StoreError, StoreOptions,
 };
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use test_support::memory_store::{LIFETIME, MemoryDisk, NOW, SeededRng, block_on, id, options, submit_together};
 
 const QUEUES: usize = 3;
@@ -331,7 +332,9 @@ impl StoreModel {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 300, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
+    })]
 
     #[test]
     fn the_store_does_what_the_model_says(steps in steps()) {

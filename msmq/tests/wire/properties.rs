@@ -9,6 +9,7 @@ use msmq::wire::{
     SessionHeader, UserMessage, append_session_header,
 };
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use serde_json::Value;
 use test_support::length_fields::length_fields;
 use test_support::oracles::wire;
@@ -25,7 +26,7 @@ fn decoded(bytes: &Bytes) -> Result<Packet, Malformed> {
 }
 
 fn config() -> ProptestConfig {
-    ProptestConfig { failure_persistence: None, ..ProptestConfig::default() }
+    ProptestConfig { failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default() }
 }
 
 proptest! {

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use bytes::{Bytes, BytesMut};
 use msmq::wire::{FrameSplitter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use serde_json::Value;
 
 /// The number of vectors with each verdict.
@@ -210,7 +211,9 @@ static STREAM: LazyLock<(Vec<Bytes>, Bytes)> = LazyLock::new(|| {
 });
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 24, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
+    })]
 
     /// Packets are recovered unchanged however TCP segments the stream.
     #[test]

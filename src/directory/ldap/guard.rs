@@ -240,6 +240,7 @@ impl From<InvalidResponse> for io::Error {
 mod tests {
     use ldap3::asn1::parse_tag;
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -394,6 +395,10 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig {
+            failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
+        })]
+
         #[test]
         fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..2000)) {
             let _ = (announced(&bytes), check(&bytes), check_elements(&bytes));

@@ -1,6 +1,7 @@
 //! Parsing of framework headers must be safe for any content of the extension field.
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use test_support::corpus;
 use test_support::oracles::frameworks::frameworks;
 
@@ -17,7 +18,9 @@ fn the_fuzz_corpus_does_not_panic() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 512, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
+    })]
 
     /// Mutated corpus files reach deeper into the parser than random bytes.
     #[test]

@@ -10,11 +10,12 @@ use mqbridge::directory::published::{
 use mqbridge::mqqb::wire::{SenderId, Sid};
 use mqbridge::security::{Groups, PublicKey};
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use test_support::corpus;
 use test_support::oracles::published;
 
 fn config(cases: u32) -> ProptestConfig {
-    ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
+    ProptestConfig { cases, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default() }
 }
 
 const SIDS: [&str; 3] = ["S-1-5-21-1-2-3-1104", "S-1-5-21-1-2-3-513", "S-1-1-0"];

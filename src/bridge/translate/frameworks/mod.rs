@@ -157,6 +157,7 @@ fn content(extension: &[u8]) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -209,7 +210,9 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig {
+            cases: 256, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
+        })]
 
         #[test]
         fn headers_round_trip_regardless_of_trailing_bytes(
