@@ -7,6 +7,7 @@ use connector_api::conformance::{ArrivedMessage, numbered, numbers};
 use connector_api::{Address, Body, Connector, Delivery, Inlet, InletOptions, Message, OutletOptions};
 use futures_util::future::join_all;
 use testkit::Proxy;
+use tokio::sync::RwLock;
 use tokio::time::{sleep, timeout};
 
 use crate::wait::TIMEOUT;
@@ -14,8 +15,12 @@ use crate::wait::TIMEOUT;
 pub const HEARTBEAT: Duration = Duration::from_secs(4);
 const PREFETCH: usize = 2048;
 
+/// Keeps large messages out of the broker's write-ahead log during a handover, which waits only 3 s for the queue.
+static WRITE_AHEAD_LOG: RwLock<()> = RwLock::const_new(());
+
 /// Publishes messages numbered from `first`.
 pub async fn publish(connector: &dyn Connector, queue: &str, first: usize, count: usize, size: usize) {
+    let _exclusive = if size >= 1 << 20 { Some(WRITE_AHEAD_LOG.write().await) } else { None };
     let address = Address { exchange: String::new(), routing_key: queue.to_owned() };
     let body = Bytes::from(vec![0; size]);
     let message = |number| Message { body: Body::Clear(body.clone()), ..numbered(&address, number) };
@@ -38,6 +43,7 @@ pub async fn expect(inlet: &mut dyn Inlet, number: usize) -> Delivery {
 /// After a close the next consumer gets exactly the unsettled messages, unchanged and in order.
 #[expect(clippy::print_stdout, reason = "a failure shows its case")]
 pub async fn check_handover<C: Connector>(connect: impl Fn() -> C, queue: &str, is_single_active: bool) {
+    let _shared = WRITE_AHEAD_LOG.read().await;
     // The first message stays unsettled, so that no acknowledgment can cover several.
     let is_settled = |number: usize| (1..300).contains(&number) && !number.is_multiple_of(50);
     for (count, closes_connector) in [(PREFETCH + 400, false), (400, false), (400, true)] {

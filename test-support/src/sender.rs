@@ -137,7 +137,7 @@ impl RawConnection {
     pub fn wait_for_close(&mut self) {
         let mut rest = [0; 1024];
         loop {
-            match self.0.read(&mut rest) {
+            match crate::wait::retry_interrupted(|| self.0.read(&mut rest)) {
                 Ok(0) => return,
                 Ok(_) => {}
                 Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return,

@@ -1,5 +1,6 @@
-//! Waits for conditions in asynchronous tests.
+//! Waits and measurements that also work on a busy machine.
 
+use std::io;
 use std::time::{Duration, Instant};
 
 /// Much longer than any operation takes, even a shutdown (30 s), so that tests also pass on a busy machine.
@@ -28,6 +29,17 @@ pub async fn pass(time: Duration) {
     tokio::time::advance(time).await;
     tokio::time::resume();
     tokio::time::sleep(Duration::from_millis(20)).await;
+}
+
+/// Repeats a socket read that a signal has interrupted. Linux does not restart a read with a timeout, and the exit of a
+/// child process of any test can interrupt it.
+pub fn retry_interrupted<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match read() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
+        }
+    }
 }
 
 /// Returns the median of several measurements. Unlike a single one, it is not spoiled by a stall of a busy machine; unlike

@@ -87,6 +87,8 @@ impl Proxy {
             while Arc::strong_count(&accepting) > 1 {
                 thread::sleep(Duration::from_millis(1));
             }
+            // This also runs in `drop`, so it must not fail. `heal` reports a port that stays open.
+            let _ = wait_until_closed((Ipv4Addr::LOCALHOST, self.port()).into());
         }
         self.drop_connections();
     }
@@ -169,6 +171,8 @@ fn copy(mut from: TcpStream, mut to: TcpStream, shared: &Shared, closed: &Atomic
                 shared.forwarded.fetch_add(read, Ordering::Relaxed);
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
+            // Linux does not restart a read with a timeout after a signal, such as SIGCHLD.
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(_) => break,
         }
     }

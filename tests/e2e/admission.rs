@@ -166,7 +166,9 @@ fn refusals() -> Vec<RefusalCase> {
 fn a_duplicate_message_is_published_once() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("again");
-    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "", ""))]);
+    // With "safe", a crash can mark the sender's next messages as possible duplicates.
+    let orders = route("orders", &exchange, "orders", "acknowledge = \"stored\"", "");
+    let setup = Setup::new(&uri, "", &[("orders", &orders)]);
     let (first, other) = (message("orders", 1), message("orders", 2));
     let ordinals = runtime().block_on(async {
         let application = QueueConsumer::declare(&uri, &exchange).await;

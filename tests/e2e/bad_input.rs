@@ -50,8 +50,10 @@ fn every_malformed_packet_closes_its_session_with_one_line_that_names_the_field(
         let local = raw.0.local_addr().unwrap();
         raw.write(&bytes);
         raw.wait_for_close();
-        let line = closing_line(&bridge, local);
+        // Find the line by its position, because this many connections may reuse a port.
+        let line = bridge.wait_for_exactly(tried + 1, |line| line["event"] == "session_closed").remove(tried);
         let reason = line["reason"].as_str().unwrap();
+        assert_eq!(line["peer"], local.to_string(), "{name}");
         assert_eq!(line["level"], "warn", "{name}");
         assert!(reason.starts_with("malformed packet: "), "{name}: {reason}");
         tried += 1;

@@ -76,9 +76,11 @@ fn ten_thousand_messages_outlive_a_killed_broker_and_a_killed_bridge() {
 }
 
 fn kill_and_restart(bridge: BridgeProcess, setup: &Setup, address: &Mutex<SocketAddr>) -> BridgeProcess {
+    // Hold the lock, so that the sender does not connect to a port that another test may get meanwhile.
+    let mut address = address.lock().unwrap();
     bridge.kill();
     let bridge = setup.start();
-    *address.lock().unwrap() = bridge.address;
+    *address = bridge.address;
     bridge
 }
 

@@ -142,7 +142,7 @@ mod on_rabbitmq4 {
             broker.rabbitmqctl(&["close_connection", line.split('\t').next().unwrap(), "rotation"]).unwrap();
             deliver(bridge.address, &[message("orders", 2)]);
             assert_eq!(runtime.block_on(application.receive(1))[0].ordinal(), 2);
-            assert_eq!(bridge.count("connector_up"), connections, "{user}");
+            bridge.wait_for_exactly(connections, |line| line["event"] == "connector_up");
             assert_rotated_once(bridge);
         }
     }

@@ -81,9 +81,10 @@ fn a_volume_that_becomes_read_only_under_a_bridge_loses_nothing_that_was_acknowl
 
     volume.break_down();
     source.allow(MESSAGES);
-    let failed = bridge.wait_for(|line| line["event"] == "store_failed");
+    // A sync that is in progress when the volume fails may report an I/O error first.
+    let failed = bridge.wait_for_words("store_failed", &["Read-only file system"]);
     let reason = failed["reason"].as_str().unwrap();
-    assert!(reason.contains("Read-only file system") && reason.matches("store.redb").count() == 1, "{reason}");
+    assert_eq!(reason.matches("store.redb").count(), 1, "{reason}");
     bridge.wait_for(|line| line["event"] == "session_closed" && line["level"] == "warn");
     // Acknowledgments in transit still arrive, then they stop. A working bridge would acknowledge everything in this
     // time.

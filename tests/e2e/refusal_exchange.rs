@@ -15,7 +15,8 @@ use crate::broker::{QueueConsumer, ReceivedDelivery, unique};
 fn setup(uri: &str, exchange: &str, refused: &str) -> Setup {
     let on_failure = format!("[on_failure]\nrefused = \"exchange:{refused}\"");
     let orders = route("orders", exchange, "{label}{label}", "acknowledge = \"confirmed\"", &on_failure);
-    Setup::new(uri, "", &[("orders", &orders)])
+    // A route that acknowledges from disk keeps the ports open while the broker is slow.
+    Setup::new(uri, "", &[("orders", &orders), ("spare", &route("spare", exchange, "x", "", ""))])
 }
 
 /// Runs a command. Returns whether it succeeded, and its combined output.
@@ -61,7 +62,6 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
     let setup = setup(&uri, "orders", "refused");
     let bridge = setup.start();
     bridge.wait_for_event("connector_up");
-    until("the port is open", || TcpStream::connect(bridge.address).is_ok());
     let messages: Vec<_> = (1..=100).map(|ordinal| message("orders", ordinal)).collect();
     deliver(bridge.address, &messages);
     let json = listed(&broker);
@@ -115,7 +115,6 @@ fn a_missing_exchange_is_reported_and_does_not_disturb_the_good_messages() {
     assert!(!is_fine && said.contains(&format!("no exchange '{missing}'")), "{said}");
     let bridge = setup.start();
     bridge.wait_for_event("connector_up");
-    until("the port is open", || TcpStream::connect(bridge.address).is_ok());
     let mut messages: Vec<_> = (1..=300).map(|ordinal| message("orders", ordinal)).collect();
     for message in messages.iter_mut().skip(9).step_by(10) {
         message.properties.label = Some(WideText::from_text(&"x".repeat(200)));

@@ -57,7 +57,11 @@ fn an_offline_destination_keeps_memory_within_the_limit() {
     let bytes = waiting["queue_bytes"].as_u64().unwrap();
     assert!((QUOTA / 2..=QUOTA).contains(&bytes), "{bytes} bytes wait in the bridge");
     let taken = waiting["queue_messages"].as_u64().unwrap();
-    let left = runtime().block_on(async { Publisher::connect(&uri).await.depth(&queue).await });
+    // A quorum queue that is too busy to answer reports no messages.
+    let left = eventually("the broker reports the depth", || {
+        let left = runtime().block_on(async { Publisher::connect(&uri).await.depth(&queue).await });
+        (left > 0).then_some(left)
+    });
     assert!(u64::from(left) + taken + PREFETCH >= u64::from(MESSAGES), "{left} are still in RabbitMQ, {taken} here");
     // Skip summaries that were logged before the queue was full.
     bridge.wait_for(|line| {

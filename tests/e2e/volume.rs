@@ -69,8 +69,13 @@ impl Volume {
     pub(crate) fn repair(&self) {
         eventually("nobody uses it", || run("umount", &[text(&self.directory)]).ok());
         let device = self.device.as_deref().unwrap();
+        // A mount namespace that another test has created keeps a copy of the mount until it ends.
+        let checked = eventually("no other mount namespace uses the device", || {
+            let mut check = Command::new("e2fsck");
+            let output = check.args(["-p", device]).env("LC_ALL", "C").stdin(Stdio::null()).output().unwrap();
+            (!String::from_utf8_lossy(&output.stdout).contains("is in use")).then_some(output)
+        });
         // Exit code 1 means that errors were corrected.
-        let checked = Command::new("e2fsck").args(["-p", device]).stdin(Stdio::null()).output().unwrap();
         assert!(matches!(checked.status.code(), Some(0 | 1)), "{}", String::from_utf8_lossy(&checked.stdout));
         self.mount().unwrap();
     }

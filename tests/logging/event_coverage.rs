@@ -5,14 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixStream;
 
 use connector_api::memory::PublishResponse;
+use mqbridge::mqqb::session::SessionSettings;
 use mqbridge::mqqb::wire::{
     DeliveryMode, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TxSequenceId, UserMessage,
     WideText,
 };
+use mqbridge::net::{Clock, dial};
 use serde_json::Value;
 use test_support::event_docs::{LogEventSchema, events_of_document};
 use test_support::machine::FakeQueueManager;
 use test_support::orders_route::{FAILED, ORDERS, message, orders, send, to, transactional, treat};
+use test_support::sender;
 use test_support::setup::{RunningBridge, Setup, incoming, route};
 
 use super::process::Setup as ProcessSite;
@@ -187,7 +190,15 @@ async fn in_sequence() {
         header.sequence_id = TxSequenceId { timestamp: 1_600_000_000, ordinal: 1 };
         message
     };
-    send(&running, [transactional(1)]).await;
+    // The order acknowledgment arrives on this session, which takes no messages.
+    let settings = SessionSettings { local: transactional(1).user.source_queue_manager, ..sender::settings() };
+    let mut session = dial(Clock::start(), &[running.address], Guid::NULL, settings, super::TIMEOUT).await.unwrap();
+    sender::send_all(&mut session, &[(sender::encoded(&transactional(1)), true)]).await.unwrap();
+    tokio::select! {
+        ended = session.acknowledged() => panic!("{ended:?}"),
+        _ = capture::wait_for("the order acknowledgment", |line| line["event"] == "message_ignored") => {}
+    }
+    session.close().await;
     capture::wait_for("the first", |line| {
         line["event"] == "message_stored" && line["queue"] == r"DIRECT=OS:bridge01\private$\orders"
     })

@@ -66,7 +66,7 @@ impl MockSystemd {
 
     fn next(&self) -> std::io::Result<Vec<String>> {
         let mut bytes = [0; 4096];
-        let length = self.0.recv(&mut bytes)?;
+        let length = test_support::wait::retry_interrupted(|| self.0.recv(&mut bytes))?;
         let text = String::from_utf8(bytes[..length].to_vec()).unwrap();
         Ok(text.lines().map(str::to_owned).collect())
     }

@@ -42,7 +42,7 @@ fn parse(mut rest: &[u8]) -> JournalEntry {
 
 fn receive(journal: &UnixDatagram) -> Option<BTreeMap<String, String>> {
     let mut bytes = vec![0; 1 << 20];
-    let length = journal.recv(&mut bytes).ok()?;
+    let length = test_support::wait::retry_interrupted(|| journal.recv(&mut bytes)).ok()?;
     let text = |value| String::from_utf8(value).unwrap();
     Some(parse(&bytes[..length]).into_iter().map(|(name, value)| (name, text(value))).collect())
 }
@@ -165,8 +165,8 @@ fn without_the_journal_lines_are_on_stderr() {
     // The socket does not exist.
     assert_eq!(run(folder.path(), "journald", None).lines().count(), 4);
     assert_eq!(run(folder.path(), "auto", Some("this")).lines().count(), 4);
-    // The socket is stale.
-    drop(journal_at(&folder.path().join("socket")));
+    // The socket is stale. Shutting it down also affects the copy in a child process that another test is spawning.
+    journal_at(&folder.path().join("socket")).shutdown(std::net::Shutdown::Both).unwrap();
     let text = run(folder.path(), "journald", Some("this"));
     assert_eq!(text.lines().count(), 4, "{text}");
     assert!(text.contains("Z  WARN message_refused route=orders"), "{text}");

@@ -409,12 +409,14 @@ mod tests {
             open(DecryptionRequester::Route).await;
         };
         tokio::pin!(suspects);
-        // Independent of timing: the last suspect is queued behind both other requests.
+        // Only throttled requests need this permit.
+        let permit = opener.0.suspects.acquire().await.unwrap();
         tokio::select! {
             biased;
-            _ = &mut suspects => unreachable!("they were through first"),
-            () = honest => {}
+            _ = &mut suspects => unreachable!("they have no permit"),
+            done = tokio::time::timeout(Duration::from_secs(120), honest) => done.expect("they need no permit"),
         }
+        drop(permit);
         suspects.await;
     }
 

@@ -229,13 +229,13 @@ async fn an_operator_moves_messages_while_the_route_changes() {
         ..Default::default()
     };
     let mut moving = running.bridge.view().internal().begin_move(order).unwrap();
-    setup.system.reconnect();
     let moved = tokio::spawn(async move {
         while moving.step().await.unwrap() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
         moving.tally().messages
     });
+    setup.system.reconnect();
     for window in 1..=20 {
         setup.route("orders", "orders", "", &format!("max_in_flight = {window}"));
         running.reload(&setup).await.unwrap();

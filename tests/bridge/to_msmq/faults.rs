@@ -141,6 +141,7 @@ async fn machines_that_misbehave_are_waited_for() {
         "{reason}"
     );
     drop((connection, mute));
+    testkit::wait_until_closed(machine.address).unwrap();
     machine.inbox.be_silent(true);
     machine.switch_on().await;
     machine.wait_for(1).await;

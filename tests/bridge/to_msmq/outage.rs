@@ -49,7 +49,13 @@ async fn deliveries_requeued_by_a_blocked_route_are_redelivered_in_order() {
         setup.system.put("out", incoming(&format!("{number:02}{large}")));
     }
     until("the queue is full", || bridge.report().return_routes[0].state == "failing").await;
-    for _ in 0..30 {
+    // Retries need the store's thread, which runs in real time, so count them. Fifty failures are at least ten rounds.
+    let failures = || bridge.bridge.view().figures().return_routes[0].reading.held;
+    for seconds in 0.. {
+        if seconds >= 30 && failures() >= 50 {
+            break;
+        }
+        assert!(seconds < 1000, "{} failures", failures());
         pass(Duration::from_secs(1)).await;
     }
     assert_eq!(setup.system.unsettled("out"), 24, "nothing is returned while the stored ones are open");

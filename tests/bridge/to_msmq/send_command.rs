@@ -80,7 +80,7 @@ async fn a_message_without_a_route_is_not_reported_as_a_success() {
     assert!(text.contains(r#""final_acknowledgment": "ACK_REACH_QUEUE""#), "{text}");
 
     // This class of negative acknowledgment is withheld by default.
-    let (exit, text) = send(&bridge, "nothing", "--wait-final --timeout 2s").await;
+    let (exit, text) = send(&bridge, "nothing", "--wait-final").await;
     assert_eq!(exit, Exit::Failed, "{text}");
     assert!(text.contains("does not confirm the arrival in the queue") && text.contains("message_refused"), "{text}");
     bridge.bridge.stop().await.unwrap();

@@ -38,7 +38,7 @@ impl BridgeInstallation {
             "[queue_manager]\nname = \"{name}\"\naccept_as = [\"{name}.test.lan\"]\nstate_dir = \"{state}\"\nlisten = [\"127.0.0.1:0\"]\nping = []\n\
              [admin]\nsocket = \"{socket}\"\n\
              [directory]\nkind = \"ldap\"\nuris = [\"{uri}\"]\nbase_dn = \"{base}\"\nbind_dn = \"{login}\"\n\
-             bind_password_file = \"login.password\"\ntls.ca_file = \"{ca}\"\n\
+             connect_timeout = \"30s\"\ntimeout = \"30s\"\nbind_password_file = \"login.password\"\ntls.ca_file = \"{ca}\"\n\
              [connectors.rabbit]\ntype = \"amqp091\"\nuris = [\"amqp://guest:guest@127.0.0.1:1/%2f\"]\n{more}",
             name = self.name,
             state = state.display(),

@@ -18,6 +18,7 @@ impl Setup {
         let text = format!(
             "[queue_manager]\nname = \"WIN01\"\nstate_dir = \"state\"\n[directory]\nkind = \"ldap\"\nuris = [\"{}\"]\n\
              base_dn = \"{BASE}\"\nbind_dn = \"{BIND_DN}\"\nbind_password_file = \"password\"\ntls.ca_file = \"{}\"\n\
+             connect_timeout = \"30s\"\ntimeout = \"30s\"\n\
              [connectors.rabbit]\ntype = \"amqp091\"\nuris = [\"amqp://guest:guest@127.0.0.1:1/%2f\"]\n",
             server.uri(),
             pki().path("root").display()

@@ -6,7 +6,7 @@ use mqbridge::config::PasswordSource;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
 use mqbridge::net::Clock;
-use test_support::wait::{TIMEOUT, pass};
+use test_support::wait::{TIMEOUT, pass, until};
 
 use super::fake_domain::{PASSWORD, alice, but, config, domain, pki, search_of_domain};
 use super::server::{FakeServer, ScriptedResponse, directory};
@@ -106,11 +106,18 @@ async fn a_server_that_is_slow_or_drops_after_the_login_is_skipped() {
         ScriptedResponse::Drops(Vec::new()),
         ScriptedResponse::Ends(Vec::new(), 52, None),
     ] {
+        let hangs = matches!(bad, ScriptedResponse::Hangs(_));
         let (first, second) = (FakeServer::new(but(move |_| Some(bad.clone()))), FakeServer::new(domain));
-        let mut config = config(vec![first.uri(), second.uri()], &pki().path("root"));
-        config.timeout = Duration::from_secs(2);
+        let config = config(vec![first.uri(), second.uri()], &pki().path("root"));
+        let timeout = config.timeout;
         let directory = LdapDirectory::new(config, Clock::start());
-        assert!(is_found(&directory).await);
+        let expire = async {
+            if hangs {
+                until("the search hangs", || first.searches() == 1).await;
+                pass(timeout).await;
+            }
+        };
+        assert!(tokio::join!(is_found(&directory), expire).0);
         assert!(is_found(&directory).await);
         assert_eq!((first.logins(), second.logins()), (1, 1));
     }

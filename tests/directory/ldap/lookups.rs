@@ -9,6 +9,7 @@ use mqbridge::directory::{Directory as _, Host, MachineAddress, PrivacyLevel, Pu
 use mqbridge::mqqb::wire::{Guid, SenderId};
 use mqbridge::net::Clock;
 use mqbridge::security::Groups;
+use test_support::wait::{pass, until};
 
 use super::ber::{self, entry};
 use super::fake_domain::{
@@ -306,10 +307,14 @@ async fn a_truncated_or_malformed_response_means_unavailable() {
 async fn a_server_that_hangs_in_the_middle_is_not_waited_for_longer_than_configured() {
     let server = FakeServer::new(but(|search| Some(ScriptedResponse::Hangs(search_of_domain(search)))));
     let mut config = config(vec![server.uri()], &pki().path("root"));
-    config.timeout = Duration::from_millis(300);
-    let directory = LdapDirectory::new(config, Clock::start());
-    let reason = directory.user_by_sid(&alice()).await.unwrap_err().reason;
-    assert!(reason.contains("no answer within 300ms"), "{reason}");
+    config.timeout = Duration::from_secs(45);
+    let (directory, sid) = (LdapDirectory::new(config, Clock::start()), alice());
+    let expire = async {
+        until("the search hangs", || server.searches() == 1).await;
+        pass(Duration::from_secs(45)).await;
+    };
+    let reason = tokio::join!(directory.user_by_sid(&sid), expire).0.unwrap_err().reason;
+    assert!(reason.contains("no answer within 45s"), "{reason}");
     server.say(domain);
     directory.forget().await;
     assert!(directory.user_by_sid(&alice()).await.unwrap().is_some());

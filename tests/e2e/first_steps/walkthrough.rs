@@ -111,10 +111,23 @@ impl WalkthroughRunner {
                 terminal.wait_for(ready);
                 self.terminals.push((command.to_owned(), terminal));
             } else {
-                let (is_done, output) = self.execute(command);
-                assert_eq!(is_done, !(last_fails && index + 1 == commands.len()), "{command}\n{output}");
+                let must_fail = last_fails && index + 1 == commands.len();
+                let (is_done, output) = if must_fail { self.execute(command) } else { self.execute_or_retry(command) };
+                assert_eq!(is_done, !must_fail, "{command}\n{output}");
                 self.last_block.push((command.to_owned(), output));
             }
+        }
+    }
+
+    /// Like `execute`, but repeats `queue peek` until its queue exists: a sub-queue is created by its first message.
+    fn execute_or_retry(&self, command: &str) -> (bool, String) {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let (is_done, output) = self.execute(command);
+            if is_done || !command.contains("mqbridge queue peek") || Instant::now() >= deadline {
+                return (is_done, output);
+            }
+            std::thread::sleep(Duration::from_millis(200));
         }
     }
 

@@ -1,5 +1,7 @@
 //! `mqbridge receive`, and the `Sender` of the `msmq` crate.
 
+use std::io::Write;
+
 use mqbridge::mqqb::wire::{
     DeliveryMode, OrderAckBody, TransactionHeader, TxSequenceId, UserKind, UserMessage, WideText,
 };
@@ -7,6 +9,7 @@ use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, 
 use msmq::{Sender, SenderError};
 use serde_json::{Value, json};
 use test_support::json_docs;
+use test_support::process::until;
 use test_support::sender::{connect, deliver, encoded, message, runtime, send_all};
 
 use super::streaming_command::{ORDERS, StreamingCommand, key_file, run, send, signer};
@@ -87,8 +90,11 @@ fn only_printed_messages_are_acknowledged() {
     assert!(said.contains("2 of 5 messages were acknowledged"), "{said}");
     assert_eq!(receiver.wait().objects().len(), 2);
 
-    let mut receiver = StreamingCommand::unread(&["receive", "--listen", "127.0.0.1:0"]);
-    drop(receiver.child.stdout.take());
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    drop(reader);
+    // A child process that another test is spawning holds a copy of the reader until its `exec`.
+    until("the pipe has no reader", || writer.write(b"x").is_err());
+    let receiver = StreamingCommand::writing_to(&["receive", "--listen", "127.0.0.1:0"], writer.into());
     let said = five(&receiver);
     assert!(said.contains("0 of 5 messages were acknowledged"), "{said}");
     let ended = receiver.wait();

@@ -11,7 +11,7 @@ use serde_json::Value;
 use test_support::process::{TIMEOUT, eventually, mqbridge};
 
 pub(crate) struct StreamingCommand {
-    pub(crate) child: Child,
+    child: Child,
     /// The first line on standard error, which announces that the command is ready.
     pub(crate) greeting: String,
     pub(crate) notices: Receiver<String>,
@@ -35,7 +35,11 @@ impl StreamingCommand {
 
     /// Starts a command without reading its standard output yet.
     pub(crate) fn unread(arguments: &[&str]) -> Self {
-        let mut child = mqbridge(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        Self::writing_to(arguments, Stdio::piped())
+    }
+
+    pub(crate) fn writing_to(arguments: &[&str], out: Stdio) -> Self {
+        let mut child = mqbridge(arguments).stdout(out).stderr(Stdio::piped()).spawn().unwrap();
         let (errors, (notice, notices)) = (BufReader::new(child.stderr.take().unwrap()), channel());
         std::thread::spawn(move || errors.lines().try_for_each(|line| notice.send(line.unwrap() + "\n")));
         let mut follower = Self { child, greeting: String::new(), notices, lines: Arc::default(), reader: None };

@@ -26,6 +26,8 @@ pub(crate) struct Setup {
 impl Setup {
     /// Starts a bridge with the extra keys `process` in `[queue_manager]` and `from` in `[from]`.
     pub(crate) async fn start(process: &str, from: &str) -> Self {
+        // A log statement that first runs while the subscriber is being installed can stay disabled.
+        super::log::install();
         let home = tempfile::tempdir().unwrap();
         let process = format!("retry_interval = \"100ms\"\n{process}\n[directory]\nkind = \"file\"");
         // Keys after "[[queue]]" go into the queue's directory entry.

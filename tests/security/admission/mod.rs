@@ -359,16 +359,20 @@ async fn a_sender_with_a_new_key_per_message_is_throttled() {
         let sealed = |n| numbered(sealed(message(b"x"), &sealing_key("qm-local-2048", Cipher::Aes128)), n);
         ordinals.map(sealed).collect()
     };
-    let (allowed, beyond) = (with_new_keys(1..61), with_new_keys(61..91));
-    let each = async |messages: &[UserMessage]| {
-        let began = std::time::Instant::now();
-        setup.send(messages).await;
-        began.elapsed() / messages.len() as u32
-    };
-    let (soon, late) = (each(&allowed).await, each(&beyond).await);
-    assert!(late > soon * 2, "{soon:?} each, then {late:?}");
+    // Use up the address's burst.
+    setup.send(&with_new_keys(1..65)).await;
+    // Compare each batch with its own RSA time, which a busy machine lengthens too.
+    let mut excess = Vec::new();
+    for first in [65, 95, 125] {
+        let messages = with_new_keys(first..first + 30);
+        let (before, began) = (setup.figures().opener.rsa_time, std::time::Instant::now());
+        setup.send(&messages).await;
+        let (took, rsa_time) = (began.elapsed(), setup.figures().opener.rsa_time - before);
+        excess.push(took.saturating_sub(rsa_time * 3));
+    }
+    assert!(!test_support::wait::median(&excess).is_zero(), "{excess:?}");
     // All messages are still delivered.
-    setup.wait_for(90).await;
+    setup.wait_for(154).await;
 }
 
 /// Plain messages wait for an earlier message whose security checks are slow.

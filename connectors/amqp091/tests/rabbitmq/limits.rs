@@ -129,6 +129,7 @@ async fn an_inlet_waits_for_the_channel_of_an_outlet_without_disturbing_it() {
     let address = BrokerClient::at(fragile.broker.uri()).queue(&[]).await;
     let connector = connector(&[&uri]);
     let mut outlet = open(&connector, "outward").await;
+    fragile.wait_for_limit("channel", "narrow").await;
     let inward = InletOptions { route: "inward".to_owned(), address: address.routing_key.clone(), prefetch: 1 };
     let inlet = connector.inlet(inward);
     tokio::pin!(inlet);

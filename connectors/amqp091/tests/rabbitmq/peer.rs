@@ -61,6 +61,19 @@ impl ExclusiveBroker {
         let broker = self.broker;
         tokio::task::spawn_blocking(move || action(broker)).await.unwrap();
     }
+
+    /// Waits until a user has reached the limit for `"channel"` or `"connection"`. RabbitMQ counts them only after
+    /// opening them, and permits more meanwhile.
+    pub(crate) async fn wait_for_limit(&self, kind: &str, user: &str) {
+        let code = format!("rabbit_auth_backend_internal:is_over_{kind}_limit(<<\"{user}\">>).");
+        self.act(move |broker| {
+            let deadline = std::time::Instant::now() + TIMEOUT;
+            while !broker.rabbitmqctl(&["eval", &code]).unwrap().contains("true") {
+                assert!(std::time::Instant::now() < deadline, "{code}");
+            }
+        })
+        .await;
+    }
 }
 
 /// A direct connection to a broker, for declaring and reading.

@@ -241,6 +241,7 @@ async fn a_connection_limit_is_reported_and_a_freed_channel_is_reused() {
     let uri = format!("amqp://lonely:secret@127.0.0.1:{}/%2f?channel_max=1", fragile.broker.port());
     let connector = connector(&[&uri]);
     let mut first = open(&connector, "first").await;
+    fragile.wait_for_limit("connection", "lonely").await;
     let waiting = connector.outlet(crate::peer::options("second"));
     tokio::pin!(waiting);
     let deadline = Instant::now() + TIMEOUT;
