@@ -363,16 +363,19 @@ async fn a_sender_with_a_new_key_per_message_is_throttled() {
     setup.send(&with_new_keys(1..65)).await;
     // Compare each batch with its own RSA time, which a busy machine lengthens too.
     let mut excess = Vec::new();
-    for first in [65, 95, 125] {
-        let messages = with_new_keys(first..first + 30);
+    for first in [65, 125, 185] {
+        let messages = with_new_keys(first..first + 60);
         let (before, began) = (setup.figures().opener.rsa_time, std::time::Instant::now());
-        setup.send(&messages).await;
-        let (took, rsa_time) = (began.elapsed(), setup.figures().opener.rsa_time - before);
+        // Measure until the arrival, because the session acknowledgment is delayed.
+        let arrival = async {
+            setup.wait_for(first as usize + 59).await;
+            began.elapsed()
+        };
+        let ((), took) = tokio::join!(setup.send(&messages), arrival);
+        let rsa_time = setup.figures().opener.rsa_time - before;
         excess.push(took.saturating_sub(rsa_time * 3));
     }
     assert!(!test_support::wait::median(&excess).is_zero(), "{excess:?}");
-    // All messages are still delivered.
-    setup.wait_for(154).await;
 }
 
 /// Plain messages wait for an earlier message whose security checks are slow.
