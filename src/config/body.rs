@@ -56,7 +56,7 @@ impl BodyConversion<TargetFormat> {
         };
         let others = match self.policy {
             BodyPolicy::Pass => "pass unchanged",
-            BodyPolicy::SetAside => "are rejected to the broker",
+            BodyPolicy::SetAside => "are rejected, so the broker dead-letters or drops them",
         };
         format!("{form} (to.body); other bodies {others}")
     }

@@ -11,7 +11,8 @@ use super::files::{self, FileUse};
 use super::problem::Severity;
 use super::raw::{Located, Section};
 
-/// The settings of an AMQP 0-9-1 connector. Programs match on this enum, so it gets no further variants.
+/// The settings of an AMQP 0-9-1 connector. A new variant would break users of the library, so other types of connector
+/// are in [`AnyConnector`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConnectorConfig {
     /// `type = "amqp091"`: AMQP 0-9-1, which is RabbitMQ.

@@ -37,7 +37,8 @@ pub enum SignError {
     /// The hash algorithm is MD2 or MD4.
     #[error("signing with {0} is not supported")]
     ObsoleteHash(HashAlgorithm),
-    /// One of the message's queues has no format name.
+    /// The message gives a queue by its number on the administration queue's machine, but not that machine's GUID.
+    /// The format name that the signature covers is therefore unknown.
     #[error("a queue of the message has no format name to sign")]
     NoName,
     /// A version 3.0 signature requires a message addressed to multiple queues.

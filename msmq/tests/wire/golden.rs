@@ -41,7 +41,7 @@ fn ping(file: &str) -> Ping {
     ping
 }
 
-/// Parses a GUID as section 4.1 prints it: the 16 wire bytes in reverse order.
+/// Parses a GUID as section 4.1 prints it: the 16 wire bytes in reverse order.
 fn printed(text: &str) -> Guid {
     let text = text.replace('-', "");
     let mut bytes = [0; 16];

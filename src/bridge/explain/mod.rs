@@ -436,7 +436,7 @@ impl Explainer {
             FormatName::Private { machine, id, .. } => {
                 format!("{machine} is this queue manager, and {id:08X} is the number of the queue")
             }
-            _ => "the GUID is that of the queue".to_owned(),
+            _ => "a route has the public queue with this GUID".to_owned(),
         }
     }
 
