@@ -25,6 +25,7 @@ use encoding_rs::{Encoding, UTF_8};
 use serde::de::IgnoredAny;
 
 mod activex;
+mod code_page;
 mod compat;
 mod cursor;
 mod decode_error;
@@ -32,13 +33,19 @@ mod encode_error;
 mod json;
 mod json_index;
 mod limits;
+mod lists;
 mod nrbf;
+mod options;
 mod values;
 mod wcf;
 mod xml;
 
+pub use code_page::{CodePage, UnknownCodePage};
 pub use decode_error::BodyDecodeError;
 pub use encode_error::BodyEncodeError;
+pub use lists::{ListError, Lists};
+pub use options::{JsonShape, ReadOptions, WriteFormat, WriteOptions};
+pub use wcf::writer::*;
 
 #[doc(hidden)]
 pub use crate::compat::root::*;
@@ -110,6 +117,40 @@ impl DecodedBody<'_> {
 ///
 /// A body that is empty, or already JSON or plain text, is returned unchanged.
 pub fn read(body: &[u8], body_type: u32, wanted: OutputFormat) -> Result<DecodedBody<'_>, BodyDecodeError> {
+    read_with(body, body_type, wanted, &ReadOptions::default()).map(|read| read.decoded)
+}
+
+/// A converted body, with the metadata that it contained.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DecodedMessage<'a> {
+    /// The converted body.
+    pub decoded: DecodedBody<'a>,
+    /// The SOAP action of a WCF call.
+    pub soap_action: Option<String>,
+}
+
+/// Like [`read`], with settings.
+pub fn read_with<'a>(
+    body: &'a [u8],
+    body_type: u32,
+    wanted: OutputFormat,
+    options: &ReadOptions,
+) -> Result<DecodedMessage<'a>, BodyDecodeError> {
+    if !activex::is_self_describing(body_type) && wcf::is_frame(body) {
+        let content_type = if wanted == OutputFormat::Json { JSON } else { XML };
+        let (converted, soap_action) = wcf::read(body, wanted, options)?;
+        return Ok(DecodedMessage { decoded: DecodedBody::new(converted, content_type, BodyFormat::Wcf), soap_action });
+    }
+    Ok(DecodedMessage { decoded: decode(body, body_type, wanted, options)?, soap_action: None })
+}
+
+fn decode<'a>(
+    body: &'a [u8],
+    body_type: u32,
+    wanted: OutputFormat,
+    options: &ReadOptions,
+) -> Result<DecodedBody<'a>, BodyDecodeError> {
     if body.is_empty() {
         return Ok(DecodedBody { body: body.into(), content_type: TEXT, form: None });
     }
@@ -117,19 +158,11 @@ pub fn read(body: &[u8], body_type: u32, wanted: OutputFormat) -> Result<Decoded
         return read_activex(body, body_type, wanted);
     }
     if nrbf::is_binary(body) {
-        return match wanted {
-            OutputFormat::Text => {
-                decode_error::unsupported("a .NET binary object can't be converted to text, only to JSON")
-            }
-            OutputFormat::Json => Ok(DecodedBody::new(nrbf::json(body)?, JSON, BodyFormat::DotnetBinary)),
-        };
-    }
-    if wcf::is_frame(body) {
-        let content_type = if wanted == OutputFormat::Json { JSON } else { XML };
-        return Ok(DecodedBody::new(wcf::read(body, wanted)?, content_type, BodyFormat::Wcf));
+        let content_type = if wanted == OutputFormat::Json { JSON } else { TEXT };
+        return Ok(DecodedBody::new(nrbf::read(body, wanted, options.shape)?, content_type, BodyFormat::DotnetBinary));
     }
     if xml::is_xml(body) {
-        return Ok(match xml::read(body, wanted)? {
+        return Ok(match xml::read(&xml::decode(body)?, body.len(), wanted, options)? {
             xml::ConvertedXml::Text(text) => DecodedBody::new(text.into_bytes(), TEXT, BodyFormat::Xml),
             xml::ConvertedXml::Xml(xml) => DecodedBody::new(xml.into_bytes(), XML, BodyFormat::Xml),
             xml::ConvertedXml::Json(json) => DecodedBody::new(json, JSON, BodyFormat::Xml),
@@ -188,15 +221,25 @@ pub fn write(body: &[u8], target: TargetFormat) -> Result<EncodedBody, BodyEncod
 
 /// Like `write`, for a body whose content type may specify a `charset`.
 pub fn write_declared(body: &[u8], content_type: &str, target: TargetFormat) -> Result<EncodedBody, BodyEncodeError> {
+    write_with(body, content_type, &WriteOptions::new(WriteFormat::Basic(target)))
+}
+
+/// Like [`write_declared`], with more formats and settings.
+pub fn write_with(body: &[u8], content_type: &str, options: &WriteOptions) -> Result<EncodedBody, BodyEncodeError> {
+    const BINARY: &str = "application/octet-stream";
     let (text, encoding, is_malformed) = charset(content_type)?.decode(body);
     if is_malformed {
         return Err(BodyEncodeError::new(format!("it is not valid {} text", encoding.name())));
     }
-    let (body, body_type, content_type) = match target {
-        TargetFormat::ActiveXString => (activex::write_text(&text), activex::STRING, "text/plain; charset=utf-16le"),
-        TargetFormat::XmlString => (xml::write_text(&text).into(), 0, XML),
-        TargetFormat::Xml if text.is_empty() => (Vec::new(), 0, XML),
-        TargetFormat::Xml => (xml::write(&text)?.into(), 0, XML),
+    let (body, body_type, content_type) = match &options.format {
+        WriteFormat::Basic(TargetFormat::ActiveXString) => {
+            (activex::write_text(&text), activex::STRING, "text/plain; charset=utf-16le")
+        }
+        WriteFormat::Basic(TargetFormat::XmlString) => (xml::write::write_text(&text).into(), 0, XML),
+        WriteFormat::Basic(TargetFormat::Xml) if text.is_empty() => (Vec::new(), 0, XML),
+        WriteFormat::Basic(TargetFormat::Xml) => (xml::write::write(&text, &options.lists)?.into(), 0, XML),
+        WriteFormat::BinaryString => (nrbf::write_string(&text)?, 0x300, BINARY),
+        WriteFormat::Wcf(call) => (wcf::writer::write(&text, call, &options.lists)?, 0, BINARY),
     };
     Ok(EncodedBody { body, body_type, content_type })
 }

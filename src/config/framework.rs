@@ -1,3 +1,6 @@
+use super::raw::Section;
+use super::route::SecurityMode;
+
 /// A messaging framework that keeps its headers in the extension of MSMQ messages: `to.pack`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framework {
@@ -45,4 +48,13 @@ impl Unpack {
         const REBUS: Unpack = Unpack::Only(Framework::Rebus);
         [(NSERVICEBUS.word(), NSERVICEBUS), (REBUS.word(), REBUS), (Self::Auto.word(), Self::Auto)]
     };
+}
+
+/// Reads `to.translate_addresses`. `needs` is the key that selects the framework.
+pub(super) fn read_translation(to: &Section<'_>, needs: &'static str, _mode: SecurityMode) -> bool {
+    let Some(flag) = to.flag("translate_addresses").filter(|flag| flag.value) else { return false };
+    if !to.has(needs) {
+        to.error("translate_addresses", flag.line, format!("needs to.{needs}, which names the framework"));
+    }
+    true
 }

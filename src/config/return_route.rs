@@ -157,6 +157,7 @@ pub(super) fn read(
     let keep = to.choice("message_id", &[("keep", true), ("new", false)]);
     let keep_message_id =
         keep.as_ref().map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
+    let translate_addresses = super::framework::read_translation(&to, "pack", mode);
     let target = read_to_msmq(&to, surroundings.machine, mode);
     if let Some((Destination::Fixed(name), foreign)) =
         target.as_ref().map(|target| &target.queue).zip(surroundings.foreign)
@@ -182,7 +183,10 @@ pub(super) fn read(
     let protection = read_protection(security, mode, surroundings);
     let route = ReturnRoute { name, from: source?, to: target?, protection, required };
     let keep_expired = route.to.dead_letter || !to.has("dead_letter");
-    Some((route, ReturnOptions { acknowledge, keep_message_id, keep_expired, ..ReturnOptions::default() }))
+    Some((
+        route,
+        ReturnOptions { acknowledge, keep_message_id, keep_expired, translate_addresses, ..ReturnOptions::default() },
+    ))
 }
 
 fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: RouteContext<'_>) -> Protection {

@@ -361,10 +361,12 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         draft.guid = read_guid(&from, draft.queue.as_ref());
         let from = read_from_msmq(&from, &draft, surroundings);
         let transactional_order = to.flag("transactional_order").is_none_or(|flag| flag.value);
+        let translate_addresses = super::framework::read_translation(&to, "unpack", mode);
         let to = read_to_amqp(&to, connectors, mode);
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);
         let (refused, unroutable, drop_unroutable) = read_on_failure(&root.section("on_failure"), is_confirmed);
-        let options = RouteOptions { drop_unroutable, transactional_order, ..RouteOptions::default() };
+        let options =
+            RouteOptions { drop_unroutable, transactional_order, translate_addresses, ..RouteOptions::default() };
         let reseal = read_reseal(&security, mode, surroundings);
         let route =
             from.zip(to).map(|(from, to)| Route { name, from, to, mode, reseal, refused, unroutable, required });

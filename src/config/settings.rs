@@ -33,6 +33,8 @@ pub(crate) struct RouteOptions {
     pub(crate) transactional_order: bool,
     /// `declare = true`: the route creates its missing exchanges and queues in the broker.
     pub(crate) declare: bool,
+    /// `to.translate_addresses`: endpoint addresses in a framework's headers are rewritten for the broker.
+    pub(crate) translate_addresses: bool,
 }
 
 /// Options of a route to MSMQ.
@@ -46,6 +48,8 @@ pub(crate) struct ReturnOptions {
     pub(crate) keep_expired: bool,
     /// `declare = true`: the route creates its missing queue in the broker.
     pub(crate) declare: bool,
+    /// `to.translate_addresses`: endpoint addresses in a framework's headers are rewritten for MSMQ.
+    pub(crate) translate_addresses: bool,
 }
 
 impl Settings {
@@ -135,21 +139,31 @@ impl Options {
 
 impl Default for RouteOptions {
     fn default() -> Self {
-        Self { drop_unroutable: false, transactional_order: true, declare: false }
+        Self { drop_unroutable: false, transactional_order: true, declare: false, translate_addresses: false }
     }
 }
 
 impl RouteOptions {
     /// Returns the keys that differ from the default.
     fn changed_keys(self) -> Vec<&'static str> {
-        let Self { drop_unroutable, transactional_order, declare: _ } = self;
-        selected(&[("on_failure.unroutable", drop_unroutable), ("to.transactional_order", !transactional_order)])
+        let Self { drop_unroutable, transactional_order, declare: _, translate_addresses } = self;
+        selected(&[
+            ("on_failure.unroutable", drop_unroutable),
+            ("to.transactional_order", !transactional_order),
+            ("to.translate_addresses", translate_addresses),
+        ])
     }
 }
 
 impl Default for ReturnOptions {
     fn default() -> Self {
-        Self { acknowledge: Acknowledge::Safe, keep_message_id: true, keep_expired: false, declare: false }
+        Self {
+            acknowledge: Acknowledge::Safe,
+            keep_message_id: true,
+            keep_expired: false,
+            declare: false,
+            translate_addresses: false,
+        }
     }
 }
 
@@ -157,9 +171,13 @@ impl ReturnOptions {
     /// Returns the keys that differ from the default.
     fn changed_keys(self) -> Vec<&'static str> {
         // `keep_expired` follows from an absent key, and such files have always loaded.
-        let Self { acknowledge, keep_message_id, keep_expired: _, declare: _ } = self;
+        let Self { acknowledge, keep_message_id, keep_expired: _, declare: _, translate_addresses } = self;
         let is_safe = acknowledge == Acknowledge::Safe;
-        selected(&[("from.acknowledge", !is_safe), ("to.message_id", is_safe && !keep_message_id)])
+        selected(&[
+            ("from.acknowledge", !is_safe),
+            ("to.message_id", is_safe && !keep_message_id),
+            ("to.translate_addresses", translate_addresses),
+        ])
     }
 }
 

@@ -4,6 +4,7 @@ mod binary_xml;
 mod dictionary;
 mod frame;
 mod text;
+pub(crate) mod writer;
 
 use std::borrow::Cow;
 
@@ -17,7 +18,11 @@ pub(crate) use frame::is_frame;
 
 /// Returns the envelope as XML, or its body as JSON. Several envelopes of a session are wrapped in one element or
 /// array.
-pub(crate) fn read(body: &[u8], wanted: OutputFormat) -> Result<Vec<u8>, BodyDecodeError> {
+pub(crate) fn read(
+    body: &[u8],
+    wanted: OutputFormat,
+    _options: &crate::ReadOptions,
+) -> Result<(Vec<u8>, Option<String>), BodyDecodeError> {
     let limit = limits::result_size(body.len());
     let mut frame = Frame::read(body)?;
     let mut dictionary = Dictionary::default();
@@ -45,11 +50,11 @@ pub(crate) fn read(body: &[u8], wanted: OutputFormat) -> Result<Vec<u8>, BodyDec
     }
     match count {
         0 => malformed("its WCF frame has no envelope"),
-        1 => Ok(result),
+        1 => Ok((result, None)),
         _ => {
             result.splice(..0, open.bytes());
             result.extend(close.bytes());
-            Ok(result)
+            Ok((result, None))
         }
     }
 }

@@ -1,20 +1,18 @@
 //! Converts XML bodies, from `XmlMessageFormatter` or any other source.
 
 mod document;
-mod encoding;
+pub(crate) mod encoding;
 mod render;
 mod simple;
-mod write;
-
-use std::borrow::Cow;
+pub(crate) mod write;
 
 use crate::decode_error::BodyDecodeError;
-use crate::{OutputFormat, limits};
+use crate::{OutputFormat, ReadOptions, limits};
 
 pub(crate) use document::Document;
 pub(crate) use encoding::{declared_as_utf8, decode, is_xml};
 pub(crate) use render::soap_body;
-pub(crate) use write::{is_name, push_attribute, push_text, write, write_text};
+pub(crate) use write::{is_name, push_attribute, push_text};
 
 /// The result of converting an XML body.
 pub(crate) enum ConvertedXml {
@@ -24,20 +22,22 @@ pub(crate) enum ConvertedXml {
     Json(Vec<u8>),
 }
 
-pub(crate) fn read(body: &[u8], wanted: OutputFormat) -> Result<ConvertedXml, BodyDecodeError> {
-    let text = decode(body)?;
-    let document = Document::read(&text)?;
+/// Converts the decoded text of a body of `size` bytes.
+pub(crate) fn read(
+    text: &str,
+    size: usize,
+    wanted: OutputFormat,
+    _options: &ReadOptions,
+) -> Result<ConvertedXml, BodyDecodeError> {
+    let document = Document::read(text)?;
     let simple = simple::read(&document);
     match wanted {
         OutputFormat::Text => match simple {
             Some(value) => Ok(ConvertedXml::Text(value.into_text())),
-            None => Ok(ConvertedXml::Xml(match declared_as_utf8(&text) {
-                Cow::Owned(text) => text,
-                Cow::Borrowed(_) => text.into_owned(),
-            })),
+            None => Ok(ConvertedXml::Xml(declared_as_utf8(text).into_owned())),
         },
         OutputFormat::Json => {
-            let limit = limits::result_size(body.len());
+            let limit = limits::result_size(size);
             match simple {
                 Some(value) => value.json(limit),
                 None => render::json(&document, limit),

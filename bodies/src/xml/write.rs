@@ -17,7 +17,7 @@ pub(crate) fn write_text(text: &str) -> String {
     xml + "</string>"
 }
 
-pub(crate) fn write(json: &str) -> Result<String, BodyEncodeError> {
+pub(crate) fn write(json: &str, _lists: &crate::Lists) -> Result<String, BodyEncodeError> {
     let tape = JsonIndex::read(json)?;
     let mut write = Write { tape: &tape, xml: DECLARATION.to_owned(), limit: limits::result_size(json.len()) };
     match tape.value(0) {

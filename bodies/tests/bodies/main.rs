@@ -2,12 +2,15 @@
 #![cfg(test)]
 
 mod activex;
+mod binary;
 mod corpus;
 mod limits;
 mod manual;
 mod memory;
 mod mono;
+mod text;
 mod wcf;
+mod writing;
 mod xml;
 
 use msmq_bodies::{OutputFormat, read};

@@ -25,6 +25,7 @@ use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::registered::{QueueIdRecords, take_over};
 use crate::bridge::routes::rejection::Rejection;
+use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::{
     BodyHandling, FIRST_PRIVATE_ID, RouteEntry, RouteServices, RouteTable, RouteTableError, listed_access, private_id,
 };
@@ -332,7 +333,8 @@ impl Explainer {
         let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
         let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
         let sealer = MessageProtector::new(own, None, locator.clone(), keys, opener.cpu_pool(), clock);
-        let route_services = RouteServices::from_config(&config, own, &store, &opener, &sealer).await;
+        let own_queues = OwnQueues::from_config(&config, &options);
+        let route_services = RouteServices::from_config(&config, &own_queues, own, &store, &opener, &sealer).await;
         let routes =
             RouteTable::build_with(config.routes, &options, &route_services, &listed, &RouteTable::default(), |_| {
                 false

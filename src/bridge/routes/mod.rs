@@ -20,7 +20,7 @@ use self::foreign::{ForeignComputerEntry, ForeignComputerTable, prefix_of};
 use self::pace::ConfirmPace;
 use self::registered::{DirectoryRefresh, QueueIdRecords, QueueObject};
 use self::rejection::AccessListSource;
-use self::replies::ReplyAddresses;
+use self::replies::{OwnQueues, ReplyAddresses};
 use crate::bridge::encryption::decrypted::DecryptedBodies;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
@@ -246,6 +246,7 @@ pub struct RouteServices {
 impl RouteServices {
     pub(crate) async fn from_config(
         config: &config::Config,
+        own_queues: &OwnQueues,
         own: Guid,
         store: &Store,
         opener: &BodyDecryptor,
@@ -255,7 +256,9 @@ impl RouteServices {
             own,
             clock_skew: config.queue_manager.clock_skew,
             store: store.clone(),
-            replies: Reloadable::new(replies::reply_addresses(&config.return_routes, sealer.locator()).await),
+            replies: Reloadable::new(
+                replies::reply_addresses(&config.return_routes, own_queues, sealer.locator()).await,
+            ),
             opener: opener.clone(),
             sealer: sealer.clone(),
         }

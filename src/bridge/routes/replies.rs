@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, HashMap};
 use connector_api::Address;
 
 use crate::bridge::peers::locator::Locator;
-use crate::config::{Destination, ForeignComputers, ReturnRoute, Route};
+use crate::config::{Config, Destination, ForeignComputers, Options, ReturnRoute, Route};
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 /// Maps an MSMQ response queue to the broker queue whose route delivers to it, for use as the reply-to address.
@@ -56,8 +56,13 @@ impl OwnQueues {
         Self::with_foreign(name, routes, &ForeignComputers::default())
     }
 
+    /// Builds the map from a complete configuration.
+    pub(crate) fn from_config(config: &Config, options: &Options) -> Self {
+        Self::with_foreign(&config.queue_manager.name, &config.routes, &options.foreign)
+    }
+
     /// Like [`Self::new`], where some queues belong to foreign computers.
-    pub(crate) fn with_foreign(name: &str, routes: &[Route], foreign: &ForeignComputers) -> Self {
+    fn with_foreign(name: &str, routes: &[Route], foreign: &ForeignComputers) -> Self {
         let mut queues = HashMap::new();
         for route in routes {
             let Some(key) = route.to.reply_key() else { continue };
@@ -78,7 +83,7 @@ impl OwnQueues {
 }
 
 /// Maps every known name of each route's MSMQ destination to the broker address used as `reply-to`.
-pub(crate) async fn reply_addresses(routes: &[ReturnRoute], locator: &Locator) -> ReplyAddresses {
+pub(crate) async fn reply_addresses(routes: &[ReturnRoute], _own: &OwnQueues, locator: &Locator) -> ReplyAddresses {
     let mut spellings = BTreeMap::new();
     for route in routes {
         let Destination::Fixed(name) = &route.to.queue else { continue };

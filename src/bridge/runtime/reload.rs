@@ -175,7 +175,7 @@ impl Reloader {
             routes: of_all_routes(&before, &table, &return_routes),
             connectors: of_connectors(&before.connectors, &connectors),
         };
-        let own_queues = OwnQueues::with_foreign(name, &config.routes, &options.foreign);
+        let own_queues = OwnQueues::from_config(config, options);
         let names = OwnNames::new(name, config.queue_manager.accept_as.iter().map(String::as_str));
         let addresses = options.addresses.clone();
         Ok(ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, changes })
@@ -189,7 +189,7 @@ impl Reloader {
         let Inner { route_services, locator, operations, routes, admission, .. } = &*self.0;
         let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, changes } = plan;
         let configs: Vec<_> = return_routes.iter().map(|entry| entry.config.clone()).collect();
-        let replies = reply_addresses(&configs, locator).await;
+        let replies = reply_addresses(&configs, &own_queues, locator).await;
         let table = Arc::new(table);
         table.list(&listed);
         locator.set_addresses(addresses);

@@ -185,14 +185,16 @@ impl RoutingLayer {
         opener: BodyDecryptor,
         credentials: Option<Credentials>,
     ) -> Result<Self, StartError> {
+        let own_queues = OwnQueues::from_config(config, options);
         let routes = std::mem::take(&mut config.routes);
         let manager = &config.queue_manager;
         let listed = listed_access(&routes, options, &manager.name, directory.as_deref()).await?;
         let return_addresses = ReturnAddresses::load(&services.store)?;
         let locator = Locator::new(directory, return_addresses.clone()).with_addresses(options);
         let sealer = sealer(config, own, credentials, &locator, &opener, services.clock)?;
-        let route_services = RouteServices::from_config(config, own, &services.store, &opener, &sealer).await;
-        let own_queues = Reloadable::new(OwnQueues::with_foreign(&manager.name, &routes, &options.foreign));
+        let route_services =
+            RouteServices::from_config(config, &own_queues, own, &services.store, &opener, &sealer).await;
+        let own_queues = Reloadable::new(own_queues);
         let routes =
             RouteTable::build_with(routes, options, &route_services, &listed, &RouteTable::default(), |_| false);
         let routes = Reloadable::new(routes.map_err(StartError::first)?);

@@ -2,9 +2,12 @@
 //! table "AMQP form of a message", and [`to_msmq`] its inverse. Body, extension, label, identifiers, priority and
 //! application value survive a round trip byte for byte, unless a route converts bodies.
 
+mod addressing;
+mod body_type;
 mod carried;
 mod conversion;
 pub mod frameworks;
+mod ids;
 mod signed_headers;
 mod to_amqp;
 mod to_msmq;
@@ -13,6 +16,7 @@ pub(super) use self::conversion::{ConversionResult, for_windows};
 pub(super) use self::signed_headers::why_invalidated;
 pub(super) use self::to_amqp::{DestinationText, QueueTime, forwarded, time_left};
 pub use self::to_amqp::{ForwardedBody, ProcessedBody, Untranslatable, to_amqp};
+pub(super) use self::to_msmq::returned;
 pub use self::to_msmq::{ReplyQueueLookup, Translated, TranslationContext, Unsendable, encode, to_msmq};
 pub use crate::bridge::encryption::reencryptor::Resealed;
 

@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use connector_api::{Address, Body, GROUP_ID, Headers, Message, Value};
 
+use super::body_type::body_headers;
 use super::{ConversionResult, frameworks, signed_headers};
 use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
@@ -197,18 +198,6 @@ fn destination_text(message: &UserMessage, last: &mut DestinationText) -> Option
     let text = message.destination()?.to_text();
     last.set(message, text.clone());
     Some(text)
-}
-
-/// Sets the headers that describe the body. A converted body gets no body type, because a route back to MSMQ would
-/// apply it.
-fn body_headers(body_type: u32, conversion: &ConversionResult, headers: &mut Headers) {
-    match conversion {
-        ConversionResult::Done { form, .. } => headers.set("msmq-body-form", Value::Text(form.to_string())),
-        _ => headers.set("msmq-body-type", Value::Int(i64::from(body_type))),
-    }
-    if let ConversionResult::Unread { reason } = conversion {
-        headers.set("msmq-body-unread", Value::Text(reason.clone()));
-    }
 }
 
 /// Builds the header table with the transaction's index and the first and last flags.

@@ -1,10 +1,14 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use connector_api::{Address, Headers, IncomingMessage, Value};
 
+use super::addressing::{destination, response_queue};
+use super::body_type::body_type;
+use super::ids::{correlation_id, message_id};
 use super::signed_headers::{Malformed, SignedHeaders, text};
 use super::{carried, frameworks};
 use crate::bridge::routes::replies::OwnQueues;
-use crate::config::{AckWanted, Delivery, Destination, Framework, Protection, ReturnRoute, check_sendable};
+use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::config::{AckWanted, Delivery, Destination, Framework, Protection, ReturnRoute};
 use crate::mqqb::wire::{
     AckRequest, BaseHeader, DeliveryMode, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId,
     MessageProperties, QueueField, SecurityHeader, SecurityItem, Sid, TransactionHeader, TxSequenceId, UserHeader,
@@ -99,6 +103,16 @@ pub fn to_msmq(
     let mut translated = translate(incoming, &without_signed_overrides(&signed, route), world, Some(&signed))?;
     signed.restore(&incoming.headers, &translated.destination, &mut translated.message);
     Ok(translated)
+}
+
+/// Like [`to_msmq`], with the route's options.
+pub(in crate::bridge) fn returned(
+    incoming: &IncomingMessage,
+    route: &ReturnEntry,
+    world: &TranslationContext<'_>,
+    _own_queues: &OwnQueues,
+) -> Result<Translated, Unsendable> {
+    to_msmq(incoming, &route.config, world)
 }
 
 /// Returns the route without the settings that would change fields known to be signed.
@@ -295,33 +309,6 @@ pub fn encode(message: &UserMessage) -> Result<Bytes, Unsendable> {
     }
 }
 
-fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<FormatName, Unsendable> {
-    if let Destination::Fixed(name) = &route.to.queue {
-        return Ok(name.clone());
-    }
-    let from_header = text(&incoming.headers, "msmq-response-queue");
-    let mut why = String::new();
-    for given in [incoming.reply_to.as_deref(), from_header].into_iter().flatten() {
-        match given.parse::<FormatName>() {
-            Ok(name) => {
-                check_sendable(&name).map_err(Unsendable::Destination)?;
-                return Ok(name);
-            }
-            // The error quotes the publisher's text, which may be of any length.
-            Err(error) => why = format!("; {}", shortened(&error.to_string())),
-        }
-    }
-    Err(Unsendable::NoDestination(why))
-}
-
-fn shortened(text: &str) -> String {
-    const LONGEST: usize = 200;
-    if text.chars().count() <= LONGEST {
-        return text.to_owned();
-    }
-    text.chars().take(LONGEST).chain(['…']).collect()
-}
-
 /// Returns the packet's queue manager address, which is null for a direct name, and its destination field.
 fn address(destination: &FormatName) -> Result<(Guid, QueueField), Unsendable> {
     let machine = match destination {
@@ -334,36 +321,6 @@ fn address(destination: &FormatName) -> Result<(Guid, QueueField), Unsendable> {
             "{destination} cannot be encoded as the destination of an MSMQ packet"
         ))),
     }
-}
-
-/// Parses an MSMQ message ID. It is reused, so that the receiver can detect duplicates.
-fn message_id(text: &str) -> Option<MessageId> {
-    text.parse().ok().filter(|id: &MessageId| !id.source.is_null())
-}
-
-/// Returns the correlation ID from the property or the header; all zeros unless it is an MSMQ ID or a bare GUID.
-fn correlation_id(incoming: &IncomingMessage) -> [u8; MessageId::SIZE] {
-    let given = incoming.correlation_id.as_deref().or_else(|| text(&incoming.headers, "msmq-correlation-id"));
-    given.map_or([0; MessageId::SIZE], correlation)
-}
-
-/// Converts an MSMQ ID or a bare GUID to the 20 bytes of a correlation ID; all zeros for any other text.
-pub(super) fn correlation(text: &str) -> [u8; MessageId::SIZE] {
-    let bare = |text: &str| text.trim().parse().ok().map(|source| MessageId { source, ordinal: 0 });
-    // Applications may use any 20 bytes, also with a null GUID.
-    text.parse().ok().or_else(|| bare(text)).map_or([0; MessageId::SIZE], MessageId::to_wire)
-}
-
-/// Returns the response queue: from the header, else from reply-to as a format name or as an address that a local queue
-/// is forwarded to.
-fn response_queue(incoming: &IncomingMessage, leads_to: &dyn ReplyQueueLookup) -> Option<FormatName> {
-    let named = |text: &str| text.parse::<FormatName>().ok();
-    let from_header = text(&incoming.headers, "msmq-response-queue").and_then(named);
-    from_header.or_else(|| {
-        let reply_to = incoming.reply_to.as_deref()?;
-        let address = Address { exchange: String::new(), routing_key: reply_to.to_owned() };
-        named(reply_to).or_else(|| leads_to.queue(&address))
-    })
 }
 
 fn time_to_be_received(incoming: &IncomingMessage, route: &ReturnRoute) -> u32 {
@@ -410,24 +367,6 @@ fn label(headers: &Headers) -> Result<Option<WideText>, Unsendable> {
         return Err(Unsendable::Header { name: "msmq-label", what: "invalid: an MSMQ label cannot contain a NUL" });
     }
     Ok(Some(label))
-}
-
-/// Maps a content type back to a body type, only where the match is certain.
-fn body_type(content_type: Option<&str>) -> u32 {
-    const BSTR: u32 = 8;
-    const LPSTR: u32 = 30;
-    const BYTES: u32 = 0x1011;
-    let mut bare = content_type.unwrap_or_default().to_ascii_lowercase();
-    if !bare.bytes().all(|byte| byte.is_ascii_graphic()) {
-        bare.retain(|character| !character.is_whitespace());
-    }
-    match bare.as_str() {
-        "text/plain;charset=utf-16le" => BSTR,
-        "text/plain" => LPSTR,
-        "application/octet-stream" => BYTES,
-        // Unspecified; XML and JSON formatters ignore the body type.
-        _ => 0,
-    }
 }
 
 /// Returns `msmq-extension` byte for byte, or else builds the extension from the headers as the route specifies.

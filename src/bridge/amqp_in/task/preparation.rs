@@ -13,7 +13,7 @@ use crate::bridge::routes::rejection::RefusalCode;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
 use crate::bridge::translate::{
-    Translated, TranslationContext, Unsendable, encode, for_windows, to_msmq, why_invalidated,
+    Translated, TranslationContext, Unsendable, encode, for_windows, returned, why_invalidated,
 };
 use crate::config::{BodyPolicy, Destination, Protection};
 use crate::mqqb::wire::{DeliveryMode, FormatName, MessageId, QueueField, TransactionHeader, UserMessage};
@@ -123,7 +123,8 @@ impl ConsumerTask {
             Unsendable::Destination(reason) => ProtectError::Lacking(reason),
             why => ProtectError::Refused(why.to_string()),
         };
-        let Translated { destination, mut message } = to_msmq(incoming, config, &world).map_err(unsendable)?;
+        let Translated { destination, mut message } =
+            returned(incoming, &self.route, &world, &own_queues).map_err(unsendable)?;
         // An id with the bridge's own GUID could collide with one that it assigns.
         if message.id().source == world.fresh.source || !self.keep_id(job.number, message.id(), &destination).await {
             renumber(&mut message, world.fresh);

@@ -3,7 +3,7 @@
 use connector_api::{Headers, Value};
 
 use super::{FrameworkHeaders, recognise};
-use crate::bridge::translate::to_msmq::correlation;
+use crate::bridge::translate::ids::correlation;
 use crate::config::{AmqpTarget, Framework};
 use crate::mqqb::wire::UserMessage;
 

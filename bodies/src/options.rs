@@ -1,0 +1,56 @@
+//! The settings of a conversion.
+
+use crate::{CodePage, Lists, TargetFormat, WcfOptions};
+
+/// How values are laid out in JSON.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JsonShape {
+    /// The JSON follows the serialized data, so its shape can differ between two values of one type.
+    #[default]
+    Literal,
+    /// One type always has one shape. Strings are untouched, standard collections are plain arrays and objects, and
+    /// names have no generated parts.
+    Stable,
+}
+
+/// The settings of [`read_with`](crate::read_with).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReadOptions {
+    /// How values are laid out in JSON.
+    pub shape: JsonShape,
+    /// The XML elements that are lists.
+    pub lists: Lists,
+    /// The code page of 8-bit text that does not declare its own.
+    pub code_page: Option<CodePage>,
+}
+
+/// The format that [`write_with`](crate::write_with) writes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum WriteFormat {
+    /// One of the formats that need no settings.
+    Basic(TargetFormat),
+    /// Text for `BinaryMessageFormatter`, as an object of type `string`.
+    BinaryString,
+    /// A call of a WCF service with `netMsmqBinding`, from XML or JSON.
+    Wcf(WcfOptions),
+}
+
+/// The settings of [`write_with`](crate::write_with).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WriteOptions {
+    /// The format to write.
+    pub format: WriteFormat,
+    /// The XML elements that are lists.
+    pub lists: Lists,
+}
+
+impl WriteOptions {
+    /// Returns the default settings for a format.
+    pub fn new(format: WriteFormat) -> Self {
+        Self { format, lists: Lists::default() }
+    }
+}

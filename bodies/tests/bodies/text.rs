@@ -1,0 +1,1 @@
+//! Text, code pages and framing.

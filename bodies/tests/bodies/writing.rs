@@ -1,0 +1,1 @@
+//! XML and WCF calls built from JSON or XML.

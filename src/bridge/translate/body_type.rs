@@ -1,0 +1,35 @@
+//! Describes a body: by its MSMQ body type, and by AMQP headers.
+
+use connector_api::{Headers, Value};
+
+use super::ConversionResult;
+
+/// Sets the headers that describe the body. A converted body gets no body type, because a route back to MSMQ would
+/// apply it.
+pub(super) fn body_headers(body_type: u32, conversion: &ConversionResult, headers: &mut Headers) {
+    match conversion {
+        ConversionResult::Done { form, .. } => headers.set("msmq-body-form", Value::Text(form.to_string())),
+        _ => headers.set("msmq-body-type", Value::Int(i64::from(body_type))),
+    }
+    if let ConversionResult::Unread { reason } = conversion {
+        headers.set("msmq-body-unread", Value::Text(reason.clone()));
+    }
+}
+
+/// Maps a content type back to a body type, only where the match is certain.
+pub(super) fn body_type(content_type: Option<&str>) -> u32 {
+    const BSTR: u32 = 8;
+    const LPSTR: u32 = 30;
+    const BYTES: u32 = 0x1011;
+    let mut bare = content_type.unwrap_or_default().to_ascii_lowercase();
+    if !bare.bytes().all(|byte| byte.is_ascii_graphic()) {
+        bare.retain(|character| !character.is_whitespace());
+    }
+    match bare.as_str() {
+        "text/plain;charset=utf-16le" => BSTR,
+        "text/plain" => LPSTR,
+        "application/octet-stream" => BYTES,
+        // Unspecified; XML and JSON formatters ignore the body type.
+        _ => 0,
+    }
+}
