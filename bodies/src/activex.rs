@@ -3,18 +3,25 @@
 
 use std::borrow::Cow;
 
-use encoding_rs::{UTF_16LE, WINDOWS_1252};
-
 use crate::decode_error::{BodyDecodeError, malformed, unsupported};
 use crate::json::{JsonWriter, not_finite};
 use crate::values::{self, UtcOffset};
-use crate::{OutputFormat, limits, xml};
+use crate::{CodePage, OutputFormat, limits, text, xml};
 
 /// The body types of a byte array: the one that COM and .NET use, and the one that BizTalk uses.
 pub(crate) const BYTES: [u32; 2] = [0x1011, 0x2011];
 
 /// The body type of a `BSTR`.
 pub(crate) const STRING: u32 = 8;
+
+/// The body type of 8-bit text (`VT_LPSTR`).
+pub(crate) const ANSI_STRING: u32 = 30;
+
+/// The body type of UTF-16 text from C and System.Messaging (`VT_LPWSTR`).
+pub(crate) const WIDE_STRING: u32 = 31;
+
+/// The body type that `BinaryMessageFormatter` sets.
+pub(crate) const DOTNET_BINARY: u32 = 0x300;
 
 enum VariantValue<'a> {
     Null,
@@ -29,12 +36,16 @@ enum VariantValue<'a> {
 /// Returns whether the body type alone determines how to read the body. If not, the format is detected from the
 /// content.
 pub(crate) fn is_self_describing(body_type: u32) -> bool {
-    const DOTNET_BINARY: u32 = 0x300;
     body_type != 0 && body_type != DOTNET_BINARY && !BYTES.contains(&body_type)
 }
 
-pub(crate) fn read(body: &[u8], body_type: u32, wanted: OutputFormat) -> Result<Vec<u8>, BodyDecodeError> {
-    let value = value(body, body_type)?;
+pub(crate) fn read(
+    body: &[u8],
+    body_type: u32,
+    wanted: OutputFormat,
+    code_page: Option<CodePage>,
+) -> Result<Vec<u8>, BodyDecodeError> {
+    let value = value(body, body_type, code_page)?;
     let mut json = JsonWriter::new(limits::result_size(body.len()));
     match (wanted, value) {
         (OutputFormat::Text, VariantValue::Null) => return Ok(Vec::new()),
@@ -56,7 +67,7 @@ pub(crate) fn read(body: &[u8], body_type: u32, wanted: OutputFormat) -> Result<
     Ok(json.into_text())
 }
 
-fn value(body: &[u8], body_type: u32) -> Result<VariantValue<'_>, BodyDecodeError> {
+fn value(body: &[u8], body_type: u32, code_page: Option<CodePage>) -> Result<VariantValue<'_>, BodyDecodeError> {
     Ok(match body_type {
         1 => VariantValue::Null,
         2 => VariantValue::Plain(i16::from_le_bytes(sized(body)?).to_string()),
@@ -66,7 +77,7 @@ fn value(body: &[u8], body_type: u32) -> Result<VariantValue<'_>, BodyDecodeErro
         5 => VariantValue::Double(f64::from_le_bytes(sized(body)?)),
         6 => VariantValue::Plain(values::currency(i64::from_le_bytes(sized(body)?))),
         7 => date(sized(body)?)?,
-        STRING | 31 => utf16(body)?,
+        STRING | WIDE_STRING => VariantValue::Text(text::decode_wide(body)?),
         // COM writes a boolean as two bytes, System.Messaging as one.
         11 => match body {
             [low] => VariantValue::Plain((*low != 0).to_string()),
@@ -78,7 +89,7 @@ fn value(body: &[u8], body_type: u32) -> Result<VariantValue<'_>, BodyDecodeErro
         19 | 23 => VariantValue::Plain(u32::from_le_bytes(sized(body)?).to_string()),
         20 => VariantValue::Plain(i64::from_le_bytes(sized(body)?).to_string()),
         21 => VariantValue::Plain(u64::from_le_bytes(sized(body)?).to_string()),
-        30 => VariantValue::Text(WINDOWS_1252.decode_without_bom_handling(body.strip_suffix(&[0]).unwrap_or(body)).0),
+        ANSI_STRING => VariantValue::Text(text::decode_ansi(body, code_page)?),
         72 => VariantValue::Text(uuid::Uuid::from_bytes_le(sized(body)?).to_string().into()),
         65 | 0x1011 | 0x2011 => VariantValue::Bytes(body),
         68 | 69 => return unsupported("a serialized COM object can be read only by its own class"),
@@ -98,15 +109,6 @@ fn date(bytes: [u8; 8]) -> Result<VariantValue<'static>, BodyDecodeError> {
     match text {
         Some(text) => Ok(VariantValue::Text(text.into())),
         None => malformed("its date is out of range"),
-    }
-}
-
-/// Decodes UTF-16 text, without the trailing NUL that some programs include.
-fn utf16(body: &[u8]) -> Result<VariantValue<'_>, BodyDecodeError> {
-    let body = if body.len().is_multiple_of(2) { body.strip_suffix(&[0, 0]).unwrap_or(body) } else { body };
-    match UTF_16LE.decode_with_bom_removal(body) {
-        (text, false) => Ok(VariantValue::Text(text)),
-        _ => malformed("its text is not UTF-16"),
     }
 }
 

@@ -22,7 +22,8 @@ pub struct ReadOptions {
     pub shape: JsonShape,
     /// The XML elements that are lists.
     pub lists: Lists,
-    /// The code page of 8-bit text that does not declare its own.
+    /// The code page of 8-bit text that does not declare its own. It applies to body type 30, where the default is
+    /// windows-1252, and to untyped text that is not UTF-8, which is otherwise not read.
     pub code_page: Option<CodePage>,
 }
 
@@ -46,11 +47,13 @@ pub struct WriteOptions {
     pub format: WriteFormat,
     /// The XML elements that are lists.
     pub lists: Lists,
+    /// The AMQP `content-encoding` of the body; see [`Charset::declared`](crate::Charset::declared).
+    pub content_encoding: Option<String>,
 }
 
 impl WriteOptions {
     /// Returns the default settings for a format.
     pub fn new(format: WriteFormat) -> Self {
-        Self { format, lists: Lists::default() }
+        Self { format, lists: Lists::default(), content_encoding: None }
     }
 }

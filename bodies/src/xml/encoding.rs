@@ -1,9 +1,12 @@
+//! Recognizes XML, and reads and changes the encoding in its declaration.
+
 use std::borrow::Cow;
 use std::ops::Range;
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 
-use crate::decode_error::{BodyDecodeError, malformed, unsupported};
+use crate::decode_error::{BodyDecodeError, unsupported};
+use crate::{charset, text};
 
 /// Returns whether a body starts like XML, in an ASCII-compatible encoding or UTF-16.
 pub(crate) fn is_xml(body: &[u8]) -> bool {
@@ -15,50 +18,65 @@ pub(crate) fn is_xml(body: &[u8]) -> bool {
 
 /// Decodes XML to text, using the encoding indicated by its byte order mark, first bytes or declaration.
 pub(crate) fn decode(body: &[u8]) -> Result<Cow<'_, str>, BodyDecodeError> {
-    let (encoding, body) = match (Encoding::for_bom(body), body) {
-        (Some((encoding, length)), _) => (encoding, &body[length..]),
-        (None, [b'<', 0, ..]) => (UTF_16LE, body),
-        (None, [0, b'<', ..]) => (UTF_16BE, body),
-        _ => (declared(body)?, body),
-    };
-    match encoding.decode_without_bom_handling(body) {
-        // C programs send a trailing NUL, and `MemoryStream.GetBuffer` leaves many.
-        (text, false) if text.ends_with('\0') => Ok(text.trim_end_matches('\0').to_owned().into()),
-        (text, false) => Ok(text),
-        _ => malformed(format!("its XML is not valid in its declared encoding {}", encoding.name())),
-    }
+    text::decode_untyped(body, None)
 }
 
-fn declared(body: &[u8]) -> Result<&'static Encoding, BodyDecodeError> {
-    // The declaration is short, and ASCII in all remaining encodings.
-    let head: String = body.iter().take(200).map(|byte| char::from(*byte)).collect();
-    let Some(name) = encoding_name(&head).map(|range| &head[range]) else { return Ok(UTF_8) };
-    match Encoding::for_label(name.as_bytes()) {
-        // The bytes are not UTF-16, so the XML was declared as a string and encoded as UTF-8 later.
-        Some(encoding) if encoding == UTF_16LE || encoding == UTF_16BE => Ok(UTF_8),
-        Some(encoding) => Ok(encoding),
+/// Returns the encoding that the declaration of 8-bit XML names.
+pub(crate) fn declared_encoding(body: &[u8]) -> Result<Option<&'static Encoding>, BodyDecodeError> {
+    /// The limit of RFC 2978. Anything longer is content, which a reason must not quote.
+    const LONGEST_NAME: usize = 40;
+    let Some(range) = value_range(body, "encoding") else { return Ok(None) };
+    if range.len() > LONGEST_NAME {
+        return unsupported("its XML has an encoding that is unknown");
+    }
+    let name = String::from_utf8_lossy(&body[range]);
+    match charset::encoding_named(&name) {
+        // The bytes are not UTF-16, so the XML was declared as a string and encoded later.
+        Some(encoding) if encoding == UTF_16LE || encoding == UTF_16BE => Ok(None),
+        Some(encoding) => Ok(Some(encoding)),
         None => unsupported(format!("its XML has the encoding {name:?}, which is unknown")),
     }
 }
 
-/// Returns the range of the encoding name in the XML declaration.
-fn encoding_name(text: &str) -> Option<Range<usize>> {
-    let declaration = text.strip_prefix("<?xml").and_then(|_| text.split_once("?>")).map(|(head, _)| head)?;
-    let start = declaration.find("encoding")? + "encoding".len();
-    let value = declaration[start..].trim_start().strip_prefix('=')?.trim_start();
-    let quote = value.chars().next().filter(|quote| matches!(quote, '"' | '\''))?;
-    let start = declaration.len() - value.len() + 1;
-    let length = declaration[start..].find(quote)?;
-    Some(start..start + length)
+/// Returns whether 8-bit text starts with an XML declaration.
+pub(crate) fn has_declaration(body: &[u8]) -> bool {
+    let rest = body.trim_ascii_start().strip_prefix(b"<?xml");
+    rest.and_then(<[u8]>::first).is_some_and(u8::is_ascii_whitespace)
+}
+
+/// Returns the range of a value in the XML declaration. ASCII quotes surround it.
+fn value_range(body: &[u8], name: &str) -> Option<Range<usize>> {
+    if !has_declaration(body) {
+        return None;
+    }
+    let declaration = &body[..body.iter().position(|byte| *byte == b'>')?];
+    let after_name = declaration.windows(name.len()).position(|word| word == name.as_bytes())? + name.len();
+    let quoted = declaration[after_name..].trim_ascii_start().strip_prefix(b"=")?.trim_ascii_start();
+    let [quote @ (b'"' | b'\''), value @ ..] = quoted else { return None };
+    let start = declaration.len() - value.len();
+    Some(start..start + value.iter().position(|byte| byte == quote)?)
 }
 
 /// Returns the XML with its declared encoding changed to UTF-8.
 pub(crate) fn declared_as_utf8(text: &str) -> Cow<'_, str> {
-    match encoding_name(text) {
-        Some(range) if !text[range.clone()].eq_ignore_ascii_case("utf-8") => {
-            let mut text = text.to_owned();
-            text.replace_range(range, "utf-8");
-            text.into()
+    declared_as(text, "utf-8")
+}
+
+/// Returns the XML with `encoding` in its declaration. Text without a declaration is unchanged.
+pub(crate) fn declared_as<'a>(text: &'a str, encoding: &str) -> Cow<'a, str> {
+    if let Some(name) = value_range(text.as_bytes(), "encoding") {
+        if text[name.clone()].eq_ignore_ascii_case(encoding) {
+            return text.into();
+        }
+        return [&text[..name.start], encoding, &text[name.end..]].concat().into();
+    }
+    match value_range(text.as_bytes(), "version") {
+        // Parsers detect UTF-8 and UTF-16 without a name.
+        Some(version) if !matches!(encoding, "utf-8" | "utf-16") => {
+            let (head, tail) = text.split_at(version.end + 1);
+            // The same quote, in case the XML is quoted in turn.
+            let quote = &head[version.end..];
+            [head, " encoding=", quote, encoding, quote, tail].concat().into()
         }
         _ => text.into(),
     }

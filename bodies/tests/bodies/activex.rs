@@ -60,7 +60,7 @@ fn a_body_that_contradicts_its_type_is_not_decoded() {
 #[test]
 fn json_plain_text_and_empty_bodies_are_unchanged() {
     let (json, text) = ("application/json", "text/plain");
-    for (body, content_type) in [("{ \"a\": 1.0 }", json), ("\u{feff}[]\r\n", json), ("{Zoë\r\n", text), ("", text)] {
+    for (body, content_type) in [("{ \"a\": 1.0 }", json), ("[]\r\n", json), ("{Zoë\r\n", text), ("", text)] {
         for wanted in [OutputFormat::Text, OutputFormat::Json] {
             let read = read(body.as_bytes(), 0, wanted).unwrap();
             assert_eq!((&read.body[..], read.content_type, read.form), (body.as_bytes(), content_type, None));

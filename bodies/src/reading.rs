@@ -1,0 +1,85 @@
+//! Detects the format of a body, and hands it to that format's reader.
+
+use std::borrow::Cow;
+
+use crate::decode_error::{BodyDecodeError, unsupported};
+use crate::formats::{JSON, TEXT, XML};
+use crate::{BodyFormat, DecodedBody, DecodedMessage, OutputFormat, ReadOptions, activex, nrbf, text, wcf, xml};
+
+/// Converts a body to text or JSON. `body_type` is the message's body type, such as 8 for a string or 768 for .NET
+/// binary serialization.
+///
+/// A body that is empty, or already JSON or plain text in bare UTF-8, is returned unchanged.
+pub fn read(body: &[u8], body_type: u32, wanted: OutputFormat) -> Result<DecodedBody<'_>, BodyDecodeError> {
+    read_with(body, body_type, wanted, &ReadOptions::default()).map(|read| read.decoded)
+}
+
+/// Like [`read`], with settings.
+pub fn read_with<'a>(
+    body: &'a [u8],
+    body_type: u32,
+    wanted: OutputFormat,
+    options: &ReadOptions,
+) -> Result<DecodedMessage<'a>, BodyDecodeError> {
+    let json_or = |other| if wanted == OutputFormat::Json { JSON } else { other };
+    let read_activex = || {
+        let converted = activex::read(body, body_type, wanted, options.code_page)?;
+        Ok(DecodedBody::new(converted, json_or(TEXT), BodyFormat::ActiveX))
+    };
+    let mut soap_action = None;
+    let decoded = if body.is_empty() {
+        DecodedBody { body: body.into(), content_type: TEXT, form: None }
+    } else if activex::is_self_describing(body_type) {
+        read_activex()?
+    } else if wcf::is_frame(body) {
+        let (converted, action) = wcf::read(body, wanted, options)?;
+        soap_action = action;
+        DecodedBody::new(converted, json_or(XML), BodyFormat::Wcf)
+    } else if nrbf::is_binary(body) {
+        DecodedBody::new(nrbf::read(body, wanted, options.shape)?, json_or(TEXT), BodyFormat::DotnetBinary)
+    } else {
+        let is_byte_array = activex::BYTES.contains(&body_type);
+        match read_text(body, is_byte_array, wanted, options)? {
+            Some(decoded) => decoded,
+            None if is_byte_array => read_activex()?,
+            None => return unsupported("its format is not recognized"),
+        }
+    };
+    Ok(DecodedMessage { decoded, soap_action })
+}
+
+/// Converts XML, JSON or plain text. Returns `None` for a body that is to be treated as bytes.
+fn read_text<'a>(
+    body: &'a [u8],
+    is_byte_array: bool,
+    wanted: OutputFormat,
+    options: &ReadOptions,
+) -> Result<Option<DecodedBody<'a>>, BodyDecodeError> {
+    let text = match text::decode_untyped(body, options.code_page) {
+        Ok(text) => text,
+        Err(why) if xml::is_xml(body) || (!is_byte_array && text::starts_like_text(body)) => return Err(why),
+        Err(_) => return Ok(None),
+    };
+    if xml::is_xml(text.as_bytes()) {
+        return Ok(Some(match xml::read(&text, body.len(), wanted, options)? {
+            xml::ConvertedXml::Text(text) => DecodedBody::new(text.into_bytes(), TEXT, BodyFormat::Xml),
+            xml::ConvertedXml::Xml(xml) => DecodedBody::new(xml.into_bytes(), XML, BodyFormat::Xml),
+            xml::ConvertedXml::Json(json) => DecodedBody::new(json, JSON, BodyFormat::Xml),
+        }));
+    }
+    let wants_base64 = is_byte_array && wanted == OutputFormat::Json;
+    let only_zeros = text.is_empty() && !text::starts_like_text(body);
+    let content_type = if text::is_json(&text) {
+        JSON
+    } else if wants_base64 || only_zeros || !text::is_plain(&text) {
+        return Ok(None);
+    } else {
+        TEXT
+    };
+    let form = (text.as_bytes() != body).then_some(BodyFormat::Text);
+    let body = match text {
+        Cow::Borrowed(text) => text.as_bytes().into(),
+        Cow::Owned(text) => text.into_bytes().into(),
+    };
+    Ok(Some(DecodedBody { body, content_type, form }))
+}
