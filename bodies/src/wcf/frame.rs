@@ -56,6 +56,10 @@ impl<'a> Frame<'a> {
         Ok(Self { cursor, mode, encoding })
     }
 
+    pub(super) fn is_session(&self) -> bool {
+        self.mode == FramingMode::Simplex
+    }
+
     pub(super) fn next_envelope(&mut self) -> Result<Option<&'a [u8]>, BodyDecodeError> {
         if self.mode == FramingMode::SingletonSized {
             let rest = self.cursor.take(self.cursor.body.len() - self.cursor.at)?;

@@ -10,53 +10,74 @@ use std::borrow::Cow;
 
 use crate::cursor::Cursor;
 use crate::decode_error::{BodyDecodeError, excessive, malformed};
-use crate::{OutputFormat, limits, xml};
+use crate::{JsonShape, OutputFormat, ReadOptions, limits, xml};
 use dictionary::Dictionary;
 use frame::{Encoding, Frame};
 
 pub(crate) use frame::is_frame;
 
-/// Returns the envelope as XML, or its body as JSON. Several envelopes of a session are wrapped in one element or
-/// array.
+/// The maximum length of a SOAP action. It becomes a header, and all headers must fit into one AMQP frame.
+const ACTION_LENGTH: usize = 1024;
+
+/// Returns the envelope as XML or its body as JSON, and the SOAP action. The envelopes of a session are wrapped in one
+/// element or array, and its action is that of the first call.
 pub(crate) fn read(
     body: &[u8],
     wanted: OutputFormat,
-    _options: &crate::ReadOptions,
+    options: &ReadOptions,
 ) -> Result<(Vec<u8>, Option<String>), BodyDecodeError> {
-    let limit = limits::result_size(body.len());
+    let limit = result_size(body.len());
     let mut frame = Frame::read(body)?;
     let mut dictionary = Dictionary::default();
     let [open, separator, close] = match wanted {
         OutputFormat::Text => ["<Session>", "", "</Session>"],
         OutputFormat::Json => ["[", ",", "]"],
     };
-    let (mut result, mut count, mut room) = (Vec::new(), 0, limit);
+    let (mut result, mut action, mut count) = (Vec::new(), None, 0);
+    let (mut room, mut copies) = (limit, xml::CopyBudget::new(limit));
     while let Some(envelope) = frame.next_envelope()? {
         let envelope = decode(envelope, frame.encoding, &mut dictionary, room)?;
         room = room.saturating_sub(envelope.len());
         let document = xml::Document::read(&envelope)?;
-        if count > 0 {
+        if count == 0 {
+            action = xml::soap::action(&document).filter(|action| is_usable(action));
+        } else {
             result.extend_from_slice(separator.as_bytes());
         }
+        let mut json = || xml::soap::body(&document, limit, &mut copies, options);
         match wanted {
             OutputFormat::Text => result.extend_from_slice(document.without_prolog().as_bytes()),
-            OutputFormat::Json if count == 0 => result = xml::soap_body(&document, limit)?,
-            OutputFormat::Json => result.append(&mut xml::soap_body(&document, limit)?),
+            OutputFormat::Json if count == 0 => result = json()?,
+            OutputFormat::Json => result.append(&mut json()?),
         }
         if result.len() > limit {
             return excessive(format!("its envelopes would be larger than {limit} bytes"));
         }
         count += 1;
     }
-    match count {
-        0 => malformed("its WCF frame has no envelope"),
-        1 => Ok((result, None)),
-        _ => {
-            result.splice(..0, open.bytes());
-            result.extend(close.bytes());
-            Ok((result, None))
-        }
+    if count == 0 {
+        return malformed("its WCF frame has no envelope");
     }
+    if count > 1 || (frame.is_session() && options.shape == JsonShape::Stable) {
+        result.splice(..0, open.bytes());
+        result.extend(close.bytes());
+    }
+    Ok((result, action))
+}
+
+/// Returns the maximum size of the XML and of the result.
+///
+/// One byte of a `bool[]`, or three bytes with a name from the dictionary, become a whole element. So a small body may
+/// grow more than in other formats, but not beyond what the largest MSMQ message may become in any of them.
+fn result_size(body: usize) -> usize {
+    const GROWTH: usize = 128;
+    const LARGEST_MESSAGE: usize = 4 << 20;
+    body.saturating_mul(GROWTH).min(limits::result_size(LARGEST_MESSAGE)).max(limits::result_size(body))
+}
+
+/// An action that is too long is omitted, because its beginning could be another operation's action.
+fn is_usable(action: &str) -> bool {
+    (1..=ACTION_LENGTH).contains(&action.len()) && !action.contains(char::is_control)
 }
 
 fn decode<'a>(

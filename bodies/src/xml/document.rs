@@ -1,13 +1,18 @@
 use std::borrow::Cow;
+use std::collections::HashSet;
 
 use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
-use quick_xml::events::{BytesCData, BytesRef, BytesStart, BytesText, Event};
+use quick_xml::events::attributes::Attributes;
+use quick_xml::events::{BytesRef, BytesStart, Event};
 
 use crate::decode_error::{BodyDecodeError, excessive, malformed, unsupported};
 use crate::limits;
 
 /// An XML text with an index of its elements and text nodes, for reading them in any order.
+///
+/// Line ends and the white space in attributes are not normalized, although XML asks for it. `XmlMessageFormatter`
+/// neither escapes nor normalizes them, and in formats such as HL7 they are data.
 #[derive(Debug)]
 pub(crate) struct Document<'a> {
     text: &'a str,
@@ -30,6 +35,24 @@ enum NodeKind {
     Text,
     CData,
     Reference,
+}
+
+/// An attribute, with the references in its value resolved.
+pub(super) struct Attribute<'a> {
+    pub(super) name: &'a str,
+    pub(super) value: Cow<'a, str>,
+}
+
+impl<'a> Attribute<'a> {
+    /// Returns the prefix that this attribute declares, which is empty for the default namespace.
+    pub(super) fn declared_prefix(&self) -> Option<&'a str> {
+        if self.name == "xmlns" { Some("") } else { self.name.strip_prefix("xmlns:") }
+    }
+
+    /// Returns whether `xml:space` asks to keep white space; `None` for any other attribute.
+    pub(super) fn preserves_space(&self) -> Option<bool> {
+        (self.name == "xml:space").then(|| self.value.trim() == "preserve")
+    }
 }
 
 impl<'a> Document<'a> {
@@ -92,8 +115,35 @@ impl<'a> Document<'a> {
 
     /// Returns an element's start tag, with its attributes.
     pub(super) fn tag(&self, element: usize) -> BytesStart<'a> {
-        let tag = self.piece(element).trim_start_matches('<').trim_end_matches('>').trim_end_matches('/');
+        let tag = self.tag_content(element);
         BytesStart::from_content(tag, name_length(tag))
+    }
+
+    fn tag_content(&self, element: usize) -> &'a str {
+        self.piece(element).trim_start_matches('<').trim_end_matches('>').trim_end_matches('/')
+    }
+
+    pub(super) fn attributes(&self, element: usize) -> Result<Vec<Attribute<'a>>, BodyDecodeError> {
+        let tag = self.tag_content(element);
+        let (mut attributes, mut names) = (Vec::new(), HashSet::new());
+        // The library's own duplicate check is quadratic.
+        for attribute in Attributes::new(tag, name_length(tag)).with_checks(false) {
+            let attribute = attribute.or_else(|error| malformed(format!("its XML is not well-formed: {error}")))?;
+            if !names.insert(attribute.key.0) {
+                return malformed("its XML has an element with a duplicate attribute");
+            }
+            let Some(value) = unescaped(attribute.value) else {
+                return malformed("its XML has an attribute with an unknown reference");
+            };
+            attributes.push(Attribute { name: attribute.key.0, value });
+        }
+        Ok(attributes)
+    }
+
+    /// Returns the number of bytes from the start of an element to the first node after it.
+    pub(super) fn size(&self, element: usize) -> usize {
+        let Node { start, next, .. } = self.nodes[element];
+        self.nodes.get(next as usize).map_or(self.text.len(), |next| next.start as usize) - start as usize
     }
 
     pub(super) fn name(&self, element: usize) -> &'a str {
@@ -120,20 +170,34 @@ impl<'a> Document<'a> {
         self.text.get(start as usize..end as usize).unwrap_or_default()
     }
 
-    /// Returns the text directly inside an element. Line endings are normalized as XML specifies, unless
-    /// `own_line_ends` is set.
-    pub(super) fn text(&self, element: usize, own_line_ends: bool) -> Result<Cow<'a, str>, BodyDecodeError> {
+    /// Returns the text directly inside an element.
+    pub(super) fn text(&self, element: usize) -> Result<Cow<'a, str>, BodyDecodeError> {
+        self.joined(self.children(element))
+    }
+
+    /// Like [`Self::text`], but without the indentation around child elements and CDATA sections, as .NET reads it.
+    pub(super) fn significant_text(&self, element: usize) -> Result<Cow<'a, str>, BodyDecodeError> {
+        let kind = |node: usize| self.nodes[node].kind;
+        if !self.children(element).any(|child| matches!(kind(child), NodeKind::Element | NodeKind::CData)) {
+            return self.text(element);
+        }
+        // The reader splits text at references.
+        let (mut previous, end) = (NodeKind::Element, self.nodes[element].next as usize);
+        self.joined(self.children(element).filter(|&child| {
+            let follows_reference = std::mem::replace(&mut previous, kind(child)) == NodeKind::Reference;
+            let precedes_reference = child + 1 < end && kind(child + 1) == NodeKind::Reference;
+            kind(child) != NodeKind::Text || follows_reference || precedes_reference || !is_blank(self.piece(child))
+        }))
+    }
+
+    fn joined(&self, nodes: impl Iterator<Item = usize>) -> Result<Cow<'a, str>, BodyDecodeError> {
         let mut text = Cow::Borrowed("");
-        for child in self.children(element) {
-            let piece = self.piece(child);
-            let piece = match self.nodes[child].kind {
+        for node in nodes {
+            let piece = self.piece(node);
+            let piece = match self.nodes[node].kind {
                 NodeKind::Element => continue,
-                NodeKind::Text if own_line_ends => piece.into(),
-                NodeKind::Text => BytesText::from_escaped(piece).xml10_content(),
-                NodeKind::CData => {
-                    let piece = &piece["<![CDATA[".len()..piece.len() - "]]>".len()];
-                    if own_line_ends { piece.into() } else { BytesCData::new(piece).xml10_content() }
-                }
+                NodeKind::Text => piece.into(),
+                NodeKind::CData => piece["<![CDATA[".len()..piece.len() - "]]>".len()].into(),
                 NodeKind::Reference => referenced(&piece[1..piece.len() - 1])?,
             };
             if text.is_empty() {
@@ -144,6 +208,24 @@ impl<'a> Document<'a> {
         }
         Ok(text)
     }
+}
+
+/// Returns whether the text has only the white space of XML.
+pub(super) fn is_blank(text: &str) -> bool {
+    text.bytes().all(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))
+}
+
+fn unescaped(value: Cow<str>) -> Option<Cow<str>> {
+    if !value.contains('&') {
+        return Some(value);
+    }
+    let mut pieces = value.split('&');
+    let mut text = pieces.next()?.to_owned();
+    for piece in pieces {
+        let (name, rest) = piece.split_once(';')?;
+        text.extend([&referenced(name).ok()?, rest]);
+    }
+    Some(text.into())
 }
 
 fn name_length(tag: &str) -> usize {

@@ -2,16 +2,21 @@
 
 mod document;
 pub(crate) mod encoding;
+mod members;
+mod names;
 mod render;
 mod simple;
+pub(crate) mod soap;
+mod stable;
 pub(crate) mod write;
 
 use crate::decode_error::BodyDecodeError;
-use crate::{OutputFormat, ReadOptions, limits};
+use crate::{JsonShape, OutputFormat, ReadOptions, limits};
 
 pub(crate) use document::Document;
 pub(crate) use encoding::{declared_as_utf8, decode, is_xml};
-pub(crate) use render::soap_body;
+pub(crate) use names::ARRAYS;
+pub(crate) use stable::CopyBudget;
 pub(crate) use write::{is_name, push_attribute, push_text};
 
 /// The result of converting an XML body.
@@ -27,20 +32,20 @@ pub(crate) fn read(
     text: &str,
     size: usize,
     wanted: OutputFormat,
-    _options: &ReadOptions,
+    options: &ReadOptions,
 ) -> Result<ConvertedXml, BodyDecodeError> {
     let document = Document::read(text)?;
-    let simple = simple::read(&document);
     match wanted {
-        OutputFormat::Text => match simple {
+        OutputFormat::Text => match simple::read(&document, JsonShape::Literal) {
             Some(value) => Ok(ConvertedXml::Text(value.into_text())),
             None => Ok(ConvertedXml::Xml(declared_as_utf8(text).into_owned())),
         },
         OutputFormat::Json => {
             let limit = limits::result_size(size);
-            match simple {
-                Some(value) => value.json(limit),
-                None => render::json(&document, limit),
+            match (simple::read(&document, options.shape), options.shape) {
+                (Some(value), _) => value.json(limit),
+                (None, JsonShape::Literal) => render::json(&document, limit, &options.lists),
+                (None, JsonShape::Stable) => stable::json(&document, limit, &options.lists),
             }
             .map(ConvertedXml::Json)
         }

@@ -1,44 +1,52 @@
-//! Converts XML to JSON by the conventions of Python's `xmltodict`.
+//! Converts XML to JSON in the literal shape, by the conventions of Python's `xmltodict`.
 
-use std::collections::{HashMap, HashSet};
-
-use quick_xml::XmlVersion;
 use quick_xml::events::BytesStart;
-use quick_xml::name::NamespaceResolver;
+use quick_xml::name::{NamespaceResolver, ResolveResult};
 
-use super::document::Document;
+use super::document::{Attribute, Document};
+use super::members::Members;
+use super::names::{NamedLists, SCHEMA_INSTANCE, local};
+use crate::Lists;
 use crate::decode_error::{BodyDecodeError, malformed};
 use crate::json::JsonWriter;
 
-pub(super) fn json(document: &Document, limit: usize) -> Result<Vec<u8>, BodyDecodeError> {
-    JsonRenderer::new(document, limit).document(Document::ROOT)
+pub(super) fn json(document: &Document, limit: usize, lists: &Lists) -> Result<Vec<u8>, BodyDecodeError> {
+    let mut render = JsonRenderer::new(document, limit, lists);
+    render.json.open('{')?;
+    render.json.key(&[document.name(Document::ROOT)])?;
+    render.element(None, Document::ROOT)?;
+    render.json.close('}')?;
+    Ok(render.json.into_text())
 }
 
-/// Converts the elements in a SOAP envelope's body to JSON; `null` if it has none.
-pub(crate) fn soap_body(document: &Document, limit: usize) -> Result<Vec<u8>, BodyDecodeError> {
-    let local = |element: usize| document.name(element).rsplit(':').next();
-    let body = document.elements(Document::ROOT).find(|element| local(*element) == Some("Body"));
-    let (Some("Envelope"), Some(body)) = (local(Document::ROOT), body) else {
-        return malformed("its XML is not a SOAP envelope with a body");
-    };
-    let mut render = JsonRenderer::new(document, limit);
+/// Converts the elements in a SOAP envelope's body; `null` if it has none.
+pub(super) fn soap_body(
+    document: &Document,
+    body: usize,
+    limit: usize,
+    lists: &Lists,
+) -> Result<Vec<u8>, BodyDecodeError> {
+    let mut render = JsonRenderer::new(document, limit, lists);
     // Namespaces declared on the envelope and the body apply to the elements inside.
     render.declare(&document.tag(Document::ROOT))?;
     render.declare(&document.tag(body))?;
-    // Omit the body's own attributes, which belong to SOAP.
-    render.value(body, &BytesStart::new("Body"))?;
+    render.value(body, &[], None)?;
     Ok(render.json.into_text())
 }
 
 struct JsonRenderer<'d, 'a> {
     document: &'d Document<'a>,
+    lists: NamedLists<'d>,
     namespaces: NamespaceResolver,
+    /// Whether `xml:space="preserve"` is in effect.
+    preserves_space: bool,
     json: JsonWriter,
 }
 
 impl<'d, 'a> JsonRenderer<'d, 'a> {
-    fn new(document: &'d Document<'a>, limit: usize) -> Self {
-        Self { document, namespaces: NamespaceResolver::default(), json: JsonWriter::new(limit) }
+    fn new(document: &'d Document<'a>, limit: usize, lists: &'d Lists) -> Self {
+        let (lists, namespaces) = (NamedLists(lists), NamespaceResolver::default());
+        Self { document, lists, namespaces, preserves_space: false, json: JsonWriter::new(limit) }
     }
 
     fn declare(&mut self, tag: &BytesStart) -> Result<(), BodyDecodeError> {
@@ -47,42 +55,56 @@ impl<'d, 'a> JsonRenderer<'d, 'a> {
             .or_else(|_| malformed("its XML declares a reserved namespace, or too many namespaces"))
     }
 
-    fn document(mut self, root: usize) -> Result<Vec<u8>, BodyDecodeError> {
-        self.json.open('{')?;
-        self.json.key(&[self.document.name(root)])?;
-        self.element(root)?;
-        self.json.close('}')?;
-        Ok(self.json.into_text())
-    }
-
-    fn element(&mut self, element: usize) -> Result<(), BodyDecodeError> {
+    fn element(&mut self, parent: Option<&str>, element: usize) -> Result<(), BodyDecodeError> {
         let tag = self.document.tag(element);
+        let item = self.lists.item_of(parent, tag.name().0);
+        if tag.attributes_raw().trim().is_empty() {
+            return self.value(element, &[], item);
+        }
         let declares = tag.attributes_raw().contains("xmlns");
         if declares {
             self.declare(&tag)?;
         }
-        self.value(element, &tag)?;
+        let (attributes, outer) = (self.document.attributes(element)?, self.preserves_space);
+        self.preserves_space = attributes.iter().find_map(Attribute::preserves_space).unwrap_or(outer);
+        self.value(element, &attributes, item)?;
+        self.preserves_space = outer;
         if declares {
             self.namespaces.pop();
         }
         Ok(())
     }
 
-    fn value(&mut self, element: usize, tag: &BytesStart) -> Result<(), BodyDecodeError> {
-        let text = self.document.text(element, false)?;
-        let text = text.trim();
-        let has_attributes = !tag.attributes_raw().trim().is_empty();
-        let has_elements = self.document.elements(element).next().is_some();
-        if !has_elements && (!has_attributes || self.is_nil(tag, text)) {
+    /// Writes an element's value. `item` is the name of its items, if it is named as the wrapper of a list.
+    fn value(&mut self, element: usize, attributes: &[Attribute], item: Option<&str>) -> Result<(), BodyDecodeError> {
+        let document = self.document;
+        let has_elements = document.elements(element).next().is_some();
+        let text = document.text(element)?;
+        let text = match trimmed(&text) {
+            "" if has_elements || item.is_some() => "",
+            _ if self.preserves_space => &text,
+            trimmed => trimmed,
+        };
+        if !has_elements && text.is_empty() && !attributes.is_empty() && self.is_nil(&document.tag(element)) {
+            return self.json.raw("null");
+        }
+        let lists = match item {
+            Some(item) if text.is_empty() && self.has_only_items(element, attributes, item) => {
+                return self.array(local(document.name(element)), document.elements(element));
+            }
+            Some(item) => vec![item],
+            None if self.lists.0.is_empty() => Vec::new(),
+            None => self.lists.repeated_in(document.name(element)),
+        };
+        if !has_elements && attributes.is_empty() && lists.is_empty() {
             return if text.is_empty() { self.json.raw("null") } else { self.json.string(text) };
         }
         self.json.open('{')?;
-        if has_attributes {
-            self.attributes(tag)?;
+        for attribute in attributes {
+            self.json.key(&["@", attribute.name])?;
+            self.json.string(&attribute.value)?;
         }
-        if has_elements {
-            self.elements(element)?;
-        }
+        self.members(element, item, &lists)?;
         if !text.is_empty() {
             self.json.key(&["#text"])?;
             self.json.string(text)?;
@@ -90,59 +112,64 @@ impl<'d, 'a> JsonRenderer<'d, 'a> {
         self.json.close('}')
     }
 
-    /// Returns whether the element is empty and `nil`, with no attributes other than schema ones and namespace
-    /// declarations.
-    fn is_nil(&self, tag: &BytesStart, text: &str) -> bool {
-        text.is_empty()
-            && tag.attributes().with_checks(false).has_nil(&self.namespaces)
+    /// Returns whether the element is `nil`, with no attributes other than schema ones and namespace declarations.
+    fn is_nil(&self, tag: &BytesStart) -> bool {
+        tag.attributes().with_checks(false).has_nil(&self.namespaces)
             && tag.attributes().with_checks(false).flatten().all(|attribute| {
-                let schema = "http://www.w3.org/2001/XMLSchema-instance";
                 attribute.key.as_namespace_binding().is_some()
                     || matches!(self.namespaces.resolve_attribute(attribute.key).0,
-                        quick_xml::name::ResolveResult::Bound(namespace) if namespace.0 == schema)
+                        ResolveResult::Bound(namespace) if namespace.0 == SCHEMA_INSTANCE)
             })
     }
 
-    fn attributes(&mut self, tag: &BytesStart) -> Result<(), BodyDecodeError> {
-        let mut names = HashSet::new();
-        // The library's own duplicate check is quadratic.
-        for attribute in tag.attributes().with_checks(false) {
-            let attribute = attribute.or_else(|error| malformed(format!("its XML is not well-formed: {error}")))?;
-            if !names.insert(attribute.key.0) {
-                return malformed("its XML has an element with a duplicate attribute");
+    /// Returns whether an array holds all the data of a wrapper. If not, the wrapper stays an object.
+    fn has_only_items(&self, wrapper: usize, attributes: &[Attribute], item: &str) -> bool {
+        attributes.iter().all(|attribute| attribute.declared_prefix().is_some() || attribute.name == "xml:space")
+            && self.document.elements(wrapper).all(|child| local(self.document.name(child)) == item)
+    }
+
+    /// Writes the child elements. Those that share a name or are named as a list become an array, and so do the `lists`
+    /// that have no elements.
+    fn members(&mut self, parent: usize, item: Option<&str>, lists: &[&str]) -> Result<(), BodyDecodeError> {
+        let (document, named) = (self.document, self.lists);
+        let parent_name = if named.0.is_empty() { "" } else { local(document.name(parent)) };
+        // A list has no prefix in its key, because an empty one has no element that could show it.
+        let listed = |name| item.filter(|item| *item == local(name)).or_else(|| named.repeated(parent_name, name));
+        let mut members = Members::new(document.elements(parent), |child| {
+            let name = document.name(child);
+            listed(name).unwrap_or(name)
+        });
+        for member in members.iter() {
+            let name = document.name(member.first);
+            let list = listed(name);
+            self.json.key(&[list.unwrap_or(name)])?;
+            if list.is_some() || member.is_repeated() {
+                self.array(parent_name, member.elements())?;
+            } else {
+                self.element(Some(parent_name), member.first)?;
             }
-            let value = attribute
-                .normalized_value(XmlVersion::Implicit1_0)
-                .or_else(|_| malformed("its XML has an attribute with an unknown reference"))?;
-            self.json.key(&["@", attribute.key.0])?;
-            self.json.string(&value)?;
+        }
+        for list in lists.iter().filter(|list| members.add_absent(list)) {
+            self.json.key(&[list])?;
+            self.json.raw("[]")?;
         }
         Ok(())
     }
 
-    /// Writes the child elements grouped by name, in order of first occurrence. Elements that share a name become an
-    /// array.
-    fn elements(&mut self, parent: usize) -> Result<(), BodyDecodeError> {
-        let mut first = HashMap::new();
-        let mut elements = Vec::new();
-        for element in self.document.elements(parent) {
-            elements.push((*first.entry(self.document.name(element)).or_insert(element as u32), element as u32));
+    fn array(&mut self, parent: &str, items: impl Iterator<Item = usize>) -> Result<(), BodyDecodeError> {
+        self.json.open('[')?;
+        for item in items {
+            self.element(Some(parent), item)?;
         }
-        drop(first);
-        elements.sort_unstable();
-        for alike in elements.chunk_by(|one, other| one.0 == other.0) {
-            let [(_, element), more @ ..] = alike else { continue };
-            self.json.key(&[self.document.name(*element as usize)])?;
-            if more.is_empty() {
-                self.element(*element as usize)?;
-                continue;
-            }
-            self.json.open('[')?;
-            for (_, element) in alike {
-                self.element(*element as usize)?;
-            }
-            self.json.close(']')?;
-        }
-        Ok(())
+        self.json.close(']')
     }
+}
+
+/// Removes surrounding white space. A final CR stays unless LF follows: it is not layout, but ends an HL7 segment.
+fn trimmed(text: &str) -> &str {
+    let text = text.trim_start();
+    let (content, space) = text.split_at(text.trim_end().len());
+    let mut returns = space.rmatch_indices('\r').map(|(at, _)| at + 1);
+    let kept = returns.find(|end| !space[*end..].starts_with('\n')).unwrap_or(0);
+    &text[..content.len() + kept]
 }

@@ -1,7 +1,8 @@
-use super::document::Document;
+use super::document::{Attribute, Document};
+use super::names::SERIALIZATION;
 use crate::decode_error::BodyDecodeError;
 use crate::json::{JsonWriter, not_finite};
-use crate::values;
+use crate::{JsonShape, values};
 
 /// A scalar as `XmlSerializer` writes it, such as `<int>5</int>`.
 pub(super) enum XmlScalar {
@@ -41,7 +42,7 @@ impl XmlScalar {
 
 /// Reads a document that is a single scalar. Returns `None` for other XML, or if the value does not match the element's
 /// type.
-pub(super) fn read(document: &Document) -> Option<XmlScalar> {
+pub(super) fn read(document: &Document, shape: JsonShape) -> Option<XmlScalar> {
     let root = Document::ROOT;
     let name = document.name(root);
     let is_text = matches!(name, "string" | "guid" | "dateTime" | "base64Binary" | "TimeSpan" | "QName" | "char");
@@ -59,10 +60,18 @@ pub(super) fn read(document: &Document) -> Option<XmlScalar> {
     if tag.attributes().with_checks(false).has_nil(&resolver) {
         return Some(XmlScalar::Null);
     }
-    if tag.attributes().any(|attribute| !attribute.is_ok_and(|attribute| attribute.key.0.starts_with("xmlns:"))) {
+    let attributes = document.attributes(root).ok()?;
+    let holds_no_data = |attribute: &Attribute| match attribute.name {
+        // `DataContractSerializer` writes the same scalars in a namespace.
+        "xmlns" => shape == JsonShape::Stable && attribute.value == SERIALIZATION,
+        "xml:space" => shape == JsonShape::Stable,
+        name => name.starts_with("xmlns:"),
+    };
+    if !attributes.iter().all(holds_no_data) {
         return None;
     }
-    let text = document.text(root, true).ok()?.into_owned();
+    let preserves_space = attributes.iter().find_map(Attribute::preserves_space) == Some(true);
+    let text = if preserves_space { document.text(root) } else { document.significant_text(root) }.ok()?.into_owned();
     if name == "char" {
         let letter = char::from_u32(text.trim().parse().ok()?)?;
         return Some(XmlScalar::Text(letter.into()));
