@@ -32,6 +32,16 @@ pub(crate) fn date(ticks: i64, zone: UtcOffset) -> Option<String> {
     })
 }
 
+/// Formats UTC ticks with the offset `+00:00`. A local time at either end of the years 1 to 9999 can be outside them in
+/// UTC, and gets the smallest offset that brings it back.
+pub(crate) fn instant(ticks: i64) -> Option<String> {
+    const LAST: i64 = 3_652_059 * TICKS_PER_DAY - 1;
+    let outside = ticks - ticks.clamp(0, LAST);
+    let minutes = outside.unsigned_abs().div_ceil(60 * TICKS_PER_SECOND.unsigned_abs());
+    let minutes = i16::try_from(minutes).ok().filter(|minutes| *minutes < 24 * 60)?;
+    date(ticks, UtcOffset::Minutes(if outside < 0 { minutes } else { -minutes }))
+}
+
 /// Formats a `DateTime` whose low 62 bits are ticks and whose high two are the kind (MS-NRBF 2.1.1.5).
 pub(crate) fn date_with_kind(bits: u64) -> Option<String> {
     const TICKS: u64 = (1 << 62) - 1;
@@ -151,6 +161,8 @@ mod tests {
         assert_eq!(date(3_155_378_976_000_000_000, UtcOffset::Utc), None);
         let noon = 630_822_816_000_000_000 + 12 * 3600 * TICKS_PER_SECOND;
         assert_eq!(date(noon, UtcOffset::Minutes(-90)).as_deref(), Some("2000-01-01T10:30:00-01:30"));
+        assert_eq!(instant(-1).as_deref(), Some("0001-01-01T00:00:59.9999999+00:01"));
+        assert_eq!([i64::MIN, -TICKS_PER_DAY, i64::MAX].map(instant), [None, None, None]);
         assert_eq!(ole_date(0.0).as_deref(), Some("1899-12-30T00:00:00"));
         assert_eq!(ole_date(-1.25).as_deref(), Some("1899-12-29T06:00:00"));
         assert_eq!(ole_date(36526.5).as_deref(), Some("2000-01-01T12:00:00"));

@@ -24,7 +24,7 @@ pub(super) fn decode<'a>(
     dictionary: &Dictionary<'a>,
     limit: usize,
 ) -> Result<String, BodyDecodeError> {
-    let mut decoder = Decoder { cursor, dictionary, xml: String::new(), open: Vec::new(), limit };
+    let mut decoder = Decoder { cursor, dictionary, xml: String::new(), open: Vec::new(), limit, has_lists: false };
     while decoder.cursor.peek().is_some() {
         decoder.record()?;
         decoder.check_output_limit(0)?;
@@ -42,6 +42,8 @@ struct Decoder<'d, 'a> {
     /// The ranges in `xml` of the open elements' names.
     open: Vec<Range<usize>>,
     limit: usize,
+    /// Whether the namespace of data contract lists has been declared.
+    has_lists: bool,
 }
 
 impl<'a> Decoder<'_, 'a> {
@@ -59,11 +61,20 @@ impl<'a> Decoder<'_, 'a> {
                 Ok(())
             }
             record => {
-                let text = self.text(record & !WITH_END)?;
+                let text = match record & !WITH_END {
+                    text::FLOAT if self.is_in_float_item() => text::single(&mut self.cursor)?.into(),
+                    record => self.text(record)?,
+                };
                 xml::push_text(&mut self.xml, &text);
                 if record & WITH_END == 0 { Ok(()) } else { self.end_element() }
             }
         }
+    }
+
+    /// Returns whether the open element is an item of a `List<float>`.
+    fn is_in_float_item(&self) -> bool {
+        let name = self.open.last().and_then(|name| self.xml.get(name.clone()));
+        self.has_lists && name.is_some_and(|name| name.ends_with(":float"))
     }
 
     /// Writes a start tag with its attributes, and returns the range of its name.
@@ -106,6 +117,7 @@ impl<'a> Decoder<'_, 'a> {
             0x0a | 0x0b => self.numbered()?.into(),
             _ => self.cursor.byte().and_then(|record| self.text(record))?,
         };
+        self.has_lists |= value == xml::ARRAYS;
         xml::push_attribute(&mut self.xml, &qualified(name)?, &value);
         Ok(())
     }
@@ -140,7 +152,11 @@ impl<'a> Decoder<'_, 'a> {
             if index > 0 {
                 self.xml.extend_from_within(tag.clone());
             }
-            let text = self.text(item & !WITH_END)?;
+            let text = match item & !WITH_END {
+                // .NET never narrows the items of an array.
+                text::FLOAT => text::single(&mut self.cursor)?.into(),
+                record => self.text(record)?,
+            };
             self.xml.push_str(&text);
             self.open.push(name.clone());
             self.end_element()?;

@@ -16,6 +16,8 @@ use crate::cursor::{Cursor, utf8};
 use crate::decode_error::{BodyDecodeError, malformed};
 use crate::values::{self, UtcOffset};
 
+pub(super) const FLOAT: u8 = 0x90;
+
 /// Reads the text of a record whose type byte has been read.
 pub(super) fn read<'a>(
     record: u8,
@@ -31,7 +33,8 @@ pub(super) fn read<'a>(
         0x8a => i16::from_le_bytes(cursor.array()?).to_string().into(),
         0x8c => cursor.int()?.to_string().into(),
         0x8e => i64::from_le_bytes(cursor.array()?).to_string().into(),
-        0x90 => float(f32::from_le_bytes(cursor.array()?)).into(),
+        // .NET also writes a `double` this way if no bits are lost. The digits of the `double` are right for both types.
+        FLOAT => float(f64::from(f32::from_le_bytes(cursor.array()?))).into(),
         0x92 => float(f64::from_le_bytes(cursor.array()?)).into(),
         0x94 => decimal(cursor)?.into(),
         0x96 => date(u64::from_le_bytes(cursor.array()?))?.into(),
@@ -51,6 +54,11 @@ pub(super) fn read<'a>(
         0xbc => [prefix(cursor.byte()?)?, ":", dictionary.string(cursor)?].concat().into(),
         _ => return malformed(format!("its binary XML has an unexpected record of type {record:#04x}")),
     })
+}
+
+/// Reads a [`FLOAT`] record whose value is known to be a `float`, which needs fewer digits.
+pub(super) fn single(cursor: &mut Cursor) -> Result<String, BodyDecodeError> {
+    Ok(float(f32::from_le_bytes(cursor.array()?)))
 }
 
 /// Returns the one-letter prefix at this position in the alphabet.
@@ -93,12 +101,12 @@ fn decimal(cursor: &mut Cursor) -> Result<String, BodyDecodeError> {
 }
 
 fn date(bits: u64) -> Result<String, BodyDecodeError> {
-    let zone = match bits >> 62 {
-        0 => UtcOffset::Unknown,
-        1 => UtcOffset::Utc,
-        // The sender has converted a local time to UTC, and the reader adds its own offset.
-        _ => UtcOffset::Minutes(0),
+    let ticks = (bits << 2 >> 2).cast_signed();
+    let date = match bits >> 62 {
+        0 => values::date(ticks, UtcOffset::Unknown),
+        1 => values::date(ticks, UtcOffset::Utc),
+        // The sender has converted a local time to UTC. Before the year 1, the 62 bits are negative.
+        _ => values::instant(ticks << 2 >> 2).or_else(|| values::instant(ticks)),
     };
-    values::date((bits << 2 >> 2).cast_signed(), zone)
-        .map_or_else(|| malformed("a date in its binary XML is out of range"), Ok)
+    date.map_or_else(|| malformed("a date in its binary XML is out of range"), Ok)
 }

@@ -1,8 +1,11 @@
 //! WCF framing and binary XML (MC-NMF, MC-NBFX, MC-NBFS, MC-NBFSE). The Mono fixtures cover the other value types.
 
-use msmq_bodies::OutputFormat;
+use msmq_bodies::{JsonShape, OutputFormat, ReadOptions, read_with};
+use serde_json::json;
 use test_support::body_encoders::{datagram, envelope, frame, sized, utf16};
 
+use crate::xml::serialized::Serialized;
+use crate::xml::{SHAPES, json_text, json_value};
 use crate::{assert_unread, converted};
 
 fn session(envelopes: &[(&str, &[u8])]) -> Vec<u8> {
@@ -95,5 +98,113 @@ fn a_long_string_of_the_dictionary_cannot_be_repeated_without_end() {
         [[b"\xa4", uses.as_slice()].concat(), [b"\x42\x0c".to_vec(), b"\x06\x01\x80".repeat(50_000)].concat(), uses]
     {
         assert_unread(&session(&[(&long, &records)]), 0, "larger than");
+    }
+}
+
+#[test]
+fn a_number_in_a_float_record_is_exact_for_both_types() {
+    let Some(mono) = Serialized::by_mono() else { return };
+    let widened = "0.10000000149011612";
+    assert_eq!(widened.parse(), Ok(0.1_f32));
+    assert_eq!(widened.parse(), Ok(f64::from(0.1_f32)));
+    let numbers = json!({"Numbers": {
+        "Double": "1234567.25", "Doubles": ["1234567.25", "0.1"], "Widened": widened,
+        "Float": widened, "FloatList": ["0.1"], "Floats": ["0.1"],
+    }});
+    assert_eq!(json_value(mono.body("numbers"), JsonShape::Stable, &[]), numbers);
+    assert_eq!(json_value(mono.body("numbers"), JsonShape::Literal, &[])["Numbers"]["Double"], "1234567.25");
+    assert!(converted(mono.body("numbers"), 0, OutputFormat::Text).contains("<Double>1234567.25</Double>"));
+}
+
+/// The bits are from `XmlBodies.cs dates`, with `TZ` set to `Asia/Tokyo` and `America/New_York`.
+#[test]
+fn the_first_and_last_local_times_are_read() {
+    let body = |bits: u64| datagram(7, &envelope(&[b"\x40\x01v\x97".as_slice(), &bits.to_le_bytes()].concat()));
+    for (bits, date) in [
+        (0xbfff_ffb2_0c5d_6c00, "0001-01-01T00:00:00+09:18"),
+        (0xabca_282a_844f_97ff, "9999-12-31T14:59:59.9999999+00:00"),
+        (0x8000_0029_7d8c_3600, "0001-01-01T04:57:00+00:00"),
+        (0xabca_289f_dd0d_47ff, "9999-12-31T23:59:59.9999999-05:00"),
+    ] {
+        assert_eq!(json_value(body(bits), JsonShape::Literal, &[]), json!({"v": date}));
+    }
+    for bits in [0xb000_0000_0000_0000, 0x7fff_ffb2_0c5d_6c00, 0x2bca_289f_dd0d_47ff] {
+        assert_unread(&body(bits), 0, "out of range");
+    }
+}
+
+#[test]
+fn compact_arrays_and_long_names_are_read() {
+    let Some(mono) = Serialized::by_mono() else { return };
+    let flags: Vec<_> = (0..45_000).map(|number| (number % 3 == 0).to_string()).collect();
+    assert_eq!(
+        json_value(mono.body("bool[45000]"), JsonShape::Literal, &[])["ArrayOfboolean"]["boolean"],
+        json!(flags)
+    );
+    for (name, value, count) in
+        [("bool[45000]", "false", 30_000), ("short[100000]", "-32768", 100_000), ("long names", "false", 20_000)]
+    {
+        assert_eq!(converted(mono.body(name), 0, OutputFormat::Text).matches(value).count(), count, "{name}");
+        for shape in SHAPES {
+            assert_eq!(json_text(mono.body(name), shape, &[]).matches(value).count(), count, "{name}");
+        }
+    }
+}
+
+#[test]
+fn an_array_cannot_expand_without_end() {
+    let array = |name: usize, count: usize| {
+        let records = [b"\x03\x40".as_slice(), &sized("a".repeat(name)), b"\x01\xb5", &sized(vec![1; count])].concat();
+        datagram(7, &envelope(&records))
+    };
+    let small = array(1000, 10_000);
+    assert_unread(&small, 0, &format!("larger than {} bytes", 128 * small.len()));
+    assert_unread(&array(1000, 4_000_000), 0, "larger than 33554432 bytes");
+}
+
+#[test]
+fn a_session_is_always_an_array_in_the_stable_shape() {
+    let Some(mono) = Serialized::by_mono() else { return };
+    let call = |name| json!({"Part": {"Name": name}});
+    assert_eq!(json_value(mono.body("session 1"), JsonShape::Stable, &[]), json!([call("a")]));
+    assert_eq!(json_value(mono.body("session 2"), JsonShape::Stable, &[]), json!([call("a"), call("b")]));
+    assert!(json_value(mono.body("session 1"), JsonShape::Literal, &[]).is_object());
+    assert_eq!(json_text(session(&[("", b"")]), JsonShape::Stable, &[]), "[{}]");
+}
+
+fn action(body: &[u8]) -> Option<String> {
+    let [text, json] = [OutputFormat::Text, OutputFormat::Json]
+        .map(|wanted| read_with(body, 0, wanted, &ReadOptions::default()).unwrap().soap_action);
+    assert_eq!(text, json);
+    json
+}
+
+#[test]
+fn the_action_is_that_of_the_first_call() {
+    let Some(mono) = Serialized::by_mono() else { return };
+    for name in ["basket 1", "basket soap 1"] {
+        assert_eq!(action(mono.body(name)).as_deref(), Some("http://tempuri.org/IShop/Place"));
+    }
+    assert_eq!(action(mono.body("session 2")).as_deref(), Some("urn:call0"));
+    assert_eq!(action(mono.body("order 1")), None);
+}
+
+#[test]
+fn only_a_short_printable_action_of_ws_addressing_counts() {
+    let longest = "x".repeat(1024);
+    for (headers, expected) in [
+        ("<Action>other</Action><a:Action>\n urn:a&amp;b\n</a:Action>", Some("urn:a&b")),
+        ("<Action xmlns='http://schemas.xmlsoap.org/ws/2004/08/addressing'>old</Action>", Some("old")),
+        (&format!("<a:Action>{longest}</a:Action>"), Some(&longest)),
+        (&format!("<a:Action>{longest}x</a:Action>"), None),
+        ("<a:Action xmlns:a='urn:other'>other</a:Action>", None),
+        ("<a:Action>a&#xA;b</a:Action>", None),
+        ("<a:Action/>", None),
+        ("", None),
+    ] {
+        let soap = format!(
+            "<Envelope xmlns:a='http://www.w3.org/2005/08/addressing'><Header>{headers}</Header><Body/></Envelope>"
+        );
+        assert_eq!(action(&datagram(3, soap.as_bytes())).as_deref(), expected, "{headers}");
     }
 }
