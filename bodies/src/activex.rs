@@ -77,7 +77,7 @@ fn value(body: &[u8], body_type: u32, code_page: Option<CodePage>) -> Result<Var
         5 => VariantValue::Double(f64::from_le_bytes(sized(body)?)),
         6 => VariantValue::Plain(values::currency(i64::from_le_bytes(sized(body)?))),
         7 => date(sized(body)?)?,
-        STRING | WIDE_STRING => VariantValue::Text(text::decode_wide(body)?),
+        STRING | WIDE_STRING => VariantValue::Text(text::decode_wide(body, code_page)?),
         // COM writes a boolean as two bytes, System.Messaging as one.
         11 => match body {
             [low] => VariantValue::Plain((*low != 0).to_string()),

@@ -15,8 +15,16 @@ const COMPRESSIONS: [&str; 14] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Charset {
     encoding: &'static Encoding,
-    /// `encoding_rs` reads US-ASCII as windows-1252, which would garble UTF-8 that has the wrong label.
-    is_ascii: bool,
+    alias: Option<Alias>,
+}
+
+/// A charset that `encoding_rs` treats as a name of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Alias {
+    /// Read as windows-1252, it would garble UTF-8 that has the wrong label.
+    Ascii,
+    /// Unlike UTF-16LE, it leaves the byte order to a mark.
+    Utf16,
 }
 
 /// The error when the properties of a message show that its body cannot be read as text.
@@ -42,7 +50,7 @@ impl Charset {
     pub const UTF_8: Self = Self::new(encoding_rs::UTF_8);
 
     pub(crate) const fn new(encoding: &'static Encoding) -> Self {
-        Self { encoding, is_ascii: false }
+        Self { encoding, alias: None }
     }
 
     /// Returns the charset in the `charset` parameter of the content type, or else in the `content-encoding`, where
@@ -67,11 +75,21 @@ impl Charset {
 
     /// Returns the standard name.
     pub fn name(self) -> &'static str {
-        if self.is_ascii { "US-ASCII" } else { self.encoding.name() }
+        match self.alias {
+            Some(Alias::Ascii) => "US-ASCII",
+            Some(Alias::Utf16) => "UTF-16",
+            None => self.encoding.name(),
+        }
     }
 
     fn named(name: &str) -> Option<Self> {
-        encoding_named(name).map(|encoding| Self { encoding, is_ascii: is_ascii_name(name) })
+        let encoding = encoding_named(name)?;
+        let alias = if encoding == encoding_rs::UTF_16LE && compact(name) != "utf16le" {
+            Some(Alias::Utf16)
+        } else {
+            is_ascii_name(name).then_some(Alias::Ascii)
+        };
+        Some(Self { encoding, alias })
     }
 
     /// Decodes a body. A byte order mark overrides the charset: under the name UTF-16, Java writes big-endian with a
@@ -84,7 +102,7 @@ impl Charset {
         let (charset, body) =
             Encoding::for_bom(body).map_or((self, body), |(encoding, length)| (Self::new(encoding), &body[length..]));
         let text = charset.encoding.decode_without_bom_handling_and_without_replacement(body);
-        text.filter(|text| !charset.is_ascii || text.is_ascii())
+        text.filter(|text| charset.alias != Some(Alias::Ascii) || text.is_ascii())
             .ok_or_else(|| BodyEncodeError::new(format!("it is not valid {} text", charset.name())))
     }
 }

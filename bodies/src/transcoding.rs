@@ -25,7 +25,7 @@ pub fn transcode(
     code_page: CodePage,
 ) -> Result<Cow<'_, [u8]>, BodyEncodeError> {
     // A string from MSMQ has this charset, and must return as it came: it may be signed, or not be valid.
-    let is_native = charset == Charset::new(UTF_16LE) && !body.starts_with(&[0xfe, 0xff]);
+    let is_native = charset == Charset::new(UTF_16LE);
     let encoded = match body_type {
         ANSI_STRING => code_page.encode(&declared_as(&charset.decode(body)?, code_page.xml_name()))?,
         STRING | WIDE_STRING if !is_native => activex::write_text(&declared_as(&charset.decode(body)?, "utf-16")),

@@ -14,10 +14,10 @@ use crate::{CodePage, xml};
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Decodes a body of type 8 or 31.
-pub(crate) fn decode_wide(body: &[u8]) -> Result<Cow<'_, str>, BodyDecodeError> {
+pub(crate) fn decode_wide(body: &[u8], code_page: Option<CodePage>) -> Result<Cow<'_, str>, BodyDecodeError> {
     // `XmlMessageFormatter` writes UTF-8, whatever body type the program sets afterwards.
     if has_declaration(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)) {
-        return decode_untyped(body, None);
+        return decode_untyped(body, code_page);
     }
     decode(body, if body.starts_with(&[0xfe, 0xff]) { UTF_16BE } else { UTF_16LE })
 }

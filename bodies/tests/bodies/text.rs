@@ -1,1 +1,0 @@
-//! Text, code pages and framing.
