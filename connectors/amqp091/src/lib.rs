@@ -32,6 +32,7 @@ mod cork;
 mod declarations;
 mod decode;
 mod deliveries;
+mod direct_reply;
 mod encode;
 mod entity_checks;
 mod error;
@@ -62,7 +63,7 @@ use connector_api::{
     QueueDeclaration, Status,
 };
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{BoxFuture, join3};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -73,6 +74,7 @@ pub use error::ConfigError;
 use crate::closing_inlets::ClosingInlets;
 use crate::connection::BrokerConnection;
 use crate::declarations::Declarations;
+use crate::direct_reply::DirectReplies;
 use crate::pool::ConnectionPool;
 use crate::settings::{CONNECT_TIMEOUT, Settings};
 use crate::supervised::ConnectionPurpose;
@@ -93,6 +95,7 @@ pub struct Amqp091Connector {
     consuming: ConnectionPool,
     departures: Arc<ClosingInlets>,
     declarations: Declarations,
+    direct_replies: Arc<DirectReplies>,
 }
 
 impl Amqp091Connector {
@@ -113,7 +116,8 @@ impl Amqp091Connector {
         let [publishing, consuming] = [ConnectionPurpose::Publishing, ConnectionPurpose::Consuming]
             .map(|purpose| ConnectionPool::new(purpose, &settings));
         let declarations = Declarations::new(Arc::clone(&settings));
-        Ok(Self { settings, publishing, consuming, departures: Arc::default(), declarations })
+        let direct_replies = Arc::new(DirectReplies::new(Arc::clone(&settings)));
+        Ok(Self { settings, publishing, consuming, departures: Arc::default(), declarations, direct_replies })
     }
 
     /// Opens a probe connection to the first URI that accepts the login.
@@ -212,7 +216,15 @@ impl Connector for Amqp091Connector {
             let (route, limit) = (&options.route, self.settings.broker.confirm_timeout);
             let open = |link: Arc<BrokerConnection>, permit| async move {
                 self.declarations.declare(route, &link).await?;
-                outlet::outlet(link, route.clone(), Arc::clone(&lane.routes), limit, permit).await
+                outlet::outlet(
+                    link,
+                    route.clone(),
+                    Arc::clone(&lane.routes),
+                    limit,
+                    permit,
+                    Arc::clone(&self.direct_replies),
+                )
+                .await
             };
             self.declarations.guard(route, lane.open(route, open).await)
         }
@@ -259,7 +271,9 @@ impl Connector for Amqp091Connector {
     fn close(&self) -> BoxFuture<'_, ()> {
         self.publishing.stop();
         self.consuming.stop();
-        join(self.publishing.closed(), self.consuming.closed()).map(drop).boxed()
+        join3(self.publishing.closed(), self.consuming.closed(), self.direct_replies.close(PROBE_CLOSE_LIMIT))
+            .map(drop)
+            .boxed()
     }
 }
 

@@ -1,8 +1,9 @@
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::{BurstSettlement, Message, Outlet, Settlement};
+use connector_api::{BurstSettlement, DeliveryError, Message, Outlet, Settlement};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use lapin::Channel;
@@ -15,6 +16,7 @@ use crate::channels::ChannelPermit;
 use crate::confirm::ConfirmFuture;
 use crate::connection::BrokerConnection;
 use crate::cork::WriteCork;
+use crate::direct_reply::{DirectReplies, is_direct_reply};
 use crate::encode::Publish;
 use crate::pool::OpenError;
 use crate::publisher::{ConfirmTimeout, Publisher, write};
@@ -27,6 +29,7 @@ pub(crate) async fn outlet(
     routes: Arc<RouteFailures>,
     confirm_timeout: Duration,
     permit: Option<OwnedSemaphorePermit>,
+    direct_replies: Arc<DirectReplies>,
 ) -> Result<Box<dyn Outlet>, OpenError> {
     let (channel, place) = open_channel(&link).await?;
     let publisher = Arc::new(Publisher::new(channel, write, route, routes, link.lost.subscribe()));
@@ -38,7 +41,8 @@ pub(crate) async fn outlet(
         settling.await;
         drop((place, permit));
     });
-    Ok(Box::new(AmqpOutlet { publisher, frame_max: link.frame_max, cork: link.cork.clone() }))
+    let (frame_max, cork, peer) = (link.frame_max, link.cork.clone(), link.peer.clone());
+    Ok(Box::new(AmqpOutlet { publisher, frame_max, cork, peer, direct_replies }))
 }
 
 async fn open_channel(link: &BrokerConnection) -> Result<(Channel, ChannelPermit), OpenError> {
@@ -61,6 +65,8 @@ where
     publisher: Arc<Publisher<W>>,
     frame_max: usize,
     cork: WriteCork,
+    peer: String,
+    direct_replies: Arc<DirectReplies>,
 }
 
 impl<W> Outlet for AmqpOutlet<W>
@@ -68,11 +74,11 @@ where
     W: Future<Output = lapin::Result<ConfirmFuture>> + Send + 'static,
 {
     fn deliver(&mut self, burst: Vec<Message>) -> BoxFuture<'_, Vec<Settlement>> {
-        std::future::ready(self.publish(burst).settlements()).boxed()
+        self.check_and_publish(burst, |burst| burst.settlements())
     }
 
     fn deliver_burst(&mut self, burst: Vec<Message>) -> BoxFuture<'_, BurstSettlement> {
-        std::future::ready(self.publish(burst).into_stream()).boxed()
+        self.check_and_publish(burst, Burst::into_stream)
     }
 }
 
@@ -80,11 +86,31 @@ impl<W> AmqpOutlet<W>
 where
     W: Future<Output = lapin::Result<ConfirmFuture>> + Send + 'static,
 {
-    fn publish(&self, messages: Vec<Message>) -> Arc<Burst> {
+    fn check_and_publish<T: Send + 'static>(
+        &self,
+        messages: Vec<Message>,
+        settlement: fn(Arc<Burst>) -> T,
+    ) -> BoxFuture<'_, T> {
+        if !messages.iter().any(|message| is_direct_reply(&message.address.exchange, &message.address.routing_key)) {
+            return std::future::ready(settlement(self.publish(messages, None))).boxed();
+        }
+        async move {
+            let unreachable = self.direct_replies.unreachable(&messages, &self.peer).await;
+            settlement(self.publish(messages, Some(&unreachable)))
+        }
+        .boxed()
+    }
+
+    /// Messages for the `unreachable` routing keys fail without being published.
+    fn publish(&self, messages: Vec<Message>, unreachable: Option<&HashMap<String, DeliveryError>>) -> Arc<Burst> {
         let burst = Burst::new(messages.iter().map(|message| message.message_id.as_str()));
         let is_single = messages.len() <= 1;
         let start_all = || {
             for (message, settler) in messages.into_iter().zip(burst.settlers()) {
+                if let Some(error) = unreachable.and_then(|errors| errors.get(&message.address.routing_key)) {
+                    settler.settle(Err(error.clone()));
+                    continue;
+                }
                 match Publish::encode(message, self.frame_max) {
                     Ok(publish) => self.publisher.start(publish, settler),
                     Err(refusal) => settler.settle(Err(refusal)),

@@ -16,13 +16,11 @@ use crate::attribution::{Confirm, PublishOutcome, ReturnMatcher};
 use crate::burst::OutcomeSetter;
 use crate::confirm::ConfirmFuture;
 use crate::connection::loss;
+use crate::direct_reply::is_direct_reply;
 use crate::encode::Publish;
 use crate::error::{describe, is_about_message, is_follow_on_error};
 use crate::in_flight::InFlight;
 use crate::route_failures::RouteFailures;
-
-/// Makes the broker return an unroutable message instead of dropping it.
-const MANDATORY: BasicPublishOptions = BasicPublishOptions { mandatory: true, immediate: false };
 
 /// The handle through which one published message is settled.
 #[derive(Debug)]
@@ -62,7 +60,10 @@ const PROGRESS_CHECKS: u32 = 8;
 /// Resolves when the message is written to the socket. The first poll hands the frames to lapin.
 pub(crate) async fn write(channel: Arc<Channel>, publish: Publish) -> lapin::Result<ConfirmFuture> {
     let Publish { exchange, routing_key, properties, body } = publish;
-    channel.basic_publish(exchange, routing_key, MANDATORY, &body, properties).await.map(ConfirmFuture)
+    // Makes the broker return an unroutable message instead of dropping it. The outlet has checked a direct reply.
+    let mandatory = !is_direct_reply(exchange.as_str(), routing_key.as_str());
+    let options = BasicPublishOptions { mandatory, immediate: false };
+    channel.basic_publish(exchange, routing_key, options, &body, properties).await.map(ConfirmFuture)
 }
 
 impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
