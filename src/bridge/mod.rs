@@ -16,6 +16,7 @@ mod msmq_out;
 mod peers;
 mod queue_admin;
 mod queues;
+mod requests;
 mod routes;
 mod runtime;
 mod services;

@@ -33,7 +33,7 @@ pub(super) fn parse(text: &str) -> Result<RoutingKeyTemplate, AddressError> {
             return Err(AddressError::Path(text.to_owned()));
         }
     }
-    Ok(text.parse()?)
+    Ok(RoutingKeyTemplate::of_route(text)?)
 }
 
 impl AmqpTarget {

@@ -27,6 +27,7 @@ mod process;
 pub(crate) mod queue_name;
 pub(crate) mod queue_name_error;
 pub(crate) mod raw;
+mod replies;
 mod return_route;
 mod route;
 mod routing_key;
@@ -58,6 +59,7 @@ pub use process::{
     QueueManagerConfig, StoreConfig,
 };
 pub use queue_name::check_sub_queue;
+pub(crate) use replies::ResponseQueue;
 pub use return_route::{
     AckWanted, AmqpSource, Delivery, Destination, MsmqTarget, Protection, ReturnRoute, check_sendable,
 };

@@ -60,6 +60,11 @@ impl OwnNames {
         own
     }
 
+    /// Returns `queue_manager.name` in lower case.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
     /// Returns whether a direct name refers to this machine. `called`, the address that the sender connected to, always
     /// does.
     pub fn mean(&self, name: &DirectName, called: IpAddr) -> bool {

@@ -8,6 +8,7 @@ use super::framework::Framework;
 use super::process::QueueManagerConfig;
 use super::queue_name::{check_name, check_spelling, parse_with_hint};
 use super::raw::Section;
+use super::replies::ReplyOptions;
 use super::route::{Acknowledge, RouteContext, SecurityMode, check_connector};
 use super::settings::ReturnOptions;
 use crate::security::{Cipher, SignatureForm};
@@ -158,6 +159,7 @@ pub(super) fn read(
     let keep_message_id =
         keep.as_ref().map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
     let translate_addresses = super::framework::read_translation(&to, "pack", mode);
+    let replies = ReplyOptions::read(&to, surroundings.machine);
     let target = read_to_msmq(&to, surroundings.machine, mode);
     if let Some((Destination::Fixed(name), foreign)) =
         target.as_ref().map(|target| &target.queue).zip(surroundings.foreign)
@@ -185,7 +187,14 @@ pub(super) fn read(
     let keep_expired = route.to.dead_letter || !to.has("dead_letter");
     Some((
         route,
-        ReturnOptions { acknowledge, keep_message_id, keep_expired, translate_addresses, ..ReturnOptions::default() },
+        ReturnOptions {
+            acknowledge,
+            keep_message_id,
+            keep_expired,
+            translate_addresses,
+            replies,
+            ..ReturnOptions::default()
+        },
     ))
 }
 

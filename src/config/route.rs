@@ -1,7 +1,7 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 
-use crate::mqqb::wire::{Guid, QueuePath};
+use crate::mqqb::wire::{FormatName, Guid, QueuePath};
 
 use super::address;
 use super::body::{self, BodyConversion};
@@ -13,6 +13,7 @@ use super::problem::{Escaped, Quoted, Severity, suggestion};
 use super::process::QueueManagerConfig;
 use super::queue_name;
 use super::raw::{Context, Document, Located, Section};
+use super::replies::ResponseQueue;
 use super::return_route::{self, ReturnRoute};
 use super::routing_key::RoutingKeyTemplate;
 use super::senders::{self, Senders};
@@ -364,7 +365,9 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         let translate_addresses = super::framework::read_translation(&to, "unpack", mode);
         let to = read_to_amqp(&to, connectors, mode);
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);
-        let (refused, unroutable, drop_unroutable) = read_on_failure(&root.section("on_failure"), is_confirmed);
+        let is_for_replies = to.as_ref().is_some_and(|to| to.routing_key.is_reply_to());
+        let (refused, unroutable, drop_unroutable) =
+            read_on_failure(&root.section("on_failure"), is_confirmed, is_for_replies);
         let options =
             RouteOptions { drop_unroutable, transactional_order, translate_addresses, ..RouteOptions::default() };
         let reseal = read_reseal(&security, mode, surroundings);
@@ -389,6 +392,13 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
 
 fn read_declare(root: &Section<'_>, route: Option<&mut AnyRoute>, connectors: Option<&Connectors>) {
     let (Some(flag), Some(route)) = (root.flag("declare").filter(|flag| flag.value), route) else { return };
+    if matches!(route, AnyRoute::ToAmqp(route, _) if route.to.routing_key.is_reply_to()) {
+        return root.error(
+            "declare",
+            flag.line,
+            "requesters create their own reply queues; remove this line".to_owned(),
+        );
+    }
     if let Some(text) = topology::obstacle(route, connectors) {
         root.error("declare", flag.line, text);
     }
@@ -610,9 +620,14 @@ fn read_exchange(to: &Section<'_>) -> Option<(String, RoutingKeyTemplate)> {
         _ => {}
     }
     let routing_key = match to.text("routing_key") {
-        Some(text) => to.parsed("routing_key", &text, str::parse::<RoutingKeyTemplate>).map(|template| template.value),
+        Some(text) => to.parsed("routing_key", &text, RoutingKeyTemplate::of_route).map(|template| template.value),
         None => "{queue}".parse().ok(),
     };
+    if let Some(exchange) = exchange.as_ref().filter(|exchange| !exchange.value.is_empty())
+        && routing_key.as_ref().is_some_and(RoutingKeyTemplate::is_reply_to)
+    {
+        to.error("exchange", exchange.line, "{reply_to} names a queue, so write exchange = \"\"".to_owned());
+    }
     Some((exchange?.value, routing_key?))
 }
 
@@ -661,7 +676,11 @@ fn read_reseal(security: &Section<'_>, mode: SecurityMode, surroundings: RouteCo
 }
 
 /// Reads `[on_failure]`. The returned `bool` is true for `unroutable = "drop"`.
-fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (FailureDestination, Unroutable, bool) {
+fn read_on_failure(
+    section: &Section<'_>,
+    is_confirmed: bool,
+    is_for_replies: bool,
+) -> (FailureDestination, Unroutable, bool) {
     let refused = section.text("refused");
     let refused = refused.and_then(|text| section.parsed("refused", &text, |text| aside(text, "")));
     let unroutable = section.text("unroutable");
@@ -672,6 +691,11 @@ fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (FailureDestina
             other => aside(other, "\"retry\", \"drop\", ").map(Unroutable::SetAside),
         })
     });
+    if is_for_replies && unroutable.as_ref().is_some_and(|it| it.value == Unroutable::Retry) {
+        let text =
+            "with {reply_to}, one requester that has gone would block all replies; remove this key, or write \"drop\"";
+        section.key_error("unroutable", text.to_owned());
+    }
     if is_confirmed {
         const REMEDY: &str =
             "acknowledge = \"confirmed\" needs a place in the broker for such messages; write \"exchange:NAME\"";
@@ -694,7 +718,8 @@ fn read_on_failure(section: &Section<'_>, is_confirmed: bool) -> (FailureDestina
     section.finish();
     let refused = refused
         .map_or_else(|| FailureDestination::SubQueue(FailureDestination::FAILED.to_owned()), |refused| refused.value);
-    let default = if is_confirmed { Unroutable::SetAside(refused.clone()) } else { Unroutable::Retry };
+    let default =
+        if is_confirmed || is_for_replies { Unroutable::SetAside(refused.clone()) } else { Unroutable::Retry };
     (refused, unroutable.map_or(default, |unroutable| unroutable.value), drops)
 }
 
@@ -761,6 +786,31 @@ pub(super) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundin
             && let Some(other) = guids.insert(guid.value, draft)
         {
             report(Some(guid.line), Some("from.guid"), format!("{} is also the GUID", guid.value), other);
+        }
+    }
+    if surroundings.machine.is_some() {
+        check_response_queues(context, drafts, &queues);
+    }
+}
+
+/// Checks that each `to.response_queue` is the queue of a route with `{reply_to}`.
+fn check_response_queues(
+    context: &Context<'_>,
+    drafts: &[RouteDraft],
+    queues: &HashMap<(Option<&str>, String), &RouteDraft>,
+) {
+    for draft in drafts {
+        let Some(AnyRoute::ToMsmq(_, options)) = &draft.route else { continue };
+        let ResponseQueue::Named(FormatName::Direct(name)) = &options.replies.response_queue else { continue };
+        let is_usable =
+            queues.get(&(None, queue_name::identity(&name.queue))).is_some_and(|other| match &other.route {
+                Some(AnyRoute::ToAmqp(route, _)) => route.to.routing_key.is_reply_to(),
+                // Its own errors are reported already.
+                _ => true,
+            });
+        if !is_usable {
+            let text = format!("{} needs a route with exchange = \"\" and routing_key = \"{{reply_to}}\"", name.queue);
+            context.report(Severity::Error, &draft.file, None, Some("to.response_queue".to_owned()), text);
         }
     }
 }

@@ -12,6 +12,8 @@ pub struct RoutingKeyTemplate(Vec<TemplatePart>);
 enum TemplatePart {
     Text(String),
     Value(Placeholder),
+    /// `{reply_to}`: the address of the request that a message replies to. Always the only part.
+    ReplyTo,
 }
 
 /// A message field that can be inserted into a routing key.
@@ -53,6 +55,18 @@ impl RoutingKeyTemplate {
     /// Routing keys are short strings (AMQP 0-9-1, 4.2.5.3).
     pub const MAX_LENGTH: usize = 255;
 
+    const REPLY_TO: &str = "{reply_to}";
+
+    /// Parses the routing key or address of a route, which may also be `{reply_to}`.
+    pub(super) fn of_route(text: &str) -> Result<Self, BadRoutingKey> {
+        if text == Self::REPLY_TO { Ok(Self(vec![TemplatePart::ReplyTo])) } else { text.parse() }
+    }
+
+    /// Returns whether each message goes to the `reply-to` of its request.
+    pub(crate) fn is_reply_to(&self) -> bool {
+        matches!(self.0[..], [TemplatePart::ReplyTo])
+    }
+
     /// Returns the key if the template has no placeholders.
     pub fn fixed(&self) -> Option<String> {
         match self.0.as_slice() {
@@ -74,6 +88,7 @@ impl RoutingKeyTemplate {
             match part {
                 TemplatePart::Text(text) => key.push_str(text),
                 TemplatePart::Value(placeholder) => key.push_str(&value(*placeholder)),
+                TemplatePart::ReplyTo => key.push_str(Self::REPLY_TO),
             }
         }
         key
@@ -122,6 +137,9 @@ impl FromStr for RoutingKeyTemplate {
 }
 
 fn placeholder(name: &str) -> Result<Placeholder, BadRoutingKey> {
+    if name == "reply_to" {
+        return Err(BadRoutingKey("{reply_to} must be the whole routing key or address".to_owned()));
+    }
     let known = Placeholder::ALL.iter().find(|(known, _)| *known == name);
     known.map(|(_, placeholder)| *placeholder).ok_or_else(|| {
         let names = Placeholder::ALL.iter().map(|(name, _)| *name);
@@ -137,6 +155,7 @@ impl fmt::Display for RoutingKeyTemplate {
             match part {
                 TemplatePart::Text(text) => f.write_str(&text.replace('{', "{{").replace('}', "}}"))?,
                 TemplatePart::Value(placeholder) => write!(f, "{{{}}}", placeholder.name())?,
+                TemplatePart::ReplyTo => f.write_str(Self::REPLY_TO)?,
             }
         }
         Ok(())

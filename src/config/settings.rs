@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::path::Path;
 
 use super::addresses::Addresses;
+use super::replies::ReplyOptions;
 use super::{Acknowledge, Config, ForeignComputers, Problem, Problems, Severity};
 
 /// A valid configuration: a [`Config`], to which it dereferences, and its [`Options`].
@@ -25,7 +26,7 @@ pub struct Options {
 }
 
 /// Options of a route from MSMQ.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RouteOptions {
     /// `on_failure.unroutable = "drop"`. Takes precedence over `Route::unroutable`.
     pub(crate) drop_unroutable: bool,
@@ -38,7 +39,7 @@ pub(crate) struct RouteOptions {
 }
 
 /// Options of a route to MSMQ.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReturnOptions {
     /// `from.acknowledge`: `Safe` or `Confirmed`.
     pub(crate) acknowledge: Acknowledge,
@@ -50,6 +51,7 @@ pub(crate) struct ReturnOptions {
     pub(crate) declare: bool,
     /// `to.translate_addresses`: endpoint addresses in a framework's headers are rewritten for MSMQ.
     pub(crate) translate_addresses: bool,
+    pub(crate) replies: ReplyOptions,
 }
 
 impl Settings {
@@ -129,11 +131,11 @@ impl Options {
     }
 
     pub(crate) fn route(&self, name: &str) -> RouteOptions {
-        self.routes.get(name).copied().unwrap_or_default()
+        self.routes.get(name).cloned().unwrap_or_default()
     }
 
     pub(crate) fn return_route(&self, name: &str) -> ReturnOptions {
-        self.return_routes.get(name).copied().unwrap_or_default()
+        self.return_routes.get(name).cloned().unwrap_or_default()
     }
 }
 
@@ -145,8 +147,8 @@ impl Default for RouteOptions {
 
 impl RouteOptions {
     /// Returns the keys that differ from the default.
-    fn changed_keys(self) -> Vec<&'static str> {
-        let Self { drop_unroutable, transactional_order, declare: _, translate_addresses } = self;
+    fn changed_keys(&self) -> Vec<&'static str> {
+        let Self { drop_unroutable, transactional_order, declare: _, translate_addresses } = *self;
         selected(&[
             ("on_failure.unroutable", drop_unroutable),
             ("to.transactional_order", !transactional_order),
@@ -163,21 +165,24 @@ impl Default for ReturnOptions {
             keep_expired: false,
             declare: false,
             translate_addresses: false,
+            replies: ReplyOptions::default(),
         }
     }
 }
 
 impl ReturnOptions {
     /// Returns the keys that differ from the default.
-    fn changed_keys(self) -> Vec<&'static str> {
+    fn changed_keys(&self) -> Vec<&'static str> {
         // `keep_expired` follows from an absent key, and such files have always loaded.
-        let Self { acknowledge, keep_message_id, keep_expired: _, declare: _, translate_addresses } = self;
+        let Self { acknowledge, keep_message_id, keep_expired: _, declare: _, translate_addresses, ref replies } =
+            *self;
         let is_safe = acknowledge == Acknowledge::Safe;
-        selected(&[
+        let own = [
             ("from.acknowledge", !is_safe),
             ("to.message_id", is_safe && !keep_message_id),
             ("to.translate_addresses", translate_addresses),
-        ])
+        ];
+        selected(&[&own[..], &replies.changed_keys()].concat())
     }
 }
 

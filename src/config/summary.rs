@@ -92,13 +92,13 @@ impl Summary<'_> {
         }
         for route in routes {
             let machine = options.foreign.machine_of(&route.name, &queue_manager.name);
-            write_route(f, route, options.route(&route.name), machine)?;
+            write_route(f, route, &options.route(&route.name), machine)?;
             if options.route(&route.name).declare {
                 route.topology().iter().try_for_each(|queue| writeln!(f, "  {}", topology::describe(queue)))?;
             }
         }
         for route in return_routes {
-            write_return_route(f, route, options.return_route(&route.name))?;
+            write_return_route(f, route, &options.return_route(&route.name))?;
             if options.return_route(&route.name).declare {
                 route.topology().iter().try_for_each(|queue| writeln!(f, "  {}", topology::describe(queue)))?;
             }
@@ -147,7 +147,7 @@ fn write_keys(f: &mut fmt::Formatter<'_>, keys: &KeysConfig) -> fmt::Result {
     Ok(())
 }
 
-fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: RouteOptions, machine: &str) -> fmt::Result {
+fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOptions, machine: &str) -> fmt::Result {
     let Route { name, from, to, mode, reseal, .. } = route;
     let direct = DirectName { protocol: Protocol::Os, address: machine.to_owned(), queue: from.queue.clone() };
     writeln!(f, "route {name}: {}", FormatName::Direct(direct))?;
@@ -202,7 +202,7 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: RouteOptions,
     write_forwarding(f, route, options)
 }
 
-fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: RouteOptions) -> fmt::Result {
+fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOptions) -> fmt::Result {
     let Route { from, to, refused, unroutable, required, .. } = route;
     let full = match from.on_quota {
         OnQuota::Hold => "then sessions are closed",
@@ -260,7 +260,7 @@ fn place(aside: &FailureDestination) -> String {
     }
 }
 
-fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: ReturnOptions) -> fmt::Result {
+fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: &ReturnOptions) -> fmt::Result {
     let ReturnRoute { name, from, to, protection, required } = route;
     write!(f, "route {name}: queue \"{}\" of {} to ", from.queue, from.connector)?;
     match &to.queue {
@@ -313,6 +313,9 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
     )?;
     if let Some(body) = to.body {
         writeln!(f, "  {}", body.describe())?;
+    }
+    if let Some(replies) = options.replies.describe() {
+        writeln!(f, "  {replies}")?;
     }
     if to.carry_headers {
         writeln!(f, "  headers that MSMQ has no field for go into the extension")?;

@@ -297,8 +297,8 @@ pub(super) fn apply(
             Request::Store { message, may_be_repeated, .. } => {
                 RequestOutcome::Store(batch.store_in_stream(message, *may_be_repeated))
             }
-            Request::StoreDelivery { message, record, is_retry, .. } => {
-                RequestOutcome::Store(batch.store_delivery(transaction, message, record, *is_retry)?)
+            Request::StoreDelivery { message, records, is_retry, .. } => {
+                RequestOutcome::Store(batch.store_delivery(transaction, message, records, *is_retry)?)
             }
             Request::UpdateDeliveries { update, .. } => {
                 batch.update_deliveries(update).map(|()| RequestOutcome::Done)?

@@ -9,7 +9,7 @@ use redb::{ReadableTable, Table};
 
 use super::engine_errors::DatabaseFailure;
 use super::request_queue::Request;
-use super::{Enqueued, NewMessage, Position, QueueId, Store, StoreError, answer, schema};
+use super::{Enqueued, NewMessage, Position, QueueId, RequestRecord, Store, StoreError, answer, schema};
 use crate::mqqb::wire::{Guid, MessageId};
 
 /// Persistent record of one delivery from a broker.
@@ -88,12 +88,13 @@ impl DeliveryRecord {
 }
 
 impl Store {
-    /// Like [`Store::submit`], and commits `record` with the message. Set `is_retry` after an error, which may have hidden a
+    /// Like [`Store::submit`], and commits the records with the message. Set `is_retry` after an error, which may have hidden a
     /// successful commit: the message is then not stored twice. The commit may wait for [`Store::end_burst`].
     pub(crate) fn submit_delivery(
         &self,
         message: NewMessage,
         record: DeliveryRecord,
+        request: Option<&RequestRecord>,
         is_retry: bool,
         done: impl FnOnce(Result<Position, StoreError>) + Send + 'static,
     ) {
@@ -104,7 +105,8 @@ impl Store {
                 Err(error) => Err(error),
             });
         });
-        let request = Request::StoreDelivery { message, record: Box::new(record), is_retry, done };
+        let records = Box::new((record, request.map(RequestRecord::note)));
+        let request = Request::StoreDelivery { message, records, is_retry, done };
         if let Err(request) = self.writer.shared.line.push_blocking(request) {
             request.fail(StoreError::Closed);
         }
@@ -241,7 +243,7 @@ mod tests {
         let mut rows = Vec::new();
         for (number, is_retry) in [(1, false), (2, false), (3, true), (3, true)] {
             let (done, outcome) = answer();
-            store.submit_delivery(NewMessage::plain(queue, 0, "x".into(), 0), record(number), is_retry, done);
+            store.submit_delivery(NewMessage::plain(queue, 0, "x".into(), 0), record(number), None, is_retry, done);
             store.end_burst();
             rows.push((queue, outcome.await.unwrap()));
         }

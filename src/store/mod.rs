@@ -38,6 +38,7 @@ mod reader;
 pub(crate) mod recovery;
 mod registry;
 mod request_queue;
+mod requests;
 mod schema;
 mod sequences;
 mod spare;
@@ -82,6 +83,7 @@ pub(crate) use self::notes::notes_in;
 pub use self::notes::{Note, NoteCategory, NoteEntry};
 pub use self::reader::Reader;
 pub use self::registry::queues_in;
+pub(crate) use self::requests::{CorrelationKey, RequestRecord, Requester};
 pub use self::sequences::{InSequence, ReturnAddress, SequenceKey, SequenceState};
 pub use self::stream::Stream;
 pub use self::transfer::{

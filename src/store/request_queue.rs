@@ -55,7 +55,8 @@ pub(super) enum Request {
     },
     StoreDelivery {
         message: NewMessage,
-        record: Box<DeliveryRecord>,
+        /// The delivery's record, and the request record if it expects a reply.
+        records: Box<(DeliveryRecord, Option<Note>)>,
         is_retry: bool,
         done: CompletionCallback<Enqueued>,
     },

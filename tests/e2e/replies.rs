@@ -1,5 +1,7 @@
 //! Request and reply: MSMQ sends requests, a Python program responds, and the replies return to MSMQ.
 
+mod calls;
+
 use std::collections::HashMap;
 use std::process::{Command, Stdio};
 

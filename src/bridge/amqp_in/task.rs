@@ -2,10 +2,12 @@
 
 mod jose;
 mod preparation;
+mod request;
 mod unblocking;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use connector_api::{Connector, Inlet, InletOptions};
@@ -21,6 +23,8 @@ use crate::bridge::encryption::protector::MessageProtector;
 use crate::bridge::ids::ordinals::MessageIdAllocator;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::queues::outgoing::OutgoingQueues;
+use crate::bridge::requests::{PendingRequest, Requests};
+use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
@@ -51,11 +55,14 @@ pub(crate) struct ConsumerTask {
     pub(crate) opener: BodyDecryptor,
     pub(crate) ordinals: MessageIdAllocator,
     pub(crate) deliveries: Deliveries,
+    pub(crate) requests: Requests,
+    pub(crate) admission: Arc<Admission>,
     pub(crate) acks: FormatName,
     pub(crate) own_queues: Reloadable<OwnQueues>,
     pub(crate) shutdown_timeout: Duration,
     /// The destination's queue manager GUID, used until the outgoing queue has had a session.
     pub(crate) first_machine: OnceCell<Option<Guid>>,
+    pub(crate) has_dropped_correlation_id: AtomicBool,
 }
 
 /// The size of a stored message, or the message and why it was not stored.
@@ -210,7 +217,7 @@ impl ConsumerTask {
 
     async fn store(
         &self,
-        prepared_message: PreparedMessage<Packet>,
+        mut prepared_message: PreparedMessage<Packet>,
         is_retry: bool,
         stream: &Stream,
         complete: &mpsc::UnboundedSender<StoreCompletion>,
@@ -225,6 +232,7 @@ impl ConsumerTask {
             ..NewMessage::plain(queue, priority, prepared_message.content.frame.clone(), self.services.clock.unix_now())
         };
         let record = self.deliveries.with(|ledger, _| ledger.on_storing(prepared_message.number, queue, id));
+        let request = prepared_message.content.request.as_deref_mut().map(PendingRequest::commit).cloned();
         let (route, deliveries, complete) = (Arc::clone(&self.route), self.deliveries.clone(), complete.clone());
         // Runs on the store's thread, so that the ledger learns of a row before it can learn of its removal.
         let done = move |outcome| {
@@ -240,7 +248,7 @@ impl ConsumerTask {
             let _ = complete.send(completion);
         };
         match record {
-            Some(record) => self.services.store.submit_delivery(message, record, is_retry, done),
+            Some(record) => self.services.store.submit_delivery(message, record, request.as_ref(), is_retry, done),
             None => done(Err(StoreError::Interrupted)),
         }
     }

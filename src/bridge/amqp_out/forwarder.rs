@@ -17,6 +17,7 @@ use super::reading::{Cursors, DecodedMessage};
 use super::refusal_exchange::RefusalExchanges;
 use super::set_aside::SetAsideHandler;
 use crate::bridge::queues::removals::Removals;
+use crate::bridge::requests::Requests;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
@@ -29,6 +30,7 @@ pub(crate) struct Forwarder {
     pub(crate) route: Arc<RouteEntry>,
     pub(crate) connector: Arc<dyn Connector>,
     pub(crate) services: Arc<Services>,
+    pub(crate) requests: Requests,
     pub(crate) set_aside_handler: SetAsideHandler,
 }
 
@@ -103,6 +105,7 @@ struct ForwarderDriver<'a> {
     route: &'a RouteEntry,
     connector: &'a dyn Connector,
     services: &'a Services,
+    requests: &'a Requests,
     set_aside_handler: &'a SetAsideHandler,
     machine: ForwarderMachine<DecodedMessage, PublishTicket>,
     cursors: Cursors,
@@ -120,7 +123,7 @@ struct ForwarderDriver<'a> {
 
 impl<'a> ForwarderDriver<'a> {
     fn new(forwarder: &'a Forwarder) -> Self {
-        let Forwarder { route, connector, services, set_aside_handler } = forwarder;
+        let Forwarder { route, connector, services, requests, set_aside_handler } = forwarder;
         let (name, store, clock) = (&route.config.name, &services.store, services.clock);
         let options = OutletOptions { route: name.clone(), max_in_flight: route.config.to.max_in_flight.into() };
         let mut status = connector.status();
@@ -128,6 +131,7 @@ impl<'a> ForwarderDriver<'a> {
             route,
             connector: connector.as_ref(),
             services,
+            requests,
             set_aside_handler,
             machine: ForwarderMachine::new(forwarder.settings(), link(&mut status)),
             cursors: Cursors::new(Arc::clone(route), store.clone(), clock),

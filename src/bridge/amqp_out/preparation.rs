@@ -9,12 +9,14 @@ use super::reading::DecodedMessage;
 use super::set_aside::UndeliverableMessage;
 use crate::bridge::encryption::decryptor::DecryptionRequester;
 use crate::bridge::encryption::reencryptor::{ReencryptError, ReencryptionKey, Reencryptor};
+use crate::bridge::requests::Requests;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::translate::frameworks::UNPARSED;
 use crate::bridge::translate::{
-    ConversionResult, DestinationText, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, forwarded,
+    ConversionResult, DestinationText, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, address_reply,
+    forwarded,
 };
 use crate::config::{BodyPolicy, FailureDestination};
 use crate::mqqb::Moment;
@@ -28,6 +30,7 @@ pub(super) struct PublishPreparer<'a> {
     route: &'a RouteEntry,
     clock: Clock,
     cpu_pool: &'a CpuPool,
+    requests: &'a Requests,
     reseal: Option<(&'a Reencryptor, ReencryptionKey)>,
     /// Seconds since 1970 (UTC).
     now: u64,
@@ -48,6 +51,7 @@ impl<'a> PublishPreparer<'a> {
         route: &'a RouteEntry,
         clock: Clock,
         cpu_pool: &'a CpuPool,
+        requests: &'a Requests,
     ) -> Result<Self, ReencryptError> {
         let reseal = match &route.handling {
             BodyHandling::NonTransparent { resealer: Some(resealer), .. } => Some((resealer, resealer.key().await?)),
@@ -57,6 +61,7 @@ impl<'a> PublishPreparer<'a> {
             route,
             clock,
             cpu_pool,
+            requests,
             reseal,
             now: clock.unix_now(),
             handed_over: clock.now(),
@@ -103,7 +108,7 @@ impl<'a> PublishPreparer<'a> {
         let found = ProcessedBody { contents, marks: AuthenticationFlags::from_bits(stored.marks) };
         let stay = stay(self.route, self.clock, self.now, &stored, &message);
         let translated = forwarded(&message, self.route, stay, repeated, found, &conversion, &mut self.destination);
-        let translated = match translated {
+        let mut translated = match translated {
             Ok(translated) => translated,
             Err(why) => {
                 let (class, place) = match why {
@@ -125,6 +130,14 @@ impl<'a> PublishPreparer<'a> {
                 let reason = format!("its body can't be converted: {reason}");
                 return Err(undeliverable(Some(message), MessageClass::NACK_RECEIVE_REJECTED, reason, &config.refused));
             }
+        }
+        if let Err(why) = address_reply(&mut translated, &config.to, self.requests.requester_of(&message)) {
+            return Err(undeliverable(
+                Some(message),
+                MessageClass::NACK_RECEIVE_REJECTED,
+                why.to_string(),
+                &config.refused,
+            ));
         }
         if !repeated {
             self.warn_unparsed(&translated, id);

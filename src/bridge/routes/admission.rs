@@ -239,6 +239,11 @@ impl Admission {
         found.cloned()
     }
 
+    /// Returns the queue whose route publishes replies to their requesters on this connector.
+    pub(crate) fn reply_queue(&self, connector: &str) -> Option<FormatName> {
+        self.routes().reply_queue(connector, self.names().name())
+    }
+
     /// Returns whether `name` is this machine's administration queue for acknowledgments of sent messages.
     pub fn is_acks(&self, name: &FormatName, called: IpAddr) -> bool {
         match name {

@@ -30,7 +30,7 @@ use crate::bridge::services::queue_names::JOURNAL;
 use crate::bridge::services::reader_lock::{ReaderLock, ReaderLocks};
 use crate::config::{self, CipherChoice, Hash, Options, RouteOptions, SecurityMode, Signature};
 use crate::directory::{Directory, PathName, Unavailable};
-use crate::mqqb::wire::{DirectName, FormatName, Guid, QueuePath, QueueSuffix};
+use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, QueuePath, QueueSuffix};
 use crate::security::{AccessList, CipherPolicy, HashAlgorithm, SignaturePolicy, SignatureVersion, Trust};
 use crate::store::{QueueId, RetentionQueue, Store, StoreError};
 use crate::telemetry::RouteCounters;
@@ -220,6 +220,8 @@ pub struct RouteTable {
     by_private_id: HashMap<(String, u32), usize>,
     by_guid: HashMap<Guid, usize>,
     by_queue: HashMap<QueueId, usize>,
+    /// The first route with `{reply_to}` of each connector.
+    for_replies: HashMap<String, usize>,
     foreign: ForeignComputerTable,
     reader_locks: ReaderLocks,
     records: QueueIdRecords,
@@ -394,6 +396,9 @@ impl RouteTable {
         self.by_private_id.insert(number, index);
         self.by_guid.insert(entry.guid, index);
         self.by_queue.insert(entry.queue, index);
+        if entry.config.to.routing_key.is_reply_to() {
+            self.for_replies.entry(entry.config.to.connector.clone()).or_insert(index);
+        }
         self.entries.push(entry);
         Ok(())
     }
@@ -467,6 +472,13 @@ impl RouteTable {
     /// Returns the route with this name.
     pub(super) fn by_name(&self, name: &str) -> Option<&Arc<RouteEntry>> {
         self.entries.get(*self.by_name.get(name)?)
+    }
+
+    /// Returns the queue whose route publishes replies to their requesters on this connector. `own` is the bridge's name.
+    fn reply_queue(&self, connector: &str, own: &str) -> Option<FormatName> {
+        let route = self.entries.get(*self.for_replies.get(connector)?)?;
+        let (address, queue) = (route.machine(own).to_owned(), route.config.from.queue.clone());
+        Some(FormatName::Direct(DirectName { protocol: Protocol::Os, address, queue }))
     }
 
     /// Returns the route of a queue ID in the store.

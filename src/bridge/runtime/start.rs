@@ -29,6 +29,7 @@ use crate::bridge::queue_admin::QueueAdmin;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::queues::outgoing::{OpenedQueues, OutgoingQueues};
 use crate::bridge::queues::system::SystemQueues;
+use crate::bridge::requests::Requests;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::admission::{ACKS, Admission};
 use crate::bridge::routes::registered::DirectoryPoller;
@@ -117,7 +118,7 @@ impl Bridge {
             background.spawn(objects.run(drain.clone()));
         }
 
-        let QueueLayer { rollback, deliveries, outgoing, .. } = queues;
+        let QueueLayer { rollback, deliveries, requests, outgoing, .. } = queues;
         let dependencies = RouteDependencies {
             services,
             opener: keys.opener.clone(),
@@ -130,6 +131,7 @@ impl Bridge {
             outgoing,
             ordinals: rollback.ordinals.clone(),
             deliveries,
+            requests,
             acks: acks_queue(&manager.name),
             own_queues,
             drain: drain.clone(),
@@ -209,6 +211,7 @@ struct QueueLayer {
     dead_letters: DeadLetters,
     system_queues: SystemQueues,
     deliveries: Deliveries,
+    requests: Requests,
     outgoing: OutgoingQueues,
     acknowledger: Acknowledger,
 }
@@ -227,6 +230,8 @@ impl QueueLayer {
         let dead_letters = DeadLetters::open(store, config.store.dead_letter_quota)?;
         let system_queues = SystemQueues::open(store, clock, dead_letters, config.store.journal_quota)?;
         let (deliveries, ledger_task) = Deliveries::load(store, clock, switches.drain.1.clone()).await?;
+        let (requests, requests_task) = Requests::load(store, clock, switches.drain.1.clone()).await?;
+        background.spawn(requests_task);
         background.spawn(rollback_task);
         background.spawn(ledger_task);
         let (outgoing, opened) = OutgoingQueues::open(services, Arc::clone(&routing.admission), rollback.epochs());
@@ -238,7 +243,7 @@ impl QueueLayer {
             insecure_nacks: config.queue_manager.insecure_nacks,
             return_addresses: routing.return_addresses.clone(),
         };
-        Ok((Self { rollback, dead_letters, system_queues, deliveries, outgoing, acknowledger }, opened))
+        Ok((Self { rollback, dead_letters, system_queues, deliveries, requests, outgoing, acknowledger }, opened))
     }
 
     fn ack_receiver(&self, services: &Services, routing: &RoutingLayer) -> Arc<AckReceiver> {

@@ -21,6 +21,7 @@ use crate::bridge::peers::connections::Connections;
 use crate::bridge::queue_admin::QueueAdmin;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::queues::outgoing::OutgoingQueues;
+use crate::bridge::requests::Requests;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::replies::OwnQueues;
@@ -57,6 +58,7 @@ pub(crate) struct RouteDependencies {
     pub(crate) outgoing: OutgoingQueues,
     pub(crate) ordinals: MessageIdAllocator,
     pub(crate) deliveries: Deliveries,
+    pub(crate) requests: Requests,
     /// The queue that receives acknowledgments for messages sent by this bridge.
     pub(crate) acks: FormatName,
     pub(crate) own_queues: Reloadable<OwnQueues>,
@@ -222,14 +224,20 @@ impl RouteSupervisor {
     }
 
     fn forwarder(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>) -> Forwarder {
-        let RouteDependencies { services, dead_letters, acknowledger, .. } = &self.0.dependencies;
+        let RouteDependencies { services, dead_letters, acknowledger, requests, .. } = &self.0.dependencies;
         let set_aside_handler = SetAsideHandler {
             route: Arc::clone(entry),
             services: Arc::clone(services),
             dead_letters: *dead_letters,
             acknowledger: acknowledger.clone(),
         };
-        Forwarder { route: Arc::clone(entry), connector, services: Arc::clone(services), set_aside_handler }
+        Forwarder {
+            route: Arc::clone(entry),
+            connector,
+            services: Arc::clone(services),
+            requests: requests.clone(),
+            set_aside_handler,
+        }
     }
 
     fn intake(&self, entry: &Arc<ReturnEntry>, connector: Arc<dyn Connector>) -> ConsumerTask {
@@ -245,11 +253,14 @@ impl RouteSupervisor {
             opener: opener.clone(),
             ordinals: ordinals.clone(),
             deliveries: deliveries.clone(),
+            requests: self.0.dependencies.requests.clone(),
+            admission: Arc::clone(&self.0.dependencies.acknowledger.admission),
             acks: acks.clone(),
             own_queues: own_queues.clone(),
             fingerprinter: Fingerprinter::new(&entry.config),
             shutdown_timeout: self.0.dependencies.shutdown_timeout,
             first_machine: OnceCell::new(),
+            has_dropped_correlation_id: false.into(),
         }
     }
 

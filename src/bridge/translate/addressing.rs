@@ -1,20 +1,26 @@
 //! Finds the MSMQ destination and response queue of a delivery.
 
+use std::borrow::Cow;
+
 use connector_api::{Address, IncomingMessage};
+use percent_encoding::percent_decode_str;
 
 use super::signed_headers::text;
 use super::{ReplyQueueLookup, Unsendable};
 use crate::config::{Destination, ReturnRoute, check_sendable};
-use crate::mqqb::wire::FormatName;
+use crate::mqqb::wire::{FormatName, FormatNameError};
+
+const RESPONSE_QUEUE: &str = "msmq-response-queue";
+const JMS_QUEUE: &str = "queue://";
 
 pub(super) fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<FormatName, Unsendable> {
     if let Destination::Fixed(name) = &route.to.queue {
         return Ok(name.clone());
     }
-    let from_header = text(&incoming.headers, "msmq-response-queue");
+    let from_header = text(&incoming.headers, RESPONSE_QUEUE);
     let mut why = String::new();
     for given in [incoming.reply_to.as_deref(), from_header].into_iter().flatten() {
-        match given.parse::<FormatName>() {
+        match format_name(given) {
             Ok(name) => {
                 check_sendable(&name).map_err(Unsendable::Destination)?;
                 return Ok(name);
@@ -37,11 +43,64 @@ fn shortened(text: &str) -> String {
 /// Returns the response queue: from the header, else from reply-to as a format name or as an address that a local queue
 /// is forwarded to.
 pub(super) fn response_queue(incoming: &IncomingMessage, leads_to: &dyn ReplyQueueLookup) -> Option<FormatName> {
-    let named = |text: &str| text.parse::<FormatName>().ok();
-    let from_header = text(&incoming.headers, "msmq-response-queue").and_then(named);
-    from_header.or_else(|| {
+    let named = |text: &str| format_name(text).ok();
+    text(&incoming.headers, RESPONSE_QUEUE).and_then(named).or_else(|| {
         let reply_to = incoming.reply_to.as_deref()?;
-        let address = Address { exchange: String::new(), routing_key: reply_to.to_owned() };
-        named(reply_to).or_else(|| leads_to.queue(&address))
+        let route = |exchange: &str, key: &str| {
+            leads_to.queue(&Address { exchange: exchange.to_owned(), routing_key: key.to_owned() })
+        };
+        named(reply_to)
+            .or_else(|| route("", reply_to))
+            .or_else(|| route("", &queue_name(reply_to)))
+            .or_else(|| route("", &format!("{JMS_QUEUE}{reply_to}")))
+            // Spring AMQP writes `exchange/key`.
+            .or_else(|| reply_to.split_once('/').and_then(|(exchange, key)| route(exchange, key)))
     })
+}
+
+/// Returns the name of the queue in a `reply-to`, without the prefix of JMS or of RabbitMQ's AMQP 1.0 addresses.
+pub(super) fn queue_name(reply_to: &str) -> Cow<'_, str> {
+    match (reply_to.strip_prefix(JMS_QUEUE), reply_to.strip_prefix("/queues/")) {
+        // IBM MQ writes `queue:///name`.
+        (Some(name), _) => name.strip_prefix('/').unwrap_or(name).into(),
+        (_, Some(name)) => percent_decode_str(name).decode_utf8_lossy(),
+        _ => reply_to.into(),
+    }
+}
+
+fn format_name(text: &str) -> Result<FormatName, FormatNameError> {
+    queue_name(text).parse()
+}
+
+/// Where the sender of a delivery expects a reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::bridge) enum ReplyAddress<'a> {
+    /// At this address in the broker.
+    Broker(&'a str),
+    /// In an MSMQ queue that the delivery names. It may have an address in the broker, too.
+    Msmq(Option<&'a str>),
+    /// In the response queue that the delivery already had on MSMQ.
+    Forwarded,
+    /// The header `msmq-response-queue` is not a format name.
+    Invalid,
+}
+
+impl<'a> ReplyAddress<'a> {
+    /// Returns `None` if a delivery from the broker queue `source` expects no reply. Responders often copy the address
+    /// of their request, which then is the reply's own source or destination.
+    pub(in crate::bridge) fn of(incoming: &'a IncomingMessage, source: &str, destination: &FormatName) -> Option<Self> {
+        let header = text(&incoming.headers, RESPONSE_QUEUE).filter(|name| !name.is_empty());
+        let reply_to = incoming.reply_to.as_deref().filter(|name| !name.is_empty() && queue_name(name) != source);
+        let in_reply_to = reply_to.and_then(|name| format_name(name).ok());
+        let in_broker = reply_to.filter(|_| in_reply_to.is_none());
+        match (header.and_then(|name| format_name(name).ok()).or(in_reply_to), in_broker) {
+            (Some(queue), _) if queue == *destination => None,
+            (Some(_), _) if header.is_some() && incoming.headers.get("msmq-source-machine").is_some() => {
+                Some(Self::Forwarded)
+            }
+            (Some(_), _) => Some(Self::Msmq(in_broker)),
+            (None, Some(address)) => Some(Self::Broker(address)),
+            (None, None) => header.map(|_| Self::Invalid),
+        }
+    }
 }

@@ -8,11 +8,15 @@ mod carried;
 mod conversion;
 pub mod frameworks;
 mod ids;
+mod reply;
 mod signed_headers;
 mod to_amqp;
 mod to_msmq;
 
+pub(super) use self::addressing::ReplyAddress;
 pub(super) use self::conversion::{ConversionResult, for_windows};
+pub(super) use self::ids::is_signed;
+pub(super) use self::reply::address_reply;
 pub(super) use self::signed_headers::why_invalidated;
 pub(super) use self::to_amqp::{DestinationText, QueueTime, forwarded, time_left};
 pub use self::to_amqp::{ForwardedBody, ProcessedBody, Untranslatable, to_amqp};

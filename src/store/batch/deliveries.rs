@@ -4,14 +4,14 @@ use redb::WriteTransaction;
 
 use super::Batch;
 use crate::store::engine_errors::DatabaseFailure;
-use crate::store::{DeliveryRecord, DeliveryUpdate, Enqueued, NewMessage, StoreError, deliveries, schema};
+use crate::store::{DeliveryRecord, DeliveryUpdate, Enqueued, NewMessage, Note, StoreError, deliveries, schema};
 
 impl<'r> Batch<'_, 'r> {
     pub(super) fn store_delivery(
         &mut self,
         transaction: &WriteTransaction,
         message: &'r NewMessage,
-        record: &'r DeliveryRecord,
+        (record, request): &'r (DeliveryRecord, Option<Note>),
         is_retry: bool,
     ) -> Result<Result<Enqueued, StoreError>, DatabaseFailure> {
         if is_retry
@@ -22,6 +22,7 @@ impl<'r> Batch<'_, 'r> {
         let outcome = self.store_in_stream(message, false);
         if let Ok(Enqueued::Stored(position)) = outcome {
             self.new_deliveries.push((record, (message.queue, position)));
+            self.notes.extend(request);
         }
         Ok(outcome)
     }

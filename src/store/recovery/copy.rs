@@ -199,7 +199,10 @@ impl Copy<'_> {
                 !survey.is_whole(&HISTORY) || !survey.is_whole(&SEQUENCES),
                 "Messages that Windows sends again may be published twice.",
             ),
-            (!survey.is_whole(&NOTES), "Messages that the broker delivers again may be sent to Windows twice."),
+            (
+                !survey.is_whole(&NOTES),
+                "Messages that the broker delivers again may be sent to Windows twice, and replies from Windows may not find their requests.",
+            ),
             (
                 survey.has_gaps(&EPOCHS),
                 "Transactional messages for Windows get new sequence numbers. Those that were sent and not acknowledged arrive twice.",

@@ -247,7 +247,7 @@ fn a_lost_message_loses_its_delivery_record_so_that_the_broker_can_replace_it() 
         .map(|number| {
             let record = DeliveryRecord { number, source: 1, fingerprint: [0; 16], flags: 0, kept_id: None };
             let (done, stored) = answer();
-            store.submit_delivery(message(queue, 0, number as u32, 9000), record, false, done);
+            store.submit_delivery(message(queue, 0, number as u32, 9000), record, None, false, done);
             store.end_burst();
             block_on(stored).unwrap()
         })

@@ -13,6 +13,7 @@ mod no_loss;
 mod outage;
 mod redelivery;
 mod replay;
+mod requests;
 mod restore;
 mod send_command;
 mod time_limits;

@@ -72,9 +72,37 @@ fn loading_a_bare_config_fails_on_a_value_that_it_cannot_carry() {
         (from_msmq("", "transactional_order = false"), "to.transactional_order"),
         (to_msmq(CONFIRMED, ""), "from.acknowledge"),
         (to_msmq("", "message_id = 'new'"), "to.message_id"),
+        (to_msmq("", "response_queue = 'none'"), "to.response_queue"),
+        (to_msmq("", "reply_timeout = '1h'"), "to.reply_timeout"),
     ] {
         let problems = ConfigFiles::new(MAIN).with("routes/r.toml", &route).load().unwrap_err().to_string();
         assert!(["r.toml", key, "Settings::load"].iter().all(|part| problems.contains(part)), "{problems}");
     }
     ConfigFiles::new(MAIN).with("routes/r.toml", &to_msmq("", "")).with_nothing_wrong();
+}
+
+#[test]
+fn the_keys_for_replies_are_checked_and_shown() {
+    let replies = |to: &str| format!("[from]\nqueue = 'private$\\replies'\n[to]\nconnector = 'rabbit'\n{to}\n");
+    let valid = replies("exchange = ''\nrouting_key = '{reply_to}'");
+    for (route, expected) in [
+        (valid.clone(), "routing key \"{reply_to}\""),
+        (valid.clone(), "unroutable ones: ;failed"),
+        (format!("{valid}[on_failure]\nunroutable = 'retry'"), "would block all replies"),
+        (format!("declare = true\n{valid}"), "create their own reply queues"),
+        (replies("exchange = 'x'\nrouting_key = '{reply_to}'"), "write exchange = \"\""),
+        (replies("exchange = ''\nrouting_key = 'a.{reply_to}'"), "must be the whole routing key"),
+        (to_msmq("", "reply_timeout = '2h'"), "expects replies for 2h"),
+        (to_msmq("", "response_queue = 'none'"), "expects no replies"),
+        (to_msmq("", "response_queue = 'private$\\replies'"), "private$\\replies needs a route with"),
+        (to_msmq("", "response_queue = 'DIRECT=OS:win01\\q'"), "accept_as"),
+        (to_msmq("", "reply_timeout = '2h'\npack = 'rebus'"), "matches its own replies"),
+    ] {
+        let shown = checked(&route);
+        assert!(shown.contains(expected), "{expected:?} is not in {shown}");
+    }
+    let calls = to_msmq("", "response_queue = 'Private$\\Replies'");
+    let files = ConfigFiles::new(MAIN).with("routes/calls.toml", &calls).with("routes/replies.toml", &valid);
+    let shown = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap().summary().to_string();
+    assert!(shown.to_lowercase().contains(r"expects replies in direct=os:bridge01\private$\replies for 5d"), "{shown}");
 }

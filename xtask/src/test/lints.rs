@@ -1,12 +1,16 @@
-//! The checks that run beside the tests: Clippy, rustdoc, the GitHub workflows and the build for Windows.
+//! The checks that run beside the tests: Clippy, rustdoc, Ruff, the GitHub workflows and the build for Windows.
 
 use std::process::{Command, Stdio};
 
 use super::output;
 use crate::command::{TaskError, cargo_command, clock, command_line, root, spawn_error};
+use crate::python;
 use crate::report::Report;
 
 const WINDOWS: &str = "x86_64-pc-windows-msvc";
+
+/// The Python scripts that Ruff checks.
+const PYTHON_SCRIPTS: [&str; 1] = ["tests/e2e/replies"];
 
 pub(super) fn run() -> Report {
     let mut report = Report::default();
@@ -19,6 +23,16 @@ pub(super) fn run() -> Report {
     match run_at_low_priority(name, &cargo_command(&["test", "--workspace", "--doc", "--quiet"])) {
         Ok(text) => report.merge(output::parse_documentation_tests(&text)),
         Err(error) => report.check(name, Err(error)),
+    }
+    match python::with_programs(&["ruff"], &["ruff==0.17.*"]) {
+        Ok(folder) => {
+            check(
+                &mut report,
+                "ruff",
+                Command::new(folder.join("ruff")).args(["check", "--no-cache"]).args(PYTHON_SCRIPTS),
+            );
+        }
+        Err(error) => report.skip("ruff", "ruff", &error),
     }
     if let Some(program) = report.require("workflows", "actionlint", testkit::actionlint()) {
         let workflows = [".github/workflows/test.yml", ".github/workflows/windows.yml"];

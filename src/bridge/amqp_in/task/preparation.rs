@@ -3,12 +3,14 @@
 use bytes::Bytes;
 use connector_api::IncomingMessage;
 
+use super::request::ReplyError;
 use super::{ConsumerTask, jose};
 use crate::bridge::amqp_in::consumer::{Event, PreparedMessage, TranslationJob};
 use crate::bridge::deliveries::ledger::EntryNumber;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::queues::outgoing::queue::OutgoingQueueGuard;
 use crate::bridge::queues::outgoing::{OutgoingQueueError, QueuePurpose};
+use crate::bridge::requests::PendingRequest;
 use crate::bridge::routes::rejection::RefusalCode;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
@@ -26,6 +28,7 @@ pub(super) struct Packet {
     pub(super) priority: u8,
     pub(super) kind: Kind,
     pub(super) frame: Bytes,
+    pub(super) request: Option<Box<PendingRequest>>,
     /// Keeps the queue from being dropped as idle while the packet waits for space.
     _in_use: Option<OutgoingQueueGuard>,
 }
@@ -40,13 +43,15 @@ pub(super) struct PreparedPacket {
     unwritten: Option<String>,
     /// Whether the body was decrypted from a JWE for this bridge.
     is_opened: bool,
+    request: Result<Option<PendingRequest>, ReplyError>,
 }
 
 impl ConsumerTask {
     pub(super) async fn prepare(&self, job: Box<TranslationJob>) -> Event<Packet> {
         let (config, incoming) = (&self.route.config, &job.message);
         match self.translate(&job).await {
-            Ok(PreparedPacket { message, packet, destination, queue, unwritten, is_opened }) => {
+            Ok(PreparedPacket { message, packet, destination, queue, unwritten, is_opened, request }) => {
+                self.warn_of_lost_correlation(incoming, &message, request.as_ref().err());
                 if let Some(reason) = unwritten {
                     self.route.counters.unread_body();
                     tracing::warn!(
@@ -77,7 +82,8 @@ impl ConsumerTask {
                     DeliveryMode::Transactional(_) => Kind::Transactional,
                 };
                 let (id, priority, bytes) = (message.id(), message.base.priority(), packet.len());
-                let content = Packet { id, priority, kind, frame: packet, _in_use: self.outgoing.hold(queue) };
+                let request = request.ok().flatten().map(Box::new);
+                let content = Packet { id, priority, kind, frame: packet, request, _in_use: self.outgoing.hold(queue) };
                 Event::Prepared(PreparedMessage { number: job.number, queue, bytes, content })
             }
             Err(why) if why.is_waited_for(&config.to.queue) => {
@@ -129,6 +135,7 @@ impl ConsumerTask {
         if message.id().source == world.fresh.source || !self.keep_id(job.number, message.id(), &destination).await {
             renumber(&mut message, world.fresh);
         }
+        let request = self.track_request(incoming, &destination, &mut message, world.fresh);
         let message = self.sealer.seal(message, &destination, config.protection).await?;
         let packet = encode(&message).map_err(unsendable)?;
         let no_queue = |why| match why {
@@ -139,7 +146,7 @@ impl ConsumerTask {
         if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
             self.outgoing.keep_until_final(queue).map_err(no_queue)?;
         }
-        Ok(PreparedPacket { message, packet, destination, queue, unwritten, is_opened: opened.is_some() })
+        Ok(PreparedPacket { message, packet, destination, queue, unwritten, is_opened: opened.is_some(), request })
     }
 
     fn arrived(&self, incoming: &IncomingMessage, is_opened: bool) -> DeliveryEncryption {

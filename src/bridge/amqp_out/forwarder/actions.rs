@@ -90,8 +90,9 @@ impl<'a> ForwarderDriver<'a> {
     /// If a message can be neither published nor set aside, it stays in the queue with those behind it.
     async fn publish(&mut self, messages: Vec<QueuedMessage<DecodedMessage>>) {
         let (route, services) = (self.route, self.services);
-        let mut preparation =
-            PublishPreparer::begin(route, services.clock, &services.cpu_pool).await.map_err(|why| why.to_string());
+        let mut preparation = PublishPreparer::begin(route, services.clock, &services.cpu_pool, self.requests)
+            .await
+            .map_err(|why| why.to_string());
         let (mut burst, mut tickets) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
         for QueuedMessage { position, is_repeat, message, .. } in messages {
             let prepared = match &mut preparation {

@@ -1,0 +1,118 @@
+//! Makes a delivery that expects a reply into an MSMQ request: chooses its response queue, and records its requester.
+
+use std::sync::atomic::Ordering;
+
+use connector_api::IncomingMessage;
+
+use super::ConsumerTask;
+use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
+use crate::bridge::requests::{OnConflict, PendingRequest};
+use crate::bridge::translate::{ReplyAddress, is_signed};
+use crate::config::{Protection, ResponseQueue};
+use crate::mqqb::wire::{FormatName, MessageId, QueueField, UserMessage};
+use crate::store::Requester;
+
+/// Why the reply to a request will not reach its requester.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReplyError {
+    #[error(
+        "no route leads to its reply-to; add a route from a queue of the bridge with exchange = \"\" and routing_key = \
+         \"{{reply_to}}\", or write to.response_queue = \"none\" if no reply is expected"
+    )]
+    NoRoute,
+    #[error("its response queue is not a format name that an MSMQ message can carry")]
+    InvalidName,
+    #[error("its reply-to or correlation-id has more than {} bytes", Requester::MAX_LENGTH)]
+    TooLong,
+    #[error("it is signed, and a response queue would invalidate the signature")]
+    Signed,
+}
+
+impl ConsumerTask {
+    /// Prepares `message`, the translation of `incoming`, for a reply. Returns `None` if none will pass the bridge.
+    /// `unique` is an id that no other message has.
+    pub(super) fn track_request(
+        &self,
+        incoming: &IncomingMessage,
+        destination: &FormatName,
+        message: &mut UserMessage,
+        unique: MessageId,
+    ) -> Result<Option<PendingRequest>, ReplyError> {
+        let (config, options) = (&self.route.config, &self.route.options.replies);
+        // A framework correlates by its own headers, and puts a reply address on every message.
+        if config.to.pack.is_some() {
+            return Ok(None);
+        }
+        let Some(address) = ReplyAddress::of(incoming, &config.from.queue, destination) else { return Ok(None) };
+        if config.protection == Protection::Transparent && is_signed(incoming) {
+            return message.response_queue().map(|_| None).ok_or(ReplyError::Signed);
+        }
+        let (reply_to, is_by_reply_to) = match address {
+            ReplyAddress::Invalid => return Err(ReplyError::InvalidName),
+            // The requester is on MSMQ, and expects MSMQ ids.
+            ReplyAddress::Forwarded => return message.response_queue().map(|_| None).ok_or(ReplyError::InvalidName),
+            ReplyAddress::Msmq(reply_to) => {
+                let queue = message.response_queue().ok_or(ReplyError::InvalidName)?;
+                let Ok(route) = self.admission.find(&queue, NO_CALLED_ADDRESS) else { return Ok(None) };
+                (reply_to, route.config.to.routing_key.is_reply_to())
+            }
+            ReplyAddress::Broker(reply_to) => {
+                let queue = match &options.response_queue {
+                    ResponseQueue::None => {
+                        message.user.response = QueueField::default();
+                        return Ok(None);
+                    }
+                    ResponseQueue::Named(queue) => Some(queue.clone()),
+                    ResponseQueue::Automatic if message.response_queue().is_some() => None,
+                    ResponseQueue::Automatic => {
+                        Some(self.admission.reply_queue(&config.from.connector).ok_or(ReplyError::NoRoute)?)
+                    }
+                };
+                if let Some(queue) = &queue {
+                    let field = QueueField::naming(queue, message.user.queue_manager_address);
+                    message.user.response = field.ok_or(ReplyError::InvalidName)?;
+                }
+                (Some(reply_to), queue.is_some())
+            }
+        };
+        // Without a correlation-id, JMS and Spring expect the request's message-id in its place.
+        let correlation_id = [&incoming.correlation_id, &incoming.message_id];
+        let correlation_id = correlation_id.into_iter().flatten().map(String::as_str).find(|id| !id.is_empty());
+        if correlation_id.is_none() && !is_by_reply_to {
+            return Ok(None);
+        }
+        let requester = Requester::new(reply_to, correlation_id).ok_or(ReplyError::TooLong)?;
+        let on_conflict = if is_by_reply_to { OnConflict::Replace } else { OnConflict::Keep };
+        let expires = self.services.clock.unix_now().saturating_add(options.timeout.as_secs());
+        Ok(Some(self.requests.add(message, requester, unique, on_conflict, expires)))
+    }
+
+    /// Warns of the reply address or correlation id of a delivery that `message` does not carry.
+    pub(super) fn warn_of_lost_correlation(
+        &self,
+        incoming: &IncomingMessage,
+        message: &UserMessage,
+        error: Option<&ReplyError>,
+    ) {
+        let (config, correlation_id) = (&self.route.config, incoming.correlation_id.as_deref());
+        if let Some(reason) = error {
+            tracing::warn!(
+                event = "reply_to_dropped", route = %config.name, message_id = %message.id(),
+                foreign_id = incoming.message_id.as_deref(), correlation_id, reason = %reason,
+                "a request is sent to MSMQ, but a reply cannot reach the requester"
+            );
+        } else if correlation_id.is_some_and(|id| !id.is_empty())
+            && message.properties.correlation_id == [0; MessageId::SIZE]
+            && config.to.pack.is_none()
+            // Many publishers put a correlation-id on every message.
+            && !self.has_dropped_correlation_id.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                event = "correlation_id_dropped", route = %config.name, message_id = %message.id(),
+                foreign_id = incoming.message_id.as_deref(), correlation_id,
+                "a message is sent without its correlation-id, which is neither an MSMQ id nor a GUID; further cases on \
+                 this route are not logged"
+            );
+        }
+    }
+}

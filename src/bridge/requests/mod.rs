@@ -1,0 +1,153 @@
+//! Matches replies from MSMQ with the requests of AMQP clients.
+//!
+//! A Windows service correlates its reply with either the request's id or the request's correlation id. Neither can hold
+//! an AMQP `correlation-id` or `reply-to`, so the bridge records those under both values. [`RequestTable`] decides;
+//! [`Requests`] shares it and does its I/O.
+
+mod table;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use self::table::{Forgotten, Limits, RequestTable};
+use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
+use crate::net::{Clock, Stop};
+use crate::store::{CorrelationKey, RequestRecord, Requester, Store, StoreError};
+
+const LIMITS: Limits = Limits { unanswered: 100_000, answered: 10_000 };
+const TICK: Duration = Duration::from_secs(1);
+const NO_CORRELATION: CorrelationKey = [0; MessageId::SIZE];
+
+/// The request table of a running bridge. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Requests(Arc<Mutex<RequestTable>>);
+
+/// What to do if the correlation id of a request already identifies the request of another client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnConflict {
+    /// Send another correlation id, because the reply could otherwise go to the wrong client.
+    Replace,
+    /// Send it unchanged. Replies that echo it match the earlier request.
+    Keep,
+}
+
+/// A request that is not stored yet. Dropping it withdraws the request, unless [`Self::commit`] was called.
+#[derive(Debug)]
+pub(crate) struct PendingRequest {
+    requests: Requests,
+    record: RequestRecord,
+    /// The request that the correlation id identified before.
+    earlier: Option<u64>,
+    is_committed: bool,
+}
+
+impl Requests {
+    /// Loads the table. The future expires requests and writes changes until `stop`.
+    pub(crate) async fn load(
+        store: &Store,
+        clock: Clock,
+        mut stop: Stop,
+    ) -> Result<(Self, impl Future<Output = ()> + use<>), StoreError> {
+        let (reader, store) = (store.clone(), store.clone());
+        let records =
+            tokio::task::spawn_blocking(move || reader.requests()).await.map_err(|_| StoreError::Closed)??;
+        report_forgotten(records.iter().filter(|record| record.is_err()).count() as u64, "their records are damaged");
+        let this = Self(Arc::new(Mutex::new(RequestTable::recover(records, LIMITS))));
+        Ok((this.clone(), async move {
+            tokio::select! {
+                () = this.maintain(&store, clock) => {}
+                () = stop.requested() => {}
+            }
+            let (_, notes) = this.table().take_changes();
+            if !notes.is_empty() {
+                // The store writes them before it closes. If it cannot, the records only stay longer.
+                drop(store.note(notes));
+            }
+        }))
+    }
+
+    /// Adds `message` as a request, and gives it a correlation id that identifies it. `unique` is an id that no other
+    /// message has.
+    pub(crate) fn add(
+        &self,
+        message: &mut UserMessage,
+        requester: Requester,
+        unique: MessageId,
+        on_conflict: OnConflict,
+        expires: u64,
+    ) -> PendingRequest {
+        let id = message.id().to_wire();
+        let correlation = &mut message.properties.correlation_id;
+        let mut table = self.table();
+        if *correlation == NO_CORRELATION
+            || on_conflict == OnConflict::Replace && table.is_taken(correlation, &requester)
+        {
+            *correlation = unique.to_wire();
+        }
+        let echo = if table.is_taken(correlation, &requester) { id } else { *correlation };
+        let earlier = table.find(&echo).map(|record| record.number);
+        let record = table.add([id, echo], requester, expires);
+        PendingRequest { requests: self.clone(), record, earlier, is_committed: false }
+    }
+
+    /// Returns the requester that a message from MSMQ replies to.
+    pub(crate) fn requester_of(&self, reply: &UserMessage) -> Option<Requester> {
+        if reply.properties.correlation_id == NO_CORRELATION {
+            return None;
+        }
+        let mut table = self.table();
+        let record = table.find(&reply.properties.correlation_id)?;
+        let (number, requester) = (record.number, record.requester.clone());
+        // An acknowledgment is correlated in the same way, but the reply is still to come.
+        if reply.properties.class == MessageClass::NORMAL {
+            table.mark_answered(number);
+        }
+        Some(requester)
+    }
+
+    async fn maintain(&self, store: &Store, clock: Clock) {
+        loop {
+            let Forgotten { expired, displaced } = self.table().expire(clock.unix_now());
+            report_forgotten(expired, "no reply arrived within to.reply_timeout");
+            report_forgotten(displaced, "too many requests are unanswered");
+            let (changed, notes) = self.table().take_changes();
+            // The store reports its own failures.
+            if !notes.is_empty() && store.note(notes).await.is_err() {
+                self.table().restore_changes(changed);
+            }
+            clock.sleep(TICK).await;
+        }
+    }
+
+    fn table(&self) -> MutexGuard<'_, RequestTable> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PendingRequest {
+    /// Returns the record to store with the request. The request stays in the table from now on, because even a failed
+    /// write may have reached the disk.
+    pub(crate) const fn commit(&mut self) -> &RequestRecord {
+        self.is_committed = true;
+        &self.record
+    }
+}
+
+impl Drop for PendingRequest {
+    fn drop(&mut self) {
+        if !self.is_committed {
+            self.requests.table().withdraw(self.record.number, self.earlier);
+        }
+    }
+}
+
+fn report_forgotten(count: u64, reason: &str) {
+    if count > 0 {
+        tracing::warn!(
+            event = "requests_forgotten",
+            count,
+            reason,
+            "requests to MSMQ were forgotten; later replies to them cannot be matched"
+        );
+    }
+}

@@ -1,0 +1,48 @@
+//! Gives a reply from MSMQ the address and correlation id that its AMQP requester expects.
+
+use connector_api::{Message, Value};
+
+use super::addressing::queue_name;
+use super::ids::CORRELATION_ID;
+use crate::config::AmqpTarget;
+use crate::store::Requester;
+
+/// Why a message on a route with `{reply_to}` has no address.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::bridge) enum UnmatchedReply {
+    #[error("it has no correlation id; the service must set it to the id or the correlation id of the request")]
+    Uncorrelated,
+    #[error(
+        "its correlation id {0} matches no request; the request exceeded to.reply_timeout, was displaced, or was sent by \
+         another bridge"
+    )]
+    Unknown(String),
+    #[error("its request had no reply-to in the broker")]
+    NoAddress,
+}
+
+/// Addresses `reply`, a message of a route to `target`. `requester` is that of the request that it correlates with.
+pub(in crate::bridge) fn address_reply(
+    reply: &mut Message,
+    target: &AmqpTarget,
+    requester: Option<Requester>,
+) -> Result<(), UnmatchedReply> {
+    let is_by_reply_to = target.routing_key.is_reply_to();
+    let Some(Requester { reply_to, correlation_id }) = requester else {
+        if is_by_reply_to {
+            return Err(reply.correlation_id.take().map_or(UnmatchedReply::Uncorrelated, UnmatchedReply::Unknown));
+        }
+        return Ok(());
+    };
+    if is_by_reply_to {
+        let reply_to = reply_to.ok_or(UnmatchedReply::NoAddress)?;
+        let queue = queue_name(&reply_to);
+        // A requester must not choose an exchange: a missing or forbidden one would block the route.
+        reply.address.routing_key =
+            if target.is_path(&queue) { AmqpTarget::escape(&queue) } else { queue.into_owned() };
+    }
+    if let Some(native) = std::mem::replace(&mut reply.correlation_id, correlation_id) {
+        reply.headers.set(CORRELATION_ID, Value::Text(native));
+    }
+    Ok(())
+}

@@ -1,0 +1,81 @@
+//! The keys for requests of AMQP clients: `to.response_queue` and `to.reply_timeout`.
+
+use std::time::Duration;
+
+use super::process::QueueManagerConfig;
+use super::queue_name;
+use super::raw::Section;
+use super::values::Time;
+use crate::mqqb::wire::{DirectName, FormatName, Protocol};
+
+/// A day more than a request may take to reach its queue by default.
+const TIMEOUT: Duration = Duration::from_hours(5 * 24);
+
+/// How a route to MSMQ prepares requests for their replies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ReplyOptions {
+    pub(crate) response_queue: ResponseQueue,
+    /// How long the bridge remembers a request.
+    pub(crate) timeout: Duration,
+}
+
+/// `to.response_queue`: the response queue of requests whose `reply-to` is an address in the broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ResponseQueue {
+    /// The queue of the route that leads to that address, else that of the connector's route with `{reply_to}`.
+    Automatic,
+    /// No reply is expected.
+    None,
+    /// The queue of a route with `{reply_to}`, by its direct name.
+    Named(FormatName),
+}
+
+impl Default for ReplyOptions {
+    fn default() -> Self {
+        Self { response_queue: ResponseQueue::Automatic, timeout: TIMEOUT }
+    }
+}
+
+impl ReplyOptions {
+    pub(super) fn read(to: &Section<'_>, machine: Option<&QueueManagerConfig>) -> Self {
+        let queue = to.text("response_queue");
+        let queue = queue.and_then(|text| to.parsed("response_queue", &text, |text| response_queue(text, machine)));
+        let timeout = to.time("reply_timeout", Duration::from_secs(1)..=Duration::from_hours(365 * 24));
+        for key in ["response_queue", "reply_timeout"].into_iter().filter(|key| to.has(key) && to.has("pack")) {
+            to.key_error(key, "a framework matches its own replies; remove this key or to.pack".to_owned());
+        }
+        Self {
+            response_queue: queue.map_or(ResponseQueue::Automatic, |queue| queue.value),
+            timeout: timeout.map_or(TIMEOUT, |time| time.value),
+        }
+    }
+
+    /// Returns each key, and whether it differs from the default.
+    pub(super) fn changed_keys(&self) -> [(&'static str, bool); 2] {
+        [
+            ("to.response_queue", self.response_queue != ResponseQueue::Automatic),
+            ("to.reply_timeout", self.timeout != TIMEOUT),
+        ]
+    }
+
+    /// Describes the settings for `mqbridge check`, unless they are the defaults.
+    pub(super) fn describe(&self) -> Option<String> {
+        let timeout = Time(self.timeout);
+        match &self.response_queue {
+            ResponseQueue::Automatic => (self.timeout != TIMEOUT).then(|| format!("expects replies for {timeout}")),
+            ResponseQueue::None => Some("expects no replies for the broker".to_owned()),
+            ResponseQueue::Named(queue) => Some(format!("expects replies in {queue} for {timeout}")),
+        }
+    }
+}
+
+/// A direct name is kept as it is written, because Windows may know the bridge only by another name or its address.
+fn response_queue(text: &str, machine: Option<&QueueManagerConfig>) -> Result<ResponseQueue, String> {
+    if text.eq_ignore_ascii_case("none") {
+        return Ok(ResponseQueue::None);
+    }
+    let queue = queue_name::parse_local(text, machine).map_err(|why| why.to_string())?;
+    let address = machine.map(|machine| machine.name.clone()).unwrap_or_default();
+    let own = FormatName::Direct(DirectName { protocol: Protocol::Os, address, queue });
+    Ok(ResponseQueue::Named(text.parse().ok().filter(|name| matches!(name, FormatName::Direct(_))).unwrap_or(own)))
+}

@@ -1,0 +1,259 @@
+//! Requests from the broker, and the replies to them from MSMQ.
+
+use connector_api::{IncomingMessage, Message, Value};
+use futures_util::FutureExt;
+use mqbridge::mqqb::wire::{MessageClass, MessageId, UserMessage};
+use test_support::bridge::{arrived, message};
+use test_support::machine::FakeQueueManager;
+use test_support::setup::{RunningBridge, Setup, incoming, route};
+use test_support::thread_log;
+
+use super::acknowledgments::send_as;
+use super::transactional::depth;
+use super::{pass, until};
+
+const UUID: &str = "0f8fad5b-d9cb-469f-a165-70867728950e";
+const REPLIES: (&str, &str, &str) = ("replies", "", "{reply_to}");
+
+struct Service {
+    machine: FakeQueueManager,
+    setup: Setup,
+    sent: u32,
+    log: Vec<String>,
+}
+
+impl Service {
+    /// `to` is added to the route to the service. `back` has the queue, exchange and routing key of each route from MSMQ.
+    async fn start(name: &str, to: &str, back: &[(&str, &str, &str)]) -> (Self, RunningBridge) {
+        thread_log::install();
+        let mut machine = FakeQueueManager::new(name);
+        machine.switch_on().await;
+        let back = back.iter().map(|(queue, exchange, key)| {
+            let to = format!("connector = 'memory'\nexchange = '{exchange}'\nrouting_key = '{key}'");
+            (*queue, format!("[from]\nqueue = 'private$\\{queue}'\n[to]\n{to}\n"))
+        });
+        let routes: Vec<_> = back.chain([("calls", route(&machine.queue("service"), "", to))]).collect();
+        let setup = Setup::new("", &routes);
+        setup.know(&[&machine]);
+        let bridge = setup.start().await;
+        (Self { machine, setup, sent: 0, log: Vec::new() }, bridge)
+    }
+
+    /// Publishes a message, and returns it as the service receives it.
+    async fn call(&self, request: IncomingMessage) -> UserMessage {
+        let count = self.machine.inbox.messages().len();
+        self.setup.system.put("out", request);
+        self.machine.wait_for(count + 1).await.swap_remove(count)
+    }
+
+    fn reply_in(&mut self, queue: &str, correlation_id: [u8; 20]) -> UserMessage {
+        self.sent += 1;
+        let mut reply = message(self.machine.guid, &format!(r"OS:bridge01\private$\{queue}"), self.sent);
+        reply.properties.correlation_id = correlation_id;
+        reply
+    }
+
+    async fn send(&self, bridge: &RunningBridge, reply: UserMessage) {
+        send_as(self.machine.guid, bridge.address, &[reply]).await;
+    }
+
+    /// Sends a reply, and returns it as the broker receives it.
+    async fn reply(&mut self, bridge: &RunningBridge, queue: &str, correlation_id: [u8; 20]) -> Message {
+        let (count, reply) = (self.setup.system.arrived().len(), self.reply_in(queue, correlation_id));
+        // The session acknowledgment takes half a second, so only the arrival is awaited.
+        tokio::select! {
+            () = self.send(bridge, reply).then(|()| std::future::pending()) => unreachable!(),
+            mut all = arrived(&self.setup.system, count + 1) => all.swap_remove(count),
+        }
+    }
+
+    fn logged(&mut self, words: &[&str]) -> usize {
+        self.log.extend(thread_log::take_lines("WARN"));
+        self.log.iter().filter(|line| words.iter().all(|word| line.contains(word))).count()
+    }
+}
+
+fn request(reply_to: &str, correlation_id: Option<&str>) -> IncomingMessage {
+    IncomingMessage {
+        reply_to: Some(reply_to.to_owned()),
+        correlation_id: correlation_id.map(str::to_owned),
+        ..incoming("?")
+    }
+}
+
+fn response_queue(request: &UserMessage) -> Option<String> {
+    Some(request.response_queue()?.to_string().rsplit('\\').next()?.to_owned())
+}
+
+/// Returns the correlation ids of a reply under both Windows conventions.
+fn conventions(request: &UserMessage) -> [[u8; 20]; 2] {
+    [request.id().to_wire(), request.properties.correlation_id]
+}
+
+fn addressed(reply: &Message) -> (&str, Option<&str>) {
+    (&reply.address.routing_key, reply.correlation_id.as_deref())
+}
+
+#[tokio::test]
+async fn every_kind_of_reply_to_and_correlation_id_comes_back() {
+    let back = [REPLIES, ("fixed", "", "answers"), ("bound", "shop", "answers.eu")];
+    let (mut service, bridge) = Service::start("kinds", "", &back).await;
+    let (upper, msmq, jms) = (UUID.to_uppercase(), format!(r"{UUID}\5"), format!("ID:{UUID}"));
+    let ids = [UUID, &upper, &msmq, &jms, "1", "order 17/ä", &"x".repeat(255)];
+    for (reply_to, queue, key) in [
+        ("amq.gen-Xa2", "replies", "amq.gen-Xa2"),
+        ("amq.rabbitmq.reply-to.g1h2.O3I/q==", "replies", "amq.rabbitmq.reply-to.g1h2.O3I/q=="),
+        ("queue://elsewhere", "replies", "elsewhere"),
+        ("/queues/a%2Fb", "replies", "a/b"),
+        ("answers", "fixed", "answers"),
+        ("queue://answers", "fixed", "answers"),
+        ("shop/answers.eu", "bound", "answers.eu"),
+    ] {
+        for (id, convention) in ids.into_iter().flat_map(|id| [(id, 0), (id, 1)]) {
+            let sent = service.call(request(reply_to, Some(id))).await;
+            assert_eq!(response_queue(&sent).as_deref(), Some(queue), "{reply_to}");
+            let native = conventions(&sent)[convention];
+            let reply = service.reply(&bridge, queue, native).await;
+            assert_eq!(addressed(&reply), (key, Some(id)));
+            let native = Value::Text(MessageId::from_wire(native).to_string());
+            assert_eq!(reply.headers.get("msmq-correlation-id"), Some(&native));
+        }
+    }
+    assert_eq!(service.logged(&["_dropped"]), 0);
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn without_a_correlation_id_the_reply_has_the_message_id_or_none() {
+    let (mut service, bridge) = Service::start("jms", "", &[REPLIES]).await;
+    for id in [Some("ID:host-4711-1:1:1:1:1"), None] {
+        let sent = service.call(IncomingMessage { message_id: id.map(str::to_owned), ..request("temp", None) }).await;
+        for native in conventions(&sent) {
+            assert_eq!(addressed(&service.reply(&bridge, "replies", native).await), ("temp", id));
+        }
+    }
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn a_guid_reaches_windows_unchanged_unless_another_client_awaits_it() {
+    let (mut service, bridge) = Service::start("shared", "delivery = 'recoverable'", &[REPLIES]).await;
+    let first = service.call(request("first", Some(UUID))).await;
+    let second = service.call(request("second", Some(UUID))).await;
+    assert_eq!(MessageId::from_wire(first.properties.correlation_id).to_string(), format!(r"{UUID}\0"));
+    for (sent, client) in [(second, "second"), (first, "first")] {
+        let reply = service.reply(&bridge, "replies", sent.properties.correlation_id).await;
+        assert_eq!(addressed(&reply), (client, Some(UUID)));
+    }
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn a_service_may_reply_in_another_queue_or_more_than_once_across_restarts() {
+    let (mut service, mut bridge) = Service::start("restarts", "", &[REPLIES, ("events", "", "audit")]).await;
+    let native = service.call(request("client", Some("7"))).await.id().to_wire();
+    for (queue, key) in [("replies", "client"), ("events", "audit"), ("replies", "client")] {
+        bridge.bridge.stop().await.unwrap();
+        bridge = service.setup.start().await;
+        assert_eq!(addressed(&service.reply(&bridge, queue, native).await), (key, Some("7")));
+    }
+    // The restarts have not made it an unanswered request.
+    service.setup.set_forward(6 * 24 * 3600);
+    pass(std::time::Duration::from_secs(2)).await;
+    let late = service.reply_in("replies", native);
+    service.send(&bridge, late).await;
+    until("it is set aside", || depth(&bridge, r"private$\replies;failed") == 1).await;
+    assert_eq!(service.logged(&["requests_forgotten"]), 0);
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn late_unknown_and_uncorrelated_replies_are_set_aside_with_their_reason() {
+    let (mut service, bridge) = Service::start("late", "reply_timeout = '1h'", &[REPLIES]).await;
+    let sent = service.call(request("client", Some("7"))).await;
+    // An acknowledgment is no reply.
+    let mut acknowledgment = service.reply_in("replies", sent.id().to_wire());
+    acknowledgment.properties.class = MessageClass::ACK_RECEIVE;
+    service.send(&bridge, acknowledgment).await;
+    arrived(&service.setup.system, 1).await;
+    service.setup.set_forward(3700);
+    until("it has expired", || service.logged(&["requests_forgotten", "count=1", "to.reply_timeout"]) == 1).await;
+    for native in [sent.id().to_wire(), [9; 20], [0; 20]] {
+        let reply = service.reply_in("replies", native);
+        service.send(&bridge, reply).await;
+    }
+    until("they are set aside", || service.logged(&["message_set_aside"]) == 3).await;
+    assert_eq!((service.logged(&["matches no request"]), service.logged(&["has no correlation id"])), (2, 1));
+    assert_eq!((depth(&bridge, r"private$\replies;failed"), service.setup.system.arrived().len()), (3, 1));
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn what_a_message_cannot_carry_is_logged() {
+    let (mut service, bridge) = Service::start("warnings", "", &[("fixed", "", "answers")]).await;
+    let mut invalid = incoming("?");
+    invalid.headers.set("msmq-response-queue", Value::Text("win01/answers".to_owned()));
+    for (request, words) in [
+        (request("amq.gen-1", Some("1")), "{reply_to}"),
+        (request("answers", Some(&"x".repeat(256))), "more than 255 bytes"),
+        (invalid, "not a format name"),
+    ] {
+        service.call(request).await;
+        assert_eq!(service.logged(&["reply_to_dropped", words]), 1, "{words}");
+    }
+    // A responder that copies the properties of its request expects no reply.
+    for id in ["order 17", "order 18"] {
+        assert_eq!(service.call(request("out", Some(id))).await.response_queue(), None);
+    }
+    assert_eq!((service.logged(&["reply_to_dropped"]), service.logged(&["correlation_id_dropped"])), (3, 1));
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn the_route_can_choose_the_response_queue_or_none() {
+    let back = [REPLIES, ("xml", "", "{reply_to}"), ("fixed", "", "answers")];
+    for (to, expected) in [(r"'private$\xml'", Some("xml")), ("'none'", None)] {
+        let (mut service, bridge) = Service::start("chosen", &format!("response_queue = {to}"), &back).await;
+        for reply_to in ["amq.gen-1", "answers"] {
+            assert_eq!(response_queue(&service.call(request(reply_to, None)).await).as_deref(), expected);
+        }
+        assert_eq!(service.logged(&["_dropped"]), 0);
+        bridge.crash().await;
+    }
+}
+
+#[tokio::test]
+async fn a_request_from_msmq_keeps_its_msmq_ids() {
+    let (mut service, bridge) = Service::start("forwarded", "", &[REPLIES, ("fixed", "", "answers")]).await;
+    let id = format!(r"{UUID}\5");
+    let mut forwarded =
+        IncomingMessage { message_id: Some(id.clone()), ..request("back", Some(&format!(r"{UUID}\2"))) };
+    forwarded.headers.set("msmq-source-machine", Value::Text(UUID.to_owned()));
+    forwarded.headers.set("msmq-response-queue", Value::Text(r"DIRECT=OS:bridge01\private$\fixed".to_owned()));
+    let sent = service.call(forwarded).await;
+    assert_eq!(addressed(&service.reply(&bridge, "fixed", sent.id().to_wire()).await), ("answers", Some(id.as_str())));
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn a_jms_responder_reaches_the_requester_on_msmq() {
+    let mut machine = FakeQueueManager::new("requester");
+    machine.switch_on().await;
+    let setup = Setup::new("", &[("answers", route("{reply_to}", "", ""))]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
+    let id = format!(r"{UUID}\1");
+    let spellings = ["ID:", "ID:AMQP_NO_PREFIX:", "ID:AMQP_STRING:"].map(|prefix| format!("{prefix}{id}"));
+    let reply_to = format!("queue://{}", machine.queue("answers"));
+    for spelling in &spellings {
+        setup.system.put("out", request(&reply_to, Some(spelling)));
+    }
+    for reply in machine.wait_for(spellings.len()).await {
+        assert_eq!(MessageId::from_wire(reply.properties.correlation_id).to_string(), id);
+        assert_eq!(
+            (reply.destination().unwrap().to_string(), reply.response_queue()),
+            (machine.queue("answers"), None)
+        );
+    }
+    bridge.crash().await;
+}
