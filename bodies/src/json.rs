@@ -31,6 +31,17 @@ impl JsonWriter {
         self.depth = 0;
     }
 
+    /// Returns the number of open brackets.
+    pub(crate) fn depth(&self) -> usize {
+        self.depth
+    }
+
+    /// Continues the non-empty object or array that was just closed.
+    pub(crate) fn reopen(&mut self) {
+        self.text.pop();
+        self.depth += 1;
+    }
+
     /// Opens an object or array. The depth limit also stops values that contain themselves.
     pub(crate) fn open(&mut self, bracket: char) -> Result<(), BodyDecodeError> {
         if self.depth == limits::DEPTH {

@@ -76,3 +76,13 @@ impl Primitive {
         }
     }
 }
+
+/// Decodes a little-endian number of up to eight bytes.
+pub(super) fn unsigned(bytes: &[u8]) -> u64 {
+    bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+pub(super) fn signed(bytes: &[u8]) -> i64 {
+    let unused = 64 - 8 * bytes.len().clamp(1, 8);
+    (unsigned(bytes) << unused).cast_signed() >> unused
+}

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 
 use msmq_bodies::{BodyDecodeError, OutputFormat, read};
-use test_support::body_encoders::{datagram, envelope, nrbf, orders, record};
+use test_support::body_encoders::{class, datagram, envelope, nrbf, orders, record};
 
 const SIZE: usize = 4 << 20;
 /// The environment variable that passes the body type, limit and file to the child process.
@@ -17,7 +17,9 @@ fn a_large_body_costs_a_few_times_its_size() {
     }
     let ordinary = orders(SIZE).map(|(name, body_type, body)| (name, body_type, body, 6));
     let strings = (2..SIZE as u32 / 6).flat_map(|id| record(6, &[id]).into_iter().chain([0])).collect();
+    let chain = (2..SIZE as u32 / 14).flat_map(|id| [record(9, &[id]), record(1, &[id, 1])].concat()).collect();
     let hostile = [
+        ("chain", 768, nrbf(&[class(1, "Node", &["Next"]), chain, record(9, &[1])]), 16),
         ("nulls", 768, nrbf(&[record(16, &[1, 1 << 30]), record(14, &[1 << 30]), strings]), 16),
         ("elements", 0, format!("<a>{}</a>", "<b/>".repeat(SIZE / 4 - 2)).into_bytes(), 16),
         ("records", 0, datagram(7, &envelope(&b"\x42\x02\x81".repeat(SIZE / 3))), 16),
