@@ -1,5 +1,7 @@
 //! An index of the values in a JSON text, for reading them in any order.
 
+use std::borrow::Cow;
+
 use serde::de::IgnoredAny;
 
 use crate::encode_error::BodyEncodeError;
@@ -29,6 +31,13 @@ pub(crate) enum Value<'a> {
     /// A number, `true`, `false` or `null`.
     Word(&'a str),
 }
+
+impl Value<'_> {
+    pub(crate) const NULL: Self = Self::Word("null");
+}
+
+/// The name of an object's member, and the index of its value.
+pub(crate) type Member<'a> = (Cow<'a, str>, usize);
 
 impl<'a> JsonIndex<'a> {
     pub(crate) fn read(json: &'a str) -> Result<Self, BodyEncodeError> {
@@ -94,7 +103,7 @@ impl<'a> JsonIndex<'a> {
     }
 
     /// Returns the names and values of an object.
-    pub(crate) fn members(&self, object: usize) -> Result<Vec<(String, usize)>, BodyEncodeError> {
+    pub(crate) fn members(&self, object: usize) -> Result<Vec<Member<'a>>, BodyEncodeError> {
         let mut members = Vec::new();
         let mut children = self.children(object);
         while let (Some(name), Some(value)) = (children.next(), children.next()) {
@@ -125,6 +134,12 @@ fn scalar(text: &str) -> &str {
     text.get(..end).unwrap_or(text)
 }
 
-pub(crate) fn unescaped(string: &str) -> Result<String, BodyEncodeError> {
-    serde_json::from_str(string).map_err(|_| BodyEncodeError::new("it has a string with an unpaired surrogate"))
+/// Returns the text of a [`Value::String`].
+pub(crate) fn unescaped(string: &str) -> Result<Cow<'_, str>, BodyEncodeError> {
+    if let Some(text) = string.get(1..string.len().saturating_sub(1)).filter(|text| !text.contains('\\')) {
+        return Ok(text.into());
+    }
+    serde_json::from_str(string)
+        .map(Cow::Owned)
+        .map_err(|_| BodyEncodeError::new("it has a string with an unpaired surrogate"))
 }

@@ -79,6 +79,15 @@ impl Lists {
         lists.map(|list| list.name.as_str())
     }
 
+    /// Returns the wrapper for JSON that is an array: the only `ArrayOf…` that is within no other element.
+    pub(crate) fn root(&self) -> Option<&str> {
+        let is_item = |name: &str| self.0.iter().any(|list| list.item.as_deref() == Some(name));
+        let mut roots = self.0.iter().filter(|list| {
+            list.parent.is_none() && list.item.is_some() && list.name.starts_with("ArrayOf") && !is_item(&list.name)
+        });
+        roots.next().filter(|_| roots.next().is_none()).map(|list| list.name.as_str())
+    }
+
     /// An entry with a parent takes precedence over one without.
     fn find(&self, parent: Option<&str>, name: &str) -> Option<&List> {
         let named = self.0.iter().filter(|list| list.name == name);

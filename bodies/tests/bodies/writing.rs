@@ -1,1 +1,0 @@
-//! XML and WCF calls built from JSON or XML.
