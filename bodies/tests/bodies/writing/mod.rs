@@ -1,5 +1,6 @@
 //! XML and WCF calls built from JSON or XML, and what .NET receivers read from them (`fixtures/Readers.cs`).
 
+mod wcf;
 mod xml;
 
 use std::fs::{self, File};
