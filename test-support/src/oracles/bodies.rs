@@ -1,31 +1,181 @@
 //! Invariants of body conversion.
 
-use msmq_bodies::{BodyDecodeError, OutputFormat, TargetFormat, read, write};
+use msmq_bodies::{
+    BodyDecodeError, BodyFormat, Charset, CodePage, EncodedBody, JsonShape, Lists, OutputFormat, ReadOptions,
+    TargetFormat, WcfOptions, WriteFormat, WriteOptions, read, read_with, transcode, write_with,
+};
 
-/// Checks one input: the first byte is the body type, and the rest is the body.
+/// An entry of each form, with the names that the corpus uses.
+const LISTS: [&str; 5] = ["Stops/string", "Lines/Line", "Order/Tags/string", "Parcel/Line[]", "v[]"];
+const CODE_PAGES: [&str; 5] = ["1251", "1253", "932", "gb18030", "65001"];
+const DEPTH: usize = 100;
+
+/// Checks one input: the first byte is the body type, with 255 for a byte array, and the rest is the body. Its length
+/// selects the code page.
 pub fn bodies(input: &[u8]) {
     let Some((body_type, body)) = input.split_first() else { return };
-    for wanted in [OutputFormat::Text, OutputFormat::Json] {
-        match read(body, (*body_type).into(), wanted) {
-            Ok(read) if read.form.is_none() => assert_eq!(read.body, body),
-            Ok(read) => {
-                let text = str::from_utf8(&read.body).expect("UTF-8");
-                assert!(text.len() <= 16 * body.len() + (1 << 20));
-                if wanted == OutputFormat::Json {
-                    serde_json::from_str::<serde::de::IgnoredAny>(text).expect("JSON");
-                }
+    let body_type = if *body_type == u8::MAX { 0x1011 } else { (*body_type).into() };
+    let code_page = CODE_PAGES[body.len() % CODE_PAGES.len()].parse().expect("a code page");
+    reading(body, body_type, code_page);
+    strings(body);
+    documents(body);
+    transcoding(body, code_page);
+}
+
+fn lists() -> Lists {
+    let mut lists = Lists::default();
+    for entry in LISTS {
+        lists.add(entry).expect("a list");
+    }
+    lists
+}
+
+fn reading(body: &[u8], body_type: u32, code_page: CodePage) {
+    for (wanted, shape, has_settings) in [
+        (OutputFormat::Text, JsonShape::Literal, false),
+        (OutputFormat::Text, JsonShape::Stable, true),
+        (OutputFormat::Json, JsonShape::Literal, false),
+        (OutputFormat::Json, JsonShape::Literal, true),
+        (OutputFormat::Json, JsonShape::Stable, false),
+        (OutputFormat::Json, JsonShape::Stable, true),
+    ] {
+        let mut options = ReadOptions::default();
+        options.shape = shape;
+        if has_settings {
+            (options.lists, options.code_page) = (lists(), Some(code_page));
+        }
+        let message = match read_with(body, body_type, wanted, &options) {
+            Ok(message) => message,
+            Err(why) => {
+                assert!(why.to_string().len() < 2000, "a reason fits into a header");
+                continue;
             }
-            Err(why) => assert!(why.to_string().len() < 2000, "a reason fits into a header"),
+        };
+        assert!(message.soap_action.is_none_or(|action| action.len() <= 1024), "an action fits into a header");
+        let decoded = message.decoded;
+        let text = str::from_utf8(&decoded.body).expect("UTF-8");
+        let growth = if decoded.form == Some(BodyFormat::Wcf) { 128 } else { 16 };
+        assert!(text.len() <= growth * body.len() + (1 << 20));
+        let was_text = matches!(decoded.form, None | Some(BodyFormat::Text));
+        if was_text {
+            assert_eq!(decoded.form.is_none(), decoded.body == body, "only an unchanged body has no form");
+        }
+        match decoded.content_type {
+            "application/json" => {
+                serde_json::from_str::<serde::de::IgnoredAny>(text).expect("JSON");
+                // The array of a session is one more level.
+                assert!(was_text || depth(text) <= DEPTH + 1);
+            }
+            other if wanted == OutputFormat::Json => assert!(was_text && other == "text/plain"),
+            "application/xml" => assert_readable(&decoded.body, OutputFormat::Text),
+            other => assert_eq!(other, "text/plain"),
         }
     }
-    if let Some(text) = str::from_utf8(body).ok().filter(|text| !text.starts_with('\u{feff}')) {
-        let written = write(body, TargetFormat::XmlString).expect("any text is a string");
-        assert_eq!(read(&written.body, 0, OutputFormat::Text).expect("our own string").body, text.as_bytes());
+}
+
+/// Returns the nesting depth of valid JSON.
+fn depth(json: &str) -> usize {
+    let (mut depth, mut deepest, mut is_string) = (0, 0, false);
+    let mut bytes = json.bytes();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_string = !is_string,
+            b'[' | b'{' if !is_string => depth += 1,
+            b']' | b'}' if !is_string => depth -= 1,
+            _ => {}
+        }
+        deepest = deepest.max(depth);
     }
-    if let Ok(written) = write(body, TargetFormat::Xml) {
-        assert!(
-            matches!(read(&written.body, 0, OutputFormat::Text), Ok(_) | Err(BodyDecodeError::Excessive(_))),
-            "our own XML"
-        );
+    deepest
+}
+
+#[track_caller]
+fn assert_readable(body: &[u8], wanted: OutputFormat) {
+    match read(body, 0, wanted) {
+        Ok(again) => {
+            assert!(matches!(again.form, Some(BodyFormat::Xml | BodyFormat::Wcf)), "our own output: {again:?}")
+        }
+        Err(why) => assert!(matches!(why, BodyDecodeError::Excessive(_)), "our own output: {why}"),
+    }
+}
+
+fn written(body: &[u8], options: &WriteOptions) -> Option<EncodedBody> {
+    let result = write_with(body, "text/plain", options);
+    match &result {
+        Ok(written) => assert!(written.body.len() <= 16 * body.len() + (1 << 20)),
+        Err(why) => assert!(why.to_string().len() < 2000, "a reason fits into a line of the log"),
+    }
+    result.ok()
+}
+
+/// Returns the body if it is text that a string gives back unchanged: no mark, frame or padding is removed.
+fn bare_text(body: &[u8]) -> Option<&str> {
+    str::from_utf8(body)
+        .ok()
+        .filter(|text| !text.starts_with(['\u{feff}', '\u{fffe}', '\x0b']) && !text.ends_with('\0'))
+}
+
+/// Returns the string that a body holds.
+fn string_in(body: &[u8], body_type: u32, options: &ReadOptions) -> String {
+    let message = read_with(body, body_type, OutputFormat::Json, options).expect("our own string");
+    serde_json::from_slice(&message.decoded.body).expect("a JSON string")
+}
+
+fn strings(body: &[u8]) {
+    for format in [
+        WriteFormat::Basic(TargetFormat::ActiveXString),
+        WriteFormat::Basic(TargetFormat::XmlString),
+        WriteFormat::BinaryString,
+    ] {
+        let is_activex = format == WriteFormat::Basic(TargetFormat::ActiveXString);
+        let written = written(body, &WriteOptions::new(format));
+        let text = if is_activex {
+            // In UTF-16, these two letters have the bytes of `<?xm`.
+            bare_text(body).filter(|text| !text.is_empty() && !text.contains("\u{3f3c}\u{6d78}"))
+        } else {
+            str::from_utf8(body).ok().filter(|text| !text.starts_with('\u{feff}'))
+        };
+        if let Some(text) = text {
+            let written = written.expect("any text is a string");
+            assert_eq!(string_in(&written.body, written.body_type, &ReadOptions::default()), text);
+        }
+    }
+}
+
+fn documents(body: &[u8]) {
+    let wcf = |session| {
+        let mut call = WcfOptions::default();
+        call.action = Some("http://tempuri.org/IOrders/".to_owned());
+        call.address = Some("net.msmq://win01/private/orders".to_owned());
+        call.data_namespace = Some("Shop".to_owned());
+        (call.session, call.keep_order) = (session, session);
+        WriteFormat::Wcf(call)
+    };
+    let xml = || WriteFormat::Basic(TargetFormat::Xml);
+    for (format, lists) in [(xml(), Lists::default()), (xml(), lists()), (wcf(false), lists()), (wcf(true), lists())] {
+        let mut options = WriteOptions::new(format);
+        options.lists = lists;
+        if let Some(written) = written(body, &options).filter(|written| !written.body.is_empty()) {
+            assert_readable(&written.body, OutputFormat::Text);
+            assert_readable(&written.body, OutputFormat::Json);
+        }
+    }
+}
+
+fn transcoding(body: &[u8], code_page: CodePage) {
+    let declared = str::from_utf8(body).ok().and_then(|text| Charset::declared(Some(text), Some(text)).ok()?);
+    let mut options = ReadOptions::default();
+    options.code_page = Some(code_page);
+    for body_type in [8, 30] {
+        if let Ok(encoded) = transcode(body, declared.unwrap_or(Charset::UTF_8), body_type, code_page) {
+            assert!(encoded.len() <= 4 * body.len() + 100);
+        }
+        // After a letter, nothing in the text can declare or suggest another encoding.
+        let Some(text) = bare_text(body).map(|text| format!("a{text}")) else { continue };
+        match transcode(text.as_bytes(), Charset::UTF_8, body_type, code_page) {
+            Ok(encoded) => assert_eq!(string_in(&encoded, body_type, &options), text),
+            Err(why) => assert!(body_type == 30 && !text.is_ascii(), "{why}"),
+        }
     }
 }
