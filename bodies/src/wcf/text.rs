@@ -33,8 +33,7 @@ pub(super) fn read<'a>(
         0x8a => i16::from_le_bytes(cursor.array()?).to_string().into(),
         0x8c => cursor.int()?.to_string().into(),
         0x8e => i64::from_le_bytes(cursor.array()?).to_string().into(),
-        // .NET also writes a `double` this way if no bits are lost. The digits of the `double` are right for both types.
-        FLOAT => float(f64::from(f32::from_le_bytes(cursor.array()?))).into(),
+        FLOAT => single_or_double(f32::from_le_bytes(cursor.array()?)).into(),
         0x92 => float(f64::from_le_bytes(cursor.array()?)).into(),
         0x94 => decimal(cursor)?.into(),
         0x96 => date(u64::from_le_bytes(cursor.array()?))?.into(),
@@ -78,6 +77,21 @@ fn sized<'a>(offset: u8, cursor: &mut Cursor<'a>) -> Result<&'a [u8], BodyDecode
         _ => cursor.count()?,
     };
     cursor.take(length as usize)
+}
+
+/// Formats a [`FLOAT`] record, which .NET also writes for a `double` if no bits are lost. The digits of the `double` are
+/// right for both types, but would turn the `float` 0.1 into 0.10000000149011612. So the `float` wins where it is a
+/// decimal number within its precision and the `double` is not.
+fn single_or_double(single: f32) -> String {
+    let digits = |text: &str| {
+        let mantissa = text.split('E').next().unwrap_or_default();
+        mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit).count()
+    };
+    let double = float(f64::from(single));
+    if digits(&double) <= f64::DIGITS as usize {
+        return double;
+    }
+    Some(float(single)).filter(|single| digits(single) <= f32::DIGITS as usize).unwrap_or(double)
 }
 
 fn float(number: impl Into<f64> + Copy + Display + UpperExp) -> String {

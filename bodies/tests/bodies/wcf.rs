@@ -102,14 +102,13 @@ fn a_long_string_of_the_dictionary_cannot_be_repeated_without_end() {
 }
 
 #[test]
-fn a_number_in_a_float_record_is_exact_for_both_types() {
+fn a_double_in_a_float_record_is_exact_and_a_float_stays_short() {
     let Some(mono) = Serialized::by_mono() else { return };
-    let widened = "0.10000000149011612";
-    assert_eq!(widened.parse(), Ok(0.1_f32));
-    assert_eq!(widened.parse(), Ok(f64::from(0.1_f32)));
+    let third = "0.3333333432674408";
+    assert_eq!((third.parse(), third.parse()), (Ok(1.0_f32 / 3.0), Ok(f64::from(1.0_f32 / 3.0))));
     let numbers = json!({"Numbers": {
-        "Double": "1234567.25", "Doubles": ["1234567.25", "0.1"], "Widened": widened,
-        "Float": widened, "FloatList": ["0.1"], "Floats": ["0.1"],
+        "Double": "1234567.25", "Doubles": ["1234567.25", "0.1"], "Widened": third, "Whole": "123456992",
+        "Float": "0.1", "FloatList": ["0.1"], "Floats": ["0.1"],
     }});
     assert_eq!(json_value(mono.body("numbers"), JsonShape::Stable, &[]), numbers);
     assert_eq!(json_value(mono.body("numbers"), JsonShape::Literal, &[])["Numbers"]["Double"], "1234567.25");
