@@ -44,6 +44,7 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use addresses::Addresses;
 pub use body::{BodyConversion, BodyPolicy};
+pub(crate) use body::{BodyReading, BodyWriting};
 pub use changes::{ActiveConfig, FileFingerprints};
 pub use connector::{
     Amqp10Config, Amqp091Config, AmqpUri, AnyConnector, ClientCertificate, ConnectorConfig, TlsFiles, UriSource,

@@ -260,6 +260,17 @@ impl<'a> Section<'a> {
         self.string(key, value, "a string")
     }
 
+    /// Like [`Self::text`], but also accepts an integer without quotes.
+    pub(crate) fn text_or_number(&self, key: &'static str) -> Option<Located<String>> {
+        let value = self.value(key)?;
+        match value.get_ref() {
+            DeValue::Integer(number) => {
+                Some(Located { value: number.to_string(), line: self.line_of(value), from_environment: false })
+            }
+            _ => self.text(key),
+        }
+    }
+
     /// Reads a list of strings.
     pub(crate) fn texts(&self, key: &'static str) -> Option<Vec<Located<String>>> {
         let value = self.value(key)?;

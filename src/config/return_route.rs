@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use crate::mqqb::wire::{FormatName, Protocol, QueuePath, QueueSuffix};
 
-use super::body::{self, BodyConversion};
+use super::body::{BodyConversion, BodyWriting};
 use super::connector::Connectors;
 use super::framework::Framework;
 use super::process::QueueManagerConfig;
@@ -75,7 +75,7 @@ pub struct MsmqTarget {
     pub time_to_be_received: Option<Duration>,
     /// The MSMQ body type; if `None`, derived from the header or content type.
     pub body_type: Option<u32>,
-    /// The body conversion, if any. Never set on a transparent route.
+    /// The body conversion, if it is one of these formats. Never set on a transparent route.
     pub body: Option<BodyConversion<msmq_bodies::TargetFormat>>,
     /// Whether delivered messages are copied to the journal.
     pub journal: bool,
@@ -160,7 +160,11 @@ pub(super) fn read(
         keep.as_ref().map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
     let translate_addresses = super::framework::read_translation(&to, "pack", mode);
     let replies = ReplyOptions::read(&to, surroundings.machine);
-    let target = read_to_msmq(&to, surroundings.machine, mode);
+    let (conversion, body) = BodyWriting::read(&to, mode);
+    let target = read_to_msmq(&to, surroundings.machine, conversion);
+    if let Some(target) = &target {
+        body.check_address(&to, &target.queue);
+    }
     if let Some((Destination::Fixed(name), foreign)) =
         target.as_ref().map(|target| &target.queue).zip(surroundings.foreign)
         && let Some(computer) = foreign.of_queue(name)
@@ -193,6 +197,7 @@ pub(super) fn read(
             keep_expired,
             translate_addresses,
             replies,
+            body,
             ..ReturnOptions::default()
         },
     ))
@@ -256,7 +261,11 @@ fn read_from_amqp(from: &Section<'_>, connectors: Option<&Connectors>, default_p
     })
 }
 
-fn read_to_msmq(to: &Section<'_>, machine: Option<&QueueManagerConfig>, mode: SecurityMode) -> Option<MsmqTarget> {
+fn read_to_msmq(
+    to: &Section<'_>,
+    machine: Option<&QueueManagerConfig>,
+    body: Option<BodyConversion<msmq_bodies::TargetFormat>>,
+) -> Option<MsmqTarget> {
     let queue = to.text("queue");
     if queue.is_none() && !to.has("queue") {
         to.missing(
@@ -278,7 +287,6 @@ fn read_to_msmq(to: &Section<'_>, machine: Option<&QueueManagerConfig>, mode: Se
     let time_to_reach_queue = to.time_or_infinite("time_to_reach_queue");
     let time_to_be_received = to.time_or_infinite("time_to_be_received");
     let body_type = to.text("body_type").and_then(|text| to.parsed("body_type", &text, body_type));
-    let body = body::read(to, &body::TO_MSMQ, mode);
     let journal = to.flag("journal").is_some_and(|flag| flag.value);
     let is_transactional = delivery.as_ref().is_some_and(|delivery| delivery.value == Delivery::Transactional);
     let dead_letter = to.flag("dead_letter").map_or(is_transactional, |flag| flag.value);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use crate::mqqb::wire::{FormatName, Guid, QueuePath};
 
 use super::address;
-use super::body::{self, BodyConversion};
+use super::body::{BodyConversion, BodyReading};
 use super::connector::{AnyConnector, Connectors, is_name};
 use super::files::FileUse;
 use super::foreign::{self, ForeignComputers};
@@ -363,13 +363,14 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         let from = read_from_msmq(&from, &draft, surroundings);
         let transactional_order = to.flag("transactional_order").is_none_or(|flag| flag.value);
         let translate_addresses = super::framework::read_translation(&to, "unpack", mode);
-        let to = read_to_amqp(&to, connectors, mode);
+        let (conversion, body) = BodyReading::read(&to, mode);
+        let to = read_to_amqp(&to, connectors, conversion);
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);
         let is_for_replies = to.as_ref().is_some_and(|to| to.routing_key.is_reply_to());
         let (refused, unroutable, drop_unroutable) =
             read_on_failure(&root.section("on_failure"), is_confirmed, is_for_replies);
         let options =
-            RouteOptions { drop_unroutable, transactional_order, translate_addresses, ..RouteOptions::default() };
+            RouteOptions { drop_unroutable, transactional_order, translate_addresses, body, ..RouteOptions::default() };
         let reseal = read_reseal(&security, mode, surroundings);
         let route =
             from.zip(to).map(|(from, to)| Route { name, from, to, mode, reseal, refused, unroutable, required });
@@ -557,7 +558,11 @@ fn read_journal(from: &Section<'_>) -> Option<u64> {
     wanted.then(|| quota.map_or(1 << 30, |quota| quota.value))
 }
 
-fn read_to_amqp(to: &Section<'_>, connectors: Option<&Connectors>, mode: SecurityMode) -> Option<AmqpTarget> {
+fn read_to_amqp(
+    to: &Section<'_>,
+    connectors: Option<&Connectors>,
+    body: Option<BodyConversion<msmq_bodies::OutputFormat>>,
+) -> Option<AmqpTarget> {
     let connector = to.text("connector");
     match &connector {
         Some(connector) => check_connector(to, connector, connectors),
@@ -579,7 +584,6 @@ fn read_to_amqp(to: &Section<'_>, connectors: Option<&Connectors>, mode: Securit
     if let Some(text) = content_type.as_ref().filter(|text| text.value.is_empty() || text.value.len() > 255) {
         to.error("content_type", text.line, "a content type has 1 to 255 bytes".to_owned());
     }
-    let body = body::read(to, &body::TO_AMQP, mode);
     let max_in_flight = to.integer("max_in_flight", 1..=65_535);
     let strict_order = to.flag("strict_order").is_some_and(|flag| flag.value);
     let extension_limit = to.size("extension_limit", 0..=4 << 20).map_or(64 << 10, |size| size.value);

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::addresses::Addresses;
 use super::replies::ReplyOptions;
-use super::{Acknowledge, Config, ForeignComputers, Problem, Problems, Severity};
+use super::{Acknowledge, BodyReading, BodyWriting, Config, ForeignComputers, Problem, Problems, Severity};
 
 /// A valid configuration: a [`Config`], to which it dereferences, and its [`Options`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +36,7 @@ pub(crate) struct RouteOptions {
     pub(crate) declare: bool,
     /// `to.translate_addresses`: endpoint addresses in a framework's headers are rewritten for the broker.
     pub(crate) translate_addresses: bool,
+    pub(crate) body: BodyReading,
 }
 
 /// Options of a route to MSMQ.
@@ -52,6 +53,7 @@ pub(crate) struct ReturnOptions {
     /// `to.translate_addresses`: endpoint addresses in a framework's headers are rewritten for MSMQ.
     pub(crate) translate_addresses: bool,
     pub(crate) replies: ReplyOptions,
+    pub(crate) body: BodyWriting,
 }
 
 impl Settings {
@@ -141,19 +143,26 @@ impl Options {
 
 impl Default for RouteOptions {
     fn default() -> Self {
-        Self { drop_unroutable: false, transactional_order: true, declare: false, translate_addresses: false }
+        Self {
+            drop_unroutable: false,
+            transactional_order: true,
+            declare: false,
+            translate_addresses: false,
+            body: BodyReading::default(),
+        }
     }
 }
 
 impl RouteOptions {
     /// Returns the keys that differ from the default.
     fn changed_keys(&self) -> Vec<&'static str> {
-        let Self { drop_unroutable, transactional_order, declare: _, translate_addresses } = *self;
-        selected(&[
+        let Self { drop_unroutable, transactional_order, declare: _, translate_addresses, ref body } = *self;
+        let own = [
             ("on_failure.unroutable", drop_unroutable),
             ("to.transactional_order", !transactional_order),
             ("to.translate_addresses", translate_addresses),
-        ])
+        ];
+        selected(&[own, body.changed_keys()].concat())
     }
 }
 
@@ -166,6 +175,7 @@ impl Default for ReturnOptions {
             declare: false,
             translate_addresses: false,
             replies: ReplyOptions::default(),
+            body: BodyWriting::default(),
         }
     }
 }
@@ -174,15 +184,22 @@ impl ReturnOptions {
     /// Returns the keys that differ from the default.
     fn changed_keys(&self) -> Vec<&'static str> {
         // `keep_expired` follows from an absent key, and such files have always loaded.
-        let Self { acknowledge, keep_message_id, keep_expired: _, declare: _, translate_addresses, ref replies } =
-            *self;
+        let Self {
+            acknowledge,
+            keep_message_id,
+            keep_expired: _,
+            declare: _,
+            translate_addresses,
+            ref replies,
+            ref body,
+        } = *self;
         let is_safe = acknowledge == Acknowledge::Safe;
         let own = [
             ("from.acknowledge", !is_safe),
             ("to.message_id", is_safe && !keep_message_id),
             ("to.translate_addresses", translate_addresses),
         ];
-        selected(&[&own[..], &replies.changed_keys()].concat())
+        selected(&[&own[..], &replies.changed_keys(), &body.changed_keys()].concat())
     }
 }
 

@@ -231,7 +231,7 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
         Size(to.extension_limit)
     )?;
     if let Some(body) = to.body {
-        writeln!(f, "  {}", body.describe())?;
+        writeln!(f, "  {}", options.body.describe(body))?;
     }
     if let Some(unpack) = to.unpack {
         let whose = match unpack {
@@ -239,6 +239,9 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
             Unpack::Auto => "any known framework",
         };
         writeln!(f, "  headers of {whose} in the extension become headers of the message")?;
+    }
+    if options.translate_addresses {
+        writeln!(f, "  endpoint addresses in them are translated for the broker")?;
     }
     if let Some(quota) = from.journal {
         writeln!(f, "  keeps copies in its journal, at most {}", Size(quota))?;
@@ -311,8 +314,8 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
         Size(to.quota),
         from.prefetch
     )?;
-    if let Some(body) = to.body {
-        writeln!(f, "  {}", body.describe())?;
+    if let Some(body) = options.body.describe(to) {
+        writeln!(f, "  {body}")?;
     }
     if let Some(replies) = options.replies.describe() {
         writeln!(f, "  {replies}")?;
@@ -322,6 +325,9 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
     }
     if let Some(framework) = to.pack {
         writeln!(f, "  headers go into the extension in the format of {}", framework.word())?;
+    }
+    if options.translate_addresses {
+        writeln!(f, "  endpoint addresses in them are translated for MSMQ")?;
     }
     let asked = [(to.acknowledgments.reach, "their arrival"), (to.acknowledgments.receive, "their being read")];
     let asked: Vec<_> = asked.iter().filter(|(wanted, _)| *wanted).map(|(_, what)| *what).collect();

@@ -152,7 +152,14 @@ impl<'a> PublishPreparer<'a> {
         let (ForwardedBody::Clear(clear), Some(body)) = (contents, self.route.config.to.body) else {
             return ConversionResult::AsIs;
         };
-        ConversionResult::run(clear.plaintext().clone(), body_type, body.form, self.cpu_pool).await
+        ConversionResult::run(
+            clear.plaintext().clone(),
+            body_type,
+            body.form,
+            self.route.options.body.clone(),
+            self.cpu_pool,
+        )
+        .await
     }
 
     fn warn_unconverted(&self, reason: &str, id: MessageId) {

@@ -6,8 +6,9 @@ use super::{ExampleOutcome, ExplainedProperty, ExplanationRow};
 use crate::bridge::routes::rejection::{AccessListSource, Rejection};
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{
-    Accepts, Acknowledge, Authenticate, Destination, ExtensionPolicy, FailureDestination, OnQuota, Placeholder,
-    Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route, RoutingKeyTemplate, SecurityMode, Senders, Unroutable,
+    Accepts, Acknowledge, Authenticate, BodyReading, Destination, ExtensionPolicy, FailureDestination, OnQuota,
+    Placeholder, Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route, RoutingKeyTemplate, SecurityMode,
+    Senders, Unroutable,
 };
 use crate::security::{AccessDenied, BadSignature, Cipher, DecryptError, HashAlgorithm};
 
@@ -213,10 +214,15 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
 }
 
 /// Describes route settings whose effect the example message does not show.
-pub(super) fn notes(route: &Route) -> Vec<String> {
+pub(super) fn notes(route: &Route, reading: &BodyReading) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(body) = route.to.body {
-        notes.push(body.describe());
+        notes.push(reading.describe(body));
+    }
+    if route.to.routing_key.is_reply_to() {
+        notes.push(
+            "a message goes to the reply-to of the request that it correlates with; others are refused".to_owned(),
+        );
     }
     if let Some(unpack) = route.to.unpack {
         notes.push(format!(

@@ -32,7 +32,7 @@ use crate::bridge::routes::{
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::translate::{ForwardedBody, ProcessedBody, to_amqp};
-use crate::config::{Accepts, BodyConversion, BodyPolicy, Config, Destination, ReturnRoute, Settings, check_sendable};
+use crate::config::{Accepts, BodyPolicy, Config, Destination, Options, ReturnRoute, Settings, check_sendable};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{
     BaseHeader, DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, Sid, TransactionHeader,
@@ -48,6 +48,7 @@ pub struct Explainer {
     checker: SecurityChecker,
     locator: Locator,
     return_routes: Vec<ReturnRoute>,
+    options: Options,
     /// The names of the routes whose queues have no number yet.
     unnumbered: BTreeSet<String>,
     /// The names of the routes that have `from.private_id` in their files.
@@ -354,7 +355,7 @@ impl Explainer {
         }
         let admission = Admission::from_config(manager, own, Reloadable::new(routes));
         let return_routes = config.return_routes;
-        Ok(Self { admission, checker, locator, return_routes, unnumbered, fixed, own, clock })
+        Ok(Self { admission, checker, locator, return_routes, options, unnumbered, fixed, own, clock })
     }
 
     /// Explains what happens to the example message if it is sent to `name`.
@@ -381,7 +382,7 @@ impl Explainer {
 
     async fn taken(&self, name: &FormatName, route: &RouteEntry, example: &Example, called: IpAddr) -> NameExplanation {
         let config = &route.config;
-        let mut notes = descriptions::notes(config);
+        let mut notes = descriptions::notes(config, &route.options.body);
         let mut format_names = route.format_names(self.own);
         // Every route has a `from.private_id` here, which would hide the directory's number.
         let registered = route.records.private_id_of(&route.path()).filter(|_| !self.fixed.contains(&config.name));
@@ -548,7 +549,7 @@ impl Explainer {
                 because,
                 outgoing_queue: format!("{PREFIX}{to}"),
                 protection: descriptions::protection(route.protection),
-                body: route.to.body.map(BodyConversion::<msmq_bodies::TargetFormat>::describe),
+                body: self.options.return_route(&route.name).body.describe(&route.to),
             });
         }
         // Resolve the machine by the name configured in the route, as the route itself does.

@@ -4,12 +4,23 @@ use connector_api::{Headers, Value};
 
 use super::ConversionResult;
 
+/// The header with the action of a WCF call.
+pub(super) const SOAP_ACTION: &str = "msmq-soap-action";
+pub(super) const BODY_TYPE: &str = "msmq-body-type";
+
+pub(super) const BSTR: u32 = 8;
+pub(super) const LPSTR: u32 = 30;
+pub(super) const LPWSTR: u32 = 31;
+
 /// Sets the headers that describe the body. A converted body gets no body type, because a route back to MSMQ would
 /// apply it.
 pub(super) fn body_headers(body_type: u32, conversion: &ConversionResult, headers: &mut Headers) {
     match conversion {
         ConversionResult::Done { form, .. } => headers.set("msmq-body-form", Value::Text(form.to_string())),
-        _ => headers.set("msmq-body-type", Value::Int(i64::from(body_type))),
+        _ => headers.set(BODY_TYPE, Value::Int(i64::from(body_type))),
+    }
+    if let ConversionResult::Done { soap_action: Some(action), .. } = conversion {
+        headers.set(SOAP_ACTION, Value::Text(action.clone()));
     }
     if let ConversionResult::Unread { reason } = conversion {
         headers.set("msmq-body-unread", Value::Text(reason.clone()));
@@ -18,8 +29,6 @@ pub(super) fn body_headers(body_type: u32, conversion: &ConversionResult, header
 
 /// Maps a content type back to a body type, only where the match is certain.
 pub(super) fn body_type(content_type: Option<&str>) -> u32 {
-    const BSTR: u32 = 8;
-    const LPSTR: u32 = 30;
     const BYTES: u32 = 0x1011;
     let mut bare = content_type.unwrap_or_default().to_ascii_lowercase();
     if !bare.bytes().all(|byte| byte.is_ascii_graphic()) {

@@ -1,12 +1,12 @@
-//! Converts bodies to the format that `to.body` selects.
+//! Converts bodies from MSMQ to the format that `to.body` selects.
 
 use std::fmt::Display;
 
 use bytes::Bytes;
-use connector_api::{IncomingMessage, Value};
-use msmq_bodies::{BodyEncodeError, BodyFormat, OutputFormat, TargetFormat};
+use msmq_bodies::{BodyEncodeError, BodyFormat, DecodedBody, DecodedMessage, OutputFormat, ReadOptions};
 
 use crate::bridge::services::cpu_pool::CpuPool;
+use crate::config::BodyReading;
 use crate::mqqb::wire::MAX_PACKET_SIZE;
 
 /// Up to this size a conversion takes about as long as handing it to another thread.
@@ -36,6 +36,7 @@ pub(in crate::bridge) enum ConversionResult {
         body: Bytes,
         content_type: &'static str,
         form: BodyFormat,
+        soap_action: Option<String>,
     },
     Unread {
         reason: String,
@@ -52,18 +53,29 @@ impl ConversionResult {
     }
 
     pub(in crate::bridge) fn of(body: &[u8], body_type: u32, wanted: OutputFormat) -> Self {
-        match msmq_bodies::read(body, body_type, wanted) {
-            Ok(msmq_bodies::DecodedBody { body, content_type, form: Some(form) }) => {
-                Self::Done { body: body.into_owned().into(), content_type, form }
-            }
-            Ok(read) => Self::Needless { content_type: read.content_type },
+        Self::with(body, body_type, wanted, &ReadOptions::default())
+    }
+
+    pub(in crate::bridge) fn with(body: &[u8], body_type: u32, wanted: OutputFormat, options: &ReadOptions) -> Self {
+        match msmq_bodies::read_with(body, body_type, wanted, options) {
+            Ok(DecodedMessage {
+                decoded: DecodedBody { body, content_type, form: Some(form) }, soap_action, ..
+            }) => Self::Done { body: body.into_owned().into(), content_type, form, soap_action },
+            Ok(read) => Self::Needless { content_type: read.decoded.content_type },
             Err(why) => Self::unread(why),
         }
     }
 
-    /// Like [`Self::of`], but converts large bodies on the CPU pool.
-    pub(in crate::bridge) async fn run(body: Bytes, body_type: u32, wanted: OutputFormat, cpu_pool: &CpuPool) -> Self {
-        by_size(body.len(), cpu_pool, move || Self::of(&body, body_type, wanted)).await.unwrap_or_else(Self::unread)
+    /// Like [`Self::with`], but converts large bodies on the CPU pool.
+    pub(in crate::bridge) async fn run(
+        body: Bytes,
+        body_type: u32,
+        wanted: OutputFormat,
+        reading: BodyReading,
+        cpu_pool: &CpuPool,
+    ) -> Self {
+        let convert = by_size(body.len(), cpu_pool, move || Self::with(&body, body_type, wanted, &reading.0));
+        convert.await.unwrap_or_else(Self::unread)
     }
 
     fn unread(why: impl Display) -> Self {
@@ -71,28 +83,7 @@ impl ConversionResult {
     }
 }
 
-/// Returns the delivery with its body converted to the `target` format for Windows.
-pub(in crate::bridge) async fn for_windows(
-    incoming: &IncomingMessage,
-    target: TargetFormat,
-    cpu_pool: &CpuPool,
-) -> Result<IncomingMessage, ConversionError> {
-    let (body, declared) = (incoming.body.clone(), incoming.content_type.clone().unwrap_or_default());
-    if body.len() > MAX_PACKET_SIZE as usize {
-        return Err(ConversionError::TooLarge(body.len()));
-    }
-    let written =
-        by_size(body.len(), cpu_pool, move || msmq_bodies::write_declared(&body, &declared, target)).await??;
-    let mut converted = IncomingMessage {
-        body: written.body.into(),
-        content_type: Some(written.content_type.to_owned()),
-        ..incoming.clone()
-    };
-    converted.headers.set("msmq-body-type", Value::Int(written.body_type.into()));
-    Ok(converted)
-}
-
-async fn by_size<T: Send + 'static>(
+pub(super) async fn by_size<T: Send + 'static>(
     size: usize,
     cpu_pool: &CpuPool,
     convert: impl FnOnce() -> T + Send + 'static,
@@ -112,7 +103,9 @@ mod tests {
     #[tokio::test]
     async fn only_large_bodies_wait_for_the_cpu_pool() {
         let cpu_pool = CpuPool::new(1);
-        let convert = |size| ConversionResult::run(vec![b'a'; size].into(), 30, OutputFormat::Json, &cpu_pool);
+        let convert = |size| {
+            ConversionResult::run(vec![b'a'; size].into(), 30, OutputFormat::Json, BodyReading::default(), &cpu_pool)
+        };
         let busy = cpu_pool.stop().await;
         assert!(convert(INLINE_BYTES).now_or_never().is_some());
         assert!(convert(INLINE_BYTES + 1).now_or_never().is_none());

@@ -12,9 +12,10 @@ mod reply;
 mod signed_headers;
 mod to_amqp;
 mod to_msmq;
+mod windows_body;
 
 pub(super) use self::addressing::ReplyAddress;
-pub(super) use self::conversion::{ConversionResult, for_windows};
+pub(super) use self::conversion::ConversionResult;
 pub(super) use self::ids::is_signed;
 pub(super) use self::reply::address_reply;
 pub(super) use self::signed_headers::why_invalidated;
@@ -22,6 +23,7 @@ pub(super) use self::to_amqp::{DestinationText, QueueTime, forwarded, time_left}
 pub use self::to_amqp::{ForwardedBody, ProcessedBody, Untranslatable, to_amqp};
 pub(super) use self::to_msmq::returned;
 pub use self::to_msmq::{ReplyQueueLookup, Translated, TranslationContext, Unsendable, encode, to_msmq};
+pub(super) use self::windows_body::for_windows;
 pub use crate::bridge::encryption::reencryptor::Resealed;
 
 #[doc(hidden)]

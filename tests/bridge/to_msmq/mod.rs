@@ -4,6 +4,7 @@
 mod acknowledgments;
 mod address_discovery;
 mod back_to_back;
+mod bodies;
 mod clock;
 mod confirmed;
 mod faults;

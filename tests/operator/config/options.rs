@@ -74,6 +74,11 @@ fn loading_a_bare_config_fails_on_a_value_that_it_cannot_carry() {
         (to_msmq("", "message_id = 'new'"), "to.message_id"),
         (to_msmq("", "response_queue = 'none'"), "to.response_queue"),
         (to_msmq("", "reply_timeout = '1h'"), "to.reply_timeout"),
+        (to_msmq("", "body = 'wcf'"), "to.body"),
+        (to_msmq("", "body = 'xml'\nlists = ['a']"), "to.lists"),
+        (to_msmq("", "code_page = 1251"), "to.code_page"),
+        (to_msmq("", "pack = 'rebus'\ntranslate_addresses = true"), "to.translate_addresses"),
+        (from_msmq("", "body = 'json'\nshape = 'stable'"), "to.shape"),
     ] {
         let problems = ConfigFiles::new(MAIN).with("routes/r.toml", &route).load().unwrap_err().to_string();
         assert!(["r.toml", key, "Settings::load"].iter().all(|part| problems.contains(part)), "{problems}");
@@ -105,4 +110,35 @@ fn the_keys_for_replies_are_checked_and_shown() {
     let files = ConfigFiles::new(MAIN).with("routes/calls.toml", &calls).with("routes/replies.toml", &valid);
     let shown = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap().summary().to_string();
     assert!(shown.to_lowercase().contains(r"expects replies in direct=os:bridge01\private$\replies for 5d"), "{shown}");
+}
+
+#[test]
+fn the_keys_for_bodies_are_checked_and_shown() {
+    const PUBLIC: &str = "PUBLIC=0f8fad5b-d9cb-469f-a165-70867728950e";
+    for (route, expected) in [
+        (
+            from_msmq("", "body = 'json'\nshape = 'stable'\ncode_page = 932"),
+            "stable shape (to.body); 8-bit text is read as Shift_JIS",
+        ),
+        (from_msmq("", "body = 'text'\nshape = 'stable'"), "needs to.body = \"json\""),
+        (from_msmq("", "lists = ['Lines/Line']"), "needs to.body = \"json\""),
+        (from_msmq("", "body = 'json'\nlists = ['Lines.Line/']"), "is not a list"),
+        (from_msmq("", "code_page = 1251"), "needs to.body"),
+        (from_msmq("", "body = 'text'\ncode_page = 850"), "OEM code page"),
+        (
+            to_msmq("", "code_page = 'cp1251'\nbody_policy = 'set-aside'"),
+            "windows-1251 (to.code_page); other bodies are rejected",
+        ),
+        (to_msmq("", "code_page = 1251\nbody = 'xml'"), "the other forms are Unicode"),
+        (to_msmq("", "code_page = 1251\n[security]\nmode = 'transparent'"), "forwards bodies unchanged"),
+        (to_msmq("", "body = 'binary-string'"), "BinaryMessageFormatter"),
+        (to_msmq("", "body = 'wcf'\nwcf.member_namespaces = { Lines = 'Shop' }"), "a call of a WCF service"),
+        (to_msmq("", "body = 'wcf'\nwcf.acton = 'x'"), "action"),
+        (to_msmq("", "body = 'wcf'\nwcf.address = 'http://win01/q'"), "net.msmq://"),
+        (to_msmq("", "body = 'wcf'").replace("DIRECT=OS:win01\\q", PUBLIC), "add wcf.address"),
+        (to_msmq("", "wcf.action = 'x'"), "needs to.body = \"wcf\""),
+    ] {
+        let shown = checked(&route);
+        assert!(shown.contains(expected), "{expected:?} is not in {shown}");
+    }
 }

@@ -52,7 +52,7 @@ fn the_files_of_the_first_version_are_still_valid() {
 #[test]
 fn the_defaults_in_the_shipped_files_are_the_defaults() {
     /// Keys that have no default, so their values are examples.
-    const EXAMPLES: [&str; 18] = [
+    const EXAMPLES: [&str; 19] = [
         "private_key_file",
         "former_key_files",
         "[keys.base]",
@@ -67,6 +67,7 @@ fn the_defaults_in_the_shipped_files_are_the_defaults() {
         "guid",
         "trust",
         "content_type",
+        "code_page",
         "unpack",
         "reseal_for",
         "reseal_as",

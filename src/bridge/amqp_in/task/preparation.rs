@@ -157,14 +157,14 @@ impl ConsumerTask {
         }
     }
 
-    /// Applies `to.body`. Returns the converted delivery, or the reason why it passes through unchanged.
+    /// Applies `to.body` or `to.code_page`. Returns the converted delivery, or the reason why it passes through unchanged.
     async fn convert(
         &self,
         incoming: &IncomingMessage,
     ) -> Result<(Option<IncomingMessage>, Option<String>), ProtectError> {
-        let Some(body) = self.route.config.to.body else { return Ok((None, None)) };
-        match (for_windows(incoming, body.form, &self.services.cpu_pool).await, body.policy) {
-            (Ok(converted), _) => Ok((Some(converted), None)),
+        let policy = self.route.options.body.policy(&self.route.config.to);
+        match (for_windows(incoming, &self.route, &self.services.cpu_pool).await, policy) {
+            (Ok(converted), _) => Ok((converted, None)),
             (Err(reason), BodyPolicy::Pass) => Ok((None, Some(reason.to_string()))),
             (Err(reason), BodyPolicy::SetAside) => {
                 self.route.counters.unread_body();

@@ -1,0 +1,182 @@
+//! Converts the body of a delivery for a Windows program: to the format of `to.body`, or to the encoding of its body type.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use connector_api::{IncomingMessage, Value};
+use msmq_bodies::{BodyEncodeError, Charset, CharsetError, CodePage, WriteFormat, WriteOptions, transcode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use super::addressing::destination;
+use super::body_type::{BODY_TYPE, BSTR, LPSTR, LPWSTR, SOAP_ACTION, body_type};
+use super::conversion::{ConversionError, by_size};
+use super::ids::message_id;
+use super::signed_headers::text;
+use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::bridge::services::cpu_pool::CpuPool;
+use crate::config::{Protection, ReturnRoute};
+use crate::mqqb::wire::{FormatName, MAX_PACKET_SIZE, QueuePath};
+
+const RESERVED_IN_PATH: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b'$').remove(b'@');
+
+/// Returns the delivery with its body converted for Windows, or `None` if it needs no change.
+pub(in crate::bridge) async fn for_windows(
+    incoming: &IncomingMessage,
+    route: &ReturnEntry,
+    cpu_pool: &CpuPool,
+) -> Result<Option<IncomingMessage>, ConversionError> {
+    let (config, settings) = (&route.config, &route.options.body);
+    if let Some(options) = settings.options(&config.to) {
+        return write(incoming, config, options, cpu_pool).await.map(Some);
+    }
+    match Transcoding::of(incoming, config, settings.code_page)? {
+        Some(transcoding) => transcoding.apply(incoming, cpu_pool).await,
+        None => Ok(None),
+    }
+}
+
+async fn write(
+    incoming: &IncomingMessage,
+    route: &ReturnRoute,
+    mut options: WriteOptions,
+    cpu_pool: &CpuPool,
+) -> Result<IncomingMessage, ConversionError> {
+    let (body, declared) = (limited(incoming)?, incoming.content_type.clone().unwrap_or_default());
+    options.content_encoding.clone_from(&incoming.content_encoding);
+    if let WriteFormat::Wcf(call) = &mut options.format {
+        // The route's action wins, because a forwarded message still has the header of its first call.
+        call.action = call.action.take().or_else(|| text(&incoming.headers, SOAP_ACTION).map(str::to_owned));
+        call.address = call.address.take().or_else(|| wcf_address(&destination(incoming, route).ok()?));
+    }
+    let written = by_size(body.len(), cpu_pool, move || msmq_bodies::write_with(&body, &declared, &options)).await??;
+    Ok(with_body(incoming, written.body, written.body_type, written.content_type.to_owned(), None))
+}
+
+/// Returns the address of a WCF service that reads this queue.
+fn wcf_address(queue: &FormatName) -> Option<String> {
+    let FormatName::Direct(direct) = queue else { return None };
+    let (private, name) = match &direct.queue {
+        QueuePath::Private { name, .. } => ("private/", name),
+        QueuePath::Public { name, .. } => ("", name),
+        QueuePath::System(_) => return None,
+    };
+    let (host, name) = (&direct.address, utf8_percent_encode(name, RESERVED_IN_PATH));
+    Some(if host.contains(':') {
+        format!("net.msmq://[{host}]/{private}{name}")
+    } else {
+        format!("net.msmq://{host}/{private}{name}")
+    })
+}
+
+/// The change of a text from its declared charset to the encoding that Windows assumes for its body type.
+#[derive(Clone, Copy)]
+struct Transcoding {
+    charset: Charset,
+    body_type: u32,
+    code_page: CodePage,
+    /// Whether the text may become UTF-16 if the code page lacks a character, because no setting chose 8 bits.
+    may_widen: bool,
+}
+
+impl Transcoding {
+    fn of(
+        incoming: &IncomingMessage,
+        route: &ReturnRoute,
+        code_page: Option<CodePage>,
+    ) -> Result<Option<Self>, BodyEncodeError> {
+        let (content_type, encoding) = (incoming.content_type.as_deref(), incoming.content_encoding.as_deref());
+        let may_declare = encoding.is_some() || content_type.is_some_and(|text| text.contains('='));
+        // A framework decodes bodies by its own headers.
+        let is_opaque = route.protection == Protection::Transparent || route.to.pack.is_some();
+        if !may_declare && code_page.is_none() || is_opaque || is_returned(incoming) {
+            return Ok(None);
+        }
+        let (charset, is_declared) = match (Charset::declared(content_type, encoding), code_page) {
+            (Ok(Some(charset)), _) => (charset, true),
+            // 8-bit text that is not UTF-8 is in the code page already.
+            (Ok(None), Some(_)) if str::from_utf8(&incoming.body).is_ok() => (Charset::UTF_8, false),
+            (Err(unknown @ CharsetError::Unknown(_)), Some(_)) => return Err(unknown.into()),
+            _ => return Ok(None),
+        };
+        let chosen = route.to.body_type.or_else(|| header_body_type(incoming));
+        let is_plain = || content_type.is_none_or(|text| media_type(text).eq_ignore_ascii_case("text/plain"));
+        let body_type = match chosen {
+            Some(chosen) => chosen,
+            None if code_page.is_some() && is_plain() => LPSTR,
+            None => body_type(content_type),
+        };
+        let is_needed = match body_type {
+            // Without a setting, a publisher's 8-bit charset is taken to be the reader's.
+            LPSTR => code_page.is_some() || charset.name().starts_with("UTF-"),
+            BSTR | LPWSTR => is_declared,
+            _ => false,
+        };
+        let may_widen = chosen.is_none() && code_page.is_none();
+        Ok(is_needed.then(|| Self { charset, body_type, code_page: code_page.unwrap_or_default(), may_widen }))
+    }
+
+    async fn apply(
+        self,
+        incoming: &IncomingMessage,
+        cpu_pool: &CpuPool,
+    ) -> Result<Option<IncomingMessage>, ConversionError> {
+        let body = limited(incoming)?;
+        let (body, body_type) = by_size(body.len(), cpu_pool, move || self.encode(&body)).await??;
+        if body == incoming.body && body_type == self.body_type && self.may_widen {
+            return Ok(None);
+        }
+        // `to.carry_headers` passes both properties on, so they must describe the new body.
+        let charset = if body_type == LPSTR { self.code_page.name() } else { "utf-16le" };
+        let content_type =
+            format!("{}; charset={charset}", media_type(incoming.content_type.as_deref().unwrap_or("text/plain")));
+        let encoding = incoming.content_encoding.as_ref().map(|_| charset.to_owned());
+        Ok(Some(with_body(incoming, body, body_type, content_type, encoding)))
+    }
+
+    fn encode(self, body: &Bytes) -> Result<(Bytes, u32), BodyEncodeError> {
+        let encode = |body_type| match transcode(body, self.charset, body_type, self.code_page)? {
+            Cow::Borrowed(_) => Ok((body.clone(), body_type)),
+            Cow::Owned(encoded) => Ok((encoded.into(), body_type)),
+        };
+        encode(self.body_type).or_else(|error| if self.may_widen { encode(BSTR) } else { Err(error) })
+    }
+}
+
+/// Returns whether a delivery is a message from MSMQ that was published again with its body as it arrived.
+fn is_returned(incoming: &IncomingMessage) -> bool {
+    incoming.content_encoding.is_none()
+        && incoming.headers.get(BODY_TYPE).is_some()
+        && incoming.message_id.as_deref().and_then(message_id).is_some()
+}
+
+fn header_body_type(incoming: &IncomingMessage) -> Option<u32> {
+    match incoming.headers.get(BODY_TYPE)? {
+        Value::Int(number) => u32::try_from(*number).ok(),
+        _ => text(&incoming.headers, BODY_TYPE)?.trim().parse().ok(),
+    }
+}
+
+fn media_type(content_type: &str) -> &str {
+    content_type.split(';').next().unwrap_or_default().trim()
+}
+
+fn limited(incoming: &IncomingMessage) -> Result<Bytes, ConversionError> {
+    match incoming.body.len() {
+        size if size > MAX_PACKET_SIZE as usize => Err(ConversionError::TooLarge(size)),
+        _ => Ok(incoming.body.clone()),
+    }
+}
+
+fn with_body(
+    incoming: &IncomingMessage,
+    body: impl Into<Bytes>,
+    body_type: u32,
+    content_type: String,
+    content_encoding: Option<String>,
+) -> IncomingMessage {
+    let mut converted =
+        IncomingMessage { body: body.into(), content_type: Some(content_type), content_encoding, ..incoming.clone() };
+    converted.headers.set(BODY_TYPE, Value::Int(body_type.into()));
+    converted
+}

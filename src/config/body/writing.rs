@@ -1,0 +1,148 @@
+//! How a route to MSMQ converts bodies.
+
+use msmq_bodies::{CodePage, Lists, TargetFormat, WcfOptions, WriteFormat, WriteOptions};
+
+use super::{BodyConversion, BodyPolicy, UNCHANGED, read, read_code_page, read_lists, require_form};
+use crate::config::raw::Section;
+use crate::config::route::SecurityMode;
+use crate::config::{Destination, MsmqTarget};
+use crate::mqqb::wire::FormatName;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Released(TargetFormat),
+    BinaryString,
+    Wcf,
+}
+
+const FORMS: [(&str, Option<Form>); 6] = [
+    ("as-is", None),
+    ("activex-string", Some(Form::Released(TargetFormat::ActiveXString))),
+    ("xml-string", Some(Form::Released(TargetFormat::XmlString))),
+    ("binary-string", Some(Form::BinaryString)),
+    ("xml", Some(Form::Released(TargetFormat::Xml))),
+    ("wcf", Some(Form::Wcf)),
+];
+
+/// The settings for bodies that [`MsmqTarget::body`] cannot hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BodyWriting {
+    /// `to.body`, if it is not a [`TargetFormat`].
+    format: Option<WriteFormat>,
+    policy: BodyPolicy,
+    lists: Lists,
+    pub(crate) code_page: Option<CodePage>,
+}
+
+impl Default for BodyWriting {
+    fn default() -> Self {
+        Self { format: None, policy: BodyPolicy::Pass, lists: Lists::default(), code_page: None }
+    }
+}
+
+impl BodyWriting {
+    /// Reads all keys for bodies. The first result is for [`MsmqTarget::body`].
+    pub(in crate::config) fn read(
+        to: &Section<'_>,
+        mode: SecurityMode,
+    ) -> (Option<BodyConversion<TargetFormat>>, Self) {
+        let BodyConversion { form, policy } = read(to, &FORMS, mode, to.has("code_page"));
+        let (lists, code_page, wcf) = (read_lists(to), read_code_page(to), read_wcf(&to.section("wcf")));
+        let is_xml = matches!(form, Some(Form::Released(TargetFormat::Xml) | Form::Wcf));
+        require_form(to, "lists", is_xml || lists.is_empty(), "\"xml\" or \"wcf\"");
+        require_form(to, "wcf", form == Some(Form::Wcf), "\"wcf\"");
+        require_form(to, "code_page", form.is_none(), "\"as-is\", because the other forms are Unicode");
+        if code_page.is_some() && mode == SecurityMode::Transparent {
+            to.key_error("code_page", UNCHANGED.to_owned());
+        }
+        let (released, format) = match form {
+            None => (None, None),
+            Some(Form::Released(form)) => (Some(BodyConversion { form, policy }), None),
+            Some(Form::BinaryString) => (None, Some(WriteFormat::BinaryString)),
+            Some(Form::Wcf) => (None, Some(WriteFormat::Wcf(wcf))),
+        };
+        (released, Self { format, policy, lists, code_page })
+    }
+
+    /// Reports a WCF route whose destination has no `net.msmq` address.
+    pub(in crate::config) fn check_address(&self, to: &Section<'_>, destination: &Destination) {
+        if let (Some(WriteFormat::Wcf(WcfOptions { address: None, .. })), Destination::Fixed(name)) =
+            (&self.format, destination)
+            && !matches!(name, FormatName::Direct(_))
+        {
+            let text = "only a DIRECT= name shows the service's address; add wcf.address = \"net.msmq://HOST/QUEUE\"";
+            to.key_error("queue", text.to_owned());
+        }
+    }
+
+    /// Returns the conversion that `to.body` selects for a route with this target.
+    pub(crate) fn options(&self, target: &MsmqTarget) -> Option<WriteOptions> {
+        let format = target.body.map(|body| WriteFormat::Basic(body.form)).or_else(|| self.format.clone())?;
+        let mut options = WriteOptions::new(format);
+        options.lists = self.lists.clone();
+        Some(options)
+    }
+
+    pub(crate) fn policy(&self, target: &MsmqTarget) -> BodyPolicy {
+        target.body.map_or(self.policy, |body| body.policy)
+    }
+
+    /// Returns each key, and whether it differs from the default.
+    pub(in crate::config) fn changed_keys(&self) -> [(&'static str, bool); 3] {
+        [
+            ("to.body", self.format.is_some()),
+            ("to.lists", !self.lists.is_empty()),
+            ("to.code_page", self.code_page.is_some()),
+        ]
+    }
+
+    /// Describes the conversion of a route with this target, if it has one.
+    pub(crate) fn describe(&self, target: &MsmqTarget) -> Option<String> {
+        let form = match self.options(target).map(|options| options.format) {
+            None => format!("text is encoded in {} (to.code_page)", self.code_page?),
+            Some(format) => format!("{} (to.body)", describe(&format)),
+        };
+        let others = match self.policy(target) {
+            BodyPolicy::Pass => "pass unchanged",
+            BodyPolicy::SetAside => "are rejected, so the broker dead-letters or drops them",
+        };
+        Some(format!("{form}; other bodies {others}"))
+    }
+}
+
+const fn describe(format: &WriteFormat) -> &'static str {
+    match format {
+        WriteFormat::Basic(TargetFormat::ActiveXString) => "text becomes a string for COM and ActiveXMessageFormatter",
+        WriteFormat::Basic(TargetFormat::XmlString) => "text becomes a string for XmlMessageFormatter",
+        WriteFormat::Basic(TargetFormat::Xml) => "JSON becomes XML",
+        WriteFormat::BinaryString => "text becomes a string for BinaryMessageFormatter",
+        _ => "JSON or XML becomes a call of a WCF service",
+    }
+}
+
+fn read_wcf(wcf: &Section<'_>) -> WcfOptions {
+    let text = |key| wcf.text(key).map(|text| text.value);
+    let flag = |key| wcf.flag(key).is_some_and(|flag| flag.value);
+    let mut options = WcfOptions::default();
+    options.action = text("action");
+    options.address = text("address");
+    options.service_namespace = text("service_namespace");
+    options.data_namespace = text("data_namespace");
+    options.keep_order = flag("keep_order");
+    options.session = flag("session");
+    let members = wcf.section("member_namespaces");
+    for (member, line, namespaces) in members.named_texts() {
+        match &namespaces[..] {
+            [namespace] => drop(options.member_namespaces.insert(member.to_owned(), namespace.value.clone())),
+            _ => members.error(member, line, "one namespace is expected".to_owned()),
+        }
+    }
+    if options.action.as_ref().is_some_and(|action| action.trim().is_empty()) {
+        wcf.key_error("action", "write the SOAP action, such as \"http://tempuri.org/IOrders/Place\"".to_owned());
+    }
+    if options.address.as_ref().is_some_and(|address| !address.to_ascii_lowercase().starts_with("net.msmq://")) {
+        wcf.key_error("address", "write the service's address, such as \"net.msmq://win01/private/orders\"".to_owned());
+    }
+    wcf.finish();
+    options
+}

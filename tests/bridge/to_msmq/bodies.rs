@@ -1,0 +1,143 @@
+//! The route settings for bodies, in both directions. The formats themselves are tested in `msmq-bodies`.
+
+use connector_api::{IncomingMessage, Value};
+use mqbridge::mqqb::wire::UserMessage;
+use test_support::body_encoders::utf16;
+use test_support::bridge::{arrived, message};
+use test_support::setup::{Setup, incoming, inward};
+use test_support::thread_log;
+
+use super::acknowledgments::send_as;
+use super::{bridge_to_online_machine, until};
+
+fn published(body: &[u8], content_type: &str, encoding: Option<&str>) -> IncomingMessage {
+    let (content_type, content_encoding) = (Some(content_type.to_owned()), encoding.map(str::to_owned));
+    IncomingMessage { body: body.to_vec().into(), content_type, content_encoding, ..incoming("") }
+}
+
+/// Returns what a machine receives through a route with the keys `to`.
+async fn sent(to: &str, deliveries: Vec<IncomingMessage>) -> Vec<UserMessage> {
+    let (machine, setup, bridge) = bridge_to_online_machine("win01", "", to).await;
+    let count = deliveries.len();
+    deliveries.into_iter().for_each(|delivery| setup.system.put("out", delivery));
+    let messages = machine.wait_for(count).await;
+    bridge.crash().await;
+    messages
+}
+
+async fn assert_sent(to: &str, cases: Vec<(IncomingMessage, &[u8], u32)>) {
+    let messages = sent(to, cases.iter().map(|(delivery, ..)| delivery.clone()).collect()).await;
+    for (message, (delivery, body, body_type)) in messages.iter().zip(cases) {
+        assert_eq!(
+            (&message.properties.body[..], message.properties.body_type),
+            (body, body_type),
+            "{to}: {delivery:?}"
+        );
+    }
+}
+
+/// Returns what the broker receives through a route with the keys `to`.
+async fn received(to: &str, body: &[u8], body_type: u32) -> connector_api::Message {
+    let setup = Setup::new("", &[("in", inward("in", "x", "") + to)]);
+    let bridge = setup.start().await;
+    let sender = test_support::sender::source();
+    let mut message = message(sender, r"OS:bridge01\private$\in", 1);
+    message.properties.set_body(body.to_vec().into(), body_type);
+    send_as(sender, bridge.address, &[message]).await;
+    let received = arrived(&setup.system, 1).await.remove(0);
+    bridge.crash().await;
+    received
+}
+
+const CHEESE: &[u8] = "Käse".as_bytes();
+const TEA: &[u8] = "Чай".as_bytes();
+
+#[tokio::test]
+async fn declared_text_gets_the_encoding_of_its_body_type() {
+    let mut returned = published(CHEESE, "text/plain; charset=utf-8", None);
+    returned.message_id = Some(r"0f8fad5b-d9cb-469f-a165-70867728950e\5".to_owned());
+    returned.headers.set("msmq-body-type", Value::Int(30));
+    let reply = IncomingMessage { message_id: None, ..returned.clone() };
+    let (wide_tea, wide_cheese) = (utf16("Чай"), utf16("Käse"));
+    let cases = vec![
+        (published(CHEESE, "text/plain", Some("UTF-8")), &b"K\xe4se"[..], 30),
+        (published(TEA, "text/plain", Some("utf-8")), &wide_tea, 8),
+        (reply, b"K\xe4se", 30),
+        (returned, CHEESE, 30),
+        (published(b"K\xe4se", "text/plain", None), b"K\xe4se", 30),
+        (published(b"\xd7\xe0\xe9", "text/plain", Some("windows-1251")), b"\xd7\xe0\xe9", 30),
+        (published(b"\x1f\x8b", "text/plain", Some("gzip, UTF-8")), b"\x1f\x8b", 30),
+        (published(CHEESE, "application/json", Some("utf-8")), CHEESE, 0),
+        (published(CHEESE, "text/plain; charset=utf-8", None), CHEESE, 0),
+    ];
+    assert_sent("", cases).await;
+    let with_parameter = || published(CHEESE, "text/plain; charset=\"UTF-8\"", None);
+    assert_sent("body_type = 'lpstr'", vec![(with_parameter(), b"K\xe4se", 30)]).await;
+    assert_sent("body_type = 'bstr'", vec![(with_parameter(), &wide_cheese, 8)]).await;
+    let latin = published(b"K\xe4se", "text/plain", Some("ISO-8859-1"));
+    assert_sent("body = 'activex-string'", vec![(latin, &wide_cheese, 8)]).await;
+    let spring = published(CHEESE, "text/plain", Some("UTF-8"));
+    assert_sent("[security]\nmode = 'transparent'", vec![(spring.clone(), CHEESE, 30)]).await;
+    assert_sent("code_page = 'utf-8'", vec![(spring.clone(), CHEESE, 30)]).await;
+    let carried = sent("carry_headers = true", vec![spring]).await.remove(0).properties.extension;
+    let carried: serde_json::Value = serde_json::from_slice(&carried).unwrap();
+    assert_eq!(carried["content_encoding"], "windows-1252");
+}
+
+#[tokio::test]
+async fn the_code_page_applies_in_both_directions() {
+    const NATIVE: &[u8] = b"\xd7\xe0\xe9";
+    let cases = vec![
+        (published(TEA, "text/plain", None), NATIVE, 30),
+        (published(TEA, "text/plain; charset=utf-8", None), NATIVE, 30),
+        (published(b"\xfe\xc1\xca", "text/plain", Some("koi8-r")), NATIVE, 30),
+        (published(NATIVE, "text/plain", None), NATIVE, 30),
+        (published(TEA, "application/json", None), TEA, 0),
+    ];
+    assert_sent("code_page = 1251", cases).await;
+    assert_eq!(received("body = 'text'\ncode_page = 'windows-1251'", NATIVE, 30).await.body.bytes(), TEA);
+}
+
+#[tokio::test]
+async fn a_character_that_the_code_page_lacks_is_never_replaced() {
+    thread_log::install();
+    let cheese = || published(CHEESE, "text/plain", Some("utf-8"));
+    assert_sent("code_page = 1251", vec![(cheese(), CHEESE, 30)]).await;
+    assert!(thread_log::take_lines("body_unwritten")[0].contains("U+00E4"));
+    let (_machine, setup, bridge) =
+        bridge_to_online_machine("strict", "", "code_page = 1251\nbody_policy = 'set-aside'").await;
+    setup.system.put("out", cheese());
+    until("it is rejected", || setup.system.refused("out").len() == 1).await;
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn lists_have_one_shape_in_both_directions() {
+    const JSON: &str = r#"{"Order":{"Note":"","Lines":[{"Item":" tea "}]}}"#;
+    let lists = "lists = ['Lines/Line']";
+    let xml = sent(&format!("body = 'xml'\n{lists}"), vec![incoming(JSON)]).await.remove(0).properties.body;
+    assert!(String::from_utf8_lossy(&xml).contains("<Lines><Line><Item"), "{xml:?}");
+    let json = received(&format!("body = 'json'\nshape = 'stable'\n{lists}"), &xml, 0).await;
+    assert_eq!(json.body.bytes(), JSON);
+}
+
+#[tokio::test]
+async fn a_binary_string_has_the_body_type_of_its_formatter() {
+    const BINARY: &[u8] = b"\0\x01\0\0\0\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\x06\x01\0\0\0\x02hi\x0b";
+    assert_sent("body = 'binary-string'", vec![(incoming("hi"), BINARY, 768)]).await;
+}
+
+#[tokio::test]
+async fn a_wcf_call_has_the_action_of_the_route_or_else_of_the_header() {
+    const CANCEL: &str = "http://tempuri.org/IOrders/Cancel";
+    const PLACE: &str = "http://tempuri.org/IOrders/Place";
+    let mut call = incoming(r#"{"Place":{"id":7}}"#);
+    call.headers.set("msmq-soap-action", Value::Text(CANCEL.to_owned()));
+    for (key, action) in [("wcf.action = 'http://tempuri.org/IOrders/'", PLACE), ("", CANCEL)] {
+        let body = sent(&format!("body = 'wcf'\n{key}"), vec![call.clone()]).await.remove(0).properties.body;
+        let envelope = received("body = 'text'", &body, 0).await;
+        assert_eq!(envelope.headers.get("msmq-soap-action"), Some(&Value::Text(action.to_owned())));
+        let envelope = String::from_utf8_lossy(envelope.body.bytes());
+        assert!(envelope.contains(">net.msmq://win01/private/q<") && envelope.contains("<id>7</id>"), "{envelope}");
+    }
+}
