@@ -17,6 +17,8 @@ use crate::message_format::python;
 const WINDOWS: &str = r"DIRECT=OS:win01\private$\receipts";
 /// The string "hi" as `BinaryFormatter` writes it.
 const BINARY: &[u8] = b"\0\x01\0\0\0\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\x06\x01\0\0\0\x02hi\x0b";
+/// An array with the integer 7, which has no text form.
+const ARRAY: &[u8] = b"\0\x01\0\0\0\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\x0f\x01\0\0\0\x01\0\0\0\x08\x07\0\0\0\x0b";
 
 fn with_body(queue: &str, ordinal: u32, body: &[u8], body_type: u32) -> UserMessage {
     let mut message = message(queue, ordinal);
@@ -50,8 +52,8 @@ fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
         with_body("json", 2, format!("<string>{long}</string>").as_bytes(), 0),
         with_body("json", 3, b"[1]", 0),
         with_body("text", 4, b"a\0,\0\xeb\0", 8),
-        with_body("text", 5, BINARY, 768),
-        with_body("strict", 6, BINARY, 768),
+        with_body("text", 5, ARRAY, 768),
+        with_body("strict", 6, ARRAY, 768),
     ];
     deliver(bridge.address, &sent);
     let mut arrived = runtime.block_on(application.receive(sent.len()));
@@ -61,7 +63,7 @@ fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
         (format!("\"{long}\"").into(), "application/json", Some("xml"), None),
         ("[1]".into(), "application/json", None, Some(0)),
         ("a,ë".into(), "text/csv", Some("activex"), None),
-        (BINARY.into(), "application/octet-stream", None, Some(768)),
+        (ARRAY.into(), "application/octet-stream", None, Some(768)),
         (encoded(&sent[5]).into(), "application/vnd.msmq.packet", None, None),
     ];
     for (arrived, (body, content_type, form, body_type)) in arrived.iter().zip(expected) {

@@ -1,6 +1,6 @@
 //! Decodes a message body for `decode --body` and `queue peek --body`.
 
-use msmq_bodies::{BodyDecodeError, OutputFormat, read};
+use msmq_bodies::{BodyDecodeError, BodyFormat, OutputFormat, read};
 use serde::{Deserialize, Serialize};
 
 use super::preview::{BodyPreview, preview};
@@ -13,7 +13,7 @@ const RAW_BYTES: usize = 1024;
 pub(crate) struct ReadableBody {
     /// The body format, as in the header `msmq-body-form`.
     pub(crate) form: Option<String>,
-    /// The body as text, or as JSON if it has no text form.
+    /// The body as text, or as JSON if it is .NET binary or has no text form.
     pub(crate) shown: Option<String>,
     /// The number of bytes cut from the end of `shown`.
     pub(crate) omitted_bytes: Option<usize>,
@@ -28,6 +28,7 @@ impl ReadableBody {
     pub(crate) fn of(body: &[u8], body_type: u32) -> Self {
         let read = match read(body, body_type, OutputFormat::Text) {
             Err(BodyDecodeError::Unsupported(_)) => read(body, body_type, OutputFormat::Json),
+            Ok(text) if text.form == Some(BodyFormat::DotnetBinary) => read(body, body_type, OutputFormat::Json),
             text => text,
         };
         let read = match read {

@@ -129,11 +129,11 @@ async fn a_binary_string_has_the_body_type_of_its_formatter() {
 
 #[tokio::test]
 async fn a_wcf_call_has_the_action_of_the_route_or_else_of_the_header() {
-    const CANCEL: &str = "http://tempuri.org/IOrders/Cancel";
-    const PLACE: &str = "http://tempuri.org/IOrders/Place";
+    const OF_HEADER: &str = "http://tempuri.org/IReturns/Place";
+    const OF_ROUTE: &str = "http://tempuri.org/IOrders/Place";
     let mut call = incoming(r#"{"Place":{"id":7}}"#);
-    call.headers.set("msmq-soap-action", Value::Text(CANCEL.to_owned()));
-    for (key, action) in [("wcf.action = 'http://tempuri.org/IOrders/'", PLACE), ("", CANCEL)] {
+    call.headers.set("msmq-soap-action", Value::Text(OF_HEADER.to_owned()));
+    for (key, action) in [("wcf.action = 'http://tempuri.org/IOrders/'", OF_ROUTE), ("", OF_HEADER)] {
         let body = sent(&format!("body = 'wcf'\n{key}"), vec![call.clone()]).await.remove(0).properties.body;
         let envelope = received("body = 'text'", &body, 0).await;
         assert_eq!(envelope.headers.get("msmq-soap-action"), Some(&Value::Text(action.to_owned())));
