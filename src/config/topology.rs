@@ -26,6 +26,11 @@ impl Route {
         queues
     }
 
+    /// Returns the routing key if it is the same for all messages; for AMQP 1.0, the name of the queue.
+    pub(crate) fn fixed_key(&self) -> Option<String> {
+        self.to.reply_key().or_else(|| Some(self.key_pattern()).filter(|key| !key.contains(VARIABLE)))
+    }
+
     /// Returns the routing key with [`VARIABLE`] in place of per-message values.
     fn key_pattern(&self) -> String {
         self.to.routing_key.render(|placeholder| match (placeholder, &self.from.queue) {

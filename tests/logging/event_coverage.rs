@@ -49,6 +49,8 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("certificate_made", "tests/operator/key_rotation/reload.rs"),
     ("log_lines_lost", "tests/operator/logs.rs"),
     ("headers_unparsed", "tests/e2e/frameworks.rs"),
+    ("address_untranslated", "tests/e2e/frameworks/addresses.rs"),
+    ("header_lost", "tests/e2e/frameworks/addresses.rs"),
     ("body_unread", "tests/e2e/bodies.rs"),
     ("body_unwritten", "tests/e2e/bodies.rs"),
     ("signature_invalidated", "tests/e2e/signatures.rs"),

@@ -1,8 +1,13 @@
+pub(crate) mod endpoints;
+
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use connector_api::Address;
 
+use self::endpoints::EndpointTable;
 use crate::bridge::peers::locator::Locator;
+use crate::bridge::services::live::Reloadable;
 use crate::config::{Config, Destination, ForeignComputers, Options, ReturnRoute, Route};
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
@@ -13,6 +18,7 @@ pub struct ReplyAddresses {
     fixed: HashMap<String, String>,
     /// The broker queue of a route that sends each message to its own reply-to address.
     anywhere: Option<String>,
+    endpoints: Arc<EndpointTable>,
 }
 
 impl ReplyAddresses {
@@ -39,6 +45,11 @@ impl ReplyAddresses {
     pub fn of(&self, queue: &FormatName) -> Option<&str> {
         self.fixed.get(&identity(queue)).or(self.anywhere.as_ref()).map(String::as_str)
     }
+
+    /// Returns the address table for messages to the broker.
+    pub(crate) fn endpoints(&self) -> &EndpointTable {
+        &self.endpoints
+    }
 }
 
 /// Returns the lookup key for a name. MSMQ compares names case-insensitively.
@@ -48,7 +59,11 @@ fn identity(name: &FormatName) -> String {
 
 /// Maps a broker address to the local MSMQ queue that is forwarded to it. Covers only routes with a fixed routing key.
 #[derive(Debug, Default)]
-pub struct OwnQueues(HashMap<(String, String), FormatName>);
+pub struct OwnQueues {
+    by_address: HashMap<(String, String), FormatName>,
+    /// [`reply_addresses`] adds the directory's names of the destinations.
+    endpoints: Reloadable<EndpointTable>,
+}
 
 impl OwnQueues {
     /// Builds the map from these routes, as queues of the machine `name`.
@@ -58,7 +73,8 @@ impl OwnQueues {
 
     /// Builds the map from a complete configuration.
     pub(crate) fn from_config(config: &Config, options: &Options) -> Self {
-        Self::with_foreign(&config.queue_manager.name, &config.routes, &options.foreign)
+        let queues = Self::with_foreign(&config.queue_manager.name, &config.routes, &options.foreign);
+        Self { endpoints: Reloadable::new(EndpointTable::new(config, options)), ..queues }
     }
 
     /// Like [`Self::new`], where some queues belong to foreign computers.
@@ -73,22 +89,31 @@ impl OwnQueues {
             };
             queues.entry((route.to.exchange.clone(), key)).or_insert(FormatName::Direct(direct));
         }
-        Self(queues)
+        Self { by_address: queues, endpoints: Reloadable::default() }
     }
 
     /// Returns the queue whose route publishes to `address`.
     pub(crate) fn leading_to(&self, address: &Address) -> Option<FormatName> {
-        self.0.get(&(address.exchange.clone(), address.routing_key.clone())).cloned()
+        self.by_address.get(&(address.exchange.clone(), address.routing_key.clone())).cloned()
+    }
+
+    /// Returns the address table for messages to MSMQ.
+    pub(crate) fn endpoints(&self) -> Arc<EndpointTable> {
+        self.endpoints.now()
     }
 }
 
-/// Maps every known name of each route's MSMQ destination to the broker address used as `reply-to`.
-pub(crate) async fn reply_addresses(routes: &[ReturnRoute], _own: &OwnQueues, locator: &Locator) -> ReplyAddresses {
-    let mut spellings = BTreeMap::new();
+/// Maps every known name of each route's MSMQ destination to the broker address used as `reply-to`, and adds these
+/// names to the address table of `own`.
+pub(crate) async fn reply_addresses(routes: &[ReturnRoute], own: &OwnQueues, locator: &Locator) -> ReplyAddresses {
+    let (mut spellings, mut endpoints) = (BTreeMap::new(), EndpointTable::clone(&own.endpoints()));
     for route in routes {
         let Destination::Fixed(name) = &route.to.queue else { continue };
         match locator.spellings(name).await {
             Ok(names) => {
+                for other in &names {
+                    endpoints.add_spelling(route, other);
+                }
                 spellings.insert(name.to_string(), names);
             }
             Err(error) => tracing::warn!(
@@ -97,5 +122,7 @@ pub(crate) async fn reply_addresses(routes: &[ReturnRoute], _own: &OwnQueues, lo
             ),
         }
     }
-    ReplyAddresses::new(routes, |name| spellings.get(&name.to_string()).cloned().unwrap_or_default())
+    let addresses = ReplyAddresses::new(routes, |name| spellings.get(&name.to_string()).cloned().unwrap_or_default());
+    own.endpoints.replace(endpoints);
+    ReplyAddresses { endpoints: own.endpoints(), ..addresses }
 }

@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use connector_api::{Headers, Value};
 
+use super::to_msmq::header_values::is_lost;
 use crate::mqqb::wire::{
     DeliveryMode, FormatName, Frame, Guid, MessageClass, MessageProperties, QueueField, SecurityItem, UserHeader,
     UserMessage, WideText,
@@ -81,6 +82,11 @@ impl SignedHeaders {
     /// Whether the signature is known to cover the fields of this version.
     pub(super) fn covers(&self, version: SignatureVersion) -> bool {
         self.version >= Some(version)
+    }
+
+    /// Whether the version is unknown, so that the signature may cover anything.
+    pub(super) const fn is_unverified(&self) -> bool {
+        self.version.is_none()
     }
 
     /// Returns the label as it was signed, unless `msmq-label` has been changed.
@@ -159,7 +165,7 @@ pub(in crate::bridge) fn why_invalidated(
 }
 
 fn is_signed(headers: &Headers) -> bool {
-    matches!(headers.get("msmq-signature"), Some(Value::Bytes(signature)) if !signature.is_empty())
+    matches!(headers.get("msmq-signature"), Some(value @ Value::Bytes(signature)) if !signature.is_empty() && !is_lost(value))
 }
 
 fn version(headers: &Headers) -> Option<SignatureVersion> {

@@ -3,7 +3,8 @@ use std::time::Duration;
 use connector_api::{Address, Body, GROUP_ID, Headers, Message, Value};
 
 use super::body_type::body_headers;
-use super::{ConversionResult, frameworks, signed_headers};
+use super::frameworks::{self, BodyState};
+use super::{ConversionResult, signed_headers};
 use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
@@ -163,6 +164,7 @@ pub(in crate::bridge) fn forwarded(
     }
     headers.set("msmq-redelivered", Value::Bool(redelivered));
     let mut content_type = content_type(route, properties.body_type, conversion);
+    let unpacking = route.config.to.unpack.map(|how| (how, body_state(message, route, &found.contents, conversion)));
     let body = match found.contents {
         ForwardedBody::AsItCame => transparent_body(message, &mut headers),
         ForwardedBody::Clear(_) if let ConversionResult::Done { body, .. } = conversion => Body::Clear(body.clone()),
@@ -175,11 +177,10 @@ pub(in crate::bridge) fn forwarded(
             Body::Clear(jwe.as_str().as_bytes().to_vec().into())
         }
     };
-    let own_spelling = frameworks::unpack(message, &route.config.to, &mut headers);
-    Ok(Message {
+    let mut amqp = Message {
         address: Address { exchange: route.config.to.exchange.clone(), routing_key },
         message_id: message.id().to_text(),
-        correlation_id: own_spelling.or_else(|| correlation_id(properties.correlation_id)),
+        correlation_id: correlation_id(properties.correlation_id),
         reply_to: response_queue.and_then(|queue| route.replies.now().of(&queue).map(str::to_owned)),
         timestamp: Some(u64::from(message.user.sent_time)),
         priority: message.base.priority(),
@@ -188,7 +189,33 @@ pub(in crate::bridge) fn forwarded(
         content_type: content_type.to_owned(),
         headers,
         body,
-    })
+    };
+    if let Some((how, body)) = unpacking {
+        frameworks::unpack(message, route, how, body, redelivered, &mut amqp);
+    }
+    Ok(amqp)
+}
+
+fn body_state(
+    message: &UserMessage,
+    route: &RouteEntry,
+    contents: &ForwardedBody,
+    conversion: &ConversionResult,
+) -> BodyState {
+    let (is_plaintext, is_signed) = match contents {
+        ForwardedBody::Clear(_) => (true, false),
+        ForwardedBody::AsItCame => (!message.is_encrypted(), message.is_signed()),
+        ForwardedBody::Resealed(_) => (false, false),
+    };
+    let is_decided = match conversion {
+        ConversionResult::AsIs => route.config.to.content_type.is_some(),
+        ConversionResult::Unread { .. } => false,
+        ConversionResult::Done { .. } | ConversionResult::Needless { .. } => true,
+    };
+    BodyState {
+        needs_content_type: is_plaintext && !is_decided,
+        is_editable: is_plaintext && !is_signed && conversion.body().is_none(),
+    }
 }
 
 fn destination_text(message: &UserMessage, last: &mut DestinationText) -> Option<String> {

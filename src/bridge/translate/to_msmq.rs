@@ -1,20 +1,27 @@
-use bytes::{BufMut, Bytes, BytesMut};
+pub(super) mod header_values;
+mod security_header;
+
+use bytes::{Bytes, BytesMut};
 use connector_api::{Address, Headers, IncomingMessage, Value};
 
+use self::header_values::{integer, is_lost};
 use super::addressing::{destination, response_queue};
 use super::body_type::body_type;
+use super::carried;
+use super::frameworks::Packer;
 use super::ids::{correlation_id, message_id};
 use super::signed_headers::{Malformed, SignedHeaders, text};
-use super::{carried, frameworks};
 use crate::bridge::routes::replies::OwnQueues;
+use crate::bridge::routes::replies::endpoints::Endpoints;
 use crate::bridge::routes::return_entry::ReturnEntry;
-use crate::config::{AckWanted, Delivery, Destination, Framework, Protection, ReturnRoute};
+use crate::config::{AckWanted, Delivery, Destination, Protection, ReturnRoute};
 use crate::mqqb::wire::{
     AckRequest, BaseHeader, DeliveryMode, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId,
-    MessageProperties, QueueField, SecurityHeader, SecurityItem, Sid, TransactionHeader, TxSequenceId, UserHeader,
-    UserMessage, WideText,
+    MessageProperties, QueueField, TransactionHeader, TxSequenceId, UserHeader, UserMessage, WideText,
 };
 use crate::security::SignatureVersion;
+
+const EXTENSION: &str = "msmq-extension";
 
 /// The inputs to a translation to MSMQ other than the message and its route.
 #[derive(Clone, Copy, Debug)]
@@ -92,17 +99,7 @@ pub fn to_msmq(
     route: &ReturnRoute,
     world: &TranslationContext<'_>,
 ) -> Result<Translated, Unsendable> {
-    let signed = match route.protection {
-        Protection::Transparent => SignedHeaders::read(&incoming.headers).map_err(|Malformed| Unsendable::Header {
-            name: SignedHeaders::HEADER,
-            what: "not a packet of up to 16 KiB",
-        })?,
-        Protection::Own { .. } => None,
-    };
-    let Some(signed) = signed else { return translate(incoming, route, world, None) };
-    let mut translated = translate(incoming, &without_signed_overrides(&signed, route), world, Some(&signed))?;
-    signed.restore(&incoming.headers, &translated.destination, &mut translated.message);
-    Ok(translated)
+    with_endpoints(incoming, route, world, None)
 }
 
 /// Like [`to_msmq`], with the route's options.
@@ -110,13 +107,35 @@ pub(in crate::bridge) fn returned(
     incoming: &IncomingMessage,
     route: &ReturnEntry,
     world: &TranslationContext<'_>,
-    _own_queues: &OwnQueues,
+    own_queues: &OwnQueues,
 ) -> Result<Translated, Unsendable> {
-    to_msmq(incoming, &route.config, world)
+    let table = route.options.translate_addresses.then(|| own_queues.endpoints());
+    with_endpoints(incoming, &route.config, world, table.as_ref().map(|table| table.of(&route.config.from.connector)))
+}
+
+/// Like [`to_msmq`]. With `endpoints`, the addresses of a framework are translated.
+fn with_endpoints(
+    incoming: &IncomingMessage,
+    route: &ReturnRoute,
+    world: &TranslationContext<'_>,
+    endpoints: Option<&Endpoints>,
+) -> Result<Translated, Unsendable> {
+    let signed = match route.protection {
+        Protection::Transparent => SignedHeaders::read(&incoming.headers).map_err(|Malformed| Unsendable::Header {
+            name: SignedHeaders::HEADER,
+            what: "not a packet of up to 16 KiB",
+        })?,
+        Protection::Own { .. } => None,
+    };
+    let Some(signed) = signed else { return translate(incoming, route, world, endpoints, None) };
+    let route = without_signed_overrides(&signed, &incoming.headers, route);
+    let mut translated = translate(incoming, &route, world, endpoints, Some(&signed))?;
+    signed.restore(&incoming.headers, &translated.destination, &mut translated.message);
+    Ok(translated)
 }
 
 /// Returns the route without the settings that would change fields known to be signed.
-fn without_signed_overrides(signed: &SignedHeaders, route: &ReturnRoute) -> ReturnRoute {
+fn without_signed_overrides(signed: &SignedHeaders, headers: &Headers, route: &ReturnRoute) -> ReturnRoute {
     let mut route = route.clone();
     let to = &mut route.to;
     // Every signature version covers the administration queue.
@@ -126,7 +145,8 @@ fn without_signed_overrides(signed: &SignedHeaders, route: &ReturnRoute) -> Retu
         if signed.covers(SignatureVersion::V2) {
             (to.delivery, to.body_type, to.journal, to.dead_letter) = (None, None, false, false);
         }
-        if signed.covers(SignatureVersion::V3) {
+        let has_extension = headers.get(EXTENSION).is_some_and(|value| *value != Value::Null && !is_lost(value));
+        if signed.covers(SignatureVersion::V3) || signed.is_unverified() && has_extension {
             (to.carry_headers, to.pack) = (false, None);
         }
     }
@@ -137,6 +157,7 @@ fn translate(
     incoming: &IncomingMessage,
     route: &ReturnRoute,
     world: &TranslationContext<'_>,
+    endpoints: Option<&Endpoints>,
     signed: Option<&SignedHeaders>,
 ) -> Result<Translated, Unsendable> {
     let headers = &incoming.headers;
@@ -188,10 +209,8 @@ fn translate(
             .map_err(|_| Unsendable::Header { name: "msmq-class", what: "beyond 65535" })?,
     );
     properties.correlation_id = correlation_id(incoming);
-    properties.extension = extension(incoming, route, properties.correlation_id)?;
-    let has_intent = route.to.pack == Some(Framework::NServiceBus) && signed.is_none();
-    let intent = || has_intent.then(|| frameworks::intent(incoming)).flatten();
-    properties.app_specific = integer(headers, "msmq-app-specific")?.or_else(intent).unwrap_or(0);
+    properties.extension = extension(incoming, route)?;
+    properties.app_specific = integer(headers, "msmq-app-specific")?.unwrap_or(0);
     properties.label = match signed.and_then(|signed| signed.label(headers)) {
         Some(label) => Some(label),
         None => label(headers)?,
@@ -202,7 +221,14 @@ fn translate(
     };
     properties.set_body(incoming.body.clone(), body_type);
     if route.protection == Protection::Transparent {
-        evidence(headers, &mut message)?;
+        security_header::restore(headers, &mut message)?;
+        if signed.is_none() && headers.get("msmq-signature").is_some_and(is_lost) {
+            warn_lost(incoming, route, "msmq-signature, so the message is sent unsigned");
+        }
+    }
+    if let Some(framework) = route.to.pack {
+        let (is_signed, fresh) = (signed.is_some(), world.fresh);
+        Packer { incoming, framework, route: &route.name, endpoints, is_signed, fresh }.pack(&mut message);
     }
     Ok(Translated { destination, message })
 }
@@ -217,80 +243,6 @@ fn transaction(route: &ReturnRoute) -> TransactionHeader {
         previous_sequence_number: 0,
         connector_queue_manager: None,
     }
-}
-
-/// Restores the security header from the AMQP headers of a transparent route, without verifying anything: sender ID,
-/// certificate, signature and encrypted key.
-fn evidence(headers: &Headers, message: &mut UserMessage) -> Result<(), Unsendable> {
-    let mut security = SecurityHeader::default();
-    if let Some(sender) = text(headers, "msmq-sender-id") {
-        let sender = sender.trim();
-        let (kind, id) = match (sender.parse::<Sid>(), sender.parse::<Guid>()) {
-            (Ok(sid), _) => (USER, sid.as_wire().clone()),
-            (_, Ok(guid)) => (QUEUE_MANAGER, Bytes::copy_from_slice(&guid.to_wire())),
-            _ => return Err(Unsendable::Header { name: "msmq-sender-id", what: "neither a SID nor a GUID" }),
-        };
-        security.flags |= kind;
-        security.sender_id = SecurityItem::new(id);
-    }
-    security.sender_certificate = item(headers, "msmq-sender-cert")?;
-    security.provider_info = provider_info(headers)?;
-    security.signature = item(headers, "msmq-signature")?;
-    let properties = &mut message.properties;
-    if !security.signature.data.is_empty() {
-        properties.hash_algorithm = needed(headers, "msmq-hash-alg")?;
-        if security.provider_info.data.is_empty() {
-            security.flags |= SecurityHeader::DEFAULT_PROVIDER;
-        }
-    }
-    let key = item(headers, "msmq-dest-symm-key")?;
-    let encrypted = match headers.get("msmq-encrypted") {
-        Some(Value::Bool(encrypted)) => *encrypted,
-        Some(Value::Null) | None => !key.data.is_empty(),
-        Some(_) => return Err(Unsendable::Header { name: "msmq-encrypted", what: "not a boolean" }),
-    };
-    if encrypted {
-        if key.data.is_empty() {
-            return Err(Unsendable::Header { name: "msmq-dest-symm-key", what: MISSING });
-        }
-        security.flags |= SecurityHeader::ENCRYPTED;
-        security.encryption_key = key;
-        properties.encryption_algorithm = needed(headers, "msmq-encryption-alg")?;
-        properties.privacy_level = needed(headers, "msmq-privacy-level")?;
-    }
-    if security != SecurityHeader::default() {
-        security.flags |= SecurityHeader::DATA_PRESENT;
-        message.security = Some(security);
-    }
-    Ok(())
-}
-
-/// Values of `SecurityHeader.Flags.ST`, the type of the sender ID.
-const USER: u16 = 1;
-const QUEUE_MANAGER: u16 = 2;
-
-const MISSING: &str = "missing, but the other security headers require it";
-
-fn item(headers: &Headers, name: &'static str) -> Result<SecurityItem, Unsendable> {
-    match headers.get(name) {
-        Some(Value::Bytes(bytes)) => Ok(SecurityItem::new(bytes.clone())),
-        Some(Value::Null) | None => Ok(SecurityItem::default()),
-        Some(_) => Err(Unsendable::Header { name, what: "not bytes" }),
-    }
-}
-
-fn needed(headers: &Headers, name: &'static str) -> Result<u32, Unsendable> {
-    integer(headers, name)?.ok_or(Unsendable::Header { name, what: MISSING })
-}
-
-/// Builds `ProviderInfo` (MS-MQMQ 2.2.20.6): type, name, NUL.
-fn provider_info(headers: &Headers) -> Result<SecurityItem, Unsendable> {
-    let Some(name) = text(headers, "msmq-provider-name") else { return Ok(SecurityItem::default()) };
-    let mut info = BytesMut::new();
-    info.put_u32_le(needed(headers, "msmq-provider-type")?);
-    info.put_slice(WideText::from_text(name).as_wire());
-    info.put_u16_le(0);
-    Ok(SecurityItem::new(info.freeze()))
 }
 
 /// Encodes a translated message as a packet.
@@ -369,33 +321,31 @@ fn label(headers: &Headers) -> Result<Option<WideText>, Unsendable> {
     Ok(Some(label))
 }
 
-/// Returns `msmq-extension` byte for byte, or else builds the extension from the headers as the route specifies.
-fn extension(
-    incoming: &IncomingMessage,
-    route: &ReturnRoute,
-    correlation_id: [u8; MessageId::SIZE],
-) -> Result<Bytes, Unsendable> {
-    match incoming.headers.get("msmq-extension") {
-        Some(Value::Bytes(bytes)) => Ok(bytes.clone()),
+/// Returns `msmq-extension` byte for byte, or else the extension of `to.carry_headers`.
+fn extension(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<Bytes, Unsendable> {
+    match incoming.headers.get(EXTENSION) {
+        Some(value) if is_lost(value) => {
+            // With `to.pack`, the headers that were in the extension replace it.
+            if route.to.pack.is_none() {
+                warn_lost(incoming, route, "msmq-extension; to.pack rebuilds the extension of a framework");
+            }
+        }
+        Some(Value::Bytes(bytes)) => return Ok(bytes.clone()),
         // Clients without byte arrays send long strings.
-        Some(Value::Text(text)) => Ok(Bytes::from(text.clone())),
-        Some(Value::Null) | None if route.to.carry_headers => {
-            Ok(carried::extension(incoming, |name| name.starts_with("msmq-")).unwrap_or_default().into())
-        }
-        Some(Value::Null) | None => {
-            Ok(route.to.pack.map_or_else(Bytes::new, |pack| frameworks::pack(incoming, pack, correlation_id).into()))
-        }
-        Some(_) => Err(Unsendable::Header { name: "msmq-extension", what: "neither bytes nor text" }),
+        Some(Value::Text(text)) => return Ok(Bytes::from(text.clone())),
+        Some(Value::Null) | None => {}
+        Some(_) => return Err(Unsendable::Header { name: EXTENSION, what: "neither bytes nor text" }),
     }
+    if route.to.carry_headers {
+        return Ok(carried::extension(incoming, |name| name.starts_with("msmq-")).unwrap_or_default().into());
+    }
+    Ok(Bytes::new())
 }
 
-fn integer(headers: &Headers, name: &'static str) -> Result<Option<u32>, Unsendable> {
-    match headers.get(name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::Int(value)) => match u32::try_from(*value) {
-            Ok(value) => Ok(Some(value)),
-            Err(_) => Err(Unsendable::Header { name, what: "not between 0 and 4294967295" }),
-        },
-        Some(_) => Err(Unsendable::Header { name, what: "not an integer" }),
-    }
+fn warn_lost(incoming: &IncomingMessage, route: &ReturnRoute, what: &str) {
+    tracing::warn!(
+        event = "header_lost", route = %route.name, foreign_id = incoming.message_id.as_deref(),
+        reason = %format_args!("a program has turned the bytes into text: {what}"),
+        "a message is sent without a binary header that did not survive forwarding"
+    );
 }

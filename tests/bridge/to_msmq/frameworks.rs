@@ -1,4 +1,8 @@
-//! Parsing of framework headers must be safe for any content of the extension field.
+//! Headers of frameworks in the extension field. Parsing them must be safe for any content.
+
+mod addresses;
+mod forwarding;
+mod round_trip;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;

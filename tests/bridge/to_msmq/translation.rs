@@ -92,7 +92,7 @@ async fn untranslatable_messages_are_refused_without_blocking_the_route() {
         with_headers([("msmq-label", Value::Text("a\0b".to_owned()))]),
         with_headers([("msmq-label", Value::Int(1))]),
         with_headers([("msmq-app-specific", Value::Int(-1))]),
-        with_headers([("msmq-app-specific", Value::Text("1".to_owned()))]),
+        with_headers([("msmq-app-specific", Value::Text("one".to_owned()))]),
         with_headers([("msmq-class", Value::Int(65_536))]),
         with_headers([("msmq-body-type", Value::Bool(true))]),
         with_headers([("msmq-extension", Value::Int(1))]),

@@ -4,17 +4,21 @@
 //! reason; no message is lost, refused or held because of it. Parsing stops at the end of the list, because senders
 //! pass buffers with trailing zeros or stale bytes.
 
+mod addresses;
+mod body_fields;
+mod dialect;
 mod nservicebus;
 mod packing;
 mod rebus;
+mod trace_context;
 mod unpacking;
 
 use std::collections::HashMap;
 
 use crate::config::{Framework, Unpack};
 
-pub(super) use self::packing::{intent, pack};
-pub(super) use self::unpacking::unpack;
+pub(super) use self::packing::Packer;
+pub(super) use self::unpacking::{BodyState, unpack};
 pub use self::unpacking::{OMITTED, UNPARSED};
 
 #[doc(hidden)]
@@ -38,6 +42,14 @@ impl FrameworkHeaders {
     pub(super) fn complete(&mut self, key: &str, value: &str) {
         if self.get(key).is_none() {
             self.0.push((key.to_owned(), value.to_owned()));
+        }
+    }
+
+    /// Sets a header. One that is present keeps its position.
+    fn set(&mut self, key: &str, value: String) {
+        match self.0.iter_mut().find(|(present, _)| present == key) {
+            Some((_, slot)) => *slot = value,
+            None => self.0.push((key.to_owned(), value)),
         }
     }
 

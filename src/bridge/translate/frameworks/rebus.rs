@@ -12,7 +12,7 @@ use super::{FrameworkHeaders, HeaderParseError, MAX_HEADERS};
 const PREFIXES: [&str; 2] = ["rbs2-", "rebus-"];
 
 /// The key that `MassTransit` always writes.
-const CONTENT_TYPE: &str = "Content-Type";
+pub(super) const CONTENT_TYPE: &str = "Content-Type";
 
 /// Number of bytes of malformed JSON that are searched for a framework key.
 const KEY_WITHIN: usize = 512;
@@ -37,7 +37,7 @@ fn names_own(beginning: &[u8]) -> bool {
     })
 }
 
-fn is_own(key: &str) -> bool {
+pub(super) fn is_own(key: &str) -> bool {
     key == CONTENT_TYPE || PREFIXES.into_iter().any(|prefix| key.starts_with(prefix))
 }
 

@@ -1,10 +1,14 @@
 //! Unpacks an MSMQ extension into AMQP headers.
 
-use connector_api::{Headers, Value};
+use connector_api::{Body, Headers, Message, Value};
 
-use super::{FrameworkHeaders, recognise};
+use super::addresses::{AddressTranslator, Towards};
+use super::dialect::{Dialect, keys, state_intent};
+use super::{FrameworkHeaders, recognise, trace_context};
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::replies::endpoints::BrokerNaming;
 use crate::bridge::translate::ids::correlation;
-use crate::config::{AmqpTarget, Framework};
+use crate::config::{Framework, Unpack};
 use crate::mqqb::wire::UserMessage;
 
 /// The header that gives the reason why an extension could not be unpacked.
@@ -34,35 +38,88 @@ pub(super) fn is_free(name: &str) -> bool {
     !begins("msmq-") && !begins("x-") && !ROUTING_HEADERS.iter().any(|order| name.eq_ignore_ascii_case(order))
 }
 
-/// Appends the headers in the message's extension to `headers`, as far as they fit. Returns the framework's spelling of
-/// the correlation ID if it equals the message's, because the framework's RabbitMQ transport reads it from the
-/// property.
-pub(in crate::bridge::translate) fn unpack(
-    message: &UserMessage,
-    target: &AmqpTarget,
-    headers: &mut Headers,
-) -> Option<String> {
-    let extension = &message.properties.extension;
-    let (framework, headers_in_it) = recognise(target.unpack?, extension)?;
-    let mut found = match headers_in_it {
-        Ok(found) => found,
-        Err(why) => {
-            headers.set(UNPARSED, Value::Text(format!("{}: {why}", framework.word())));
-            return None;
-        }
-    };
-    if framework == Framework::NServiceBus && !found.is_empty() {
-        state_intent(message, &mut found);
-    }
-    place(&found, target.extension_limit, headers);
-    own_spelling(message, framework, &found)
+/// Returns whether a key can be the name of an unpacked header.
+pub(super) fn is_name(key: &str) -> bool {
+    (1..=SHORT_STRING).contains(&key.len()) && !key.contains('\0') && is_free(key)
 }
 
-/// Adds the intent header from the application value, where `NServiceBus` up to version 4 stored it.
-fn state_intent(message: &UserMessage, found: &mut FrameworkHeaders) {
-    let number = usize::try_from(message.properties.app_specific).ok().and_then(|number| number.checked_sub(1));
-    if let Some(intent) = number.and_then(|number| super::packing::INTENTS.get(number)) {
-        found.complete(super::packing::INTENT, intent);
+/// What a route has done with a body.
+#[derive(Clone, Copy)]
+pub(in crate::bridge::translate) struct BodyState {
+    /// It is the plaintext that the framework wrote, and no setting has decided its content type.
+    pub(in crate::bridge::translate) needs_content_type: bool,
+    /// It is that plaintext, and no signature that covers it is passed on.
+    pub(in crate::bridge::translate) is_editable: bool,
+}
+
+/// Adds the headers in the extension of `message` to its AMQP form, as far as they fit, and sets the properties that
+/// the framework's RabbitMQ transport prefers to its headers.
+pub(in crate::bridge::translate) fn unpack(
+    message: &UserMessage,
+    route: &RouteEntry,
+    how: Unpack,
+    body: BodyState,
+    is_repeated: bool,
+    amqp: &mut Message,
+) {
+    let (extension, limit) = (&message.properties.extension, route.config.to.extension_limit);
+    let (framework, found) = match recognise(how, extension) {
+        Some((framework, Ok(found))) => (framework, found),
+        Some((framework, Err(why))) => {
+            return amqp.headers.set(UNPARSED, Value::Text(format!("{}: {why}", framework.word())));
+        }
+        None => return place(&trace_context::carried(extension).unwrap_or_default(), limit, &mut amqp.headers),
+    };
+    let mut found = as_published(framework, found, message.properties.app_specific);
+    let dialect = Dialect::of(framework, &found, None);
+    if route.options.translate_addresses {
+        let replies = route.replies.now();
+        let translator = AddressTranslator {
+            endpoints: replies.endpoints().of(&route.config.to.connector),
+            dialect,
+            towards: Towards::Broker(message.id()),
+            route: (!is_repeated).then_some(route.config.name.as_str()),
+        };
+        translate_addresses(&translator, &mut found, body.is_editable, amqp);
+    }
+    place(&found, limit, &mut amqp.headers);
+    if let Some(spelling) = own_spelling(message, framework, &found) {
+        amqp.correlation_id = Some(spelling);
+    }
+    let is_valid = |text: &&str| (1..=SHORT_STRING).contains(&text.len()) && is_printable_ascii(text);
+    if let Some(content_type) = dialect.content_type(&found).filter(is_valid).filter(|_| body.needs_content_type) {
+        content_type.clone_into(&mut amqp.content_type);
+    }
+}
+
+/// AMQP 1.0 allows only ASCII in a content type.
+fn is_printable_ascii(text: &str) -> bool {
+    text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
+}
+
+/// Adds the headers that are derived from others, or from the application value.
+pub(super) fn as_published(framework: Framework, mut found: FrameworkHeaders, app_specific: u32) -> FrameworkHeaders {
+    if framework == Framework::NServiceBus && !found.is_empty() {
+        state_intent(app_specific, &mut found);
+    }
+    trace_context::add_standard_header(Dialect::of(framework, &found, None), &mut found);
+    found
+}
+
+fn translate_addresses(
+    translator: &AddressTranslator<'_>,
+    found: &mut FrameworkHeaders,
+    is_editable: bool,
+    amqp: &mut Message,
+) {
+    translator.headers(found, &FrameworkHeaders::default());
+    // NServiceBus replaces its header with this property, so the two must agree.
+    if let Some(address) = translator.dialect.reply_header().and_then(|key| found.get(key)) {
+        let has_route = translator.endpoints.in_msmq(address, BrokerNaming::Exchange).is_some();
+        amqp.reply_to = has_route.then(|| address.to_owned());
+    }
+    if let Some(body) = translator.body(found, is_editable.then_some(amqp.body.bytes().as_ref())) {
+        amqp.body = Body::Clear(body.into());
     }
 }
 
@@ -72,9 +129,8 @@ fn place(found: &FrameworkHeaders, limit: u64, headers: &mut Headers) {
     let mut omitted: i64 = 0;
     for (key, value) in found.iter() {
         let size = 1 /* length */ + key.len() + 1 /* type */ + 4 /* length */ + value.len();
-        let is_name = (1..=SHORT_STRING).contains(&key.len()) && !key.contains('\0') && is_free(key);
         // Keep going after a header that does not fit, so that a long stack trace does not displace the message type.
-        if is_name && size <= room {
+        if is_name(key) && size <= room {
             room -= size;
             headers.set(key.to_owned(), Value::Text(value.to_owned()));
         } else {
@@ -87,7 +143,7 @@ fn place(found: &FrameworkHeaders, limit: u64, headers: &mut Headers) {
 }
 
 fn own_spelling(message: &UserMessage, framework: Framework, found: &FrameworkHeaders) -> Option<String> {
-    let spelling = found.get(super::packing::keys(framework).correlation_id)?;
+    let spelling = found.get(keys(framework).correlation_id)?;
     let fits = (1..=SHORT_STRING).contains(&spelling.len());
     // Use it only if it converts back to the same 20 bytes.
     (fits && correlation(spelling) == message.properties.correlation_id).then(|| spelling.to_owned())
