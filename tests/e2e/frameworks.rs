@@ -1,5 +1,11 @@
 //! Translation of `NServiceBus` and Rebus headers between the MSMQ extension field and AMQP headers.
 
+mod addresses;
+mod example;
+mod masstransit;
+mod nservicebus;
+mod rebus;
+
 use bytes::Bytes;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable, LongString};
