@@ -94,7 +94,7 @@ fn depth(json: &str) -> usize {
 fn assert_readable(body: &[u8], wanted: OutputFormat) {
     match read(body, 0, wanted) {
         Ok(again) => {
-            assert!(matches!(again.form, Some(BodyFormat::Xml | BodyFormat::Wcf)), "our own output: {again:?}")
+            assert!(matches!(again.form, Some(BodyFormat::Xml | BodyFormat::Wcf)), "our own output: {again:?}");
         }
         Err(why) => assert!(matches!(why, BodyDecodeError::Excessive(_)), "our own output: {why}"),
     }
