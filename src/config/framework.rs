@@ -1,5 +1,4 @@
 use super::raw::Section;
-use super::route::SecurityMode;
 
 /// A messaging framework that keeps its headers in the extension of MSMQ messages: `to.pack`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +50,7 @@ impl Unpack {
 }
 
 /// Reads `to.translate_addresses`. `needs` is the key that selects the framework.
-pub(super) fn read_translation(to: &Section<'_>, needs: &'static str, _mode: SecurityMode) -> bool {
+pub(super) fn read_translation(to: &Section<'_>, needs: &'static str) -> bool {
     let Some(flag) = to.flag("translate_addresses").filter(|flag| flag.value) else { return false };
     if !to.has(needs) {
         to.error("translate_addresses", flag.line, format!("needs to.{needs}, which names the framework"));

@@ -158,7 +158,7 @@ pub(super) fn read(
     let keep = to.choice("message_id", &[("keep", true), ("new", false)]);
     let keep_message_id =
         keep.as_ref().map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
-    let translate_addresses = super::framework::read_translation(&to, "pack", mode);
+    let translate_addresses = super::framework::read_translation(&to, "pack");
     let replies = ReplyOptions::read(&to, surroundings.machine);
     let (conversion, body) = BodyWriting::read(&to, mode);
     let target = read_to_msmq(&to, surroundings.machine, conversion);

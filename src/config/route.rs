@@ -362,7 +362,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         draft.guid = read_guid(&from, draft.queue.as_ref());
         let from = read_from_msmq(&from, &draft, surroundings);
         let transactional_order = to.flag("transactional_order").is_none_or(|flag| flag.value);
-        let translate_addresses = super::framework::read_translation(&to, "unpack", mode);
+        let translate_addresses = super::framework::read_translation(&to, "unpack");
         let (conversion, body) = BodyReading::read(&to, mode);
         let to = read_to_amqp(&to, connectors, conversion);
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);

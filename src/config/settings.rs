@@ -27,6 +27,7 @@ pub struct Options {
 
 /// Options of a route from MSMQ.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a key of the configuration")]
 pub(crate) struct RouteOptions {
     /// `on_failure.unroutable = "drop"`. Takes precedence over `Route::unroutable`.
     pub(crate) drop_unroutable: bool,
@@ -41,6 +42,7 @@ pub(crate) struct RouteOptions {
 
 /// Options of a route to MSMQ.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a key of the configuration")]
 pub(crate) struct ReturnOptions {
     /// `from.acknowledge`: `Safe` or `Confirmed`.
     pub(crate) acknowledge: Acknowledge,

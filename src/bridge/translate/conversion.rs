@@ -52,11 +52,7 @@ impl ConversionResult {
         }
     }
 
-    pub(in crate::bridge) fn of(body: &[u8], body_type: u32, wanted: OutputFormat) -> Self {
-        Self::with(body, body_type, wanted, &ReadOptions::default())
-    }
-
-    pub(in crate::bridge) fn with(body: &[u8], body_type: u32, wanted: OutputFormat, options: &ReadOptions) -> Self {
+    pub(in crate::bridge) fn of(body: &[u8], body_type: u32, wanted: OutputFormat, options: &ReadOptions) -> Self {
         match msmq_bodies::read_with(body, body_type, wanted, options) {
             Ok(DecodedMessage {
                 decoded: DecodedBody { body, content_type, form: Some(form) }, soap_action, ..
@@ -66,7 +62,7 @@ impl ConversionResult {
         }
     }
 
-    /// Like [`Self::with`], but converts large bodies on the CPU pool.
+    /// Like [`Self::of`], but converts large bodies on the CPU pool.
     pub(in crate::bridge) async fn run(
         body: Bytes,
         body_type: u32,
@@ -74,7 +70,7 @@ impl ConversionResult {
         reading: BodyReading,
         cpu_pool: &CpuPool,
     ) -> Self {
-        let convert = by_size(body.len(), cpu_pool, move || Self::with(&body, body_type, wanted, &reading.0));
+        let convert = by_size(body.len(), cpu_pool, move || Self::of(&body, body_type, wanted, &reading.0));
         convert.await.unwrap_or_else(Self::unread)
     }
 

@@ -1,8 +1,9 @@
 //! Reads MSMQ message IDs and correlation IDs from the properties of a delivery.
 
-use connector_api::IncomingMessage;
+use connector_api::{IncomingMessage, Value};
 
 use super::signed_headers::text;
+use super::to_msmq::header_values::is_lost;
 use crate::mqqb::wire::MessageId;
 
 /// Parses an MSMQ message ID. It is reused, so that the receiver can detect duplicates.
@@ -15,7 +16,7 @@ pub(super) const CORRELATION_ID: &str = "msmq-correlation-id";
 
 /// Returns whether a delivery carries an MSMQ signature.
 pub(in crate::bridge) fn is_signed(incoming: &IncomingMessage) -> bool {
-    incoming.headers.get("msmq-signature").is_some()
+    incoming.headers.get("msmq-signature").is_some_and(|signature| *signature != Value::Null && !is_lost(signature))
 }
 
 /// Returns the correlation ID from the property or the header; all zeros unless one is an MSMQ ID or a bare GUID.

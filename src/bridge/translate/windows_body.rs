@@ -12,6 +12,7 @@ use super::body_type::{BODY_TYPE, BSTR, LPSTR, LPWSTR, SOAP_ACTION, body_type};
 use super::conversion::{ConversionError, by_size};
 use super::ids::message_id;
 use super::signed_headers::text;
+use super::to_msmq::header_values::integer;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{Protection, ReturnRoute};
@@ -99,7 +100,7 @@ impl Transcoding {
             (Err(unknown @ CharsetError::Unknown(_)), Some(_)) => return Err(unknown.into()),
             _ => return Ok(None),
         };
-        let chosen = route.to.body_type.or_else(|| header_body_type(incoming));
+        let chosen = route.to.body_type.or_else(|| integer(&incoming.headers, BODY_TYPE).ok().flatten());
         let is_plain = || content_type.is_none_or(|text| media_type(text).eq_ignore_ascii_case("text/plain"));
         let body_type = match chosen {
             Some(chosen) => chosen,
@@ -148,13 +149,6 @@ fn is_returned(incoming: &IncomingMessage) -> bool {
     incoming.content_encoding.is_none()
         && incoming.headers.get(BODY_TYPE).is_some()
         && incoming.message_id.as_deref().and_then(message_id).is_some()
-}
-
-fn header_body_type(incoming: &IncomingMessage) -> Option<u32> {
-    match incoming.headers.get(BODY_TYPE)? {
-        Value::Int(number) => u32::try_from(*number).ok(),
-        _ => text(&incoming.headers, BODY_TYPE)?.trim().parse().ok(),
-    }
 }
 
 fn media_type(content_type: &str) -> &str {
