@@ -46,7 +46,9 @@ fn the_examples_towards_amqp_are_true() {
 
 #[test]
 fn the_examples_towards_msmq_are_true() {
-    let rows = table("| `to.body` |");
+    let mut rows = table("| `to.body` |");
+    // The other formats are binary, so their rows only describe the result.
+    rows.retain(|row| !["\"binary-string\"", "\"wcf\""].contains(&row[0]));
     assert_eq!(rows.len(), 3);
     for (row, target) in rows.into_iter().zip([TargetFormat::ActiveXString, TargetFormat::XmlString, TargetFormat::Xml])
     {
