@@ -49,30 +49,34 @@ impl<'a> DataSet<'a> {
                 _ => return Ok(None),
             }
         }
-        set.tables.top = set.tables.declared_in(document, schema, false)?;
+        let mut top = BTreeSet::new();
+        set.tables.collect(document, schema, false, &mut top)?;
+        set.tables.top = top;
         Ok(Some(set))
     }
 }
 
 impl Tables {
-    /// Returns the repeated elements that a part of the schema declares, and records those within other tables.
-    fn declared_in(
+    /// Adds the repeated elements that a part of the schema declares to `tables`, and records those within other tables.
+    fn collect(
         &mut self,
         document: &Document,
         part: usize,
         is_repeated: bool,
-    ) -> Result<BTreeSet<String>, BodyDecodeError> {
-        let mut tables = BTreeSet::new();
+        tables: &mut BTreeSet<String>,
+    ) -> Result<(), BodyDecodeError> {
         for child in document.elements(part) {
             let attributes = document.attributes(child)?;
             let value = |name| attributes.iter().find(|it| local(it.name) == name).map(|it| it.value.as_ref());
             let is_repeated = is_repeated || value("maxOccurs") == Some("unbounded");
             match (local(document.name(child)), value("name").or_else(|| value("ref").map(local))) {
                 ("element", Some(_)) if value("IsDataSet") == Some("true") => {
-                    tables.extend(self.declared_in(document, child, false)?);
+                    self.collect(document, child, false, tables)?;
                 }
-                ("element", Some(name)) => {
-                    let nested = self.declared_in(document, child, false)?;
+                // A valid name has no prefix. Many that differ only in theirs would cost time in every row.
+                ("element", Some(name)) if !name.contains(':') => {
+                    let mut nested = BTreeSet::new();
+                    self.collect(document, child, false, &mut nested)?;
                     if !nested.is_empty() {
                         self.nested.entry(name.to_owned()).or_default().extend(nested);
                     }
@@ -80,9 +84,9 @@ impl Tables {
                 }
                 // A named type belongs to no element here.
                 (_, Some(_)) => {}
-                (_, None) => tables.extend(self.declared_in(document, child, is_repeated)?),
+                (_, None) => self.collect(document, child, is_repeated, tables)?,
             }
         }
-        Ok(tables)
+        Ok(())
     }
 }

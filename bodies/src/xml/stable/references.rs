@@ -60,8 +60,10 @@ impl<'a> Targets<'a> {
             self.by_id.entry(id).or_insert_with(|| Vec::with_capacity(1)).push(Target { index, place });
         }
         let inside = element.inside(matches!(form, Form::List { is_named_by_type: true }));
+        // A schema is not data, and has just been read. Entering it would read nested ones again at every level.
+        let schemas = usize::from(matches!(form, Form::DataSet(_)));
         drop(form);
-        document.elements(index).try_for_each(|child| self.add(document, child, &inside, lists))
+        document.elements(index).skip(schemas).try_for_each(|child| self.add(document, child, &inside, lists))
     }
 
     /// Returns the string, list or other value without identity that the element `from` refers to.

@@ -143,3 +143,20 @@ fn references_and_namespaces_cannot_multiply_the_work() {
         assert!(matches!(&read, Err(BodyDecodeError::Excessive(why)) if why.contains(because)), "{because}");
     }
 }
+
+const DIFFGRAM: &str = "d:diffgram xmlns:d='urn:schemas-microsoft-com:xml-diffgram-v1'";
+
+/// They would share one key, so that the limit on the result would not bound the work for each row.
+#[test]
+fn tables_whose_names_have_a_prefix_are_ignored() {
+    let nested = ["a:x", "b:x", "y"].map(|name| format!("<element name='{name}' maxOccurs='unbounded'/>")).concat();
+    let set =
+        format!("<r><schema><element name='t'>{nested}</element></schema><{DIFFGRAM}><s><t/></s></d:diffgram></r>");
+    assert_eq!(stable(set), json!({"r": {"t": [{"y": []}]}}));
+}
+
+#[test]
+fn references_do_not_lead_into_a_schema() {
+    let set = format!("<r {NAMESPACES}><s><schema><a z:Id='1'>x</a></schema><{DIFFGRAM}/></s><b z:Ref='1'/></r>");
+    assert_eq!(stable(set), json!({"r": {"s": {}, "b": {"$ref": "1"}}}));
+}
