@@ -70,7 +70,8 @@ pub(crate) fn read(
 /// One byte of a `bool[]`, or three bytes with a name from the dictionary, become a whole element. So a small body may
 /// grow more than in other formats, but not beyond what the largest MSMQ message may become in any of them.
 fn result_size(body: usize) -> usize {
-    const GROWTH: usize = 128;
+    // `<a:boolean>false</a:boolean>` has 28 bytes. Callers hold many results at once, so there is little to spare.
+    const GROWTH: usize = 32;
     const LARGEST_MESSAGE: usize = 4 << 20;
     body.saturating_mul(GROWTH).min(limits::result_size(LARGEST_MESSAGE)).max(limits::result_size(body))
 }

@@ -156,8 +156,8 @@ fn an_array_cannot_expand_without_end() {
         let records = [b"\x03\x40".as_slice(), &sized("a".repeat(name)), b"\x01\xb5", &sized(vec![1; count])].concat();
         datagram(7, &envelope(&records))
     };
-    let small = array(1000, 10_000);
-    assert_unread(&small, 0, &format!("larger than {} bytes", 128 * small.len()));
+    let small = array(20, 40_000);
+    assert_unread(&small, 0, &format!("larger than {} bytes", 32 * small.len()));
     assert_unread(&array(1000, 4_000_000), 0, "larger than 33554432 bytes");
 }
 

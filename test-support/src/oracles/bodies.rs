@@ -54,7 +54,7 @@ fn reading(body: &[u8], body_type: u32, code_page: CodePage) {
         assert!(message.soap_action.is_none_or(|action| action.len() <= 1024), "an action fits into a header");
         let decoded = message.decoded;
         let text = str::from_utf8(&decoded.body).expect("UTF-8");
-        let growth = if decoded.form == Some(BodyFormat::Wcf) { 128 } else { 16 };
+        let growth = if decoded.form == Some(BodyFormat::Wcf) { 32 } else { 16 };
         assert!(text.len() <= growth * body.len() + (1 << 20));
         let was_text = matches!(decoded.form, None | Some(BodyFormat::Text));
         if was_text {
