@@ -152,6 +152,13 @@ proptest! {
     ) {
         bodies::bodies(&[&head[..end.index(head.len())], &tail[start.index(tail.len())..]].concat());
     }
+}
+
+// Fewer cases, because each of these is converted in every format instead of being refused early.
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 1500, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
+    })]
 
     #[test]
     fn generated_documents_satisfy_the_invariants(document in prop_oneof![json(), xml()]) {
