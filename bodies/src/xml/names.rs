@@ -3,10 +3,10 @@
 use crate::Lists;
 
 /// The namespace of `DataContractSerializer`'s own attributes and simple types.
-pub(super) const SERIALIZATION: &str = "http://schemas.microsoft.com/2003/10/Serialization/";
+pub(crate) const SERIALIZATION: &str = "http://schemas.microsoft.com/2003/10/Serialization/";
 /// The namespace of a data contract's dictionaries, and of its lists of simple values.
 pub(crate) const ARRAYS: &str = "http://schemas.microsoft.com/2003/10/Serialization/Arrays";
-pub(super) const SCHEMA_INSTANCE: &str = "http://www.w3.org/2001/XMLSchema-instance";
+pub(crate) const SCHEMA_INSTANCE: &str = "http://www.w3.org/2001/XMLSchema-instance";
 
 /// Returns the prefix, which may be empty, and the local name.
 pub(super) fn split(name: &str) -> (&str, &str) {

@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use crate::xml::write::{SCHEMA_INSTANCE, invalid_name, is_name, split_name};
+use crate::xml::write::{
+    SCHEMA_INSTANCE, XML, check_binding, check_space, invalid_name, is_name, split_name, undeclared,
+};
 use crate::{BodyEncodeError, limits};
 
 pub(super) const SOAP: &str = "http://www.w3.org/2003/05/soap-envelope";
 pub(super) const ADDRESSING: &str = "http://www.w3.org/2005/08/addressing";
-const XML: &str = "http://www.w3.org/XML/1998/namespace";
 
 /// The most namespace declarations in scope. It bounds the search for a prefix.
 const DECLARATIONS: usize = 256;
@@ -113,6 +114,7 @@ impl BinaryWriter {
             if !names.insert(name) {
                 return Err(BodyEncodeError::new(format!("the attribute {name} occurs twice")));
             }
+            check_space(name, value)?;
             let (prefix, local) = split_name(name);
             self.name(&ATTRIBUTE, prefix, local)?;
             if value == "1" {
@@ -134,9 +136,8 @@ impl BinaryWriter {
             return Err(BodyEncodeError::new(format!("it has more than {DECLARATIONS} namespaces in scope")));
         }
         for (prefix, namespace) in &tag.declarations {
-            let is_valid = (prefix.is_empty() || is_local_name(prefix) && !namespace.is_empty())
-                && prefix != "xmlns"
-                && (prefix == "xml") == (namespace == XML)
+            check_binding(prefix, namespace)?;
+            let is_valid = (prefix.is_empty() || is_local_name(prefix))
                 && self.scope[outer..].iter().all(|(other, _)| other != prefix);
             if !is_valid {
                 return Err(BodyEncodeError::new(format!("the declaration of the prefix {prefix:?} is invalid")));
@@ -166,7 +167,7 @@ impl BinaryWriter {
             return Err(invalid_name(name));
         }
         if !prefix.is_empty() && self.resolve(prefix).is_none() {
-            return Err(BodyEncodeError::new(format!("the prefix {prefix} is not declared")));
+            return Err(undeclared(prefix));
         }
         if let &[letter @ b'a'..=b'z'] = prefix.as_bytes() {
             let first = if dictionary(name).is_some() { records.letter_and_number } else { records.letter };

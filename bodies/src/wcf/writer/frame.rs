@@ -80,5 +80,6 @@ fn check_address(address: &str) -> Result<(), BodyEncodeError> {
     if is_valid && address.len() <= LONGEST_ADDRESS {
         return Ok(());
     }
-    Err(BodyEncodeError::new(format!("the address must be like net.msmq://host/private/queue, not {address:?}")))
+    // The address is not quoted, because it may come from the body.
+    Err(BodyEncodeError::new("the address must be like net.msmq://host/private/queue"))
 }

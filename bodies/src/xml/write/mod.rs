@@ -2,6 +2,7 @@
 
 mod escape;
 mod name;
+mod prefixes;
 mod scalar;
 
 use std::borrow::Cow;
@@ -11,12 +12,14 @@ use crate::encode_error::BodyEncodeError;
 use crate::json_index::{JsonIndex, Member, Value};
 use crate::{Lists, limits};
 use escape::push_content;
+use prefixes::Prefixes;
 
+pub(crate) use super::names::{SCHEMA_INSTANCE, SERIALIZATION};
 pub(crate) use escape::{push_attribute, push_text};
 pub(crate) use name::{encode_name, invalid_name, is_name, split_name};
+pub(crate) use prefixes::{XML, check_binding, check_space, undeclared};
 pub(crate) use scalar::scalar_text;
 
-pub(crate) const SCHEMA_INSTANCE: &str = "http://www.w3.org/2001/XMLSchema-instance";
 const DECLARATION: &str = "<?xml version=\"1.0\"?>\n";
 
 /// Wraps text in the XML that `new XmlMessageFormatter(new[] { typeof(string) })` reads.
@@ -29,8 +32,13 @@ pub(crate) fn write_text(text: &str) -> String {
 pub(crate) fn write(json: &str, lists: &Lists) -> Result<String, BodyEncodeError> {
     let index = JsonIndex::read(json)?;
     let (name, value) = root(&index, lists)?;
-    let mut writer =
-        Writer { index: &index, lists, xml: DECLARATION.to_owned(), limit: limits::result_size(json.len()) };
+    let mut writer = Writer {
+        index: &index,
+        lists,
+        prefixes: Prefixes::default(),
+        xml: DECLARATION.to_owned(),
+        limit: limits::result_size(json.len()),
+    };
     writer.element(&name, value, Parent::default())?;
     Ok(writer.xml)
 }
@@ -44,7 +52,7 @@ fn root<'a>(index: &JsonIndex<'a>, lists: &'a Lists) -> Result<Member<'a>, BodyE
             if name.starts_with(['@', '#']) {
                 return Err(refuse("the JSON object's member is an attribute or text"));
             }
-            if !is_name(&name) {
+            if !is_name(&name) || split_name(&name).1.contains(':') {
                 return Err(invalid_name(&name));
             }
             Ok((name, value))
@@ -110,6 +118,7 @@ pub(crate) fn check_list(index: &JsonIndex, name: &str, item: &str, value: usize
 struct Writer<'i, 'a> {
     index: &'i JsonIndex<'a>,
     lists: &'i Lists,
+    prefixes: Prefixes,
     xml: String,
     limit: usize,
 }
@@ -152,6 +161,7 @@ impl Writer<'_, '_> {
             Value::Object => self.object(name, value, parent)?,
             Value::Array => self.list(name, value, parent)?,
             scalar => {
+                self.prefixes.check_element(name)?;
                 let Some(text) = scalar_text(name, scalar)? else {
                     self.xml.extend([" xsi:nil=\"true\" xmlns:xsi=\"", SCHEMA_INSTANCE, "\"/>"]);
                     return Ok(());
@@ -167,6 +177,7 @@ impl Writer<'_, '_> {
     }
 
     fn list(&mut self, name: &str, array: usize, parent: Parent) -> Result<(), BodyEncodeError> {
+        self.prefixes.check_element(name)?;
         let (prefix, local) = split_name(name);
         let Some(item) = self.lists.item_of(parent.name, local).or_else(|| implied_item(local)) else {
             let kind = if parent.name.is_some() { "has a nested array" } else { "is an array at the root" };
@@ -180,10 +191,12 @@ impl Writer<'_, '_> {
 
     fn object(&mut self, name: &str, object: usize, mut parent: Parent) -> Result<(), BodyEncodeError> {
         let members = self.index.members(object)?;
+        let outer_prefixes = self.prefixes.count();
         let is_attribute = |name: &str| name.starts_with('@') || name == "$type";
         if members.iter().any(|(name, _)| is_attribute(name)) {
             self.attributes(&members, &mut parent)?;
         }
+        self.prefixes.check_element(name)?;
         self.xml.push('>');
         let parent = Parent { name: Some(split_name(name).1), ..parent };
         for (name, value) in &members {
@@ -193,12 +206,14 @@ impl Writer<'_, '_> {
                 self.member(name, *value, parent)?;
             }
         }
+        self.prefixes.truncate(outer_prefixes);
         Ok(())
     }
 
     /// Writes the attributes among `members`, and notes their declarations in `scope`.
     fn attributes(&mut self, members: &[Member], scope: &mut Parent) -> Result<(), BodyEncodeError> {
         let mut names = HashSet::new();
+        let mut prefixed = Vec::new();
         let mut uses_xsi = false;
         for (key, value) in members {
             let name = match key.strip_prefix('@') {
@@ -209,6 +224,13 @@ impl Writer<'_, '_> {
             // An empty attribute makes `XmlSerializer` throw for a number, so null is left out.
             let text = scalar_text(key, self.index.value(*value))?.or_else(|| (name == "xmlns").then(Cow::default));
             if let Some(text) = text {
+                match split_name(&name) {
+                    ("", "xmlns") => self.prefixes.declare("", &text)?,
+                    ("xmlns", prefix) => self.prefixes.declare(prefix, &text)?,
+                    ("", _) => {}
+                    _ => prefixed.push(name.clone()),
+                }
+                check_space(&name, &text)?;
                 push_attribute(&mut self.xml, &name, &text);
                 scope.declares_xsi |= name == "xmlns:xsi";
                 scope.wants_nil |= name.starts_with("xmlns:") && text == SCHEMA_INSTANCE;
@@ -220,7 +242,8 @@ impl Writer<'_, '_> {
         }
         if uses_xsi && !scope.declares_xsi {
             push_attribute(&mut self.xml, "xmlns:xsi", SCHEMA_INSTANCE);
+            self.prefixes.declare("xsi", SCHEMA_INSTANCE)?;
         }
-        Ok(())
+        self.prefixes.check_attributes(&prefixed)
     }
 }

@@ -283,6 +283,8 @@ fn malformed_and_excessive_bodies_are_refused() {
         ("<1/>".into(), "not a valid XML name"),
         ("<a b='' b=''/>".into(), "occurs twice"),
         ("<a xmlns:p=''/>".into(), "is invalid"),
+        ("<a xmlns:p='http://www.w3.org/2000/xmlns/'/>".into(), "is invalid"),
+        ("<a xml:space='7'/>".into(), "xml:space must be"),
         ("<!DOCTYPE a><a/>".into(), "DTD"),
         ("<Envelope xmlns='http://schemas.xmlsoap.org/soap/envelope/'/>".into(), "SOAP 1.2"),
         (envelope("<s:Header/>"), "must have a body"),
@@ -298,6 +300,19 @@ fn malformed_and_excessive_bodies_are_refused() {
     }
     let calls = format!(r#"[{}{{"a":null}}]"#, r#"{"a":null},"#.repeat(20_000));
     assert_refused(call_with(&calls, |options| options.session = true), "larger than");
+}
+
+#[test]
+fn a_reason_quotes_no_value_of_the_body() {
+    let addressed = envelope(&format!("<s:Header><a:To>secret</a:To></s:Header><s:Body>{PING}</s:Body>"));
+    for (text, because) in [(addressed, "the address must be"), (order(r#""$type":"secret""#), "would skip order")] {
+        let why = call_with(&text, |options| {
+            options.data_namespace = None;
+            options.address.take_if(|_| text.starts_with('<'));
+        });
+        let why = why.unwrap_err().to_string();
+        assert!(why.contains(because) && !why.contains("secret"), "{why}");
+    }
 }
 
 const MARKUP: &[char] = &['<', '>', ':', '"', '@', '$', '/', ' ', 'e', '0', 'é'];

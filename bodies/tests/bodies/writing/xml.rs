@@ -116,8 +116,36 @@ fn strings_and_names_arrive_unchanged() {
 
 #[test]
 fn the_items_of_a_list_have_its_prefix() {
-    let xml = written(r#"{"p:Tags":["a"]}"#, XML, &LISTS).unwrap();
-    assert!(xml.ends_with(b"<p:Tags><p:string>a</p:string></p:Tags>"));
+    let xml = written(r#"{"v":{"@xmlns:p":"urn:p","p:Tags":["a"]}}"#, XML, &LISTS).unwrap();
+    assert!(xml.ends_with(b"<p:Tags><p:string>a</p:string></p:Tags></v>"));
+}
+
+#[test]
+fn json_that_breaks_the_rules_of_namespaces_is_refused() {
+    for (json, because) in [
+        (r#"{"v":{"a:b":{}}}"#, "the prefix a is not declared"),
+        (r#"{"v":{"a:b":1}}"#, "the prefix a is not declared"),
+        (r#"{"a:Tags":[]}"#, "the prefix a is not declared"),
+        (r#"{"v":{"@a:b":1}}"#, "the prefix a is not declared"),
+        (r#"{"v":{"w":{"@xmlns:a":"urn:a"},"a:b":1}}"#, "the prefix a is not declared"),
+        (r#"{"v":{"@xmlns:a":null,"a:b":1}}"#, "the prefix a is not declared"),
+        (r#"{"a:b:c":{"@xmlns:a":"urn:a"}}"#, "not a valid XML name"),
+        (r#"{"v":{"@xml:space":7}}"#, "xml:space must be"),
+        (r#"{"v":{"@xmlns:a":""}}"#, "its namespace is empty"),
+        (r#"{"v":{"@xmlns:xml":"urn:a"}}"#, "XML reserves"),
+        (r#"{"v":{"@xmlns:xmlns":"urn:a"}}"#, "XML reserves"),
+        (r#"{"v":{"@xmlns":"http://www.w3.org/2000/xmlns/"}}"#, "XML reserves"),
+        (r#"{"v":{"@xmlns:a":"urn:a","@xmlns:b":"urn:a","@a:k":1,"@b:k":2}}"#, "under two prefixes"),
+    ] {
+        assert_refused(written(json, XML, &LISTS), because);
+    }
+}
+
+#[test]
+fn a_prefix_may_be_declared_after_its_use_and_again_within() {
+    let members = r#""@a:k":1,"@xmlns:a":"urn:a","@xml:space":"preserve","@xml:lang":"de","@b:absent":null,
+        "b:c":{"@xmlns:b":"urn:b","@xmlns:a":"urn:c","@a:k":1,"@b:k":2},"a:d":1,"Int":7"#;
+    assert_members("Values", &[], &[(members, "{Int=7}")]);
 }
 
 #[test]

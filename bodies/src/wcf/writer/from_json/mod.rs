@@ -15,9 +15,9 @@ use super::options::contract_namespace;
 use super::{WcfOptions, envelope};
 use crate::json_index::{JsonIndex, Value};
 use crate::xml::ARRAYS;
-use crate::xml::write::{SCHEMA_INSTANCE, check_list, scalar_text, split_name};
+use crate::xml::write::{SCHEMA_INSTANCE, SERIALIZATION, check_list, scalar_text, split_name};
 use crate::{BodyEncodeError, Lists};
-use namespaces::{Namespace, SERIALIZATION, SERVICE_PREFIX};
+use namespaces::{Namespace, SERVICE_PREFIX};
 use object::{Object, encoded};
 
 pub(super) fn write(json: &str, options: &WcfOptions, lists: &Lists, frame: &mut Frame) -> Result<(), BodyEncodeError> {
@@ -191,7 +191,7 @@ impl Writer<'_> {
                 _ if name.contains(':') => name,
                 Some("") => name,
                 Some(prefix) => format!("{prefix}:{name}").into(),
-                None => return Err(no_namespace(&name)),
+                None => return Err(no_namespace(&tag.name)),
             };
             tag.attributes.push(("i:type".into(), name));
         }

@@ -4,10 +4,7 @@ use std::borrow::Cow;
 
 use crate::BodyEncodeError;
 use crate::wcf::writer::binary_xml::Tag;
-use crate::xml::write::SCHEMA_INSTANCE;
-
-/// The namespace of `z:Id` and `z:Ref`.
-pub(super) const SERIALIZATION: &str = "http://schemas.microsoft.com/2003/10/Serialization/";
+use crate::xml::write::{SCHEMA_INSTANCE, SERIALIZATION};
 
 /// A namespace that is in scope. The prefixes avoid those of .NET, which counts from `a`, because JSON that was
 /// converted from its XML declares them.
