@@ -372,7 +372,7 @@ fn read_routes(
                 routes.push(*route);
             }
             AnyRoute::ToMsmq(route, own) => {
-                options.return_routes.insert(route.name.clone(), own);
+                options.return_routes.insert(route.name.clone(), *own);
                 return_routes.push(*route);
             }
         }

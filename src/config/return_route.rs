@@ -163,7 +163,7 @@ pub(super) fn read(
     let (conversion, body) = BodyWriting::read(&to, mode);
     let target = read_to_msmq(&to, surroundings.machine, conversion);
     if let Some(target) = &target {
-        body.check_address(&to, &target.queue);
+        body.check(&to, target);
     }
     if let Some((Destination::Fixed(name), foreign)) =
         target.as_ref().map(|target| &target.queue).zip(surroundings.foreign)

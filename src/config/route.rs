@@ -287,7 +287,7 @@ pub enum Unroutable {
 #[derive(Clone, Debug)]
 pub(super) enum AnyRoute {
     ToAmqp(Box<Route>, RouteOptions),
-    ToMsmq(Box<ReturnRoute>, ReturnOptions),
+    ToMsmq(Box<ReturnRoute>, Box<ReturnOptions>),
 }
 
 /// A parsed route file, with the positions that the checks across files need.
@@ -354,7 +354,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
     // If `from.connector` is missing, `[to]` shows the route's direction.
     if from.has("connector") || (to.has("queue") && !to.has("connector")) {
         let route = return_route::read(name, root, &security, mode, surroundings, required);
-        draft.route = route.map(|(route, options)| AnyRoute::ToMsmq(Box::new(route), options));
+        draft.route = route.map(|(route, options)| AnyRoute::ToMsmq(Box::new(route), Box::new(options)));
     } else {
         (draft.queue, draft.computer) =
             read_queue(&from, mode, surroundings).map_or((None, None), |(queue, computer)| (Some(queue), computer));
@@ -813,7 +813,10 @@ fn check_response_queues(
                 _ => true,
             });
         if !is_usable {
-            let text = format!("{} needs a route with exchange = \"\" and routing_key = \"{{reply_to}}\"", name.queue);
+            let text = format!(
+                "{} is not from.queue of a route with \"{{reply_to}}\" as its routing key or address",
+                name.queue
+            );
             context.report(Severity::Error, &draft.file, None, Some("to.response_queue".to_owned()), text);
         }
     }

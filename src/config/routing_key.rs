@@ -142,7 +142,7 @@ fn placeholder(name: &str) -> Result<Placeholder, BadRoutingKey> {
     }
     let known = Placeholder::ALL.iter().find(|(known, _)| *known == name);
     known.map(|(_, placeholder)| *placeholder).ok_or_else(|| {
-        let names = Placeholder::ALL.iter().map(|(name, _)| *name);
+        let names = Placeholder::ALL.iter().map(|(name, _)| *name).chain(["reply_to"]);
         let hint = suggestion(name, names, "there are");
         BadRoutingKey(format!("{} is not a placeholder{hint}", Quoted(name)))
     })

@@ -27,10 +27,14 @@ pub(crate) struct RequestRecord {
     /// When the record is removed, in Unix seconds.
     pub(crate) expires: u64,
     pub(crate) is_answered: bool,
+    /// Whether its response queue has a route with `{reply_to}`.
+    pub(crate) is_by_reply_to: bool,
     pub(crate) requester: Requester,
 }
 
 const SUBJECT: u8 = b'p';
+const ANSWERED: u8 = 0x01;
+const BY_REPLY_TO: u8 = 0x02;
 
 impl Requester {
     /// The maximum length of each property in bytes: that of an AMQP short string.
@@ -48,7 +52,8 @@ impl RequestRecord {
     /// Returns the note that writes this record.
     pub(crate) fn note(&self) -> Note {
         let mut value = Vec::with_capacity(192);
-        value.put_u8(self.is_answered.into());
+        let flag = |flag, is_set| if is_set { flag } else { 0 };
+        value.put_u8(flag(ANSWERED, self.is_answered) | flag(BY_REPLY_TO, self.is_by_reply_to));
         value.put_u64(self.expires);
         value.put_slice(self.keys.as_flattened());
         for text in [&self.requester.reply_to, &self.requester.correlation_id] {
@@ -70,13 +75,14 @@ impl RequestRecord {
         if crc32fast::hash(rest) != u32::from_be_bytes(*checksum) {
             return None;
         }
-        let (is_answered, expires) = (rest.try_get_u8().ok()? != 0, rest.try_get_u64().ok()?);
+        let (flags, expires) = (rest.try_get_u8().ok()?, rest.try_get_u64().ok()?);
+        let (is_answered, is_by_reply_to) = (flags & ANSWERED != 0, flags & BY_REPLY_TO != 0);
         let (&id, rest) = rest.split_first_chunk()?;
         let (&correlation, rest) = rest.split_first_chunk()?;
         let (reply_to, rest) = short_string(rest)?;
         let (correlation_id, _) = short_string(rest)?;
         let requester = Requester::new(Some(reply_to), Some(correlation_id))?;
-        Some(Self { number, keys: [id, correlation], expires, is_answered, requester })
+        Some(Self { number, keys: [id, correlation], expires, is_answered, is_by_reply_to, requester })
     }
 }
 
@@ -118,8 +124,14 @@ mod tests {
         for (reply_to, correlation_id) in [(Some("amq.gen-1"), Some(longest.as_str())), (None, Some("7")), (None, None)]
         {
             let requester = Requester::new(reply_to, correlation_id).unwrap();
-            let record =
-                RequestRecord { number: 3, keys: [[1; 20], [2; 20]], expires: 99, is_answered: true, requester };
+            let record = RequestRecord {
+                number: 3,
+                keys: [[1; 20], [2; 20]],
+                expires: 99,
+                is_answered: reply_to.is_none(),
+                is_by_reply_to: correlation_id.is_some(),
+                requester,
+            };
             let value = record.note().value.unwrap();
             assert_eq!(RequestRecord::decode(3, &value), Some(record));
             for at in 0..value.len() {

@@ -79,6 +79,12 @@ impl Proxy {
 
     /// Closes all connections and refuses new ones.
     pub fn cut(&self) {
+        self.refuse_new_connections();
+        self.drop_connections();
+    }
+
+    /// Refuses new connections, and keeps the open ones.
+    pub fn refuse_new_connections(&self) {
         if let Some(accepting) = lock(&self.shared.accepting).take() {
             accepting.store(false, Ordering::SeqCst);
             // Wakes the accepting thread, which then closes the listening socket.
@@ -90,7 +96,6 @@ impl Proxy {
             // This also runs in `drop`, so it must not fail. `heal` reports a port that stays open.
             let _ = wait_until_closed((Ipv4Addr::LOCALHOST, self.port()).into());
         }
-        self.drop_connections();
     }
 
     /// Closes all connections but goes on accepting new ones.

@@ -15,6 +15,7 @@ use super::in_flight::{InFlight, PublishTicket};
 use super::machine::{BrokerLink, Event, ForwarderMachine, OnExpiry, OnUnroutable, Settings};
 use super::reading::{Cursors, DecodedMessage};
 use super::refusal_exchange::RefusalExchanges;
+use super::reply_attempts::ReplyAttempts;
 use super::set_aside::SetAsideHandler;
 use crate::bridge::queues::removals::Removals;
 use crate::bridge::requests::Requests;
@@ -110,6 +111,8 @@ struct ForwarderDriver<'a> {
     machine: ForwarderMachine<DecodedMessage, PublishTicket>,
     cursors: Cursors,
     in_flight: InFlight,
+    /// Present on a route with `{reply_to}`.
+    reply_attempts: Option<ReplyAttempts>,
     removals: Removals,
     options: OutletOptions,
     opening: Option<BoxFuture<'a, Box<dyn Outlet>>>,
@@ -136,6 +139,7 @@ impl<'a> ForwarderDriver<'a> {
             machine: ForwarderMachine::new(forwarder.settings(), link(&mut status)),
             cursors: Cursors::new(Arc::clone(route), store.clone(), clock),
             in_flight: InFlight::new(RefusalExchanges::new(Arc::clone(connector), options.clone(), clock)),
+            reply_attempts: route.config.to.routing_key.is_reply_to().then(ReplyAttempts::default),
             removals: Removals::new(store.clone(), clock, route.queue, name.clone()).keeping(route.journal),
             options,
             opening: None,

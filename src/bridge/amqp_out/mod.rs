@@ -8,4 +8,5 @@ pub(super) mod overdue;
 mod preparation;
 mod reading;
 mod refusal_exchange;
+mod reply_attempts;
 pub(super) mod set_aside;

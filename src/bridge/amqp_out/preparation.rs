@@ -131,7 +131,8 @@ impl<'a> PublishPreparer<'a> {
                 return Err(undeliverable(Some(message), MessageClass::NACK_RECEIVE_REJECTED, reason, &config.refused));
             }
         }
-        if let Err(why) = address_reply(&mut translated, &config.to, self.requests.requester_of(&message)) {
+        let requester = self.requests.requester_of(&message, config.to.routing_key.is_reply_to());
+        if let Err(why) = address_reply(&mut translated, &config.to, requester) {
             return Err(undeliverable(
                 Some(message),
                 MessageClass::NACK_RECEIVE_REJECTED,

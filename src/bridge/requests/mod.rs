@@ -22,15 +22,6 @@ const NO_CORRELATION: CorrelationKey = [0; MessageId::SIZE];
 #[derive(Clone, Debug)]
 pub(crate) struct Requests(Arc<Mutex<RequestTable>>);
 
-/// What to do if the correlation id of a request already identifies the request of another client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OnConflict {
-    /// Send another correlation id, because the reply could otherwise go to the wrong client.
-    Replace,
-    /// Send it unchanged. Replies that echo it match the earlier request.
-    Keep,
-}
-
 /// A request that is not stored yet. Dropping it withdraws the request, unless [`Self::commit`] was called.
 #[derive(Debug)]
 pub(crate) struct PendingRequest {
@@ -67,39 +58,38 @@ impl Requests {
     }
 
     /// Adds `message` as a request, and gives it a correlation id that identifies it. `unique` is an id that no other
-    /// message has.
+    /// message has. A GUID that another client has used is replaced only if the reply goes to a route with `{reply_to}`,
+    /// where it could reach the wrong client.
     pub(crate) fn add(
         &self,
         message: &mut UserMessage,
         requester: Requester,
         unique: MessageId,
-        on_conflict: OnConflict,
+        is_by_reply_to: bool,
         expires: u64,
     ) -> PendingRequest {
         let id = message.id().to_wire();
         let correlation = &mut message.properties.correlation_id;
         let mut table = self.table();
-        if *correlation == NO_CORRELATION
-            || on_conflict == OnConflict::Replace && table.is_taken(correlation, &requester)
-        {
+        if *correlation == NO_CORRELATION || is_by_reply_to && table.is_taken(correlation, &requester) {
             *correlation = unique.to_wire();
         }
         let echo = if table.is_taken(correlation, &requester) { id } else { *correlation };
         let earlier = table.find(&echo).map(|record| record.number);
-        let record = table.add([id, echo], requester, expires);
+        let record = table.add([id, echo], requester, is_by_reply_to, expires);
         PendingRequest { requests: self.clone(), record, earlier, is_committed: false }
     }
 
-    /// Returns the requester that a message from MSMQ replies to.
-    pub(crate) fn requester_of(&self, reply: &UserMessage) -> Option<Requester> {
+    /// Returns the requester that a message from MSMQ replies to. `is_by_reply_to` describes its route.
+    pub(crate) fn requester_of(&self, reply: &UserMessage, is_by_reply_to: bool) -> Option<Requester> {
         if reply.properties.correlation_id == NO_CORRELATION {
             return None;
         }
         let mut table = self.table();
         let record = table.find(&reply.properties.correlation_id)?;
         let (number, requester) = (record.number, record.requester.clone());
-        // An acknowledgment is correlated in the same way, but the reply is still to come.
-        if reply.properties.class == MessageClass::NORMAL {
+        // Acknowledgments, and events in other queues, are correlated in the same way, but the reply is still to come.
+        if reply.properties.class == MessageClass::NORMAL && (is_by_reply_to || !record.is_by_reply_to) {
             table.mark_answered(number);
         }
         Some(requester)

@@ -58,14 +58,23 @@ impl RequestTable {
         table
     }
 
-    /// Returns whether `key` identifies an unanswered request of another requester.
+    /// Returns whether `key` identifies a request of another requester. An answered one counts if a further reply, or one
+    /// that is published again, would otherwise change its address.
     pub(super) fn is_taken(&self, key: &CorrelationKey, requester: &Requester) -> bool {
-        self.find(key).is_some_and(|record| !record.is_answered && record.requester != *requester)
+        self.find(key)
+            .is_some_and(|record| (record.is_by_reply_to || !record.is_answered) && record.requester != *requester)
     }
 
     /// Adds a request. The caller stores the returned record.
-    pub(super) fn add(&mut self, keys: [CorrelationKey; 2], requester: Requester, expires: u64) -> RequestRecord {
-        let record = RequestRecord { number: self.next_number, keys, expires, is_answered: false, requester };
+    pub(super) fn add(
+        &mut self,
+        keys: [CorrelationKey; 2],
+        requester: Requester,
+        is_by_reply_to: bool,
+        expires: u64,
+    ) -> RequestRecord {
+        let record =
+            RequestRecord { number: self.next_number, keys, expires, is_answered: false, is_by_reply_to, requester };
         self.insert(record.clone());
         record
     }
@@ -176,7 +185,7 @@ mod tests {
     }
 
     fn add(table: &mut RequestTable, id: u8, expires: u64) -> u64 {
-        table.add([[id; 20]; 2], requester("a"), expires).number
+        table.add([[id; 20]; 2], requester("a"), false, expires).number
     }
 
     fn known(table: &RequestTable) -> Vec<u8> {
@@ -223,24 +232,30 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_taken_only_while_another_requester_waits() {
+    fn a_key_of_a_fixed_route_is_taken_only_while_another_requester_waits() {
         let (mut table, shared) = (RequestTable::recover(Vec::new(), LIMITS), [9; 20]);
-        let first = table.add([[1; 20], shared], requester("a"), 5).number;
+        let first = table.add([[1; 20], shared], requester("a"), false, 5).number;
         assert!(table.is_taken(&shared, &requester("b")) && !table.is_taken(&shared, &requester("a")));
-        let unsent = table.add([[2; 20], shared], requester("a"), 5).number;
+        let unsent = table.add([[2; 20], shared], requester("a"), false, 5).number;
         table.withdraw(unsent, Some(first));
         assert_eq!(table.find(&shared).map(|record| record.number), Some(first));
         table.mark_answered(first);
         assert!(!table.is_taken(&shared, &requester("b")));
-        table.add([[3; 20], shared], requester("b"), 50);
+        table.add([[3; 20], shared], requester("b"), false, 50);
         table.expire(6);
         assert_eq!(table.find(&shared).map(|record| &record.requester), Some(&requester("b")));
     }
 
     #[test]
     fn recovery_continues_the_numbers_and_removes_damaged_records() {
-        let record =
-            RequestRecord { number: 7, keys: [[1; 20]; 2], expires: 9, is_answered: true, requester: requester("a") };
+        let record = RequestRecord {
+            number: 7,
+            keys: [[1; 20]; 2],
+            expires: 9,
+            is_answered: true,
+            is_by_reply_to: false,
+            requester: requester("a"),
+        };
         let mut table = RequestTable::recover(vec![Err(2), Ok(record)], LIMITS);
         assert_eq!(table.take_changes().1, [RequestRecord::removal(2)]);
         assert_eq!((add(&mut table, 2, 9), known(&table)), (8, vec![1, 2]));

@@ -55,6 +55,12 @@ pub(super) fn response_queue(incoming: &IncomingMessage, leads_to: &dyn ReplyQue
             .or_else(|| route("", &format!("{JMS_QUEUE}{reply_to}")))
             // Spring AMQP writes `exchange/key`.
             .or_else(|| reply_to.split_once('/').and_then(|(exchange, key)| route(exchange, key)))
+            .or_else(|| {
+                let path = reply_to.strip_prefix("/exchanges/")?;
+                let parts = <[_; 2]>::from(path.split_once('/').unwrap_or((path, "")));
+                let [exchange, key] = parts.map(|part| percent_decode_str(part).decode_utf8_lossy());
+                route(&exchange, &key)
+            })
     })
 }
 

@@ -13,8 +13,8 @@ pub(in crate::bridge) enum UnmatchedReply {
     #[error("it has no correlation id; the service must set it to the id or the correlation id of the request")]
     Uncorrelated,
     #[error(
-        "its correlation id {0} matches no request; the request exceeded to.reply_timeout, was displaced, or was sent by \
-         another bridge"
+        "its correlation id {0} matches no request; the request was forgotten (to.reply_timeout, too many requests, a \
+         restored store), or another bridge sent it"
     )]
     Unknown(String),
     #[error("its request had no reply-to in the broker")]

@@ -64,10 +64,14 @@ impl BodyWriting {
         (released, Self { format, policy, lists, code_page })
     }
 
-    /// Reports a WCF route whose destination has no `net.msmq` address.
-    pub(in crate::config) fn check_address(&self, to: &Section<'_>, destination: &Destination) {
+    /// Reports settings that do not fit the rest of the target.
+    pub(in crate::config) fn check(&self, to: &Section<'_>, target: &MsmqTarget) {
+        const LPSTR: u32 = 30;
+        if self.code_page.is_some() && target.body_type.is_some_and(|body_type| body_type != LPSTR) {
+            to.key_error("code_page", "only body type 30 has a code page; remove this key or to.body_type".to_owned());
+        }
         if let (Some(WriteFormat::Wcf(WcfOptions { address: None, .. })), Destination::Fixed(name)) =
-            (&self.format, destination)
+            (&self.format, &target.queue)
             && !matches!(name, FormatName::Direct(_))
         {
             let text = "only a DIRECT= name shows the service's address; add wcf.address = \"net.msmq://HOST/QUEUE\"";
@@ -106,7 +110,9 @@ impl BodyWriting {
             BodyPolicy::Pass => "pass unchanged",
             BodyPolicy::SetAside => "are rejected, so the broker dead-letters or drops them",
         };
-        Some(format!("{form}; other bodies {others}"))
+        let is_xml = target.body.is_some_and(|body| body.form == TargetFormat::Xml);
+        let lists = if is_xml { "; arrays become repeated elements unless to.lists names them" } else { "" };
+        Some(format!("{form}{lists}; other bodies {others}"))
     }
 }
 
@@ -140,7 +146,8 @@ fn read_wcf(wcf: &Section<'_>) -> WcfOptions {
     if options.action.as_ref().is_some_and(|action| action.trim().is_empty()) {
         wcf.key_error("action", "write the SOAP action, such as \"http://tempuri.org/IOrders/Place\"".to_owned());
     }
-    if options.address.as_ref().is_some_and(|address| !address.to_ascii_lowercase().starts_with("net.msmq://")) {
+    let address = options.address.as_deref().map(str::to_ascii_lowercase);
+    if address.is_some_and(|address| !address.starts_with("net.msmq://") || address.contains("/private$/")) {
         wcf.key_error("address", "write the service's address, such as \"net.msmq://win01/private/orders\"".to_owned());
     }
     wcf.finish();

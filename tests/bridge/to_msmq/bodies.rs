@@ -19,7 +19,9 @@ fn published(body: &[u8], content_type: &str, encoding: Option<&str>) -> Incomin
 async fn sent(to: &str, deliveries: Vec<IncomingMessage>) -> Vec<UserMessage> {
     let (machine, setup, bridge) = bridge_to_online_machine("win01", "", to).await;
     let count = deliveries.len();
-    deliveries.into_iter().for_each(|delivery| setup.system.put("out", delivery));
+    for delivery in deliveries {
+        setup.system.put("out", delivery);
+    }
     let messages = machine.wait_for(count).await;
     bridge.crash().await;
     messages

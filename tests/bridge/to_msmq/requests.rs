@@ -1,6 +1,7 @@
 //! Requests from the broker, and the replies to them from MSMQ.
 
-use connector_api::{IncomingMessage, Message, Value};
+use connector_api::memory::PublishResponse;
+use connector_api::{Address, IncomingMessage, Message, Value};
 use futures_util::FutureExt;
 use mqbridge::mqqb::wire::{MessageClass, MessageId, UserMessage};
 use test_support::bridge::{arrived, message};
@@ -98,8 +99,6 @@ fn addressed(reply: &Message) -> (&str, Option<&str>) {
 async fn every_kind_of_reply_to_and_correlation_id_comes_back() {
     let back = [REPLIES, ("fixed", "", "answers"), ("bound", "shop", "answers.eu")];
     let (mut service, bridge) = Service::start("kinds", "", &back).await;
-    let (upper, msmq, jms) = (UUID.to_uppercase(), format!(r"{UUID}\5"), format!("ID:{UUID}"));
-    let ids = [UUID, &upper, &msmq, &jms, "1", "order 17/ä", &"x".repeat(255)];
     for (reply_to, queue, key) in [
         ("amq.gen-Xa2", "replies", "amq.gen-Xa2"),
         ("amq.rabbitmq.reply-to.g1h2.O3I/q==", "replies", "amq.rabbitmq.reply-to.g1h2.O3I/q=="),
@@ -108,7 +107,11 @@ async fn every_kind_of_reply_to_and_correlation_id_comes_back() {
         ("answers", "fixed", "answers"),
         ("queue://answers", "fixed", "answers"),
         ("shop/answers.eu", "bound", "answers.eu"),
+        ("/exchanges/shop/answers.eu", "bound", "answers.eu"),
     ] {
+        let guid = format!("{:08x}{}", service.sent, &UUID[8..]);
+        let (upper, msmq, jms) = (guid.to_uppercase(), format!(r"{guid}\5"), format!("ID:{guid}"));
+        let ids = [&guid, &upper, &msmq, &jms, "1", "order 17/ä", &"x".repeat(255)];
         for (id, convention) in ids.into_iter().flat_map(|id| [(id, 0), (id, 1)]) {
             let sent = service.call(request(reply_to, Some(id))).await;
             assert_eq!(response_queue(&sent).as_deref(), Some(queue), "{reply_to}");
@@ -136,12 +139,14 @@ async fn without_a_correlation_id_the_reply_has_the_message_id_or_none() {
 }
 
 #[tokio::test]
-async fn a_guid_reaches_windows_unchanged_unless_another_client_awaits_it() {
+async fn a_guid_reaches_windows_unchanged_unless_another_client_has_used_it() {
     let (mut service, bridge) = Service::start("shared", "delivery = 'recoverable'", &[REPLIES]).await;
     let first = service.call(request("first", Some(UUID))).await;
     let second = service.call(request("second", Some(UUID))).await;
     assert_eq!(MessageId::from_wire(first.properties.correlation_id).to_string(), format!(r"{UUID}\0"));
-    for (sent, client) in [(second, "second"), (first, "first")] {
+    service.reply(&bridge, "replies", first.properties.correlation_id).await;
+    let third = service.call(request("third", Some(UUID))).await;
+    for (sent, client) in [(second, "second"), (first, "first"), (third, "third")] {
         let reply = service.reply(&bridge, "replies", sent.properties.correlation_id).await;
         assert_eq!(addressed(&reply), (client, Some(UUID)));
     }
@@ -169,13 +174,16 @@ async fn a_service_may_reply_in_another_queue_or_more_than_once_across_restarts(
 
 #[tokio::test]
 async fn late_unknown_and_uncorrelated_replies_are_set_aside_with_their_reason() {
-    let (mut service, bridge) = Service::start("late", "reply_timeout = '1h'", &[REPLIES]).await;
+    let (mut service, bridge) =
+        Service::start("late", "reply_timeout = '1h'", &[REPLIES, ("events", "", "audit")]).await;
     let sent = service.call(request("client", Some("7"))).await;
     // An acknowledgment is no reply.
     let mut acknowledgment = service.reply_in("replies", sent.id().to_wire());
     acknowledgment.properties.class = MessageClass::ACK_RECEIVE;
     service.send(&bridge, acknowledgment).await;
     arrived(&service.setup.system, 1).await;
+    // Nor is an event in another queue.
+    service.reply(&bridge, "events", sent.id().to_wire()).await;
     service.setup.set_forward(3700);
     until("it has expired", || service.logged(&["requests_forgotten", "count=1", "to.reply_timeout"]) == 1).await;
     for native in [sent.id().to_wire(), [9; 20], [0; 20]] {
@@ -184,7 +192,7 @@ async fn late_unknown_and_uncorrelated_replies_are_set_aside_with_their_reason()
     }
     until("they are set aside", || service.logged(&["message_set_aside"]) == 3).await;
     assert_eq!((service.logged(&["matches no request"]), service.logged(&["has no correlation id"])), (2, 1));
-    assert_eq!((depth(&bridge, r"private$\replies;failed"), service.setup.system.arrived().len()), (3, 1));
+    assert_eq!((depth(&bridge, r"private$\replies;failed"), service.setup.system.arrived().len()), (3, 2));
     bridge.crash().await;
 }
 
@@ -256,4 +264,38 @@ async fn a_jms_responder_reaches_the_requester_on_msmq() {
         );
     }
     bridge.crash().await;
+}
+
+#[tokio::test]
+async fn a_full_reply_queue_does_not_block_other_clients() {
+    let (mut service, bridge) = Service::start("full", "", &[REPLIES]).await;
+    service
+        .setup
+        .system
+        .treat(Address { exchange: String::new(), routing_key: "full".to_owned() }, PublishResponse::Nack);
+    let blocked = service.call(request("full", Some("1"))).await.id().to_wire();
+    let other = service.call(request("other", Some("1"))).await.id().to_wire();
+    let blocked = service.reply_in("replies", blocked);
+    service.send(&bridge, blocked).await;
+    assert_eq!(addressed(&service.reply(&bridge, "replies", other).await), ("other", Some("1")));
+    until("it is set aside", || service.logged(&["message_set_aside", "queue may be full"]) == 1).await;
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn a_reply_to_that_the_route_cannot_serve_is_logged_with_the_request() {
+    const TRANSPARENT: &str = "[security]\nmode = 'transparent'";
+    let mut signed = request("amq.gen-1", None);
+    signed.headers.set("msmq-signature", Value::Bytes(vec![1; 128].into()));
+    signed.headers.set("msmq-hash-alg", Value::Int(0x8004));
+    for (to, request, words) in [
+        ("", request("/exchanges/shop/answers", None), "names an exchange"),
+        ("pack = 'rebus'", request("amq.gen-1", None), "no reply address of the framework"),
+        (TRANSPARENT, signed, "would invalidate the signature"),
+    ] {
+        let (mut service, bridge) = Service::start("unserved", to, &[REPLIES]).await;
+        assert_eq!(service.call(request).await.response_queue(), None);
+        assert_eq!(service.logged(&["reply_to_dropped", words]), 1, "{words}");
+        bridge.crash().await;
+    }
 }

@@ -7,7 +7,7 @@ use mqbridge::mqqb::wire::UserMessage;
 use serde_json::{Value, json};
 use test_support::process::{RETURNING, Setup, return_route, route};
 use test_support::sender::{deliver, message_to, runtime};
-use testkit::SharedBroker;
+use testkit::{Proxy, SharedBroker};
 
 use crate::broker::{Publisher, unique};
 use crate::machine::BlockingMachine;
@@ -24,11 +24,15 @@ struct Service {
 
 impl Service {
     fn new() -> Self {
+        Self::with_bridge_uri(&SharedBroker::uri().unwrap())
+    }
+
+    fn with_bridge_uri(bridge_uri: &str) -> Self {
         let (uri, queue) = (SharedBroker::uri().unwrap(), unique("service"));
         runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
         let calls = return_route(&queue, r"DIRECT=OS:win01\private$\service", "", "");
         let replies = route("replies", "", "{reply_to}", "", "");
-        let setup = Setup::new(&uri, RETURNING, &[("calls", &calls), ("replies", &replies)]);
+        let setup = Setup::new(bridge_uri, RETURNING, &[("calls", &calls), ("replies", &replies)]);
         let machine = BlockingMachine::known_to(&setup, "win01");
         Self { uri, queue, setup, machine }
     }
@@ -108,5 +112,23 @@ fn replies_for_clients_that_have_gone_are_set_aside_and_delay_no_other() {
     bridge.wait_for_count(2, has_disconnected);
     assert_eq!((bridge.count("message_set_aside"), bridge.count("requester_unchecked")), (3, 0));
     assert_eq!(bridge.count("connector_down"), 0);
+    assert!(bridge.stop().success());
+}
+
+#[test]
+fn a_direct_reply_is_published_with_a_warning_if_the_broker_allows_no_more_connections() {
+    let broker: lapin::uri::AMQPUri = SharedBroker::uri().unwrap().parse().unwrap();
+    let proxy = Proxy::to(broker.authority.port).unwrap();
+    let service = Service::with_bridge_uri(&proxy.uri());
+    let bridge = service.setup.start();
+    for (kind, number) in [("exclusive", 1), ("direct", 2)] {
+        let client = service.call(kind, &["1"]);
+        let request = service.machine.wait_for(number as usize).pop().unwrap();
+        deliver(bridge.address, &[reply(&request, number, false)]);
+        assert_replied(client, kind, &["1"]);
+        // The first call has opened the connections for consuming and publishing.
+        proxy.refuse_new_connections();
+    }
+    bridge.wait_for_event("requester_unchecked");
     assert!(bridge.stop().success());
 }

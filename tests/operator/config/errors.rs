@@ -247,7 +247,7 @@ fn errors_in_a_route_are_reported_with_line_and_remedy() {
         (
             route_to("routing_key = \"{body}\""),
             "routes/orders.toml:6: to.routing_key: \"body\" is not a placeholder; there are app_specific, class, label, \
-             queue, sender_machine",
+             queue, reply_to, sender_machine",
         ),
         (
             route_to("routing_key = \"{label\""),

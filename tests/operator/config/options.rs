@@ -99,7 +99,7 @@ fn the_keys_for_replies_are_checked_and_shown() {
         (replies("exchange = ''\nrouting_key = 'a.{reply_to}'"), "must be the whole routing key"),
         (to_msmq("", "reply_timeout = '2h'"), "expects replies for 2h"),
         (to_msmq("", "response_queue = 'none'"), "expects no replies"),
-        (to_msmq("", "response_queue = 'private$\\replies'"), "private$\\replies needs a route with"),
+        (to_msmq("", "response_queue = 'private$\\replies'"), "private$\\replies is not from.queue of a route"),
         (to_msmq("", "response_queue = 'DIRECT=OS:win01\\q'"), "accept_as"),
         (to_msmq("", "reply_timeout = '2h'\npack = 'rebus'"), "matches its own replies"),
     ] {
@@ -131,6 +131,9 @@ fn the_keys_for_bodies_are_checked_and_shown() {
         ),
         (to_msmq("", "code_page = 1251\nbody = 'xml'"), "the other forms are Unicode"),
         (to_msmq("", "code_page = 1251\n[security]\nmode = 'transparent'"), "forwards bodies unchanged"),
+        (to_msmq("", "code_page = 1251\nbody_type = 'bstr'"), "only body type 30"),
+        (to_msmq("", "body = 'xml'"), "arrays become repeated elements unless to.lists"),
+        (to_msmq("", "body = 'wcf'\nwcf.address = 'net.msmq://win01/private$/q'"), "net.msmq://win01/private/orders"),
         (to_msmq("", "body = 'binary-string'"), "BinaryMessageFormatter"),
         (to_msmq("", "body = 'wcf'\nwcf.member_namespaces = { Lines = 'Shop' }"), "a call of a WCF service"),
         (to_msmq("", "body = 'wcf'\nwcf.acton = 'x'"), "action"),

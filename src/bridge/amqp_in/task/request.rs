@@ -6,8 +6,8 @@ use connector_api::IncomingMessage;
 
 use super::ConsumerTask;
 use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
-use crate::bridge::requests::{OnConflict, PendingRequest};
-use crate::bridge::translate::{ReplyAddress, is_signed};
+use crate::bridge::requests::PendingRequest;
+use crate::bridge::translate::{ReplyAddress, frameworks, is_signed};
 use crate::config::{Protection, ResponseQueue};
 use crate::mqqb::wire::{FormatName, MessageId, QueueField, UserMessage};
 use crate::store::Requester;
@@ -16,8 +16,8 @@ use crate::store::Requester;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReplyError {
     #[error(
-        "no route leads to its reply-to; add a route from a queue of the bridge with exchange = \"\" and routing_key = \
-         \"{{reply_to}}\", or write to.response_queue = \"none\" if no reply is expected"
+        "no route leads to its reply-to; add a route from a queue of the bridge with \"{{reply_to}}\" as its routing key or \
+         address, or write to.response_queue = \"none\" if no reply is expected"
     )]
     NoRoute,
     #[error("its response queue is not a format name that an MSMQ message can carry")]
@@ -26,6 +26,10 @@ pub(super) enum ReplyError {
     TooLong,
     #[error("it is signed, and a response queue would invalidate the signature")]
     Signed,
+    #[error("it has no reply address of the framework; set to.translate_addresses, or use a route without to.pack")]
+    Packed,
+    #[error("its reply-to names an exchange or topic; add a route from a queue of the bridge to that address")]
+    Exchange,
 }
 
 impl ConsumerTask {
@@ -39,11 +43,14 @@ impl ConsumerTask {
         unique: MessageId,
     ) -> Result<Option<PendingRequest>, ReplyError> {
         let (config, options) = (&self.route.config, &self.route.options.replies);
+        let Some(address) = ReplyAddress::of(incoming, &config.from.queue, destination) else { return Ok(None) };
         // A framework correlates by its own headers, and puts a reply address on every message.
         if config.to.pack.is_some() {
-            return Ok(None);
+            let is_carried = self.route.options.translate_addresses
+                || message.response_queue().is_some()
+                || frameworks::has_reply_address(&incoming.headers);
+            return if is_carried { Ok(None) } else { Err(ReplyError::Packed) };
         }
-        let Some(address) = ReplyAddress::of(incoming, &config.from.queue, destination) else { return Ok(None) };
         if config.protection == Protection::Transparent && is_signed(incoming) {
             return message.response_queue().map(|_| None).ok_or(ReplyError::Signed);
         }
@@ -69,6 +76,9 @@ impl ConsumerTask {
                     }
                 };
                 if let Some(queue) = &queue {
+                    if ["/exchanges/", "topic://"].iter().any(|prefix| reply_to.starts_with(prefix)) {
+                        return Err(ReplyError::Exchange);
+                    }
                     let field = QueueField::naming(queue, message.user.queue_manager_address);
                     message.user.response = field.ok_or(ReplyError::InvalidName)?;
                 }
@@ -82,9 +92,8 @@ impl ConsumerTask {
             return Ok(None);
         }
         let requester = Requester::new(reply_to, correlation_id).ok_or(ReplyError::TooLong)?;
-        let on_conflict = if is_by_reply_to { OnConflict::Replace } else { OnConflict::Keep };
         let expires = self.services.clock.unix_now().saturating_add(options.timeout.as_secs());
-        Ok(Some(self.requests.add(message, requester, unique, on_conflict, expires)))
+        Ok(Some(self.requests.add(message, requester, unique, is_by_reply_to, expires)))
     }
 
     /// Warns of the reply address or correlation id of a delivery that `message` does not carry.

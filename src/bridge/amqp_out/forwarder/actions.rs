@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connector_api::{DeliveryError, Message};
+use connector_api::{DeliveryError, Message, Status};
 
 use super::{ForwarderDriver, MANY};
 use crate::bridge::amqp_out::in_flight::{PublishTicket, SettledBatch};
@@ -139,7 +139,15 @@ impl<'a> ForwarderDriver<'a> {
         self.in_flight.push(tickets, settlement);
     }
 
-    pub(super) async fn on_settled(&mut self, SettledBatch { delivered, diverted }: SettledBatch) {
+    pub(super) async fn on_settled(&mut self, SettledBatch { mut delivered, diverted }: SettledBatch) {
+        // A lost connection says nothing about a requester's queue.
+        if let Some(attempts) = &mut self.reply_attempts
+            && matches!(*self.status.borrow(), Status::Up { .. })
+        {
+            for (ticket, outcome) in &mut delivered {
+                attempts.record(ticket.position, outcome);
+            }
+        }
         if !diverted.is_empty() {
             self.on_diverted(diverted).await;
         }

@@ -137,6 +137,12 @@ fn read_text(framework: Framework, text: &[u8]) -> Result<FrameworkHeaders, Head
     }
 }
 
+/// Returns whether the headers have the reply address of a framework.
+pub(in crate::bridge) fn has_reply_address(headers: &connector_api::Headers) -> bool {
+    let dialects = [dialect::Dialect::NServiceBus, dialect::Dialect::Rebus];
+    dialects.into_iter().filter_map(dialect::Dialect::reply_header).any(|key| headers.get(key).is_some())
+}
+
 /// Serializes headers as an extension in this framework's format.
 pub fn write(framework: Framework, headers: &FrameworkHeaders) -> Vec<u8> {
     match framework {
