@@ -8,7 +8,7 @@ use crate::xml::write::is_name;
 /// | --- | --- | --- |
 /// | `Lines/Line` | `<Lines><Line>a</Line></Lines>` | `"Lines":["a"]` |
 /// | `Order/Lines/Line` | the same, only within `Order` | |
-/// | `Line[]` or `Line` | `<Line>a</Line>`, repeated without a wrapper | `"Line":["a"]` |
+/// | `Line[]` | `<Line>a</Line>`, repeated without a wrapper | `"Line":["a"]` |
 /// | `Order/Line[]` | the same, only within `Order` | `"Line":[]` if there is none |
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lists(Vec<List>);
@@ -45,7 +45,7 @@ impl Lists {
         let are_valid = names.iter().all(|name| is_name(name) && !name.contains(':'));
         let (parent, name, item) = match (&names[..], repeated) {
             _ if !are_valid => return Err(ListError::Syntax(entry.to_owned())),
-            (&[name], _) => (None, name, None),
+            (&[name], Some(_)) => (None, name, None),
             (&[parent, name], Some(_)) => (Some(parent), name, None),
             (&[name, item], None) => (None, name, Some(item)),
             (&[parent, name, item], None) => (Some(parent), name, Some(item)),
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn an_entry_with_a_parent_takes_precedence() {
         let mut lists = Lists::default();
-        for entry in ["Order/Items/Line", "Items/Parcel", "Note", "Order/Tag[]"] {
+        for entry in ["Order/Items/Line", "Items/Parcel", "Note[]", "Order/Tag[]"] {
             lists.add(entry).unwrap();
         }
         assert_eq!(lists.item_of(Some("Order"), "Items"), Some("Line"));
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn invalid_entries_are_refused() {
-        for entry in ["", "[]", "a/", "/a", "a/b/c/d", "a/b/c[]", "a:b", "a b", "a.b/1"] {
+        for entry in ["", "[]", "Lines", "a/", "/a", "a/b/c/d", "a/b/c[]", "a:b", "a b", "a.b/1"] {
             assert_eq!(Lists::default().add(entry), Err(ListError::Syntax(entry.to_owned())));
         }
     }

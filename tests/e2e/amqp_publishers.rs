@@ -133,11 +133,9 @@ fn check(uri: &str, destination: &str, cases: &[PublishCase]) {
     for line in bridge.log().iter().filter(|line| matches!(line["level"].as_str(), Some("warn" | "error") | None)) {
         *warnings.entry(line["event"].as_str().map_or_else(|| Value::to_string(line), str::to_owned)).or_default() += 1;
     }
-    assert_eq!(
-        warnings,
-        BTreeMap::from([("delivery_refused".to_owned(), refused.len()), ("reply_to_dropped".to_owned(), 1)]),
-        "one line each, no other"
-    );
+    let dropped = cases.iter().filter(|case| case.name == "nonsense in reply-to").count();
+    assert_eq!(warnings.remove("reply_to_dropped").unwrap_or(0), dropped);
+    assert_eq!(warnings, BTreeMap::from([("delivery_refused".to_owned(), refused.len())]), "one line each, no other");
     assert_eq!(machine.messages().len(), good.len());
     assert!(bridge.stop().success());
 }

@@ -75,7 +75,7 @@ fn loading_a_bare_config_fails_on_a_value_that_it_cannot_carry() {
         (to_msmq("", "response_queue = 'none'"), "to.response_queue"),
         (to_msmq("", "reply_timeout = '1h'"), "to.reply_timeout"),
         (to_msmq("", "body = 'wcf'"), "to.body"),
-        (to_msmq("", "body = 'xml'\nlists = ['a']"), "to.lists"),
+        (to_msmq("", "body = 'xml'\nlists = ['a[]']"), "to.lists"),
         (to_msmq("", "code_page = 1251"), "to.code_page"),
         (to_msmq("", "pack = 'rebus'\ntranslate_addresses = true"), "to.translate_addresses"),
         (from_msmq("", "body = 'json'\nshape = 'stable'"), "to.shape"),

@@ -37,7 +37,7 @@ impl<'a> Form<'a> {
             let is_inferred = is_list(document, element, place);
             let has_only = |item| document.elements(element.index).all(|child| local(document.name(child)) == item);
             if item.map_or(is_inferred, has_only) {
-                return Ok(Self::List { is_named_by_type: is_inferred });
+                return Ok(Self::List { is_named_by_type: is_inferred || item.is_some_and(is_list_type) });
             }
             if let Some(collection) = Collection::read(document, element)? {
                 return Ok(Self::Collection(collection));
@@ -77,7 +77,10 @@ fn is_list(document: &Document, element: &Element, place: &Place) -> bool {
     let has_list_type = match &element.declared_type {
         DeclaredType::Simple => false,
         DeclaredType::Named(name) => is_list_type(name),
-        DeclaredType::None => is_list_type(local(element.name)) || is_list_in_dictionary(element, place),
+        // A member may have any name.
+        DeclaredType::None => {
+            place.is_named_by_type && is_list_type(local(element.name)) || is_list_in_dictionary(element, place)
+        }
     };
     let item = first.map(local);
     (is_marked || has_list_type) && names.all(|name| Some(local(name)) == item)

@@ -160,3 +160,11 @@ fn references_do_not_lead_into_a_schema() {
     let set = format!("<r {NAMESPACES}><s><schema><a z:Id='1'>x</a></schema><{DIFFGRAM}/></s><b z:Ref='1'/></r>");
     assert_eq!(stable(set), json!({"r": {"s": {}, "b": {"$ref": "1"}}}));
 }
+
+#[test]
+fn a_member_that_is_named_like_a_list_is_not_one() {
+    let xml = b"<Hold><ArrayOfNames/><ArrayOfThings><Count>1</Count></ArrayOfThings></Hold>";
+    assert_eq!(stable(xml), json!({"Hold": {"ArrayOfNames": "", "ArrayOfThings": {"Count": "1"}}}));
+    let matrix = b"<a><Matrix><ArrayOfInt/><ArrayOfInt><int>1</int></ArrayOfInt></Matrix></a>";
+    assert_eq!(json_value(matrix, JsonShape::Stable, &["Matrix/ArrayOfInt"]), json!({"a": {"Matrix": [[], ["1"]]}}));
+}
