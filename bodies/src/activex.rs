@@ -49,7 +49,12 @@ pub(crate) fn read(
     let mut json = JsonWriter::new(limits::result_size(body.len()));
     match (wanted, value) {
         (OutputFormat::Text, VariantValue::Null) => return Ok(Vec::new()),
-        (OutputFormat::Text, VariantValue::Text(text)) => return Ok(xml::declared_as_utf8(&text).into_owned().into()),
+        (OutputFormat::Text, VariantValue::Text(text)) => {
+            return Ok(match xml::declared_as_utf8(&text) {
+                Cow::Owned(redeclared) => redeclared.into(),
+                Cow::Borrowed(_) => text.into_owned().into(),
+            });
+        }
         (OutputFormat::Text, VariantValue::Bytes(_)) => return unsupported("a byte array can't be converted to text"),
         (OutputFormat::Text, VariantValue::Single(number)) if not_finite(number.into()).is_some() => {
             return Ok(not_finite(number.into()).unwrap_or_default().into());
