@@ -1,6 +1,6 @@
 //! Request and reply: MSMQ sends requests, a Python program responds, and the replies return to MSMQ.
 
-mod calls;
+pub(crate) mod calls;
 
 use std::collections::HashMap;
 use std::process::{Command, Stdio};

@@ -11,7 +11,7 @@ use test_support::thread_log;
 
 use super::acknowledgments::send_as;
 use super::transactional::depth;
-use super::{pass, until};
+use super::until;
 
 const UUID: &str = "0f8fad5b-d9cb-469f-a165-70867728950e";
 const REPLIES: (&str, &str, &str) = ("replies", "", "{reply_to}");
@@ -157,18 +157,19 @@ async fn a_guid_reaches_windows_unchanged_unless_another_client_has_used_it() {
 async fn a_service_may_reply_in_another_queue_or_more_than_once_across_restarts() {
     let (mut service, mut bridge) = Service::start("restarts", "", &[REPLIES, ("events", "", "audit")]).await;
     let native = service.call(request("client", Some("7"))).await.id().to_wire();
+    service.call(request("unanswered", Some("8"))).await;
     for (queue, key) in [("replies", "client"), ("events", "audit"), ("replies", "client")] {
         bridge.bridge.stop().await.unwrap();
         bridge = service.setup.start().await;
         assert_eq!(addressed(&service.reply(&bridge, queue, native).await), (key, Some("7")));
     }
-    // The restarts have not made it an unanswered request.
+    // Both expire, and only one counts as unanswered.
     service.setup.set_forward(6 * 24 * 3600);
-    pass(std::time::Duration::from_secs(2)).await;
+    until("they have expired", || service.logged(&["requests_forgotten"]) == 1).await;
     let late = service.reply_in("replies", native);
     service.send(&bridge, late).await;
     until("it is set aside", || depth(&bridge, r"private$\replies;failed") == 1).await;
-    assert_eq!(service.logged(&["requests_forgotten"]), 0);
+    assert_eq!(service.logged(&["requests_forgotten", "count=1"]), 1);
     bridge.crash().await;
 }
 
@@ -192,7 +193,8 @@ async fn late_unknown_and_uncorrelated_replies_are_set_aside_with_their_reason()
     }
     until("they are set aside", || service.logged(&["message_set_aside"]) == 3).await;
     assert_eq!((service.logged(&["matches no request"]), service.logged(&["has no correlation id"])), (2, 1));
-    assert_eq!((depth(&bridge, r"private$\replies;failed"), service.setup.system.arrived().len()), (3, 2));
+    until("they are kept", || depth(&bridge, r"private$\replies;failed") == 3).await;
+    assert_eq!(service.setup.system.arrived().len(), 2);
     bridge.crash().await;
 }
 

@@ -8,6 +8,7 @@ use testkit::SharedBroker;
 use super::{WINDOWS_QUEUE, assert_command, route_to, setup};
 use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use crate::machine::BlockingMachine;
+use crate::replies::calls::{IDS, assert_replied, call, reply};
 use crate::round_trip::{assert_same, assorted, full};
 
 #[test]
@@ -89,4 +90,22 @@ fn reply_to_of_a_0_9_1_publisher_finds_the_route_to_that_queue() {
     let machine = BlockingMachine::known_to(&setup, "win01");
     let _bridge = setup.start();
     assert_eq!(machine.wait_for(1)[0].response_queue().unwrap().to_string(), r"DIRECT=OS:bridge01\private$\answers");
+}
+
+#[test]
+fn rpc_clients_get_their_replies() {
+    let (uri, queue) = (SharedBroker::newest_uri().unwrap(), unique("service"));
+    runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
+    let (calls, replies) = (return_route(&queue, WINDOWS_QUEUE, "", ""), route_to("replies", "{reply_to}", "", ""));
+    let setup = setup(&uri, "", &[("calls", &calls), ("replies", &replies)]);
+    let machine = BlockingMachine::known_to(&setup, "win01");
+    let bridge = setup.start();
+    let clients = ["exclusive", "direct"].map(|kind| (call(&uri, &queue, kind, &IDS), kind));
+    let requests = machine.wait_for(2 * IDS.len());
+    let replies: Vec<_> =
+        requests.iter().zip(1..).map(|(request, number)| reply(request, number, number % 2 == 0)).collect();
+    deliver(bridge.address, &replies);
+    for (client, kind) in clients {
+        assert_replied(client, kind, &IDS);
+    }
 }

@@ -13,7 +13,7 @@ use crate::broker::{Publisher, unique};
 use crate::machine::BlockingMachine;
 use crate::message_format::python;
 
-const IDS: [&str; 3] = ["0F8FAD5B-D9CB-469F-A165-70867728950E", "1", "Käse 7/\\"];
+pub(crate) const IDS: [&str; 3] = ["0F8FAD5B-D9CB-469F-A165-70867728950E", "1", "Käse 7/\\"];
 
 struct Service {
     uri: String,
@@ -38,14 +38,19 @@ impl Service {
     }
 
     fn call(&self, kind: &str, ids: &[&str]) -> Child {
-        let mut client = Command::new(python());
-        client.args(["tests/e2e/replies/call_with_pika.py", &self.uri, &self.queue, kind]).args(ids);
-        client.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap()
+        call(&self.uri, &self.queue, kind, ids)
     }
 }
 
+/// Starts a client that sends a request for each correlation id. `kind` is `exclusive` or `direct`.
+pub(crate) fn call(uri: &str, queue: &str, kind: &str, ids: &[&str]) -> Child {
+    let mut client = Command::new(python());
+    client.args(["tests/e2e/replies/call_with_pika.py", uri, queue, kind]).args(ids);
+    client.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap()
+}
+
 /// Replies as a Windows service does: to the response queue, with the request's id or its correlation id.
-fn reply(request: &UserMessage, ordinal: u32, echoes: bool) -> UserMessage {
+pub(crate) fn reply(request: &UserMessage, ordinal: u32, echoes: bool) -> UserMessage {
     let queue = request.response_queue().expect("a response queue").to_string();
     let mut reply = message_to(queue.strip_prefix("DIRECT=").unwrap(), ordinal);
     reply.properties.correlation_id = if echoes { request.properties.correlation_id } else { request.id().to_wire() };
@@ -54,7 +59,7 @@ fn reply(request: &UserMessage, ordinal: u32, echoes: bool) -> UserMessage {
 }
 
 #[track_caller]
-fn assert_replied(client: Child, kind: &str, ids: &[&str]) {
+pub(crate) fn assert_replied(client: Child, kind: &str, ids: &[&str]) {
     let output = client.wait_with_output().unwrap();
     assert!(output.status.success());
     let expected: Vec<_> = ids.iter().map(|id| json!({"correlation_id": id, "body": format!("{kind} {id}")})).collect();
