@@ -41,7 +41,9 @@ impl ReplyOptions {
         let queue = to.text("response_queue");
         let queue = queue.and_then(|text| to.parsed("response_queue", &text, |text| response_queue(text, machine)));
         let timeout = to.time("reply_timeout", Duration::from_secs(1)..=Duration::from_hours(365 * 24));
-        for key in ["response_queue", "reply_timeout"].into_iter().filter(|key| to.has(key) && to.has("pack")) {
+        let is_named = queue.as_ref().is_some_and(|queue| queue.value != ResponseQueue::None);
+        let keys = [("response_queue", is_named), ("reply_timeout", timeout.is_some())];
+        for (key, _) in keys.into_iter().filter(|(_, is_set)| *is_set && to.has("pack")) {
             to.key_error(key, "a framework matches its own replies; remove this key or to.pack".to_owned());
         }
         Self {

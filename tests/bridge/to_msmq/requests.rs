@@ -301,3 +301,11 @@ async fn a_reply_to_that_the_route_cannot_serve_is_logged_with_the_request() {
         bridge.crash().await;
     }
 }
+
+#[tokio::test]
+async fn a_route_with_pack_can_expect_no_replies() {
+    let (mut service, bridge) = Service::start("packed", "pack = 'rebus'\nresponse_queue = 'none'", &[REPLIES]).await;
+    assert_eq!(service.call(request("amq.gen-1", None)).await.response_queue(), None);
+    assert_eq!(service.logged(&["reply_to_dropped"]), 0);
+    bridge.crash().await;
+}

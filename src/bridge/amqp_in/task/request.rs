@@ -46,10 +46,11 @@ impl ConsumerTask {
         let Some(address) = ReplyAddress::of(incoming, &config.from.queue, destination) else { return Ok(None) };
         // A framework correlates by its own headers, and puts a reply address on every message.
         if config.to.pack.is_some() {
-            let is_carried = self.route.options.translate_addresses
+            let is_handled = self.route.options.translate_addresses
+                || options.response_queue == ResponseQueue::None
                 || message.response_queue().is_some()
                 || frameworks::has_reply_address(&incoming.headers);
-            return if is_carried { Ok(None) } else { Err(ReplyError::Packed) };
+            return if is_handled { Ok(None) } else { Err(ReplyError::Packed) };
         }
         if config.protection == Protection::Transparent && is_signed(incoming) {
             return message.response_queue().map(|_| None).ok_or(ReplyError::Signed);
