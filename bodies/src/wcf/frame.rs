@@ -4,13 +4,13 @@ use crate::cursor::Cursor;
 use crate::decode_error::{BodyDecodeError, malformed, unsupported};
 
 /// The version 1.0 record, followed by the type byte of the mode record.
-const START: [u8; 4] = [0, 1, 0, 1];
-const VIA: u8 = 2;
-const KNOWN_ENCODING: u8 = 3;
+pub(super) const START: [u8; 4] = [0, 1, 0, 1];
+pub(super) const VIA: u8 = 2;
+pub(super) const KNOWN_ENCODING: u8 = 3;
 const EXTENSIBLE_ENCODING: u8 = 4;
-const SIZED_ENVELOPE: u8 = 6;
-const END: u8 = 7;
-const PREAMBLE_END: u8 = 12;
+pub(super) const SIZED_ENVELOPE: u8 = 6;
+pub(super) const END: u8 = 7;
+pub(super) const PREAMBLE_END: u8 = 12;
 
 pub(crate) fn is_frame(body: &[u8]) -> bool {
     matches!(body.strip_prefix(&START), Some([1..=4, VIA, ..]))

@@ -2,18 +2,12 @@
 
 use super::binary_xml::{BinaryWriter, push_string, push_varint};
 use crate::BodyEncodeError;
+use crate::wcf::frame::{END, KNOWN_ENCODING, PREAMBLE_END, SIZED_ENVELOPE, START, VIA};
 
-/// Version 1.0, and the type of the mode record.
-const START: [u8; 4] = [0, 1, 0, 1];
 const SIMPLEX: u8 = 3;
 const SINGLETON_SIZED: u8 = 4;
-const VIA: u8 = 2;
-const KNOWN_ENCODING: u8 = 3;
 const BINARY: u8 = 7;
 const BINARY_SESSION: u8 = 8;
-const SIZED_ENVELOPE: u8 = 6;
-const END: u8 = 7;
-const PREAMBLE_END: u8 = 12;
 /// The string table before each envelope of a session (MC-NBFSE 2.1).
 const NO_STRINGS: u8 = 0;
 /// WCF refuses a longer via.
