@@ -15,6 +15,8 @@
 mod compat;
 mod moment;
 pub mod net;
+#[cfg(feature = "remote")]
+pub mod remote;
 pub mod sequence;
 pub mod session;
 pub mod timers;

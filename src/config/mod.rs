@@ -25,6 +25,7 @@ mod foreign;
 mod framework;
 pub(crate) mod login;
 pub(crate) mod machine_address;
+pub(crate) mod machines;
 pub(crate) mod own_names;
 pub(crate) mod problem;
 mod process;

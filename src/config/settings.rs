@@ -6,6 +6,7 @@ use std::path::Path;
 
 use super::addresses::Addresses;
 use super::connector_options::ConnectorOptions;
+use super::machines::PullSource;
 use super::replies::ReplyOptions;
 use super::{Acknowledge, BodyReading, BodyWriting, Config, ForeignComputers, Problem, Problems, Severity};
 
@@ -40,6 +41,8 @@ pub(crate) struct RouteOptions {
     /// `to.translate_addresses`: endpoint addresses in a framework's headers are rewritten for the broker.
     pub(crate) translate_addresses: bool,
     pub(crate) body: BodyReading,
+    /// `from.machine`: the route pulls from a queue on Windows.
+    pub(crate) pull: Option<PullSource>,
 }
 
 /// Options of a route to MSMQ.
@@ -161,6 +164,7 @@ impl Default for RouteOptions {
             declare: false,
             translate_addresses: false,
             body: BodyReading::default(),
+            pull: None,
         }
     }
 }
@@ -168,13 +172,13 @@ impl Default for RouteOptions {
 impl RouteOptions {
     /// Returns the keys that differ from the default.
     fn changed_keys(&self) -> Vec<&'static str> {
-        let Self { drop_unroutable, transactional_order, declare: _, translate_addresses, ref body } = *self;
+        let Self { drop_unroutable, transactional_order, declare: _, translate_addresses, ref body, ref pull } = *self;
         let own = [
             ("on_failure.unroutable", drop_unroutable),
             ("to.transactional_order", !transactional_order),
             ("to.translate_addresses", translate_addresses),
         ];
-        selected(&[own, body.changed_keys()].concat())
+        selected(&[&own[..], &body.changed_keys(), &[("from.machine", pull.is_some())]].concat())
     }
 }
 

@@ -4,6 +4,7 @@ pub(super) mod backoff;
 pub(super) mod cpu_pool;
 pub(super) mod destination_cache;
 pub(super) mod live;
+pub(crate) mod pulled;
 pub(super) mod queue_names;
 pub(super) mod reader_lock;
 pub(super) mod route_state;
