@@ -45,6 +45,7 @@ pub mod projected_volume;
 pub mod receiver;
 #[cfg(feature = "connector")]
 pub mod relay;
+pub mod remote_read;
 #[cfg(feature = "bridge")]
 pub mod sender;
 #[cfg(feature = "bridge")]
