@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Config;
+use super::Settings;
 use super::route::{Authenticate, MsmqSource, Privacy, Route, SecurityMode};
 use super::strength::{CipherChoice, Hash, ciphers_line};
 use crate::mqqb::wire::SenderId;
@@ -27,10 +27,12 @@ pub(super) fn warnings(route: &Route, has_directory: bool) -> impl Iterator<Item
 }
 
 /// Returns notes on what the secure defaults refuse from senders with default settings, and how to allow it.
-pub(crate) fn notes(config: &Config) -> Vec<String> {
+pub(crate) fn notes(config: &Settings) -> Vec<String> {
     const OF_DOTNET: [CipherChoice; 2] = [CipherChoice::Rc2, CipherChoice::Rc4];
     let mut by_line: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for Route { name, from, mode, .. } in &config.routes {
+    // Windows has decrypted a pulled message, and a signature that the bridge can't verify does not refuse it.
+    let listening: Vec<_> = config.routes.iter().filter(|route| config.options.pull(&route.name).is_none()).collect();
+    for Route { name, from, mode, .. } in &listening {
         let decrypts = *mode == SecurityMode::NonTransparent && from.privacy != Privacy::None;
         if decrypts && !OF_DOTNET.iter().any(|cipher| from.ciphers.contains(cipher)) {
             by_line.entry(ciphers_line(from.ciphers.iter().copied().chain(OF_DOTNET))).or_default().push(name);
@@ -42,7 +44,7 @@ pub(crate) fn notes(config: &Config) -> Vec<String> {
             some_routes(&routes)
         )
     });
-    let of_directory = (config.directory.is_none() && !config.routes.is_empty()).then(|| {
+    let of_directory = (config.directory.is_none() && !listening.is_empty()).then(|| {
         "without a [directory], signed messages with a sender SID (the default on Windows) are refused; to accept them, add \
          one and register the senders' certificates"
             .to_owned()

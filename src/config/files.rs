@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 
 use super::access::FileAccess;
 use super::file_error::{FileError, PathError, PrivateKeyError};
+use super::machines;
 use super::problem::{Problem, Severity};
 use super::uri_source::{self, AmqpUri};
 use crate::security::{Keyring, PrivateKey, Trust};
@@ -67,6 +68,11 @@ impl NamedFile {
             FileUse::OurOwn => return None,
             FileUse::Public if self.key.ends_with(".public_key_file") => fault_of_public_key(&self.path),
             FileUse::Public => about(&self.path, OpenedFile::file(&self.path)),
+            FileUse::Secret if self.key.starts_with("machines.") && self.key.ends_with(".password_file") => {
+                let found = machines::login::inspect_password_file(&self.path);
+                return found.map(|(severity, text)| Problem { severity, ..self.problem(text) });
+            }
+            FileUse::Secret if self.key.ends_with(".keytab") => fault_of_keytab(&self.path),
             FileUse::Secret => about(&self.path, OpenedFile::secret(&self.path, None)),
             FileUse::Authorities => add_authorities(&mut Trust::default(), &self.path).err(),
             FileUse::PrivateKey { min_bits } => {
@@ -149,6 +155,16 @@ fn fault_of_public_key(path: &Path) -> Option<String> {
                 .to_owned()
         }
         Ok(_) => return None,
+        Err(why) => why.to_string(),
+    };
+    Some(format!("{} {why}", path.display()))
+}
+
+/// A keytab begins with 5 and its version, 1 or 2.
+fn fault_of_keytab(path: &Path) -> Option<String> {
+    let why = match OpenedFile::secret(path, None).and_then(|opened| opened.bytes(MAX_FILE_SIZE)) {
+        Ok(bytes) if matches!(bytes.as_slice(), [5, 1 | 2, ..]) => return None,
+        Ok(_) => "is not a keytab; create one with ktpass or ktutil, and copy it as a binary file".to_owned(),
         Err(why) => why.to_string(),
     };
     Some(format!("{} {why}", path.display()))

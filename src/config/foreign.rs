@@ -88,8 +88,8 @@ impl ForeignComputers {
         self.of_routes.get(route).map_or(own, String::as_str)
     }
 
-    /// Returns a route's queue as operators name it: `private$\orders`, or `warehouse\private$\orders`.
-    pub(crate) fn queue_name(&self, route: &Route) -> String {
+    /// Returns the queue of a route that does not pull: `private$\orders`, or `warehouse\private$\orders`.
+    pub(super) fn queue_name(&self, route: &Route) -> String {
         match self.of_routes.get(&route.name) {
             Some(computer) => format!("{computer}\\{}", route.from.queue),
             None => route.from.queue.to_string(),
@@ -102,10 +102,13 @@ impl ForeignComputers {
 }
 
 impl Settings {
-    /// Returns the configuration without the routes of foreign computers, for comparison with the directory.
+    /// Returns the configuration with only the queues of the bridge itself, for comparison with the directory.
     pub(crate) fn own_machine(&self) -> Config {
         let mut config = self.config.clone();
-        config.routes.retain(|route| self.options.foreign.of_route(&route.name).is_none());
+        let options = &self.options;
+        config
+            .routes
+            .retain(|route| options.foreign.of_route(&route.name).is_none() && options.pull(&route.name).is_none());
         config
     }
 

@@ -1,10 +1,20 @@
 //! `[machines.NAME]`: the Windows machines whose queues are pulled.
 
+pub(super) mod login;
+pub(crate) mod queue;
+pub(crate) mod section;
+pub(super) mod source;
+
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use super::PasswordSource;
+use super::values::Time;
 use crate::mqqb::wire::DirectName;
+
+/// The prefix of a pulling route's queue in the store.
+pub(crate) const PULL_PREFIX: &str = "pull:";
 
 /// A Windows machine that routes pull from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,5 +65,34 @@ impl PullSource {
     /// Returns the queue with its machine's section name, such as `win01\private$\orders`.
     pub(crate) fn origin(&self) -> String {
         format!("{}\\{}", self.machine.name, self.queue.queue)
+    }
+
+    /// Returns the route's queue in the bridge, such as `pull:win01\private$\orders`.
+    pub(crate) fn queue_name(&self) -> String {
+        format!("{PULL_PREFIX}{}", self.origin())
+    }
+
+    /// Returns whether a sender's direct name refers to the pulled queue.
+    pub(crate) fn is_named(&self, name: &DirectName) -> bool {
+        (self.machine.is_called(&name.address) || queue::is_same_host(&name.address, &self.queue.address))
+            && super::queue_name::identity(&name.queue) == super::queue_name::identity(&self.queue.queue)
+    }
+}
+
+/// Describes the machine for `mqbridge check`, without secrets.
+impl fmt::Display for MachineConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.port {
+            Some(port) => write!(f, "{}, port {port}", self.host)?,
+            None => write!(f, "{}, endpoint mapper on port {}", self.host, self.mapper_port)?,
+        }
+        match &self.login {
+            MachineLogin::None => f.write_str(", anonymous and unencrypted")?,
+            MachineLogin::Ntlm { account, .. } => write!(f, ", as {} with NTLM", account.0)?,
+            MachineLogin::Kerberos { account, keytab } => {
+                write!(f, ", as {} with Kerberos and the keys in {}", account.0, keytab.display())?;
+            }
+        }
+        write!(f, ", call timeout {}", Time(self.call_timeout))
     }
 }

@@ -84,6 +84,7 @@ pub use values::{ParseQuantityError, parse_size, parse_time};
 
 use crate::mqqb::wire::FormatName;
 use connector::Connectors;
+use machines::section::Machines;
 use problem::Quoted;
 use process::ProcessSections;
 use raw::{Context, Document};
@@ -247,6 +248,7 @@ pub fn control_socket(path: &Path, environment: impl Fn(&str) -> Option<String>)
     root.section("connectors");
     root.section("addresses");
     root.section("foreign_computers");
+    root.section("machines");
     root.finish();
     let (problems, known) = (context.problems.take(), context.known.take());
     let is_given = root.section("admin").has("socket");
@@ -289,6 +291,7 @@ impl StatePaths {
         root.section("connectors");
         root.section("addresses");
         root.section("foreign_computers");
+        root.section("machines");
         root.finish();
         let (problems, known) = (context.problems.take(), context.known.take());
         let is_given = root.section("queue_manager").has("state_dir");
@@ -306,6 +309,7 @@ struct MainFile {
     process: ProcessSections,
     addresses: Addresses,
     foreign: ForeignComputers,
+    machines: Machines,
     connectors: Connectors,
 }
 
@@ -317,9 +321,10 @@ fn read_main(path: &Path, text: &str, context: &Context<'_>) -> Option<MainFile>
     let connectors = connector::read(&root.section("connectors"), &process.queue_manager.name);
     let addresses = addresses::read(&root.section("addresses"), &process.queue_manager);
     let foreign = foreign::read(&root.section("foreign_computers"), &process.queue_manager);
+    let machines = Machines::read(&root.section("machines"));
     root.finish();
-    warn_of_modes(path, process.secret_line.or(connectors.secret_line), context);
-    Some(MainFile { process, addresses, foreign, connectors })
+    warn_of_modes(path, process.secret_line.or(connectors.secret_line).or(machines.secret_line), context);
+    Some(MainFile { process, addresses, foreign, machines, connectors })
 }
 
 fn read_routes(
@@ -360,10 +365,22 @@ fn read_routes(
         machine: main.map(|main| &main.process.queue_manager).filter(|machine| !machine.name.is_empty()),
         connectors: main.map(|main| &main.connectors),
         foreign: main.map(|main| &main.foreign),
+        machines: main.map(|main| &main.machines),
         has_directory: main.map(|main| main.process.has_directory),
     };
     let drafts: Vec<RouteDraft> = files.iter().filter_map(|file| read_route(file, surroundings, context)).collect();
     route::check_all(context, &drafts, surroundings);
+    let pulling: Vec<_> = drafts.iter().filter_map(RouteDraft::pulling).collect();
+    machines::source::check_queues(&pulling, context);
+    // A file that could not be read may be the one that uses a machine.
+    if let Some(main) = main.filter(|_| drafts.len() == files.len()) {
+        machines::source::check_use(&main.machines, &pulling, path, context);
+    }
+    // Routes to MSMQ need the port too: order acknowledgments may come on a new connection.
+    if let Some(line) = main.and_then(|main| main.process.empty_listen_line).filter(|_| pulling.len() < drafts.len()) {
+        let text = "the list is empty, so no sender can connect; write [\"[::]:1801\"]".to_owned();
+        context.report(Severity::Error, path, Some(line), Some("queue_manager.listen".to_owned()), text);
+    }
     source_files.extend(files);
     let (mut routes, mut return_routes, mut options) = (Vec::new(), Vec::new(), Options::default());
     options.foreign = main.map(|main| main.foreign.clone()).unwrap_or_default();
@@ -526,6 +543,7 @@ mod tests {
             connector::read(&root.section("connectors"), "bridge01");
             root.section("addresses");
             foreign::read(&root.section("foreign_computers"), &process.queue_manager);
+            Machines::read(&root.section("machines"));
             root.finish();
         });
         assert_eq!(of_process, nothing);

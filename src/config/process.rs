@@ -24,7 +24,7 @@ pub struct QueueManagerConfig {
     pub accept_as: Vec<String>,
     /// The directory for the identity, queues and keys.
     pub state_dir: PathBuf,
-    /// TCP addresses to listen on. Never empty. `[::]` covers all local addresses, including IPv4.
+    /// TCP addresses to listen on; empty only if all routes pull. `[::]` covers all local addresses, including IPv4.
     pub listen: Vec<SocketAddr>,
     /// UDP addresses on which pings are answered; empty to disable.
     pub ping: Vec<SocketAddr>,
@@ -235,6 +235,8 @@ pub(super) struct ProcessSections {
     pub(super) routes_dir: Option<Located<PathBuf>>,
     /// The line of a password that is written in the file itself.
     pub(super) secret_line: Option<u32>,
+    /// The line of `listen = []`.
+    pub(super) empty_listen_line: Option<u32>,
 }
 
 const ONE_SECOND: Duration = Duration::from_secs(1);
@@ -243,7 +245,8 @@ const ONE_DAY: Duration = Duration::from_hours(24);
 
 /// Reads the process-wide sections.
 pub(super) fn read(root: &Section<'_>) -> ProcessSections {
-    let queue_manager = read_queue_manager(&root.section("queue_manager"));
+    let manager = root.section("queue_manager");
+    let queue_manager = read_queue_manager(&manager);
     let admin = read_admin(&root.section("admin"), &queue_manager);
     let (directory, secret_line) = directory::read(&root.section("directory"));
     ProcessSections {
@@ -258,6 +261,7 @@ pub(super) fn read(root: &Section<'_>) -> ProcessSections {
         routes_dir: root.path("routes_dir", FileUse::OurOwn),
         queue_manager,
         secret_line,
+        empty_listen_line: manager.key_line("listen").filter(|_| manager.is_empty_list("listen")),
     }
 }
 
@@ -271,8 +275,10 @@ fn read_queue_manager(section: &Section<'_>) -> QueueManagerConfig {
     let accept_as = accept_as.map(|name| name.value).collect();
     let state_dir = section.path("state_dir", FileUse::OurOwn);
     let listen = read_addresses(section, "listen", "[::]:1801");
-    if section.is_empty_list("listen") {
-        section.key_error("listen", "the list is empty, so no sender can connect; write [\"[::]:1801\"]".to_owned());
+    let mut ping = read_addresses(section, "ping", "[::]:3527");
+    // An answer to a ping invites a connection.
+    if listen.is_empty() && !section.has("ping") {
+        ping.clear();
     }
     let timeout = |key, default| section.time(key, ONE_SECOND..=ONE_HOUR).map_or(default, |time| time.value);
     let config = QueueManagerConfig {
@@ -280,7 +286,7 @@ fn read_queue_manager(section: &Section<'_>) -> QueueManagerConfig {
         accept_as,
         state_dir: state_dir.map_or_else(|| PathBuf::from("/var/lib/mqbridge"), |path| path.value),
         listen,
-        ping: read_addresses(section, "ping", "[::]:3527"),
+        ping,
         max_sessions: section
             .integer("max_sessions", 1..=65_535)
             .map_or(1024, |number| usize::try_from(number.value).unwrap_or(usize::MAX)),

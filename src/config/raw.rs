@@ -166,6 +166,23 @@ impl<'a> Section<'a> {
         self.table.is_some()
     }
 
+    /// Returns the line of the section's header.
+    pub(super) const fn line(&self) -> Option<u32> {
+        self.line
+    }
+
+    /// Returns `b.c` for the section `a` of `[a.b.c]`, if `a` has no keys of its own.
+    pub(super) fn nested_name(&self) -> Option<String> {
+        let (mut table, mut names) = (self.table?, Vec::<&str>::new());
+        while table.values().all(|value| value.get_ref().is_table())
+            && let Some((name, inner)) = table.iter().next()
+        {
+            names.push(name.get_ref());
+            table = inner.get_ref().as_table()?;
+        }
+        (!names.is_empty()).then(|| names.join("."))
+    }
+
     /// Returns whether the section has this key.
     pub(crate) fn has(&self, key: &'static str) -> bool {
         self.lookup(key).is_some()
@@ -468,8 +485,17 @@ impl<'a> Section<'a> {
 
     /// Reports an error for a key, at the section's line if the key is absent.
     pub(crate) fn key_error(&self, key: &str, text: String) {
-        let line = self.lookup(key).map(|value| self.line_of(value)).or(self.line);
-        self.report(Severity::Error, line, self.path_of(key), text);
+        self.report(Severity::Error, self.key_line(key), self.path_of(key), text);
+    }
+
+    /// Like [`Self::key_error`], for a warning.
+    pub(super) fn key_warning(&self, key: &str, text: String) {
+        self.report(Severity::Warning, self.key_line(key), self.path_of(key), text);
+    }
+
+    /// Returns the line of a key, or that of the section if the key is absent.
+    pub(super) fn key_line(&self, key: &str) -> Option<u32> {
+        self.lookup(key).map(|value| self.line_of(value)).or(self.line)
     }
 
     /// Reports an error if the section has this key, which is known but not allowed here.

@@ -9,6 +9,9 @@ use super::connector::{AnyConnector, Connectors, is_name};
 use super::files::FileUse;
 use super::foreign::{self, ForeignComputers};
 use super::framework::Unpack;
+use super::machines::PullSource;
+use super::machines::section::Machines;
+use super::machines::source::{self, PullDraft, PullingRoute};
 use super::problem::{Escaped, Quoted, Severity, suggestion};
 use super::process::QueueManagerConfig;
 use super::queue_name;
@@ -50,17 +53,20 @@ impl Route {
     }
 
     /// Returns a warning if an exchange in `[on_failure]` has a surprising effect.
-    fn refusal_warning(&self) -> Option<&'static str> {
+    fn refusal_warning(&self, is_pulling: bool) -> Option<&'static str> {
         if self.refusal_exchanges().any(|name| name == self.to.exchange) {
             return Some(
                 "this is also to.exchange, so its consumers may get raw MSMQ packets; use an exchange for refusals alone",
             );
         }
         let reseals_clear_bodies = self.reseal.is_some() && self.from.privacy != Privacy::Required;
-        (reseals_clear_bodies && self.refusal_exchanges().next().is_some()).then_some(
+        (reseals_clear_bodies && self.refusal_exchanges().next().is_some()).then_some(if is_pulling {
             "the exchange gets packets unchanged, so unencrypted bodies reach the broker in spite of \
-             reseal_for; write from.privacy = \"required\"",
-        )
+             reseal_for; use a sub-queue such as \";failed\""
+        } else {
+            "the exchange gets packets unchanged, so unencrypted bodies reach the broker in spite of \
+             reseal_for; write from.privacy = \"required\""
+        })
     }
 
     /// Returns the exchanges that `[on_failure]` names.
@@ -295,12 +301,14 @@ pub(super) struct RouteDraft {
     route: Option<AnyRoute>,
     name: String,
     file: PathBuf,
-    /// The queue, if its name was valid.
+    /// The queue of this machine, if its name was valid.
     queue: Option<Located<QueuePath>>,
     /// The foreign computer that has the queue.
     computer: Option<String>,
     private_id: Option<Located<u32>>,
     guid: Option<Located<Guid>>,
+    /// `Some` if the route has `from.machine`.
+    pull: Option<PullDraft>,
 }
 
 /// The parts of the main file that a route is checked against; all `None` if it could not be read.
@@ -309,6 +317,7 @@ pub(super) struct RouteContext<'a> {
     pub(super) machine: Option<&'a QueueManagerConfig>,
     pub(super) connectors: Option<&'a Connectors>,
     pub(super) foreign: Option<&'a ForeignComputers>,
+    pub(super) machines: Option<&'a Machines>,
     /// Whether there is a section `[directory]`.
     pub(super) has_directory: Option<bool>,
 }
@@ -350,16 +359,21 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         computer: None,
         private_id: None,
         guid: None,
+        pull: None,
     };
     // If `from.connector` is missing, `[to]` shows the route's direction.
     if from.has("connector") || (to.has("queue") && !to.has("connector")) {
         let route = return_route::read(name, root, &security, mode, surroundings, required);
         draft.route = route.map(|(route, options)| AnyRoute::ToMsmq(Box::new(route), Box::new(options)));
     } else {
-        (draft.queue, draft.computer) =
-            read_queue(&from, mode, surroundings).map_or((None, None), |(queue, computer)| (Some(queue), computer));
+        draft.pull = PullDraft::read(&from, surroundings.machines);
+        if draft.pull.is_none() {
+            (draft.queue, draft.computer) =
+                read_queue(&from, mode, surroundings).map_or((None, None), |(queue, computer)| (Some(queue), computer));
+        }
         draft.private_id = read_private_id(&from, draft.queue.as_ref());
         draft.guid = read_guid(&from, draft.queue.as_ref());
+        let pull = draft.pull_source().cloned();
         let from = read_from_msmq(&from, &draft, surroundings);
         let transactional_order = to.flag("transactional_order").is_none_or(|flag| flag.value);
         let translate_addresses = super::framework::read_translation(&to, "unpack");
@@ -370,11 +384,14 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         let (refused, unroutable, drop_unroutable) =
             read_on_failure(&root.section("on_failure"), is_confirmed, is_for_replies);
         let options =
-            RouteOptions { drop_unroutable, transactional_order, translate_addresses, body, ..RouteOptions::default() };
+            RouteOptions { drop_unroutable, transactional_order, translate_addresses, body, pull, declare: false };
         let reseal = read_reseal(&security, mode, surroundings);
-        let route =
+        let mut route =
             from.zip(to).map(|(from, to)| Route { name, from, to, mode, reseal, refused, unroutable, required });
-        if let Some(text) = route.as_ref().and_then(Route::refusal_warning) {
+        if let (Some(route), Some(_)) = (&mut route, &draft.pull) {
+            source::adapt(route, root);
+        }
+        if let Some(text) = route.as_ref().and_then(|route| route.refusal_warning(draft.pull.is_some())) {
             document.context.report(
                 Severity::Warning,
                 document.path,
@@ -528,8 +545,9 @@ fn read_from_msmq(from: &Section<'_>, draft: &RouteDraft, surroundings: RouteCon
         from.key_error("trust", text.to_owned());
     }
     from.finish();
+    let pulled = draft.pull_source().map(|source| &source.queue.queue);
     Some(MsmqSource {
-        queue: draft.queue.as_ref()?.value.clone(),
+        queue: draft.queue.as_ref().map(|queue| &queue.value).or(pulled)?.clone(),
         private_id: draft.private_id.as_ref().map(|id| id.value),
         guid: draft.guid.as_ref().map(|guid| guid.value),
         accepts: accepts.map_or(Accepts::NonTransactional, |accepts| accepts.value),
@@ -823,6 +841,14 @@ fn check_response_queues(
 }
 
 impl RouteDraft {
+    pub(super) fn pulling(&self) -> Option<PullingRoute<'_>> {
+        Some((&self.name, &self.file, self.pull.as_ref()?))
+    }
+
+    fn pull_source(&self) -> Option<&PullSource> {
+        Some(&self.pull.as_ref()?.source.as_ref()?.value)
+    }
+
     /// Returns the route's name and the foreign computer that has its queue, if any.
     pub(super) fn foreign_computer(&self) -> Option<(String, String)> {
         Some((self.name.clone(), self.computer.clone()?))

@@ -8,7 +8,7 @@ use super::addresses::Addresses;
 use super::connector_options::ConnectorOptions;
 use super::machines::PullSource;
 use super::replies::ReplyOptions;
-use super::{Acknowledge, BodyReading, BodyWriting, Config, ForeignComputers, Problem, Problems, Severity};
+use super::{Acknowledge, BodyReading, BodyWriting, Config, ForeignComputers, Problem, Problems, Route, Severity};
 
 /// A valid configuration: a [`Config`], to which it dereferences, and its [`Options`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,6 +149,27 @@ impl Options {
 
     pub(crate) fn route(&self, name: &str) -> RouteOptions {
         self.routes.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Returns the source of a pulling route.
+    pub(crate) fn pull(&self, route: &str) -> Option<&PullSource> {
+        self.routes.get(route)?.pull.as_ref()
+    }
+
+    /// Returns the pulling routes by name.
+    pub(crate) fn pulling_routes(&self) -> impl Iterator<Item = (&str, &PullSource)> {
+        self.routes.iter().filter_map(|(name, options)| Some((name.as_str(), options.pull.as_ref()?)))
+    }
+
+    /// Returns a route's queue as operators name it: `private$\orders`, `warehouse\private$\orders` on a foreign
+    /// computer, or `pull:win01\private$\orders`.
+    pub(crate) fn queue_name(&self, route: &Route) -> String {
+        self.pull(&route.name).map_or_else(|| self.foreign.queue_name(route), PullSource::queue_name)
+    }
+
+    /// Returns the machine that senders address for a route's queue; `own` is the bridge's name.
+    pub(crate) fn machine_of<'a>(&'a self, route: &str, own: &'a str) -> &'a str {
+        self.pull(route).map_or_else(|| self.foreign.machine_of(route, own), |source| &source.queue.address)
     }
 
     pub(crate) fn return_route(&self, name: &str) -> ReturnOptions {

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
@@ -30,7 +31,7 @@ impl Settings {
     pub fn summary(&self) -> impl fmt::Display {
         fmt::from_fn(|f| {
             Summary(&self.config).write(f, &self.options)?;
-            super::admissibility::notes(&self.config).iter().try_for_each(|note| writeln!(f, "note: {note}"))
+            super::admissibility::notes(self).iter().try_for_each(|note| writeln!(f, "note: {note}"))
         })
     }
 }
@@ -43,7 +44,11 @@ impl Summary<'_> {
             write!(f, ", also named {}", queue_manager.accept_as.join(", "))?;
         }
         writeln!(f)?;
-        writeln!(f, "  listens on {}", list(&queue_manager.listen))?;
+        if queue_manager.listen.is_empty() {
+            writeln!(f, "  accepts no connections from senders")?;
+        } else {
+            writeln!(f, "  listens on {}", list(&queue_manager.listen))?;
+        }
         if queue_manager.ping.is_empty() {
             writeln!(f, "  answers no pings")?;
         } else {
@@ -79,6 +84,11 @@ impl Summary<'_> {
                 Some(file) => writeln!(f, ", public key in {}", file.display())?,
                 None => writeln!(f)?,
             }
+        }
+        let machines: BTreeMap<_, _> =
+            options.pulling_routes().map(|(_, it)| (&it.machine.name, &it.machine)).collect();
+        for (name, machine) in machines {
+            writeln!(f, "machine {name}: {machine}")?;
         }
         for (name, connector) in self.0.all_connectors() {
             let amqp = connector.broker();
@@ -150,8 +160,14 @@ fn write_keys(f: &mut fmt::Formatter<'_>, keys: &KeysConfig) -> fmt::Result {
 
 fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOptions, machine: &str) -> fmt::Result {
     let Route { name, from, to, mode, reseal, .. } = route;
-    let direct = DirectName { protocol: Protocol::Os, address: machine.to_owned(), queue: from.queue.clone() };
-    writeln!(f, "route {name}: {}", FormatName::Direct(direct))?;
+    if let Some(source) = &options.pull {
+        writeln!(f, "route {name}: pulls DIRECT={} from machine {}", source.queue, source.machine.name)?;
+        let readers = if source.exclusive { "as its only reader" } else { "beside other readers, so without order" };
+        writeln!(f, "  reads the queue {readers}; locks at most {} at once", source.prefetch)?;
+    } else {
+        let direct = DirectName { protocol: Protocol::Os, address: machine.to_owned(), queue: from.queue.clone() };
+        writeln!(f, "route {name}: {}", FormatName::Direct(direct))?;
+    }
     write!(f, "  to {}, ", to.connector)?;
     let key = &to.routing_key;
     match (to.exchange.as_str(), &to.group_id) {
@@ -191,6 +207,9 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOptions
     }
     f.write_str(match mode {
         SecurityMode::Transparent => "  transparent: bodies and signatures pass unchanged\n",
+        SecurityMode::NonTransparent if options.pull.is_some() => {
+            "  signatures are verified; Windows has decrypted the bodies\n"
+        }
         SecurityMode::NonTransparent => "  non-transparent: signatures are verified and bodies are decrypted\n",
     })?;
     if let Some(Reseal { machine, form }) = reseal {
@@ -206,12 +225,14 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOptions
 fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOptions) -> fmt::Result {
     let Route { from, to, refused, unroutable, required, .. } = route;
     let full = match from.on_quota {
+        _ if options.pull.is_some() => "then messages stay on Windows",
         OnQuota::Hold => "then sessions are closed",
         OnQuota::Refuse => "then messages are refused",
     };
     let in_flight = if to.strict_order { 1 } else { to.max_in_flight };
     writeln!(f, "  holds at most {}, {full}; {in_flight} in flight", Size(from.quota))?;
-    writeln!(f, "  acknowledges a message {}", from.acknowledge.when())?;
+    let effect = if options.pull.is_some() { "lets Windows delete" } else { "acknowledges" };
+    writeln!(f, "  {effect} a message {}", from.acknowledge.when())?;
     if !options.transactional_order && !to.strict_order && from.accepts != Accepts::NonTransactional {
         writeln!(f, "  transactional messages may be overtaken after a negative confirm")?;
     }

@@ -71,7 +71,7 @@ enum ConfigFileKind {
 
 impl ConfigFileKind {
     fn of(block: &Table) -> Result<Self, String> {
-        const PROCESS: [&str; 12] = [
+        const PROCESS: [&str; 13] = [
             "routes_dir",
             "foreign_computers",
             "addresses",
@@ -79,6 +79,7 @@ impl ConfigFileKind {
             "store",
             "keys",
             "key_cache",
+            "machines",
             "directory",
             "connectors",
             "admin",

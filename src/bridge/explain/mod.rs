@@ -313,7 +313,7 @@ impl Explainer {
             .collect();
         let of_file = directory.as_ref().filter(|directory| !directory.is_kept_elsewhere());
         for (index, route) in config.routes.iter_mut().enumerate() {
-            let queue = options.foreign.queue_name(route).to_lowercase();
+            let queue = options.queue_name(route).to_lowercase();
             let mut known = stored.numbers.get(&queue).map(|&id| private_id(id, &queue, &records));
             if let (None, Some(directory)) = (known, of_file) {
                 let machine = options.foreign.machine_of(&route.name, &config.queue_manager.name).to_owned();

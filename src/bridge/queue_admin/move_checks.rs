@@ -161,7 +161,7 @@ impl QueueAdmin {
     pub(super) fn queue_of(&self, message: &UserMessage) -> Option<String> {
         let (name, routes) = (message.destination()?, self.admission.routes());
         let route = match &name {
-            FormatName::Direct(direct) => routes.of_path(&routes.path_of(direct)).cloned(),
+            FormatName::Direct(direct) => routes.by_direct(direct).cloned(),
             _ => self.admission.find(&name, CALLED).ok(),
         };
         route.map(|route| route.path())

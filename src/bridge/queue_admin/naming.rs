@@ -13,6 +13,7 @@ use crate::bridge::services::queue_names::{
     DEAD_LETTERS, FINAL_PREFIX, JOURNAL, PREFIX, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE,
 };
 use crate::config::check_sub_queue;
+use crate::config::machines::PULL_PREFIX;
 use crate::mqqb::wire::{DirectName, FormatName, FormatNameError, Protocol, QueuePath};
 use crate::store::QueueId;
 
@@ -146,6 +147,9 @@ impl QueueAdmin {
                 text.get(FINAL_PREFIX.len()..).unwrap_or_default().parse().map_err(|error| unreadable(&error))?;
             return Ok(format!("{FINAL_PREFIX}{name}"));
         }
+        if let Some(name) = self.pulled(text) {
+            return Ok(name);
+        }
         let is_format_name = text.find('=').is_some_and(|equals| !text[..equals].contains(['\\', ';']));
         let name = if is_format_name {
             text.parse().map_err(|error| unreadable(&error))?
@@ -178,9 +182,31 @@ impl QueueAdmin {
         if let Ok(route) = self.admission.find(&name, CALLED) {
             return Ok(route.path());
         }
-        Err(QueueError::Senseless(format!(
-            "{name} is not a queue of this machine; messages waiting to be sent to it are in {PREFIX}{name}"
-        )))
+        let routes = self.admission.routes();
+        let pulls_it = |route: &&Arc<RouteEntry>| matches!((&route.options.pull, &name), (Some(source), FormatName::Direct(direct)) if source.is_named(direct));
+        let remedy = match routes.entries().iter().find(pulls_it) {
+            Some(route) => format!(
+                "messages that were pulled from it are in {}, and \"queue peek --remote {}\" looks into it",
+                route.queue_name, route.config.name
+            ),
+            None => format!("messages waiting to be sent to it are in {PREFIX}{name}"),
+        };
+        Err(QueueError::Senseless(format!("{name} is not a queue of this machine; {remedy}")))
+    }
+
+    /// Returns the store's name if `text` is a `pull:` queue or the name of a pulling route, with or without a suffix.
+    fn pulled(&self, text: &str) -> Option<String> {
+        // A public queue of this machine may be called `pull:x`, but has no backslash.
+        if starts_with(text, PULL_PREFIX) && text.contains('\\') {
+            return Some(text.to_lowercase());
+        }
+        let whole = parent_of(text);
+        let routes = self.admission.routes();
+        let mut pulling = routes.entries().iter().filter(|route| route.is_pulling());
+        let route = pulling.find(|route| route.config.name.eq_ignore_ascii_case(whole))?;
+        let suffix = text.strip_prefix(whole)?.to_lowercase();
+        // A public queue keeps its name when a route gets the same one.
+        self.store.find(&whole.to_lowercase()).is_none().then(|| route.path() + &suffix)
     }
 
     /// Logs a warning for each queue that holds messages but has no route, which would otherwise go unnoticed.

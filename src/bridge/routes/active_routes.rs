@@ -54,11 +54,11 @@ impl ActiveRoutes {
         self.inlets.get(connector).map(|status| status.borrow().clone())
     }
 
-    /// Whether routes from MSMQ exist, and all of them have `acknowledge = "confirmed"` and an unreachable broker.
+    /// Whether routes for senders exist, and all of them have `acknowledge = "confirmed"` and an unreachable broker.
     pub(crate) fn is_cut_off(&self) -> bool {
-        let routes = self.routes.entries();
-        !routes.is_empty()
-            && routes.iter().all(|route| {
+        let mut routes = self.routes.entries().iter().filter(|route| !route.is_pulling()).peekable();
+        routes.peek().is_some()
+            && routes.all(|route| {
                 route.config.from.acknowledge == Acknowledge::Confirmed
                     && !self.outlet(&route.config.to.connector).is_some_and(|status| status.is_connected())
             })

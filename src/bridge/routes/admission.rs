@@ -218,8 +218,7 @@ impl Admission {
                 if !is_destination(&direct.queue) {
                     return Err(Rejection::NotADestination { name: name.to_string() });
                 }
-                let path = routes.path_of(direct);
-                routes.of_path(&path).ok_or_else(|| unknown(routes.nearest_to(&path)))
+                routes.by_direct(direct).ok_or_else(|| unknown(routes.nearest_to(&routes.path_of(direct))))
             }
             FormatName::Private { machine, id, suffix: None } if *machine == self.own || machine.is_null() => {
                 routes.by_private_id(*id).ok_or_else(|| unknown(None))

@@ -44,7 +44,7 @@ pub struct RouteEntry {
     pub(crate) options: RouteOptions,
     /// The foreign computer that owns the queue, if any.
     pub(super) computer: Option<Arc<ForeignComputerEntry>>,
-    /// The queue's display name, including the foreign computer.
+    /// The queue's display name, including the foreign computer, or `pull:` and the Windows machine.
     pub(super) queue_name: String,
     /// The queue's name in the store: `queue_name` in lower case.
     pub(super) path: String,
@@ -95,7 +95,7 @@ impl RouteEntry {
         before: &RouteTable,
         table: &RouteTable,
     ) -> Result<Self, RouteTableError> {
-        let (records, queue_name) = (&table.records, options.foreign.queue_name(&config));
+        let (records, queue_name) = (&table.records, options.queue_name(&config));
         let computer = options.foreign.of_route(&config.name).and_then(|it| table.foreign.named(&it.name)).cloned();
         let path = queue_name.to_lowercase();
         let queue = on.store.queue(&path)?;
@@ -148,8 +148,11 @@ impl RouteEntry {
     }
 
     /// Returns the queue's format names other than the direct one, on the queue manager `own`. Private queues have no
-    /// public name.
+    /// public name, and the queue of a pulling route has none at all.
     pub(super) fn format_names(&self, own: Guid) -> Vec<FormatName> {
+        if self.is_pulling() {
+            return Vec::new();
+        }
         let (from, path) = (&self.config.from, self.path());
         let id = from.private_id.or_else(|| self.records.private_id_of(&path)).unwrap_or(self.private_id);
         let guid = from.guid.or_else(|| self.records.guid_of(&path)).unwrap_or(self.guid);
@@ -157,6 +160,11 @@ impl RouteEntry {
         let is_private = matches!(from.queue, QueuePath::Private { .. });
         let public = (!is_private).then_some(FormatName::Public { queue: guid, suffix: None });
         std::iter::once(private).chain(public).collect()
+    }
+
+    /// Returns whether the route pulls from a queue on Windows, so that no sender can address it.
+    pub(crate) const fn is_pulling(&self) -> bool {
+        self.options.pull.is_some()
     }
 
     /// Returns the queue's name in the store.
@@ -216,6 +224,8 @@ pub struct RouteTable {
     entries: Vec<Arc<RouteEntry>>,
     by_name: HashMap<String, usize>,
     by_path: HashMap<String, usize>,
+    /// The pulling routes by path. They are in no index that a sender's name is looked up in.
+    pulling: HashMap<String, usize>,
     /// By [`RouteEntry::prefix`] and number.
     by_private_id: HashMap<(String, u32), usize>,
     by_guid: HashMap<Guid, usize>,
@@ -315,7 +325,7 @@ pub(super) fn private_id(id: u32, path: &str, records: &QueueIdRecords) -> u32 {
 /// failures.
 fn request_queues(routes: &[config::Route], options: &Options, store: &Store) {
     for route in routes {
-        let path = options.foreign.queue_name(route).to_lowercase();
+        let path = options.queue_name(route).to_lowercase();
         drop(store.queue_when_made(&path));
         if route.from.journal.is_some() {
             drop(store.queue_when_made(&format!("{path};{JOURNAL}")));
@@ -382,6 +392,19 @@ impl RouteTable {
 
     fn add(&mut self, entry: Arc<RouteEntry>) -> Result<(), RouteTableError> {
         let index = self.entries.len();
+        if entry.is_pulling() {
+            self.pulling.insert(entry.path(), index);
+        } else {
+            self.add_addresses(&entry, index)?;
+        }
+        self.by_name.insert(entry.config.name.clone(), index);
+        self.by_queue.insert(entry.queue, index);
+        self.entries.push(entry);
+        Ok(())
+    }
+
+    /// Indexes the names under which senders reach a route.
+    fn add_addresses(&mut self, entry: &RouteEntry, index: usize) -> Result<(), RouteTableError> {
         let number = (entry.prefix().to_owned(), entry.private_id);
         if let Some(&first) = self.by_private_id.get(&number) {
             let name_of = |index: usize| self.entries.get(index).map(|entry| entry.config.name.clone());
@@ -391,15 +414,12 @@ impl RouteTable {
                 second: entry.config.name.clone(),
             });
         }
-        self.by_name.insert(entry.config.name.clone(), index);
         self.by_path.insert(entry.path(), index);
         self.by_private_id.insert(number, index);
         self.by_guid.insert(entry.guid, index);
-        self.by_queue.insert(entry.queue, index);
         if entry.config.to.routing_key.is_reply_to() {
             self.for_replies.entry(entry.config.to.connector.clone()).or_insert(index);
         }
-        self.entries.push(entry);
         Ok(())
     }
 
@@ -458,6 +478,11 @@ impl RouteTable {
         format!("{prefix}{}", name.queue).to_lowercase()
     }
 
+    /// Returns the route that a sender reaches by a direct name, assuming that it is addressed to this bridge.
+    pub(super) fn by_direct(&self, name: &DirectName) -> Option<&Arc<RouteEntry>> {
+        self.entries.get(*self.by_path.get(&self.path_of(name))?)
+    }
+
     /// Returns the route with this configured or store-assigned number, ignoring directories.
     pub(super) fn numbered(&self, prefix: &str, id: u32) -> Option<&Arc<RouteEntry>> {
         self.entries.get(*self.by_private_id.get(&(prefix.to_owned(), id))?)
@@ -486,9 +511,9 @@ impl RouteTable {
         self.entries.get(*self.by_queue.get(&queue)?)
     }
 
-    /// Returns the route of a queue name in the store.
+    /// Returns the route of a queue name in the store. For a name from a sender, use [`Self::by_direct`].
     pub(super) fn of_path(&self, path: &str) -> Option<&Arc<RouteEntry>> {
-        self.entries.get(*self.by_path.get(path)?)
+        self.entries.get(*self.by_path.get(path).or_else(|| self.pulling.get(path))?)
     }
 
     /// Returns the reason if it cannot be determined yet whether `PUBLIC=guid` is a local queue.
@@ -586,7 +611,7 @@ pub(super) async fn listed_access(
     let mut listed = BTreeMap::new();
     let Some(directory) = directory else { return Ok(listed) };
     for route in routes.iter().filter(|route| route.from.in_directory) {
-        let identity = options.foreign.queue_name(route).to_lowercase();
+        let identity = options.queue_name(route).to_lowercase();
         let machine = options.foreign.machine_of(&route.name, name).to_owned();
         let path = PathName { machine, queue: route.from.queue.clone() };
         if directory.is_kept_elsewhere() {

@@ -8,7 +8,7 @@ use connector_api::Address;
 use self::endpoints::EndpointTable;
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::live::Reloadable;
-use crate::config::{Config, Destination, ForeignComputers, Options, ReturnRoute, Route};
+use crate::config::{Config, Destination, Options, ReturnRoute, Route};
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 /// Maps an MSMQ response queue to the broker queue whose route delivers to it, for use as the reply-to address.
@@ -68,23 +68,23 @@ pub struct OwnQueues {
 impl OwnQueues {
     /// Builds the map from these routes, as queues of the machine `name`.
     pub fn new(name: &str, routes: &[Route]) -> Self {
-        Self::with_foreign(name, routes, &ForeignComputers::default())
+        Self::with_options(name, routes, &Options::default())
     }
 
     /// Builds the map from a complete configuration.
     pub(crate) fn from_config(config: &Config, options: &Options) -> Self {
-        let queues = Self::with_foreign(&config.queue_manager.name, &config.routes, &options.foreign);
+        let queues = Self::with_options(&config.queue_manager.name, &config.routes, options);
         Self { endpoints: Reloadable::new(EndpointTable::new(config, options)), ..queues }
     }
 
-    /// Like [`Self::new`], where some queues belong to foreign computers.
-    fn with_foreign(name: &str, routes: &[Route], foreign: &ForeignComputers) -> Self {
+    /// Like [`Self::new`], where some queues belong to foreign computers, and pulling routes have none.
+    fn with_options(name: &str, routes: &[Route], options: &Options) -> Self {
         let mut queues = HashMap::new();
-        for route in routes {
+        for route in routes.iter().filter(|route| options.pull(&route.name).is_none()) {
             let Some(key) = route.to.reply_key() else { continue };
             let direct = DirectName {
                 protocol: Protocol::Os,
-                address: foreign.machine_of(&route.name, name).to_owned(),
+                address: options.machine_of(&route.name, name).to_owned(),
                 queue: route.from.queue.clone(),
             };
             queues.entry((route.to.exchange.clone(), key)).or_insert(FormatName::Direct(direct));

@@ -82,7 +82,7 @@ pub(crate) fn senders(config: &Settings, snapshot: &Snapshot) -> String {
 }
 
 fn path_of(config: &Settings, route: &Route) -> PathName {
-    let machine = config.options.foreign.machine_of(&route.name, &config.queue_manager.name).to_owned();
+    let machine = config.options.machine_of(&route.name, &config.queue_manager.name).to_owned();
     PathName { machine, queue: route.from.queue.clone() }
 }
 

@@ -6,6 +6,7 @@ mod bodies;
 mod errors;
 mod files;
 mod options;
+mod pulling;
 mod queues;
 mod route_options;
 mod secrets;

@@ -56,8 +56,11 @@ fn the_files_of_the_first_version_are_still_valid() {
 
 #[test]
 fn the_defaults_in_the_shipped_files_are_the_defaults() {
-    /// Keys that have no default, so their values are examples.
-    const EXAMPLES: [&str; 19] = [
+    /// Keys that have no default, so their values are examples, and keys that need one of those.
+    const EXAMPLES: [&str; 22] = [
+        "machine =",
+        "exclusive",
+        "prefetch",
         "private_key_file",
         "former_key_files",
         "[keys.base]",
@@ -85,7 +88,7 @@ fn the_defaults_in_the_shipped_files_are_the_defaults() {
         let lines = text.lines().map(|line| {
             let key = line.strip_prefix('#').filter(|key| !key.is_empty() && !key.starts_with(' ')).unwrap_or("");
             // These sections are examples in their entirety.
-            skipping = ["[addresses]", "[directory]", "[foreign_computers.", "[http]"]
+            skipping = ["[addresses]", "[directory]", "[foreign_computers.", "[machines.", "[http]"]
                 .iter()
                 .any(|section| key.starts_with(section))
                 || (skipping && !key.is_empty());

@@ -113,25 +113,30 @@ impl EndpointTable {
             table.of_mut(&route.from.connector).join(&msmq, &BrokerEndpoint::queue(&route.from.queue));
         }
         let mut from_msmq: Vec<_> = config.routes.iter().collect();
-        from_msmq.sort_by_key(|route| route.to.unpack.is_none());
+        from_msmq.sort_by_key(|route| (route.to.unpack.is_none(), options.pull(&route.name).is_some()));
         for route in from_msmq {
-            table.add_own_queue(route, config, options);
+            table.add_source_queue(route, config, options);
         }
         table
     }
 
-    fn add_own_queue(&mut self, route: &Route, config: &Config, options: &Options) {
+    fn add_source_queue(&mut self, route: &Route, config: &Config, options: &Options) {
         let QueuePath::Private { name: queue, .. } = &route.from.queue else { return };
         let own = &config.queue_manager;
         let msmq = MsmqEndpoint {
             queue: queue.clone(),
-            machine: options.foreign.machine_of(&route.name, &own.name).to_owned(),
+            machine: options.machine_of(&route.name, &own.name).to_owned(),
             is_transactional: route.from.accepts != Accepts::NonTransactional,
         };
         let broker = BrokerEndpoint { exchange: route.to.exchange.clone(), key: route.fixed_key() };
         let endpoints = self.of_mut(&route.to.connector);
         endpoints.join(&msmq, &broker);
-        if options.foreign.of_route(&route.name).is_none() {
+        if let Some(source) = options.pull(&route.name) {
+            // The endpoint keeps its address on the Windows machine.
+            for machine in [&source.machine.name, &source.machine.host] {
+                endpoints.spell(queue, machine, &broker);
+            }
+        } else if options.foreign.of_route(&route.name).is_none() {
             own.accept_as.iter().for_each(|machine| endpoints.spell(queue, machine, &broker));
         }
     }

@@ -1,0 +1,113 @@
+//! Parses `from.queue` of a pulling route into the name under which the queue is opened.
+
+use std::net::IpAddr;
+
+use super::MachineConfig;
+use crate::config::machine_address::is_host_name;
+use crate::config::problem::{Escaped, Quoted};
+use crate::config::queue_name::{self, is_with_domain};
+use crate::config::queue_name_error::QueueNameError;
+use crate::mqqb::wire::{DirectName, FormatName, Protocol, QueuePath};
+
+/// Why a text does not name a queue that can be pulled. The first `String` is the name as it was written.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PulledQueueError {
+    #[error(transparent)]
+    Name(QueueNameError),
+    #[error("{} is a journal, dead-letter queue or sub-queue; the bridge can't pull from these", Quoted(.0))]
+    NotPlain(String),
+    #[error("{} is a number, not a name; write the queue's name, such as 'private$\\orders'", Quoted(.0))]
+    Number(String),
+    #[error("{} has no valid machine: write DIRECT=OS: with a host name, or DIRECT=TCP: with an IP address", Quoted(.0))]
+    Address(String),
+    #[error(
+        "{} is a queue of {}, but from.machine is \"{machine}\"; correct one of them, or write only '{}'",
+        Quoted(.text),
+        Quoted(.address),
+        Escaped(.queue)
+    )]
+    OtherMachine { text: String, address: String, machine: String, queue: String },
+}
+
+/// Parses the queue's path, and ignores its machine.
+pub(crate) fn parse_path(text: &str) -> Result<QueuePath, PulledQueueError> {
+    /// The names that System.Messaging has for journals and dead letters.
+    const OF_DOTNET: [&str; 3] = ["journal$", "deadletter$", "xactdeadletter$"];
+    let mut parts = text.rsplit('\\');
+    let is_of_dotnet = parts.next().is_some_and(|last| OF_DOTNET.iter().any(|name| last.eq_ignore_ascii_case(name)))
+        && !parts.next().is_some_and(|part| part.eq_ignore_ascii_case("private$"));
+    if is_of_dotnet {
+        return Err(PulledQueueError::NotPlain(text.to_owned()));
+    }
+    queue_name::parse_local(text, None).map_err(|error| match error {
+        QueueNameError::SystemQueue(text) | QueueNameError::SubQueue(text) => PulledQueueError::NotPlain(text),
+        QueueNameError::Number(text) => PulledQueueError::Number(text),
+        other => PulledQueueError::Name(other),
+    })
+}
+
+/// Returns the name to open on `machine`. `is_another` tells whether an address is that of any configured machine.
+///
+/// A whole direct name is kept as it is written, because Windows may know itself by another name than `host`.
+pub(super) fn parse(
+    text: &str,
+    machine: &MachineConfig,
+    is_another: impl Fn(&str) -> bool,
+) -> Result<DirectName, PulledQueueError> {
+    let queue = parse_path(text)?;
+    let Some(address) = queue_name::machine_of(text).filter(|address| !is_local(address)) else {
+        return Ok(machine.direct_name(queue));
+    };
+    let whole = match text.parse() {
+        Ok(FormatName::Direct(name)) => Some(name),
+        _ => None,
+    };
+    if let Some(name) = &whole
+        && !(if name.protocol == Protocol::Tcp { ip_of(&address).is_some() } else { is_host_name(&address) })
+    {
+        return Err(PulledQueueError::Address(text.to_owned()));
+    }
+    // Only DNS could tell whether a name and an IP address are one machine.
+    let may_be_it = || ip_of(&address).is_some() != ip_of(&machine.host).is_some() && !is_another(&address);
+    match whole {
+        Some(name) if machine.is_called(&address) || may_be_it() => Ok(name),
+        None if machine.is_called(&address) => Ok(machine.direct_name(queue)),
+        _ => Err(PulledQueueError::OtherMachine {
+            text: text.to_owned(),
+            address,
+            machine: machine.name.clone(),
+            queue: queue.to_string(),
+        }),
+    }
+}
+
+/// Returns whether a program on the Windows machine means that machine by this address.
+fn is_local(address: &str) -> bool {
+    address == "." || address.eq_ignore_ascii_case("localhost") || ip_of(address).is_some_and(|ip| ip.is_loopback())
+}
+
+pub(super) fn ip_of(text: &str) -> Option<IpAddr> {
+    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+    bare.parse::<IpAddr>().ok().map(|address| address.to_canonical())
+}
+
+/// Compares two addresses, or two names of which one may lack the domain.
+pub(super) fn is_same_host(one: &str, other: &str) -> bool {
+    let (one, other) = (one.trim_end_matches('.'), other.trim_end_matches('.'));
+    match (ip_of(one), ip_of(other)) {
+        (None, None) => one.eq_ignore_ascii_case(other) || is_with_domain(one, other) || is_with_domain(other, one),
+        (one, other) => one == other,
+    }
+}
+
+impl MachineConfig {
+    /// Returns whether `address` is the section's name or the host.
+    pub(crate) fn is_called(&self, address: &str) -> bool {
+        is_same_host(address, &self.name) || is_same_host(address, &self.host)
+    }
+
+    fn direct_name(&self, queue: QueuePath) -> DirectName {
+        let protocol = if ip_of(&self.host).is_some() { Protocol::Tcp } else { Protocol::Os };
+        DirectName { protocol, address: self.host.trim_end_matches('.').to_owned(), queue }
+    }
+}
