@@ -2,7 +2,7 @@
 //!
 //! # Modules
 //!
-//! Only [`net`] has sockets and a clock. The other modules have no I/O, clock or cryptography: time is passed in as a
+//! Only [`net`] has sockets and a clock. The other modules have no I/O or clock: time is passed in as a
 //! [`Moment`] and randomness as bytes, so that a program can drive the protocol over any transport, and a test can run
 //! in virtual time.
 //!
@@ -11,6 +11,8 @@
 //! * [`session`]: one TCP session between two queue managers: handshake, window, acknowledgments.
 //! * [`sequence`]: exactly-once, in-order delivery of transactional messages.
 //! * [`timers`]: the session timers of MS-MQQB 3.1.2.
+//! * `remote`, with the feature of that name: RPC, NTLM and the calls that read a queue on Windows. It is the only
+//!   module with cryptography.
 
 mod compat;
 mod moment;

@@ -5,6 +5,7 @@
 //!   message is safe.
 //! * [`SessionPool`] keeps one session per remote machine, reconnects after failures, and reuses incoming sessions.
 //! * [`PingResponder`] answers the datagrams that old versions of Windows send before they connect.
+//! * `RemoteQueue` reads a queue on a Windows machine. It needs the feature `remote`.
 
 mod clock;
 mod counters;
@@ -18,6 +19,8 @@ mod peer;
 mod ping;
 mod pool;
 mod ports;
+#[cfg(feature = "remote")]
+mod remote;
 mod sender;
 mod session_handle;
 mod sessions;
@@ -40,6 +43,11 @@ pub use pool::{PeerLocation, RetrySchedule, SessionChoice, SessionPool, SessionP
 pub use ports::ListenError;
 #[doc(hidden)]
 pub use ports::open_port;
+#[cfg(feature = "remote")]
+#[doc(hidden)]
+pub use remote::RpcConnection;
+#[cfg(feature = "remote")]
+pub use remote::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
 pub use sender::{Sender, SenderError};
 pub use session_handle::{SendRequest, SessionHandle};
 pub use sessions::{SessionLimits, SessionReport, SessionRole, Sessions};

@@ -1,5 +1,27 @@
-//! Reads a queue on a Windows machine (MS-MQRR), without I/O.
+//! Reads a queue on a Windows machine (MS-MQRR), without I/O. `net::RemoteQueue` adds the socket.
+//!
+//! * A [`Connection`] is the client side of DCE/RPC over TCP (MS-RPCE): bytes go in, bytes and answers come out.
+//! * A [`Call`] encodes the parameters of one method and decodes its answer: the endpoint mapper's `ept_map`, and
+//!   open, start receive, end receive and close.
+//! * A [`SecurityContext`] logs in and seals. [`Ntlm`] is one; another crate can add Kerberos.
 
+mod call;
+mod connection;
+mod error;
+mod mapper;
+mod ndr;
+mod ntlm;
+mod pdu;
+mod queue;
 mod security;
+mod status;
 
+pub use call::Call;
+pub use connection::{Answer, Connection, MAX_ANSWER_SIZE};
+pub use error::RpcError;
+pub use mapper::Endpoint;
+pub use ntlm::Ntlm;
+pub use pdu::Interface;
+pub use queue::{Access, EndReceive, QueueHandle, RemoteMessage};
 pub use security::{Fragment, SecurityContext, SecurityError};
+pub use status::Status;
