@@ -41,6 +41,7 @@ pub mod pki;
 pub mod process;
 #[cfg(feature = "bridge")]
 pub mod projected_volume;
+pub mod queued_packet;
 #[cfg(feature = "bridge")]
 pub mod receiver;
 #[cfg(feature = "connector")]

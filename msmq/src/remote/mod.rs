@@ -25,3 +25,5 @@ pub use pdu::Interface;
 pub use queue::{Access, EndReceive, QueueHandle, RemoteMessage};
 pub use security::{Fragment, SecurityContext, SecurityError};
 pub use status::Status;
+
+pub use crate::wire::queue_form::QueuedPacket;

@@ -16,6 +16,8 @@ mod order;
 mod packet;
 mod padding;
 mod ping;
+#[cfg(feature = "remote")]
+pub(crate) mod queue_form;
 mod reader;
 mod sid;
 mod undecodable;

@@ -2,6 +2,7 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::header::read_http_body;
 use super::reader::Reader;
 use super::writer::Write;
 use super::{
@@ -100,28 +101,54 @@ impl UserMessage {
     /// The error names the malformed field.
     pub fn decode(frame: &Frame) -> Result<Self, Malformed> {
         let base = frame.base();
+        let mut reader = Reader::new(frame.bytes(), BaseHeader::SIZE, frame.packet_size());
+        let mut message = Self::decode_through_properties(base, &mut reader)?;
+        if base.has(BaseHeader::DEBUG_HEADER) {
+            message.debug = Some(DebugHeader::decode(&mut reader)?);
+        }
+        let user = &message.user;
+        // The flag alone is harmless, but with its headers the body would be lost in the trailer.
+        if user.has(UserHeader::CAME_OVER_HTTP) && read_http_body(&mut reader.clone()).is_ok() {
+            let why = "the packet has the headers of an HTTP message, which only a packet in a queue may have";
+            return Err(Malformed::because("UserHeader.Flags.AH", why));
+        }
+        message.soap = user.announces(UserHeader::SOAP_HEADER, || SoapHeader::decode(&mut reader))?;
+        message.multi_queue =
+            user.announces(UserHeader::MULTI_QUEUE_HEADER, || MultiQueueHeader::decode(&mut reader))?;
+        (message.trailer, message.session) = PiggyBackedSession::decode(base, frame, &mut reader)?;
+        Ok(message)
+    }
+
+    /// Decodes the headers that are the same in a session and in a queue: all up to the end of the body.
+    #[inline]
+    pub(super) fn decode_through_properties(base: BaseHeader, reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         if base.has(BaseHeader::INTERNAL) {
             return Err(Malformed::because("BaseHeader.Flags.IN", "set in a user message"));
         }
-        let mut reader = Reader::new(frame.bytes(), BaseHeader::SIZE, frame.packet_size());
-        let user = UserHeader::decode(&mut reader)?;
+        let user = UserHeader::decode(reader)?;
         if !user.has(UserHeader::PROPERTIES_HEADER) {
             return Err(Malformed::because("UserHeader.Flags.MP", "not set, but the header is mandatory"));
         }
         let recoverable = user.is_recoverable()?;
-        let delivery =
-            match user.announces(UserHeader::TRANSACTION_HEADER, || TransactionHeader::decode(&mut reader))? {
-                Some(transaction) => DeliveryMode::Transactional(transaction),
-                None if recoverable => DeliveryMode::Recoverable,
-                None => DeliveryMode::Express,
-            };
-        let security = user.announces(UserHeader::SECURITY_HEADER, || SecurityHeader::decode(&mut reader))?;
-        let properties = MessageProperties::decode(&mut reader)?;
-        let debug = if base.has(BaseHeader::DEBUG_HEADER) { Some(DebugHeader::decode(&mut reader)?) } else { None };
-        let soap = user.announces(UserHeader::SOAP_HEADER, || SoapHeader::decode(&mut reader))?;
-        let multi_queue = user.announces(UserHeader::MULTI_QUEUE_HEADER, || MultiQueueHeader::decode(&mut reader))?;
-        let (trailer, session) = PiggyBackedSession::decode(base, frame, &mut reader)?;
-        Ok(Self { base, user, delivery, security, properties, debug, soap, multi_queue, trailer, session })
+        let delivery = match user.announces(UserHeader::TRANSACTION_HEADER, || TransactionHeader::decode(reader))? {
+            Some(transaction) => DeliveryMode::Transactional(transaction),
+            None if recoverable => DeliveryMode::Recoverable,
+            None => DeliveryMode::Express,
+        };
+        let security = user.announces(UserHeader::SECURITY_HEADER, || SecurityHeader::decode(reader))?;
+        let properties = MessageProperties::decode(reader)?;
+        Ok(Self {
+            base,
+            user,
+            delivery,
+            security,
+            properties,
+            debug: None,
+            soap: None,
+            multi_queue: None,
+            trailer: Bytes::new(),
+            session: None,
+        })
     }
 
     /// Appends the message to `out`. A decoded message yields exactly its original bytes.

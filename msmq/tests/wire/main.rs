@@ -3,4 +3,5 @@
 
 mod golden;
 mod properties;
+mod queue_form;
 mod vectors;

@@ -8,6 +8,7 @@ pub mod captures;
 pub mod frameworks;
 #[cfg(feature = "bridge")]
 pub mod published;
+pub mod queued_packet;
 #[cfg(feature = "bridge")]
 pub mod security;
 pub mod session;

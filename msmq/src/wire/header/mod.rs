@@ -8,6 +8,7 @@ mod queue_field;
 mod security;
 mod session;
 mod soap;
+mod srmp;
 mod transaction;
 mod user;
 
@@ -19,5 +20,6 @@ pub use queue_field::{DirectField, QueueField};
 pub use security::{SecurityHeader, SecurityItem, SenderId};
 pub use session::SessionHeader;
 pub use soap::{SoapHeader, SoapSection};
+pub(super) use srmp::read_http_body;
 pub use transaction::{TransactionHeader, TxSequenceId};
 pub use user::UserHeader;
