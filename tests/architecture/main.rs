@@ -45,6 +45,11 @@ fn each_library_is_confined_to_its_module() {
         assert_no_use(folder, &["azure_core", "azure_identity"], &["connectors/entra"]);
     }
     assert_no_use("src", &["ldap3"], &["src/directory/ldap"]);
+    for folder in ["src", "msmq/src"] {
+        assert_no_use(folder, &["rskrb5", "rasn_kerberos"], &[]);
+    }
+    // Tickets stay in memory.
+    assert_no_use("kerberos/src", &["ccache", "mqbridge::"], &[]);
     assert_no_use("src", &["rustls::"], &[]);
     assert_no_use(
         "src",
@@ -77,7 +82,9 @@ fn only_translate_knows_both_forms_and_only_the_writer_writes() {
 
 #[test]
 fn nothing_is_left_unfinished() {
-    for root in ["src", "msmq", "bodies", "backoff", "tls", "connectors", "test-support", "testkit", "xtask"] {
+    for root in
+        ["src", "msmq", "bodies", "backoff", "tls", "kerberos", "connectors", "test-support", "testkit", "xtask"]
+    {
         for file in files(root) {
             let text = fs::read_to_string(&file).unwrap();
             for word in ["todo!(", "unimplemented!(", "dbg!(", "#[ignore", "FIXME", "XXX"] {

@@ -1,0 +1,31 @@
+//! Kerberos (RPC authentication type 16) for [`msmq::remote`]: logs in with a keytab, and seals the calls.
+//!
+//! The `rskrb5` library reads keytabs, finds the KDC, gets the tickets and does the cryptography. This crate adds what
+//! RPC needs beyond that: the DCE-style handshake and its form of wrap tokens. It needs no system library, and never
+//! touches a ticket cache.
+
+mod account;
+mod client;
+mod config;
+mod context;
+mod errors;
+mod kdc;
+#[cfg(test)]
+mod tests;
+mod wrap;
+
+use std::path::Path;
+use std::sync::LazyLock;
+
+use msmq::remote::{SecurityContext, SecurityError};
+
+pub use self::client::Client;
+
+/// Whether this build can log in with Kerberos. Every build can.
+pub const IS_AVAILABLE: bool = true;
+
+/// Calls [`Client::login`] on a client that the whole process shares, with the system's `krb5.conf`.
+pub fn login(user: &str, keytab: &Path, host: &str) -> Result<Box<dyn SecurityContext>, SecurityError> {
+    static SHARED: LazyLock<Client> = LazyLock::new(Client::new);
+    SHARED.login(user, keytab, host)
+}
