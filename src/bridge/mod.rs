@@ -1,6 +1,6 @@
 //! Moves messages between MSMQ and a broker, in four stages that meet only in the store's queues.
 //!
-//! From MSMQ, `msmq_in` admits and stores each message, and `amqp_out` [`translate`]s and publishes it. Towards MSMQ,
+//! From MSMQ, `msmq_in` admits and stores each message, or `pulling` fetches it, and `amqp_out` [`translate`]s and publishes it. Towards MSMQ,
 //! `amqp_in` stores each delivery in an outgoing queue, and `msmq_out` sends it. ARCHITECTURE.md lists the layers below
 //! and above these stages.
 
@@ -14,6 +14,7 @@ mod ids;
 mod msmq_in;
 mod msmq_out;
 mod peers;
+mod pulling;
 mod queue_admin;
 mod queues;
 mod requests;
@@ -39,6 +40,7 @@ pub use explain::{
 };
 pub use ids::ordinals::MessageIdAllocator;
 pub use msmq_in::ingress::Ingress;
+pub(crate) use pulling::login::{explain, open_once};
 pub(crate) use queue_admin::ReadableBody;
 pub use queue_admin::{
     BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, MoveRequest,
@@ -62,6 +64,7 @@ pub use runtime::{Bridge, BridgeParts, KeySlots, StartError};
 pub use services::live::Reloadable;
 pub use services::route_state::{RouteState, RouteStates};
 pub(crate) use status::problems::{FullStatus, Problem};
+pub(crate) use status::pulls::PullStatus;
 pub(crate) use status::refusals::{RecentRefusal, explain_refusal};
 pub use status::report::{
     ConnectorStatus, DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueManagerStatus, QueueStatus, RefusalStatus,

@@ -10,7 +10,7 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::output::print_json;
 use crate::admin::socket::{ControlError, Request, ask};
 use crate::bridge::{
-    DirectoryStatus, FullStatus, KeyCacheStatus, PrivateKeyStatus, Problem, QueueStatus, StatusReport,
+    DirectoryStatus, FullStatus, KeyCacheStatus, PrivateKeyStatus, Problem, PullStatus, QueueStatus, StatusReport,
 };
 use crate::config::problem::Escaped;
 use crate::directory::cached::CacheCounts;
@@ -44,7 +44,9 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
                 (true, true) => print_json(&report.key_cache, out),
                 (true, false) => print_json(&status, out),
                 (false, true) => out.write_all(render_keys(&report.key_cache).as_bytes()),
-                (false, false) => out.write_all((render_problems(&status.problems) + &render(report)).as_bytes()),
+                (false, false) => {
+                    out.write_all((render_problems(&status.problems) + &render_with(report, &status.pulls)).as_bytes())
+                }
             };
             Exit::Done
         }
@@ -84,9 +86,13 @@ fn write_problems(problems: &[Problem], out: &mut String) -> std::fmt::Result {
 
 /// Formats the status report for a terminal.
 pub fn render(report: &StatusReport) -> String {
+    render_with(report, &[])
+}
+
+fn render_with(report: &StatusReport, pulls: &[PullStatus]) -> String {
     let mut out = String::new();
     // Writing to a string can't fail.
-    let _ = write(report, &mut out);
+    let _ = write(report, pulls, &mut out);
     out
 }
 
@@ -139,7 +145,7 @@ fn write_directory(status: &DirectoryStatus, out: &mut String) -> std::fmt::Resu
     Ok(())
 }
 
-fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
+fn write(report: &StatusReport, pulls: &[PullStatus], out: &mut String) -> std::fmt::Result {
     let manager = &report.queue_manager;
     write_escaped!(
         out,
@@ -161,6 +167,7 @@ fn write(report: &StatusReport, out: &mut String) -> std::fmt::Result {
         write_directory(directory, out)?;
     }
     write_routes(report, out)?;
+    write_pulls(pulls, out)?;
     writeln!(out, "\nconnectors")?;
     for connector in &report.connectors {
         let detail = match (&connector.peer, &connector.reason) {
@@ -254,6 +261,33 @@ fn write_routes(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     if report.final_acks_owed > 0 {
         let owed = counted(report.final_acks_owed, "acknowledgment");
         write_escaped!(out, "  {owed} of transactional messages not yet delivered to the senders")?;
+    }
+    Ok(())
+}
+
+fn write_pulls(pulls: &[PullStatus], out: &mut String) -> std::fmt::Result {
+    if !pulls.is_empty() {
+        writeln!(out, "\nqueues on Windows")?;
+    }
+    for pull in pulls {
+        write_escaped!(
+            out,
+            "  {:<20} {:<11} {}: {} pulled, {} given back, {} repeated{}",
+            pull.route,
+            pull.state,
+            pull.queue,
+            pull.pulled_messages,
+            pull.given_back_messages,
+            pull.repeated_messages,
+            match pull.pulled_messages {
+                0 => String::new(),
+                _ => format!("; the last had waited {}", span(pull.last_age_s)),
+            },
+        )?;
+        // The reason of a failure is shown with the route.
+        if let Some(reason) = pull.reason.as_ref().filter(|_| pull.state != "failing") {
+            write_escaped!(out, "  {:<20} {reason}", "")?;
+        }
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use super::pull::PullCounters;
 use super::tap::Taps;
 use super::{LabelCounters, Latency, Skew};
 use crate::mqqb::wire::MessageClass;
@@ -92,6 +93,7 @@ counters! {
         pub latency: Latency,
         /// Unroutable messages dropped. Not a row below, because the released enum and snapshot cannot grow.
         dropped: AtomicU64,
+        pub(crate) pull: PullCounters,
     }
     "Messages that a route has received and stored, from MSMQ or from a broker."
         "mqbridge_received_messages_total" ("kind", "express") Express express;

@@ -10,6 +10,7 @@ mod latency;
 mod limit;
 mod line;
 pub mod log;
+pub(crate) mod pull;
 mod sink;
 mod skew;
 pub(crate) mod tap;

@@ -27,7 +27,7 @@ const BRIDGE: &[&[&str]] = &[
     &["routes"],
     &["translate", "queues"],
     &["acks"],
-    &["msmq_in", "amqp_out", "amqp_in", "msmq_out"],
+    &["msmq_in", "pulling", "amqp_out", "amqp_in", "msmq_out"],
     &["queue_admin", "explain"],
     &["status"],
     &["runtime"],

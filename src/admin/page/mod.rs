@@ -28,7 +28,8 @@ pub use self::history::{EVERY, History, HistoryExcerpt, KEPT, MAX_SERIES, Sample
 pub use self::host::Hosts;
 use super::read_gate::BlockingReadGate;
 use crate::bridge::{
-    BridgeView, Disclosure, FullStatus, Problem, RecentRefusal, SetAsideQueue, StatusReport, explain_refusal,
+    BridgeView, Disclosure, FullStatus, Problem, PullStatus, RecentRefusal, SetAsideQueue, StatusReport,
+    explain_refusal,
 };
 use crate::config::{HttpConfig, QueueManagerConfig};
 use crate::mqqb::Moment;
@@ -100,6 +101,7 @@ struct StatusJson {
     #[serde(flatten)]
     status: PageStatus,
     problems: Vec<Problem>,
+    pulls: Vec<PullStatus>,
     /// The refusals of the last hour.
     refused_lately: Vec<RecentRefusal>,
     /// The cause of each outcome in `refusals`, for their table.
@@ -156,13 +158,13 @@ impl Page {
     }
 
     fn status(&self) -> StatusJson {
-        let FullStatus { report, problems } = self.view.concealed_status();
+        let FullStatus { report, problems, pulls } = self.view.concealed_status();
         let outcomes = report.refusals.iter().map(|refusal| &refusal.outcome);
         let refusal_causes =
             outcomes.filter_map(|outcome| Some((outcome.clone(), explain_refusal(outcome)?.0))).collect();
         let uptime_ms = millis(self.clock.now().since_start());
         let status = PageStatus { at: timestamp(self.clock.unix_now()), uptime_ms, report };
-        StatusJson { status, problems, refused_lately: self.view.recent_refusals(), refusal_causes }
+        StatusJson { status, problems, pulls, refused_lately: self.view.recent_refusals(), refusal_causes }
     }
 
     fn history(&self, since: u64) -> HistoryExcerpt {

@@ -440,10 +440,16 @@ function drawFigures() {
 
 const named = (title, ...below) => [name(title), el('span', { class: 'sub' }, below)];
 
+// Adds the state of a pulling route's queue on Windows, unless it only repeats the route's.
+function routeState(route) {
+  const pull = status.pulls.find((pull) => pull.route === route.name);
+  return state(route.state, pull && pull.state !== route.state ? pull.state : null);
+}
+
 function drawRoutes() {
   const columns = [
     { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' → ', name(route.connector)) },
-    { head: 'State', cls: 'state-column', cell: (route) => state(route.state) },
+    { head: 'State', cls: 'state-column', cell: routeState },
     { head: 'In', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[0], route.received_messages) },
     { head: 'Out', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[1], route.confirmed_messages) },
     { head: 'In (area) and out (line)', cls: 'chart', cell: (route) => curve(hourOf('route', route.name, 0), hourOf('route', route.name, 1), 'messages in and out per second', '/s') },

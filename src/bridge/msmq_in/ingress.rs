@@ -197,7 +197,7 @@ impl Ingress {
             new.if_full = Some(OverflowAction { answers, dead_letter });
         }
         let is_to_be_kept = new.if_full.as_ref().is_some_and(|instead| instead.dead_letter.is_some());
-        let writing = writing(&route);
+        let writing = route.write_policy();
         // Another bridge may already have published the first messages of a session.
         let is_early = self.offered.fetch_add(1, Ordering::Relaxed) < u64::from(SESSION_WINDOW);
         let may_be_repeated = writing == WritePolicy::Never && is_early;
@@ -232,15 +232,6 @@ impl Ingress {
         let hold = if is_confirmed { self.answers_first.hold(answers_in) } else { DelayedAckSlot::default() };
         let computer = sequence.and_then(|_| self.admission.addressed_computer(message));
         PendingAck { verdict, sequence, computer, order_acks: self.order_acks.clone(), hold, is_confirmed }
-    }
-}
-
-/// Decides when the route's next message is written to disk. A route with a journal always needs it written.
-fn writing(route: &RouteEntry) -> WritePolicy {
-    match route.config.from.acknowledge {
-        Acknowledge::Confirmed => WritePolicy::Never,
-        Acknowledge::Safe if route.journal.is_none() && route.pace.keeps_up() => WritePolicy::Late,
-        Acknowledge::Safe | Acknowledge::Stored => WritePolicy::AtOnce,
     }
 }
 

@@ -32,7 +32,7 @@ use crate::config::{self, CipherChoice, Hash, Options, RouteOptions, SecurityMod
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, QueuePath, QueueSuffix};
 use crate::security::{AccessList, CipherPolicy, HashAlgorithm, SignaturePolicy, SignatureVersion, Trust};
-use crate::store::{QueueId, RetentionQueue, Store, StoreError};
+use crate::store::{QueueId, RetentionQueue, Store, StoreError, WritePolicy};
 use crate::telemetry::RouteCounters;
 
 /// The runtime state of a route from MSMQ to a broker.
@@ -185,6 +185,15 @@ impl RouteEntry {
     /// Returns the foreign computer's prefix of [`Self::path`]; empty for the bridge's own queues.
     pub(super) fn prefix(&self) -> &str {
         self.computer.as_ref().map_or("", |computer| &computer.prefix)
+    }
+
+    /// Decides when the route's next message is written to disk. A route with a journal always needs it written.
+    pub(super) fn write_policy(&self) -> WritePolicy {
+        match self.config.from.acknowledge {
+            config::Acknowledge::Confirmed => WritePolicy::Never,
+            config::Acknowledge::Safe if self.journal.is_none() && self.pace.keeps_up() => WritePolicy::Late,
+            config::Acknowledge::Safe | config::Acknowledge::Stored => WritePolicy::AtOnce,
+        }
     }
 
     /// Returns the store's name for a sub-queue of the route's queue.

@@ -25,6 +25,7 @@ use crate::bridge::msmq_out::{SenderContext, SenderTasks};
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::peers::return_addresses::ReturnAddresses;
+use crate::bridge::pulling::login::QueueOpener;
 use crate::bridge::queue_admin::QueueAdmin;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::queues::outgoing::{OpenedQueues, OutgoingQueues};
@@ -134,6 +135,8 @@ impl Bridge {
             requests,
             acks: acks_queue(&manager.name),
             own_queues,
+            queue_opener: QueueOpener::new(guid, manager.connect_timeout, clock),
+            retry_interval: manager.retry_interval,
             drain: drain.clone(),
             shutdown_timeout: manager.shutdown_timeout,
         };

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::{Connector, QueueDeclaration};
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join, join_all};
 use tokio::sync::{OnceCell, mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -18,6 +19,8 @@ use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
 use crate::bridge::ids::ordinals::MessageIdAllocator;
 use crate::bridge::peers::connections::Connections;
+use crate::bridge::pulling::login::QueueOpener;
+use crate::bridge::pulling::task::Puller;
 use crate::bridge::queue_admin::QueueAdmin;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::queues::outgoing::OutgoingQueues;
@@ -62,6 +65,9 @@ pub(crate) struct RouteDependencies {
     /// The queue that receives acknowledgments for messages sent by this bridge.
     pub(crate) acks: FormatName,
     pub(crate) own_queues: Reloadable<OwnQueues>,
+    pub(crate) queue_opener: QueueOpener,
+    /// The delay before a pulling route tries again.
+    pub(crate) retry_interval: Duration,
     /// Signals that sending must stop.
     pub(crate) drain: Stop,
     /// How long to wait for messages in flight when stopping.
@@ -137,7 +143,8 @@ impl RouteSupervisor {
         self.0.active_routes.replace(Arc::clone(&next));
         let wanted = next.routes();
         let State { running, ending, tasks, .. } = &mut *state;
-        let RouteDependencies { services, reconnects, drain, .. } = &self.0.dependencies;
+        let RouteDependencies { services, reconnects, queue_opener, drain, .. } = &self.0.dependencies;
+        queue_opener.accounts.forget_refusals();
         let confirmed =
             next.routes.entries().iter().filter(|route| route.config.from.acknowledge == Acknowledge::Confirmed);
         services.store.reserve_memory(confirmed.count());
@@ -181,12 +188,7 @@ impl RouteSupervisor {
         let connector = Arc::clone(active_routes.connectors.get(route.connector())?);
         let beginning = Arc::clone(&connector);
         let work: BoxFuture<'static, bool> = match &route {
-            Route::Out(entry) => {
-                let RouteDependencies { drain, shutdown_timeout, .. } = &self.0.dependencies;
-                let ending =
-                    ForwarderShutdown { stop: stop.clone(), drain: drain.clone(), shutdown_timeout: *shutdown_timeout };
-                Box::pin(self.forwarder(entry, connector).run(ending))
-            }
+            Route::Out(entry) => self.forward(entry, connector, stop.clone()),
             Route::In(entry) => {
                 let intake = self.intake(entry, connector).run(stop.clone());
                 Box::pin(async move {
@@ -228,6 +230,29 @@ impl RouteSupervisor {
             end.tell.send_replace(Some(is_clean));
         });
         Some(RouteTask { route, stop: switch, ended })
+    }
+
+    /// Runs a route's forwarder. On a pulling route it stops after the puller, whose last messages it makes safe.
+    fn forward(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>, stop: Stop) -> BoxFuture<'static, bool> {
+        let RouteDependencies { services, queue_opener, retry_interval, drain, shutdown_timeout, .. } =
+            &self.0.dependencies;
+        let ending = |stop| ForwarderShutdown { stop, drain: drain.clone(), shutdown_timeout: *shutdown_timeout };
+        let Some(source) = entry.options.pull.clone() else {
+            return Box::pin(self.forwarder(entry, connector).run(ending(stop)));
+        };
+        let puller = Puller {
+            route: Arc::clone(entry),
+            source,
+            services: Arc::clone(services),
+            opener: queue_opener.clone(),
+            broker: connector.status(),
+            retry_interval: *retry_interval,
+            shutdown_timeout: *shutdown_timeout,
+        };
+        let (switch, after_pulling) = StopSwitch::new();
+        let forwarding = self.forwarder(entry, connector).run(ending(after_pulling));
+        let pulling = puller.run(stop).map(move |()| switch.stop());
+        Box::pin(join(forwarding, pulling).map(|(is_clean, ())| is_clean))
     }
 
     fn forwarder(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>) -> Forwarder {

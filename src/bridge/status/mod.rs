@@ -2,6 +2,7 @@
 
 pub(super) mod heartbeat;
 pub(super) mod problems;
+pub(super) mod pulls;
 pub(super) mod reconnects;
 mod redaction;
 pub(super) mod refusals;
@@ -203,12 +204,12 @@ impl BridgeView {
     /// Returns a one-line summary. It reads only memory, so a stuck disk does not block the caller.
     pub fn headline(&self) -> String {
         let active_routes = self.active_routes.now();
-        let there = active_routes.routes.entries().iter().map(|route| &route.config.name);
-        let names = there.chain(active_routes.return_routes.iter().map(|route| &route.config.name));
+        let there = active_routes.routes.entries().iter().map(|route| (&route.config.name, pulls::is_failing(route)));
+        let names = there.chain(active_routes.return_routes.iter().map(|route| (&route.config.name, false)));
         let (mut routes, mut forwarding, mut waiting, mut aside) = (0_u64, 0_u64, 0, 0);
-        for name in names {
+        for (name, cannot_pull) in names {
             routes += 1;
-            forwarding += u64::from(self.states.of(name) == RouteState::Forwarding);
+            forwarding += u64::from(!cannot_pull && self.states.of(name) == RouteState::Forwarding);
         }
         for (name, queue) in self.store.queues() {
             let messages = self.store.depth(queue).messages;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::BridgeView;
+use super::pulls::PullStatus;
 use super::refusals::{RecentRefusal, explain_refusal};
 use super::report::StatusReport;
 use crate::bridge::queue_admin::QueueKind;
@@ -37,13 +38,14 @@ pub(crate) struct Problem {
     pub(crate) remedy: Option<String>,
 }
 
-/// The answer to a status request: the released report, and the problems.
+/// The answer to a status request: the released report, the problems and the pulled queues.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(from = "ReceivedStatus")]
 pub(crate) struct FullStatus {
     #[serde(flatten)]
     pub(crate) report: StatusReport,
     pub(crate) problems: Vec<Problem>,
+    pub(crate) pulls: Vec<PullStatus>,
 }
 
 #[derive(Deserialize)]
@@ -52,13 +54,15 @@ struct ReceivedStatus {
     report: StatusReport,
     #[serde(default)]
     problems: Option<Vec<Problem>>,
+    #[serde(default)]
+    pulls: Vec<PullStatus>,
 }
 
 impl From<ReceivedStatus> for FullStatus {
     /// An older bridge sends no problems, so derive them from its report, which lacks only stalls and recent refusals.
-    fn from(ReceivedStatus { report, problems }: ReceivedStatus) -> Self {
+    fn from(ReceivedStatus { report, problems, pulls }: ReceivedStatus) -> Self {
         let problems = problems.unwrap_or_else(|| find(&report, &HashMap::new(), &[]));
-        Self { report, problems }
+        Self { report, problems, pulls }
     }
 }
 
@@ -81,7 +85,7 @@ impl BridgeView {
             )
         });
         let problems = damage.into_iter().chain(find(&report, &stalls, &self.recent_refusals())).collect();
-        FullStatus { report, problems }
+        FullStatus { report, problems, pulls: self.pulls() }
     }
 
     /// Returns the kinds of refusal that occurred in the last hour, latest first.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use connector_api::Status;
 
 use super::BridgeView;
+use super::pulls::with_pull_state;
 use super::report::{ConnectorStatus, DirectoryStatus, QueueManagerStatus, QueueStatus, SessionStatus};
 use crate::bridge::encryption::decryptor::DecryptionStats;
 use crate::bridge::queue_admin::QueueKind;
@@ -265,7 +266,7 @@ impl BridgeView {
             let status = active_routes.outlet(&config.to.connector);
             let prefix = route.sub_queue("");
             let below = by_name.range(prefix.as_str()..).take_while(|(name, _)| name.starts_with(&prefix));
-            RouteStats {
+            let stats = RouteStats {
                 queue: route.queue_name.clone(),
                 format_names: route.format_names(self.guid).iter().map(ToString::to_string).collect(),
                 is_required: config.required,
@@ -273,7 +274,8 @@ impl BridgeView {
                 waiting: by_name.get(path.as_str()).copied().cloned().unwrap_or_default(),
                 set_aside: messages_of(below.map(|(_, queue)| *queue), QueueKind::SubQueue),
                 ..self.route(active_routes, (&config.name, &config.to.connector), status, &route.counters)
-            }
+            };
+            with_pull_state(stats, route)
         });
         figures.collect()
     }

@@ -1,16 +1,23 @@
 //! The metric families of `/metrics`, with their help texts.
 
 use super::text::PrometheusWriter;
-use crate::bridge::{BridgeSnapshot, RefusalCode, RouteStats};
+use crate::bridge::{BridgeSnapshot, PullStatus, RefusalCode, RouteStats};
+use crate::telemetry::pull::PullState;
 use crate::telemetry::{Latency, Metric, OutwardCounter, RouteCounter};
 use crate::version::{COMMIT, RELEASE};
 
 /// Renders all metrics in the Prometheus text format.
-pub(super) fn write(figures: &BridgeSnapshot, dropped: &[(String, u64)], stalled: &[(String, u64)]) -> String {
+pub(super) fn write(
+    figures: &BridgeSnapshot,
+    dropped: &[(String, u64)],
+    stalled: &[(String, u64)],
+    pulls: &[PullStatus],
+) -> String {
     let mut text = PrometheusWriter::default();
     process(&mut text, figures);
     routes(&mut text, figures);
     messages_in(&mut text, figures);
+    pulling(&mut text, pulls);
     messages_on(&mut text, &figures.routes, dropped);
     queues(&mut text, figures);
     outward(&mut text, figures, stalled);
@@ -83,6 +90,26 @@ fn messages_in(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     let help = "Transactional messages received out of sequence: earlier ones are missing, or their sequence is \
          obsolete.";
     text.family("mqbridge_out_of_sequence_total", help).by("reason", figures.out_of_sequence.iter().copied());
+}
+
+/// Writes the metrics of the routes that pull from Windows.
+fn pulling(text: &mut PrometheusWriter, pulls: &[PullStatus]) {
+    let mut states =
+        text.family("mqbridge_pull_state", "1 for the current state of a pulling route, 0 for the others.");
+    for pull in pulls {
+        for state in PullState::WORDS {
+            states.sample(&[("route", &pull.route), ("state", state)], u8::from(pull.state == state));
+        }
+    }
+    let by_route = |value: fn(&PullStatus) -> u64| pulls.iter().map(move |pull| (&pull.route, value(pull)));
+    text.family("mqbridge_pulled_messages_total", "Messages read from a queue on Windows, including repeated ones.")
+        .by("route", by_route(|pull| pull.pulled_messages));
+    text.family("mqbridge_pull_given_back_total", "Pulled messages that were left in their queue on Windows.")
+        .by("route", by_route(|pull| pull.given_back_messages));
+    text.family("mqbridge_pull_repeated_total", "Pulled messages that were recognised as duplicates.")
+        .by("route", by_route(|pull| pull.repeated_messages));
+    text.family("mqbridge_pull_last_age_seconds", "How long the latest pulled message had waited on Windows.")
+        .by("route", by_route(|pull| pull.last_age_s));
 }
 
 /// Writes the metrics of forwarding from MSMQ to the broker.

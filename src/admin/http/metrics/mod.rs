@@ -31,7 +31,7 @@ async fn metrics(
 ) -> (StatusCode, [(HeaderName, &'static str); 1], String) {
     let write = move || {
         let figures = view.figures();
-        families::write(&figures, &view.dropped(), &view.stalled_seconds(&figures.queues))
+        families::write(&figures, &view.dropped(), &view.stalled_seconds(&figures.queues), &view.pulls())
     };
     if let Ok(text) = turn.read(write).await {
         return (StatusCode::OK, [(CONTENT_TYPE, PrometheusWriter::MEDIA_TYPE)], text);

@@ -166,6 +166,15 @@ mqbridge_rejected_messages_total{route="in",reason="expired",class="NACK_REACH_Q
 mqbridge_duplicates_total 510
 mqbridge_out_of_sequence_total{reason="gap"} 475
 mqbridge_out_of_sequence_total{reason="stale"} 476
+mqbridge_pull_state{route="in",state="opening"} 0
+mqbridge_pull_state{route="in",state="pulling"} 0
+mqbridge_pull_state{route="in",state="standby"} 1
+mqbridge_pull_state{route="in",state="paused"} 0
+mqbridge_pull_state{route="in",state="failing"} 0
+mqbridge_pulled_messages_total{route="in"} 601
+mqbridge_pull_given_back_total{route="in"} 602
+mqbridge_pull_repeated_total{route="in"} 603
+mqbridge_pull_last_age_seconds{route="in"} 604
 mqbridge_confirmed_messages_total{route="in"} 207
 mqbridge_retried_messages_total{route="in"} 208
 mqbridge_returned_messages_total{route="in"} 209
@@ -252,7 +261,17 @@ mqbridge_state_volume_reserve_bytes 546"#;
 
 #[test]
 fn every_value_is_exported_under_its_metric_name() {
-    let text = write(&figures(), &[("in".to_owned(), 299)], &[("outgoing:*".to_owned(), 423)]);
+    let pull = PullStatus {
+        route: "in".to_owned(),
+        queue: String::new(),
+        state: "standby".to_owned(),
+        reason: None,
+        pulled_messages: 601,
+        given_back_messages: 602,
+        repeated_messages: 603,
+        last_age_s: 604,
+    };
+    let text = write(&figures(), &[("in".to_owned(), 299)], &[("outgoing:*".to_owned(), 423)], &[pull]);
     let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let (build, rest) = samples.split_first().unwrap();
     assert_eq!(*build, format!("mqbridge_build_info{{version=\"{RELEASE}\",commit=\"{COMMIT}\"}} 1"));

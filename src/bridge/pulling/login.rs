@@ -1,0 +1,232 @@
+//! Opens a queue on Windows with its machine's credentials.
+
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use msmq::net::{RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
+use msmq::remote::{Access, Ntlm, SecurityContext, SecurityError};
+use sha2::{Digest, Sha256};
+use zeroize::Zeroizing;
+
+use super::accounts::{Accounts, Credential, LoginOutcome, LoginPermit, Refusal};
+use crate::config::Password;
+use crate::config::machines::{MachineConfig, MachineLogin, PullSource};
+use crate::mqqb::wire::Guid;
+use crate::net::Clock;
+use crate::telemetry::text::span;
+
+/// The computer name that Windows logs for the bridge's NTLM logins.
+const WORKSTATION: &str = "MQBRIDGE";
+
+/// Opens queues for the routes of one bridge. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct QueueOpener {
+    pub(crate) accounts: Accounts,
+    /// The GUID of this queue manager.
+    client: Guid,
+    connect_timeout: Duration,
+    clock: Clock,
+}
+
+/// Why a queue was not opened.
+#[derive(Debug)]
+pub(super) enum OpenError {
+    Remote(RemoteError),
+    /// The password file or keytab cannot be read.
+    Secret(SecurityError),
+    /// This or an earlier login was refused.
+    Refused(Refusal),
+}
+
+impl QueueOpener {
+    pub(crate) fn new(client: Guid, connect_timeout: Duration, clock: Clock) -> Self {
+        Self { accounts: Accounts::default(), client, connect_timeout, clock }
+    }
+
+    /// Opens the queue for receiving, unless the login could lock the account.
+    pub(super) async fn open(&self, source: &PullSource) -> Result<RemoteQueue, OpenError> {
+        let access = if source.exclusive { Access::ReceiveExclusive } else { Access::Receive };
+        let Some(login) = Login::read(&source.machine, self.clock).await.map_err(OpenError::Secret)? else {
+            let opened = open_once(source, access, self.connect_timeout, self.client, self.clock).await;
+            return opened.map_err(OpenError::Remote);
+        };
+        let credential = &login.credential;
+        self.accounts.check(credential, self.clock.now()).map_err(OpenError::Refused)?;
+        let guarded = GuardedLogin { login: &login, accounts: &self.accounts, permit: Mutex::default() };
+        let machine = remote_machine(&source.machine, self.connect_timeout);
+        let opened = RemoteQueue::open(&machine, &guarded, &source.queue, access, self.client).await;
+        // Recorded before the permit is dropped, so that the next login sees it.
+        if let Some(outcome) = outcome_of(opened.as_ref().err(), source) {
+            self.accounts.record(credential, outcome, self.clock.now());
+        }
+        opened.map_err(|error| match self.accounts.check(credential, self.clock.now()) {
+            Ok(()) => OpenError::Remote(error),
+            Err(refusal) => OpenError::Refused(refusal),
+        })
+    }
+}
+
+/// Opens a queue with one login attempt, for commands.
+pub(crate) async fn open_once(
+    source: &PullSource,
+    access: Access,
+    connect_timeout: Duration,
+    client: Guid,
+    clock: Clock,
+) -> Result<RemoteQueue, RemoteError> {
+    let login = UnguardedLogin { machine: &source.machine, clock };
+    RemoteQueue::open(&remote_machine(&source.machine, connect_timeout), &login, &source.queue, access, client).await
+}
+
+fn remote_machine(machine: &MachineConfig, connect_timeout: Duration) -> RemoteMachine {
+    RemoteMachine::new(&machine.host)
+        .with_port(machine.port)
+        .with_mapper_port(machine.mapper_port)
+        .with_connect_timeout(connect_timeout)
+        .with_call_timeout(machine.call_timeout)
+}
+
+/// Returns what an attempt shows about the credentials, if anything.
+fn outcome_of(error: Option<&RemoteError>, source: &PullSource) -> Option<LoginOutcome> {
+    let Some(error) = error else { return Some(LoginOutcome::Accepted) };
+    match error.kind() {
+        RemoteErrorKind::LoginRefused => Some(LoginOutcome::Refused(explain(error, source))),
+        RemoteErrorKind::LoginUnanswered => Some(LoginOutcome::Unanswered(explain(error, source))),
+        RemoteErrorKind::AccessDenied | RemoteErrorKind::QueueNotFound | RemoteErrorKind::SharingViolation => {
+            Some(LoginOutcome::Accepted)
+        }
+        _ => None,
+    }
+}
+
+/// Describes an error with its remedy.
+pub(crate) fn explain(error: &RemoteError, source: &PullSource) -> String {
+    let PullSource { machine, queue, .. } = source;
+    let (user, secret) = match &machine.login {
+        MachineLogin::None => ("ANONYMOUS LOGON", "login"),
+        MachineLogin::Ntlm { account, .. } => (account.0.as_str(), "password"),
+        MachineLogin::Kerberos { account, .. } => (account.0.as_str(), "keytab"),
+    };
+    match error.kind() {
+        RemoteErrorKind::LoginRefused | RemoteErrorKind::LoginUnanswered => {
+            format!("{error}; check the account {user} and the {secret} in [machines.{}]", machine.name)
+        }
+        RemoteErrorKind::AccessDenied => format!("{error}; check the rights of {user} on {}", queue.queue),
+        RemoteErrorKind::QueueNotFound => format!("{error}; check the name {}\\{}", queue.address, queue.queue),
+        _ => error.to_string(),
+    }
+}
+
+impl OpenError {
+    pub(super) fn explain(&self, source: &PullSource) -> String {
+        match self {
+            Self::Remote(error) => explain(error, source),
+            Self::Secret(error) => error.to_string(),
+            Self::Refused(Refusal { reason, wait, .. }) => format!(
+                "{reason}; to keep the account from being locked, the next attempt is after {}, a reload or a change of \
+                 the password file or keytab",
+                span(wait.as_secs())
+            ),
+        }
+    }
+}
+
+/// A machine's credentials as they are on disk now.
+struct Login {
+    user: String,
+    host: String,
+    secret: Secret,
+    credential: Credential,
+    clock: Clock,
+}
+
+enum Secret {
+    Password(Password),
+    Keytab(PathBuf),
+}
+
+impl Login {
+    /// Returns `None` for an anonymous login.
+    async fn read(machine: &MachineConfig, clock: Clock) -> Result<Option<Self>, SecurityError> {
+        let (login, host) = (machine.login.clone(), machine.host.clone());
+        blocking(move || {
+            let (account, digest, secret) = match login {
+                MachineLogin::None => return Ok(None),
+                MachineLogin::Ntlm { account, password } => {
+                    let password = password.read().map_err(SecurityError::Unavailable)?;
+                    (account, Sha256::digest(password.expose()), Secret::Password(password))
+                }
+                MachineLogin::Kerberos { account, keytab } => {
+                    let unreadable = |error| SecurityError::Unavailable(format!("{}: {error}", keytab.display()));
+                    let keys = Zeroizing::new(std::fs::read(&keytab).map_err(unreadable)?);
+                    (account, Sha256::digest(&*keys), Secret::Keytab(keytab))
+                }
+            };
+            let credential = Credential::new(&account.0, digest.into(), &host);
+            Ok(Some(Self { user: account.0, host, secret, credential, clock }))
+        })
+        .await
+    }
+
+    async fn context(&self) -> Result<Box<dyn SecurityContext>, SecurityError> {
+        match &self.secret {
+            Secret::Password(password) => {
+                let now = self.clock.since_epoch();
+                Ok(Box::new(Ntlm::new(&self.user, password.expose(), WORKSTATION, &self.host, rand::random(), now)))
+            }
+            Secret::Keytab(keytab) => {
+                let (user, keytab, host) = (self.user.clone(), keytab.clone(), self.host.clone());
+                blocking(move || mqbridge_kerberos::login(&user, &keytab, &host)).await
+            }
+        }
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, SecurityError> + Send + 'static,
+) -> Result<T, SecurityError> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| SecurityError::Unavailable(error.to_string()))?
+}
+
+type ContextResult<'a> = BoxFuture<'a, Result<Option<Box<dyn SecurityContext>>, SecurityError>>;
+
+struct UnguardedLogin<'a> {
+    machine: &'a MachineConfig,
+    clock: Clock,
+}
+
+impl RemoteLogin for UnguardedLogin<'_> {
+    fn context(&self) -> ContextResult<'_> {
+        Box::pin(async {
+            let Some(login) = Login::read(self.machine, self.clock).await? else { return Ok(None) };
+            login.context().await.map(Some)
+        })
+    }
+}
+
+/// Takes its permit only once the machine has accepted the connection, so that an unreachable machine delays no other.
+struct GuardedLogin<'a> {
+    login: &'a Login,
+    accounts: &'a Accounts,
+    permit: Mutex<Option<LoginPermit>>,
+}
+
+impl GuardedLogin<'_> {
+    fn keep(&self, permit: Option<LoginPermit>) {
+        *self.permit.lock().unwrap_or_else(PoisonError::into_inner) = permit;
+    }
+}
+
+impl RemoteLogin for GuardedLogin<'_> {
+    fn context(&self) -> ContextResult<'_> {
+        Box::pin(async {
+            // The endpoint mapper may have needed a login before.
+            self.keep(None);
+            let permit = self.accounts.permit(&self.login.credential, self.login.clock).await;
+            self.keep(Some(permit.map_err(|refusal| SecurityError::Unavailable(refusal.reason))?));
+            self.login.context().await.map(Some)
+        })
+    }
+}

@@ -1,0 +1,193 @@
+//! Hands pulled messages to the store, and reports when each is safe.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+use super::machine::Ticket;
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::services::Services;
+use crate::bridge::services::pulled::PulledPacket;
+use crate::mqqb::wire::{BaseHeader, Guid, MessageId, UserHeader};
+use crate::net::Clock;
+use crate::store::{Enqueued, NewMessage, Offer, OfferCallback, Position, StoreError, Stream};
+use crate::telemetry::Kind;
+
+/// The store's result for one message. An error means that it is not safe.
+pub(super) type Settlement = (Ticket, Result<(), String>);
+
+/// Offers the messages of one route.
+pub(super) struct Offers<'a> {
+    route: &'a Arc<RouteEntry>,
+    services: &'a Services,
+    /// Identifies the queue on Windows.
+    source: Guid,
+    stream: Stream,
+    /// Unbounded, because at most `prefetch` messages are unsettled.
+    settlements: mpsc::UnboundedSender<Settlement>,
+}
+
+impl<'a> Offers<'a> {
+    pub(super) fn new(
+        route: &'a Arc<RouteEntry>,
+        services: &'a Services,
+    ) -> (Self, mpsc::UnboundedReceiver<Settlement>) {
+        let (settlements, receiver) = mpsc::unbounded_channel();
+        let source = Guid::derived(Guid::NULL, &route.path);
+        (Self { route, services, source, stream: Stream::new(), settlements }, receiver)
+    }
+
+    /// Abandons the messages that wait for memory, and accepts new ones even if an earlier one failed.
+    pub(super) fn restart(&mut self) {
+        self.services.store.end_stream(&std::mem::take(&mut self.stream));
+    }
+
+    pub(super) fn offer(&self, ticket: Ticket, pulled: &PulledPacket, may_be_repeated: bool) {
+        let Services { store, clock, .. } = self.services;
+        let (now, counters) = (clock.unix_now(), &self.route.counters);
+        counters.pull.pulled(now.saturating_sub(pulled.arrived.into()));
+        // Windows has applied the priorities, and the task the quota: a message that exceeds it alone must pass too.
+        let message = NewMessage {
+            duplicate_key: Some(duplicate_key(self.source, pulled)),
+            stream: Some(self.stream.clone()),
+            ..NewMessage::plain(self.route.queue, 0, pulled.to_frame(), now)
+        };
+        let waiter = Box::new(PulledMessage {
+            route: Arc::clone(self.route),
+            clock: *clock,
+            id: pulled.message_id(),
+            kind: kind_of(&pulled.packet),
+            size: pulled.packet.len(),
+            reply: Some((ticket, self.settlements.clone())),
+        });
+        // Consecutive ids let the store reserve thousands with one write, however many senders there are.
+        let id = MessageId { source: self.source, ordinal: pulled.lookup_id as u32 };
+        store.offer(Offer { message, id, writing: self.route.write_policy(), may_be_repeated, waiter });
+    }
+}
+
+impl Drop for Offers<'_> {
+    fn drop(&mut self) {
+        self.services.store.end_stream(&self.stream);
+    }
+}
+
+/// Returns a key that is equal only for the same queue, lookup id, arrival time and message id. The message id alone
+/// would discard a message that was put back into the queue on purpose.
+///
+/// Consecutive messages of one sender and second get the same source, so that they share a row in the history.
+fn duplicate_key(queue: Guid, pulled: &PulledPacket) -> MessageId {
+    let (high, ordinal) = (pulled.lookup_id >> 32, pulled.lookup_id as u32);
+    let id = pulled.message_id().unwrap_or_default();
+    let rest = format!("{high} {} {} {}", pulled.arrived, id.source, id.ordinal.wrapping_sub(ordinal));
+    MessageId { source: Guid::derived(queue, &rest), ordinal }
+}
+
+/// Reads the delivery mode for the counters, without decoding the packet.
+fn kind_of(packet: &[u8]) -> Kind {
+    const FLAGS_AT: usize = BaseHeader::SIZE + 44;
+    const RECOVERABLE: u32 = 1 << 5;
+    let flags = packet.get(FLAGS_AT..).and_then(<[u8]>::first_chunk).map_or(0, |flags| u32::from_le_bytes(*flags));
+    if flags & UserHeader::TRANSACTION_HEADER != 0 {
+        Kind::Transactional
+    } else if flags & RECOVERABLE != 0 {
+        Kind::Recoverable
+    } else {
+        Kind::Express
+    }
+}
+
+struct PulledMessage {
+    route: Arc<RouteEntry>,
+    clock: Clock,
+    id: Option<MessageId>,
+    kind: Kind,
+    size: usize,
+    reply: Option<(Ticket, mpsc::UnboundedSender<Settlement>)>,
+}
+
+impl PulledMessage {
+    fn reply(&mut self, outcome: impl FnOnce() -> Result<(), String>) {
+        if let Some((ticket, settlements)) = self.reply.take() {
+            // The receiver is gone if the route has stopped; Windows then has the message again.
+            let _ = settlements.send((ticket, outcome()));
+        }
+    }
+}
+
+impl OfferCallback for PulledMessage {
+    fn taken(&mut self, position: Position) {
+        self.route.counters.received(self.kind, self.size);
+        self.route.counters.latency.stored(position.arrival(), self.clock.now());
+        tracing::debug!(
+            event = "message_pulled", route = %self.route.config.name, queue = %self.route.queue_name,
+            message_id = self.id.map(tracing::field::display), "pulled message is in its queue"
+        );
+    }
+
+    fn settled(mut self: Box<Self>, outcome: Result<Enqueued, StoreError>) {
+        if outcome == Ok(Enqueued::Duplicate) {
+            self.route.counters.duplicate();
+            self.route.counters.pull.repeated();
+            tracing::debug!(
+                event = "pull_repeated", route = %self.route.config.name, queue = %self.route.queue_name,
+                message_id = self.id.map(tracing::field::display),
+                "a message was pulled again; the original is already stored or forwarded"
+            );
+        }
+        self.reply(|| match outcome {
+            Ok(Enqueued::Stored(_) | Enqueued::Duplicate) => Ok(()),
+            Ok(refused) => Err(format!("the store did not accept the message: {refused:?}")),
+            Err(error) => Err(error.to_string()),
+        });
+    }
+}
+
+impl Drop for PulledMessage {
+    fn drop(&mut self) {
+        self.reply(|| Err(StoreError::Closed.to_string()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use test_support::orders_route::{message, transactional};
+
+    use super::*;
+    use crate::mqqb::wire::{DeliveryMode, QueueField, UserMessage};
+
+    fn key(queue: u8, lookup_id: u64, arrived: u32, sender: u8, ordinal: u32) -> MessageId {
+        let id = MessageId { source: Guid::from_random([sender; 16]), ordinal };
+        let packet = UserMessage::new(id, 0, Guid::NULL, QueueField::PrivateOnDestination(1)).to_packet().unwrap();
+        duplicate_key(
+            Guid::from_random([queue; 16]),
+            &PulledPacket { origin: String::new(), lookup_id, arrived, packet },
+        )
+    }
+
+    #[test]
+    fn messages_are_counted_by_their_delivery_mode() {
+        let express = UserMessage { delivery: DeliveryMode::Express, ..message(1) };
+        let kinds = [express, message(1), transactional(1)].map(|message| kind_of(&message.to_packet().unwrap()));
+        assert_eq!(kinds, [Kind::Express, Kind::Recoverable, Kind::Transactional]);
+    }
+
+    #[test]
+    fn the_duplicate_key_covers_queue_lookup_id_arrival_and_message_id() {
+        let keys = [
+            key(1, 1, 1, 1, 1),
+            key(2, 1, 1, 1, 1),
+            key(1, 2, 1, 1, 1),
+            key(1, 1 << 32 | 1, 1, 1, 1),
+            key(1, 1, 2, 1, 1),
+            key(1, 1, 1, 2, 1),
+            key(1, 1, 1, 1, 2),
+            key(1, 2, 1, 1, 2),
+        ];
+        assert_eq!(keys.iter().map(|key| (key.source, key.ordinal)).collect::<BTreeSet<_>>().len(), keys.len());
+        assert_eq!(keys[0], key(1, 1, 1, 1, 1));
+        assert_eq!(keys[0].source, keys[7].source);
+    }
+}

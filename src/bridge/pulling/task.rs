@@ -1,0 +1,297 @@
+//! Connects the state machine to the queue on Windows, the store and the clock.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use connector_api::Status;
+use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
+use msmq::net::{RemoteError, RemoteErrorKind, RemoteQueue};
+use msmq::remote::EndReceive;
+use tokio::sync::{mpsc, watch};
+
+use super::login::{OpenError, QueueOpener, explain};
+use super::machine::{Action, PullMachine, Settings, Ticket, Unwinding};
+use super::offer::{Offers, Settlement};
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::services::Services;
+use crate::bridge::services::pulled::PulledPacket;
+use crate::config::Acknowledge;
+use crate::config::machines::PullSource;
+use crate::mqqb::Moment;
+use crate::net::Stop;
+use crate::telemetry::pull::PullState;
+
+/// How often a standby tries to open the queue, and a refused login checks whether it may try again.
+const STANDBY_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a route checks whether the store has space again.
+const SPACE_INTERVAL: Duration = Duration::from_millis(50);
+/// How long held messages may take to become safe after a stop.
+const STOP_GRACE: Duration = Duration::from_secs(2);
+/// How long a stop may take before the connection is dropped, which also frees the locks.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Pulls the messages of one route.
+pub(crate) struct Puller {
+    pub(crate) route: Arc<RouteEntry>,
+    pub(crate) source: PullSource,
+    pub(crate) services: Arc<Services>,
+    pub(crate) opener: QueueOpener,
+    pub(crate) broker: watch::Receiver<Status>,
+    pub(crate) retry_interval: Duration,
+    pub(crate) shutdown_timeout: Duration,
+}
+
+impl Puller {
+    /// Runs until stopped. The route's forwarder must run until this returns, so that held messages can become safe.
+    pub(crate) async fn run(self, stop: Stop) {
+        // The forwarder needs the other half.
+        let timeout = STOP_TIMEOUT.min(self.shutdown_timeout / 2);
+        let mut driver = PullDriver::new(&self, stop.clone(), STOP_GRACE.min(timeout / 2));
+        let expired = async {
+            stop.clone().requested().await;
+            self.services.clock.sleep(timeout).await;
+        };
+        tokio::select! {
+            biased;
+            () = driver.run() => {}
+            () = expired => {}
+        }
+    }
+}
+
+/// Why a route takes no messages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    Broker,
+    Quota,
+    /// The store's writer has a backlog.
+    Writer,
+}
+
+struct PullDriver<'a> {
+    puller: &'a Puller,
+    machine: PullMachine,
+    queue: Option<RemoteQueue>,
+    origin: String,
+    offers: Offers<'a>,
+    settlements: mpsc::UnboundedReceiver<Settlement>,
+    broker: watch::Receiver<Status>,
+    is_forwarding: watch::Receiver<bool>,
+    stop: Stop,
+    stop_grace: Duration,
+    /// The state of the connection to Windows, regardless of pauses.
+    state: PullState,
+}
+
+impl<'a> PullDriver<'a> {
+    fn new(puller: &'a Puller, stop: Stop, stop_grace: Duration) -> Self {
+        let Puller { route, source, services, retry_interval, .. } = puller;
+        let settings = Settings {
+            prefetch: source.prefetch.into(),
+            exclusive: source.exclusive,
+            // Otherwise a standby would overtake the messages on this disk.
+            yields_queue: route.config.from.acknowledge == Acknowledge::Confirmed,
+            retry_interval: *retry_interval,
+        };
+        let (offers, settlements) = Offers::new(route, services);
+        Self {
+            puller,
+            machine: PullMachine::new(settings, services.clock.now()),
+            queue: None,
+            origin: source.origin(),
+            offers,
+            settlements,
+            broker: puller.broker.clone(),
+            is_forwarding: route.pace.is_forwarding(),
+            stop,
+            stop_grace,
+            state: PullState::Opening,
+        }
+    }
+
+    async fn run(&mut self) {
+        loop {
+            let now = self.puller.services.clock.now();
+            while let Ok((ticket, outcome)) = self.settlements.try_recv() {
+                self.machine.settled(ticket, outcome);
+            }
+            if self.stop.is_requested() {
+                self.machine.stop(now + self.stop_grace);
+            }
+            let obstacle = self.obstacle();
+            self.machine.set_can_take(now, obstacle.is_none());
+            let action = self.machine.poll(now);
+            self.publish_state(obstacle);
+            let called = match action {
+                None => {
+                    self.wait(now, obstacle).await;
+                    continue;
+                }
+                Some(Action::Exit) => return,
+                Some(Action::Open) => {
+                    self.open().await;
+                    continue;
+                }
+                Some(Action::Unwind { count, cause }) => {
+                    self.unwind(count, &cause);
+                    continue;
+                }
+                Some(Action::Start { ticket, wait }) => self.start(ticket, wait).await,
+                Some(Action::Delete(ticket)) => self.end(ticket, EndReceive::Delete).await,
+                Some(Action::GiveBack(ticket)) => self.end(ticket, EndReceive::GiveBack).await,
+                Some(Action::Close) => self.close().await,
+            };
+            if let Err(error) = called {
+                self.disconnect(&error);
+            }
+        }
+    }
+
+    fn obstacle(&mut self) -> Option<Obstacle> {
+        let Puller { route, services, .. } = self.puller;
+        let is_up = matches!(*self.broker.borrow_and_update(), Status::Up { .. });
+        if !*self.is_forwarding.borrow_and_update() || !is_up {
+            Some(Obstacle::Broker)
+        } else if services.store.depth(route.queue).bytes >= route.config.from.quota {
+            Some(Obstacle::Quota)
+        } else {
+            services.store.ready().now_or_never().is_none().then_some(Obstacle::Writer)
+        }
+    }
+
+    async fn wait(&mut self, now: Moment, obstacle: Option<Obstacle>) {
+        let clock = self.puller.services.clock;
+        let recheck = matches!(obstacle, Some(Obstacle::Quota | Obstacle::Writer)).then(|| now + SPACE_INTERVAL);
+        let deadline = self.machine.deadline(now).into_iter().chain(recheck).min();
+        let is_running = !self.machine.is_stopping();
+        tokio::select! {
+            Some((ticket, outcome)) = self.settlements.recv() => self.machine.settled(ticket, outcome),
+            Ok(()) = self.broker.changed() => {}
+            Ok(()) = self.is_forwarding.changed() => {}
+            Some(()) = OptionFuture::from(deadline.map(|deadline| clock.sleep_until(deadline))) => {}
+            () = self.stop.requested(), if is_running => {}
+        }
+    }
+
+    async fn open(&mut self) {
+        let Puller { route, source, opener, services, retry_interval, .. } = self.puller;
+        // Boxed, because the login's state is large and rarely needed.
+        let opened = tokio::select! {
+            opened = Box::pin(opener.open(source)) => opened,
+            () = self.stop.requested() => return,
+        };
+        let retry_after = match opened {
+            Ok(queue) => {
+                tracing::info!(
+                    event = "pull_opened", route = %route.config.name, queue = %route.queue_name,
+                    peer = %format_args!("{}:{}", source.machine.host, queue.port()), "opened the queue on Windows"
+                );
+                (self.queue, self.state) = (Some(queue), PullState::Pulling);
+                return self.machine.opened();
+            }
+            Err(OpenError::Remote(error)) if error.kind() == RemoteErrorKind::SharingViolation => {
+                if std::mem::replace(&mut self.state, PullState::Standby) != PullState::Standby {
+                    tracing::info!(
+                        event = "pull_standby", route = %route.config.name, queue = %route.queue_name,
+                        "another program reads this queue; the route takes over when that program closes it"
+                    );
+                }
+                STANDBY_INTERVAL
+            }
+            Err(error) => {
+                self.fail(error.explain(source));
+                if matches!(error, OpenError::Refused(_)) {
+                    STANDBY_INTERVAL.min(*retry_interval)
+                } else {
+                    *retry_interval
+                }
+            }
+        };
+        self.machine.not_opened(services.clock.now(), retry_after);
+    }
+
+    async fn start(&mut self, ticket: Ticket, wait: Duration) -> Result<(), RemoteError> {
+        let Some(queue) = &mut self.queue else { return Ok(()) };
+        let Some(message) = queue.start_receive(ticket.request_id(), wait).await? else {
+            self.machine.found_nothing();
+            // Nothing is left that the store could have failed on.
+            self.state = PullState::Pulling;
+            return Ok(());
+        };
+        let (origin, lookup_id, arrived) = (self.origin.clone(), message.lookup_id, message.arrived);
+        let pulled = PulledPacket { origin, lookup_id, arrived, packet: message.packet };
+        let may_be_repeated = self.machine.received(pulled.packet.len(), pulled.priority());
+        self.offers.offer(ticket, &pulled, may_be_repeated);
+        Ok(())
+    }
+
+    async fn end(&mut self, ticket: Ticket, end: EndReceive) -> Result<(), RemoteError> {
+        let Some(queue) = &mut self.queue else { return Ok(()) };
+        match end {
+            EndReceive::GiveBack => self.puller.route.counters.pull.given_back(1),
+            // The store works again.
+            EndReceive::Delete if !self.machine.is_unwinding() => self.state = PullState::Pulling,
+            EndReceive::Delete => {}
+        }
+        queue.end_receive(ticket.request_id(), end).await
+    }
+
+    async fn close(&mut self) -> Result<(), RemoteError> {
+        if self.state == PullState::Pulling {
+            self.state = PullState::Opening;
+        }
+        OptionFuture::from(self.queue.take().map(RemoteQueue::close)).await.unwrap_or(Ok(()))
+    }
+
+    fn unwind(&mut self, count: usize, cause: &Unwinding) {
+        let route = &self.puller.route;
+        self.offers.restart();
+        let reason = match cause {
+            Unwinding::Overdue => "the broker has not confirmed them in time",
+            Unwinding::Stopping => "the route is stopping",
+            Unwinding::NotStored(reason) => {
+                route.counters.held();
+                return self.fail(format!("cannot store a pulled message, so Windows keeps it: {reason}"));
+            }
+        };
+        tracing::warn!(
+            event = "pull_given_back", route = %route.config.name, queue = %route.queue_name, count, reason,
+            "messages that are not safe yet stay in the queue on Windows"
+        );
+    }
+
+    fn disconnect(&mut self, error: &RemoteError) {
+        let Puller { route, source, services, .. } = self.puller;
+        self.queue = None;
+        self.offers.restart();
+        route.counters.pull.given_back(self.machine.disconnected(services.clock.now()) as u64);
+        self.fail(explain(error, source));
+    }
+
+    /// Logs a failure, unless it repeats the previous one.
+    fn fail(&mut self, reason: String) {
+        let Puller { route, services, .. } = self.puller;
+        let since = match &self.state {
+            PullState::Failing { reason: known, .. } if *known == reason => return,
+            PullState::Failing { since, .. } => *since,
+            _ => services.clock.unix_now(),
+        };
+        tracing::warn!(
+            event = "pull_failed", route = %route.config.name, queue = %route.queue_name, reason = %reason,
+            "cannot pull; the messages stay in the queue on Windows"
+        );
+        self.state = PullState::Failing { reason, since };
+    }
+
+    fn publish_state(&self, obstacle: Option<Obstacle>) {
+        let state = match obstacle {
+            Some(Obstacle::Broker) => &PullState::Paused("the route cannot publish"),
+            _ if matches!(self.state, PullState::Failing { .. }) => &self.state,
+            Some(Obstacle::Quota) => &PullState::Paused("the route's queue is at its quota"),
+            None if self.machine.is_paused() => &PullState::Paused("the broker has not confirmed earlier messages"),
+            Some(Obstacle::Writer) | None => &self.state,
+        };
+        self.puller.route.counters.pull.set_state(state);
+    }
+}
