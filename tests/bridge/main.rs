@@ -5,6 +5,7 @@
 mod encryption;
 mod local_session;
 mod metrics;
+mod pulling;
 mod queues;
 mod reload;
 mod to_amqp;

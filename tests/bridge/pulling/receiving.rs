@@ -1,0 +1,136 @@
+//! When messages are taken, and when Windows deletes them.
+
+use std::time::Duration;
+
+use connector_api::memory::PublishResponse;
+use mqbridge::store::{Store, StoreOptions};
+use test_support::bridge::OPTIONS;
+use test_support::orders_route::{ORDERS, arrived, marked, message, treat};
+use test_support::remote_read::{Ack, Request};
+use test_support::thread_log;
+use test_support::wait::{pass, until};
+
+use super::fixture::{LOCAL_QUEUE, drained, failure, push, ready, setup, windows};
+
+const NEVER: Duration = Duration::from_hours(1);
+
+#[tokio::test]
+async fn the_backlog_and_later_messages_arrive_in_order() {
+    for acknowledge in ["stored", "safe", "confirmed"] {
+        let windows = windows();
+        push(&windows, 1..=100);
+        let setup = setup(&windows, acknowledge, "prefetch = 8");
+        let running = setup.start().await;
+        drained(&windows, &setup, &running).await;
+        push(&windows, 101..=110);
+        assert_eq!(drained(&windows, &setup, &running).await, Vec::from_iter(1..=110), "{acknowledge}");
+        assert!(marked(&setup)[..8].iter().all(|mark| *mark), "an earlier reader may have published these");
+        assert!(marked(&setup)[8..].iter().all(|mark| !mark), "{acknowledge}");
+        let route = &running.report().routes[0];
+        assert_eq!((route.received_messages, route.confirmed_messages, route.duplicates), (110, 110, 0));
+    }
+}
+
+#[tokio::test]
+async fn a_message_that_is_put_back_on_purpose_is_delivered_again() {
+    let windows = windows();
+    push(&windows, 1..=1);
+    push(&windows, 1..=1);
+    let setup = setup(&windows, "safe", "");
+    assert_eq!(drained(&windows, &setup, &setup.start().await).await, [1, 1]);
+}
+
+#[tokio::test]
+async fn unconfirmed_messages_are_locked_and_go_back_before_their_locks_expire() {
+    thread_log::install();
+    let windows = windows();
+    push(&windows, 1..=10);
+    let setup = setup(&windows, "confirmed", "prefetch = 4");
+    setup.system.confirm_after(NEVER);
+    let running = setup.start().await;
+    until("four publishes", || arrived(&setup).len() == 4).await;
+    assert_eq!(windows.locked(ORDERS).len(), 4);
+    pass(Duration::from_secs(45)).await;
+    until("a closed queue", || windows.open_handles(ORDERS) == 0).await;
+    assert_eq!((windows.remaining_count(ORDERS), windows.locked(ORDERS).len()), (10, 0));
+    assert!(thread_log::take_lines("pull_given_back")[0].contains("count=4"));
+
+    setup.system.confirm_after(Duration::ZERO);
+    pass(NEVER).await;
+    assert_eq!(drained(&windows, &setup, &running).await, Vec::from_iter(1..=10));
+    assert_eq!(running.report().routes[0].duplicates, 4);
+}
+
+#[tokio::test]
+async fn the_backlog_stays_on_windows_while_the_broker_is_down_or_blocks() {
+    for is_blocked in [false, true] {
+        let windows = windows();
+        push(&windows, 1..=5);
+        let setup = setup(&windows, "stored", "");
+        if is_blocked {
+            setup.system.block("low on disk")
+        } else {
+            setup.system.disconnect("down")
+        }
+        let running = setup.start().await;
+        pass(Duration::from_mins(1)).await;
+        assert_eq!((windows.connections(), windows.remaining_count(ORDERS)), (0, 5));
+        if is_blocked {
+            setup.system.unblock()
+        } else {
+            setup.system.reconnect()
+        }
+        assert_eq!(drained(&windows, &setup, &running).await, [1, 2, 3, 4, 5]);
+    }
+}
+
+#[tokio::test]
+async fn a_route_stops_at_its_quota_but_takes_a_message_that_exceeds_it_alone() {
+    let windows = windows();
+    for ordinal in 1..=3 {
+        let mut large = message(ordinal);
+        large.properties.set_body(vec![7; 3 << 19].into(), 0);
+        windows.push(ORDERS, large.to_packet().unwrap());
+    }
+    let setup = setup(&windows, "stored", "quota = \"1MiB\"\nprefetch = 1");
+    setup.system.confirm_after(NEVER);
+    let running = setup.start().await;
+    until("one deletion", || windows.remaining_count(ORDERS) == 2).await;
+    pass(Duration::from_secs(10)).await;
+    assert_eq!((windows.remaining_count(ORDERS), windows.locked(ORDERS).len()), (2, 0));
+    setup.system.confirm_after(Duration::ZERO);
+    pass(NEVER).await;
+    assert_eq!(drained(&windows, &setup, &running).await, [1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_full_store_gives_messages_back_and_keeps_their_order() {
+    let windows = windows();
+    push(&windows, 1..=40);
+    let setup = setup(&windows, "stored", "");
+    setup.system.confirm_after(Duration::from_secs(10));
+    let store = Store::open(&setup.path().join("store.redb"), StoreOptions { quota: 2000, ..OPTIONS }).unwrap();
+    let running = setup.start_on(store).await;
+    failure(&running, "the store is full").await;
+    let is_given_back = |request: &Request| matches!(request, Request::End { ack: Ack::GiveBack, .. });
+    until("a message goes back", || windows.calls().iter().any(|call| is_given_back(&call.request))).await;
+    setup.system.confirm_after(Duration::ZERO);
+    pass(Duration::from_secs(10)).await;
+    assert_eq!(drained(&windows, &setup, &running).await, Vec::from_iter(1..=40));
+    ready(&running).await;
+}
+
+/// No later message could make the route try again, because it takes none while it fails.
+#[tokio::test]
+async fn a_failing_route_pulls_again_after_its_queue_is_purged() {
+    let windows = windows();
+    push(&windows, 1..=1);
+    let setup = setup(&windows, "stored", "");
+    treat(&setup, PublishResponse::Unroutable);
+    let running = setup.start().await;
+    until("a failure", || running.failing().is_some()).await;
+    running.purge(LOCAL_QUEUE).await.unwrap();
+    treat(&setup, PublishResponse::Accept);
+    push(&windows, 2..=2);
+    assert_eq!(drained(&windows, &setup, &running).await, [2]);
+}

@@ -1,0 +1,87 @@
+//! Stops, reloads, crashes and a standby.
+
+use std::time::Duration;
+
+use test_support::orders_route::{ORDERS, arrived, marked};
+use test_support::remote_read::{Ack, Request};
+use test_support::thread_log;
+use test_support::wait::{eventually, pass, until};
+
+use super::fixture::{drained, pulling, push, ready, reload, setup, windows};
+
+#[tokio::test]
+async fn a_stop_gives_back_what_is_not_safe_and_closes_the_queue() {
+    let windows = windows();
+    push(&windows, 1..=5);
+    let setup = setup(&windows, "confirmed", "prefetch = 2");
+    setup.system.confirm_after(Duration::from_hours(1));
+    let running = setup.start().await;
+    until("two publishes", || arrived(&setup).len() == 2).await;
+    let stopping = tokio::spawn(running.bridge.stop());
+    until("a closed queue", || windows.open_handles(ORDERS) == 0).await;
+    let requests: Vec<_> = windows.calls().into_iter().map(|call| call.request).collect();
+    let give_back = |request_id| Request::End { request_id, ack: Ack::GiveBack };
+    assert!(requests.ends_with(&[give_back(1), give_back(2), Request::Close]), "{requests:?}");
+    assert_eq!(windows.remaining_count(ORDERS), 5);
+    pass(Duration::from_hours(1)).await;
+    stopping.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn reloads_under_load_lose_repeat_and_reorder_nothing() {
+    for acknowledge in ["safe", "confirmed"] {
+        let windows = windows();
+        windows.set_round_trip(Duration::from_millis(1));
+        let setup = setup(&windows, acknowledge, "");
+        let running = setup.start().await;
+        for round in 1..=4 {
+            push(&windows, round * 100 - 99..=round * 100);
+            until("progress", || arrived(&setup).len() as u32 > round * 100 - 90).await;
+            let (_, route) = pulling("orders", acknowledge, &format!("prefetch = {}", round + 1));
+            std::fs::write(setup.path().join("routes/orders.toml"), route).unwrap();
+            reload(&setup, &running).await;
+        }
+        assert_eq!(drained(&windows, &setup, &running).await, Vec::from_iter(1..=400), "{acknowledge}");
+
+        std::fs::remove_file(setup.path().join("routes/orders.toml")).unwrap();
+        reload(&setup, &running).await;
+        until("a closed queue", || windows.open_connections() == 0).await;
+    }
+}
+
+#[tokio::test]
+async fn a_standby_is_ready_and_takes_over_after_a_crash_with_the_repeats_marked() {
+    thread_log::install();
+    let windows = windows();
+    let [first, mut second] = [(); 2].map(|()| setup(&windows, "confirmed", "prefetch = 3"));
+    second.system = first.system.clone();
+    let active = first.start().await;
+    ready(&active).await;
+    let standby = second.start().await;
+    eventually("a standby", || thread_log::take_lines("pull_standby").pop()).await;
+    ready(&standby).await;
+
+    push(&windows, 1..=4);
+    drained(&windows, &first, &active).await;
+    first.system.confirm_after(Duration::from_hours(1));
+    push(&windows, 5..=9);
+    until("three unconfirmed messages", || arrived(&first).len() == 7).await;
+    active.crash().await;
+    first.system.confirm_after(Duration::ZERO);
+    assert_eq!(drained(&windows, &second, &standby).await, [1, 2, 3, 4, 5, 6, 7, 5, 6, 7, 8, 9]);
+    assert_eq!(marked(&second)[4..], [false, false, false, true, true, true, false, false]);
+}
+
+#[tokio::test]
+async fn messages_on_disk_survive_a_crash_after_windows_has_deleted_them() {
+    let windows = windows();
+    push(&windows, 1..=5);
+    let setup = setup(&windows, "safe", "");
+    setup.system.confirm_after(Duration::from_hours(1));
+    let running = setup.start().await;
+    until("five deletions and publishes", || windows.remaining_count(ORDERS) == 0 && arrived(&setup).len() == 5).await;
+    running.crash().await;
+    setup.system.confirm_after(Duration::ZERO);
+    let running = setup.start().await;
+    assert_eq!(drained(&windows, &setup, &running).await, [1, 2, 3, 4, 5, 1, 2, 3, 4, 5]);
+}
