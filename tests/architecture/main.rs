@@ -21,7 +21,8 @@ fn protocol_and_security_code_does_no_io() {
     assert_no_use("src/security", &banned, &[]);
     assert_no_use("msmq/src", &banned, &["msmq/src/net"]);
     assert_no_use("msmq/src", &["crate::net", "super::net"], &["msmq/src/net", "msmq/src/compat.rs"]);
-    assert_no_use("msmq/src/wire", &["crate::session", "crate::sequence", "crate::timers"], &[]);
+    assert_no_use("msmq/src/wire", &["crate::session", "crate::sequence", "crate::timers", "crate::remote"], &[]);
+    assert_no_use("msmq/src/remote", &["rand::", "crate::session", "crate::sequence"], &[]);
 }
 
 #[test]
@@ -62,6 +63,7 @@ fn each_library_is_confined_to_its_module() {
     assert_no_use("src", &["webpki", "rustls_pki_types", "x509_cert"], &["src/security"]);
     assert_no_use("src", &["quick_xml"], &["src/bridge/translate/frameworks"]);
     assert_no_use("msmq/src", &["redb::", "lapin", "ldap3", "connector_api", "mqbridge::"], &[]);
+    assert_no_use("msmq/src", &["hmac::", "md4::", "md5::", "rc4::"], &["msmq/src/remote/ntlm"]);
     assert_no_use("connectors/api/src", &["lapin", "mqbridge::"], &[]);
     assert_no_use("connectors/amqp10/src", &["mqbridge::"], &[]);
     assert_no_use("connectors/amqp091/src", &["mqbridge::"], &[]);

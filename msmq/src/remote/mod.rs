@@ -27,3 +27,5 @@ pub use security::{Fragment, SecurityContext, SecurityError};
 pub use status::Status;
 
 pub use crate::wire::queue_form::QueuedPacket;
+#[cfg(test)]
+pub(crate) mod tests;

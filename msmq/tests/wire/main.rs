@@ -4,4 +4,5 @@
 mod golden;
 mod properties;
 mod queue_form;
+mod rpc;
 mod vectors;

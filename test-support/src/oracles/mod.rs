@@ -9,6 +9,7 @@ pub mod frameworks;
 #[cfg(feature = "bridge")]
 pub mod published;
 pub mod queued_packet;
+pub mod rpc;
 #[cfg(feature = "bridge")]
 pub mod security;
 pub mod session;

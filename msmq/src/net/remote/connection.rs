@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpStream;
 
 use super::error::{Cause, Step, Transport};
 use super::link::Link;
@@ -11,13 +13,16 @@ use super::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine}
 use crate::net::{connect, resolve};
 use crate::remote::{Call, Interface, RpcError};
 
+/// Keeps firewalls from forgetting a connection on which no call is made.
+const KEEP_ALIVE: TcpKeepalive = TcpKeepalive::new().with_time(Duration::from_secs(60));
+
 /// A bound connection to any RPC interface. It is public for tests against servers that have no Message Queuing.
 #[derive(Debug)]
 pub struct RpcConnection {
     host: String,
     address: SocketAddr,
     /// A call takes it and puts it back on success, so an error or a cancellation closes the socket.
-    link: Option<Box<Link>>,
+    link: Option<Box<Link<TcpStream>>>,
 }
 
 impl RpcConnection {
@@ -108,6 +113,8 @@ impl RpcConnection {
             match connect(&[address], machine.connect_timeout).await {
                 Ok((stream, _)) => {
                     let unbound = Self { host: machine.host.clone(), address, link: None };
+                    let options = stream.set_nodelay(true).and(SockRef::from(&stream).set_tcp_keepalive(&KEEP_ALIVE));
+                    options.map_err(|error| unbound.error(connecting, Transport::from(error)))?;
                     let context = login.context().await;
                     let security = context.map_err(|error| unbound.error(binding, RpcError::from(error)))?;
                     let bound = Link::bind(stream, interface, security, machine.call_timeout).await;

@@ -4,9 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::error::{Cause, Transport};
@@ -18,27 +16,23 @@ const FIRST_READ: usize = 4 << 10;
 const LATER_READS: usize = 64 << 10;
 /// How many call timeouts a whole answer may take, so that a server cannot hold a call by sending single bytes.
 const TIMEOUTS_PER_ANSWER: u32 = 10;
-/// Keeps firewalls from forgetting a connection on which no call is made.
-const KEEP_ALIVE: TcpKeepalive = TcpKeepalive::new().with_time(Duration::from_secs(60));
 
 #[derive(Debug)]
-pub(super) struct Link {
-    stream: TcpStream,
+pub(super) struct Link<S> {
+    stream: S,
     connection: Connection,
     /// What arrived after the last answer; usually nothing.
     input: BytesMut,
     call_timeout: Duration,
 }
 
-impl Link {
+impl<S: AsyncRead + AsyncWrite + Unpin> Link<S> {
     pub(super) async fn bind(
-        stream: TcpStream,
+        stream: S,
         interface: Interface,
         security: Option<Box<dyn SecurityContext>>,
         call_timeout: Duration,
     ) -> Result<Self, Cause> {
-        stream.set_nodelay(true).map_err(Transport::from)?;
-        SockRef::from(&stream).set_tcp_keepalive(&KEEP_ALIVE).map_err(Transport::from)?;
         let mut output = BytesMut::new();
         let connection = Connection::bind(interface, security, &mut output)?;
         let mut link = Self { stream, connection, input: BytesMut::new(), call_timeout };
@@ -109,3 +103,6 @@ impl From<io::Error> for Transport {
         Self::Lost(error.to_string())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -12,3 +12,6 @@ pub use error::{RemoteError, RemoteErrorKind};
 pub use login::{Anonymous, RemoteLogin};
 pub use machine::RemoteMachine;
 pub use queue::RemoteQueue;
+
+#[cfg(test)]
+mod tests;

@@ -135,3 +135,6 @@ impl fmt::Debug for Ntlm {
         f.debug_struct("Ntlm").field("domain", &self.domain).field("user", &self.user).finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests;

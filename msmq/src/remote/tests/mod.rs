@@ -1,0 +1,3 @@
+mod calls;
+mod connection;
+pub(crate) mod script;

@@ -1,0 +1,40 @@
+//! Replays the corpus of the fuzz target `rpc`, and damaged copies of it, in every test run.
+use std::fs;
+
+use proptest::prelude::*;
+use proptest::sample::{Index, select};
+use proptest::test_runner::RngSeed;
+use test_support::oracles::rpc::rpc;
+
+fn corpus() -> Vec<Vec<u8>> {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/rpc");
+    let mut inputs: Vec<_> =
+        fs::read_dir(folder).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap()).collect();
+    assert!(!inputs.is_empty());
+    inputs.sort();
+    inputs
+}
+
+#[test]
+fn the_corpus_satisfies_the_invariants() {
+    for input in corpus() {
+        rpc(&input);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 4000, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn damaged_inputs_satisfy_the_invariants(
+        mut input in select(corpus()),
+        damage in prop::collection::vec((any::<Index>(), prop_oneof![0..20_u8, any::<u8>()]), 1..5),
+    ) {
+        for (at, byte) in damage {
+            *at.get_mut(&mut input) = byte;
+        }
+        rpc(&input);
+    }
+}
