@@ -10,9 +10,10 @@ use crate::report::Report;
 const WINDOWS: &str = "x86_64-pc-windows-msvc";
 
 const PROTON_BROKER: &str = "testkit/src/proton_broker";
+const SCAPY_SERVER: &str = "testkit/src/scapy_server";
 
 /// The Python scripts that Ruff checks.
-const PYTHON_SCRIPTS: [&str; 2] = ["tests/e2e/replies", PROTON_BROKER];
+const PYTHON_SCRIPTS: [&str; 3] = ["tests/e2e/replies", PROTON_BROKER, SCAPY_SERVER];
 
 pub(super) fn run() -> Report {
     let mut report = Report::default();
@@ -38,9 +39,9 @@ pub(super) fn run() -> Report {
     }
     match python::with_programs(&["mypy"], &["mypy==2.5.*"]) {
         Ok(folder) => {
-            // Proton is a Debian package, which the virtual environment does not see.
+            // This virtual environment sees neither Proton, which is a Debian package, nor Scapy.
             let options = ["--strict", "--ignore-missing-imports", "--cache-dir=/dev/null"];
-            check(&mut report, "mypy", Command::new(folder.join("mypy")).args(options).arg(PROTON_BROKER));
+            check(&mut report, "mypy", Command::new(folder.join("mypy")).args(options).args([PROTON_BROKER, SCAPY_SERVER]));
         }
         Err(error) => report.skip("mypy", "mypy", &error),
     }

@@ -58,6 +58,7 @@ impl Runner {
             Err(tool) => self.missing_tools.push(tool.clone()),
         }
         self.missing_tools.extend(servers.proton.clone().err());
+        self.missing_tools.extend(servers.scapy.clone().err());
         self.rabbitmq4 = Some(rabbitmq4);
     }
 

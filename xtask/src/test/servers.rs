@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use testkit::{PrivateBroker, PrivateDomain, ProtonBroker, Release, SharedBroker, TestkitError};
+use testkit::{PrivateBroker, PrivateDomain, ProtonBroker, Release, ScapyServer, SharedBroker, TestkitError};
 
 use crate::command::{TaskError, joined};
 use crate::report::Report;
@@ -22,6 +22,8 @@ pub(super) struct Servers {
     pub(super) rabbitmq4: Result<PrivateBroker, MissingTool>,
     /// Each test starts its own Proton broker.
     pub(super) proton: Result<(), MissingTool>,
+    /// Each test starts its own Scapy server.
+    pub(super) scapy: Result<(), MissingTool>,
     /// Without it, the tests that need a domain record their own skips.
     pub(super) domain: Option<PrivateDomain>,
 }
@@ -44,6 +46,7 @@ impl Servers {
             rabbitmq3: rabbitmq3?,
             rabbitmq4: rabbitmq4.map_err(|error| note("rabbitmq-4", "on_rabbitmq4::", error)),
             proton: ProtonBroker::install_if_missing().map_err(|error| note("qpid-proton", "on_proton::", error)),
+            scapy: ScapyServer::install_if_missing().map_err(|error| note("scapy", "on_scapy::", error)),
             domain: domain.map_err(|error| note("samba", "", error)).ok(),
         })
     }
