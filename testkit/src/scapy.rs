@@ -81,7 +81,8 @@ impl ScapyServer {
 
     /// Returns the packets that have not been deleted, locked ones included.
     pub fn remaining(&self, queue: &str) -> Result<Vec<Vec<u8>>, TestkitError> {
-        let packets: Vec<String> = serde_json::from_value(self.ask(&json!({ "remaining": queue }))?).map_err(invalid)?;
+        let packets: Vec<String> =
+            serde_json::from_value(self.ask(&json!({ "remaining": queue }))?).map_err(invalid)?;
         packets.iter().map(|packet| Base64::decode_vec(packet).map_err(invalid)).collect()
     }
 

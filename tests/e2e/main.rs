@@ -32,6 +32,7 @@ mod read_only;
 mod refusal_exchange;
 mod relay;
 mod reload;
+mod remote_client;
 mod replies;
 mod round_trip;
 mod security_advice;

@@ -41,7 +41,11 @@ pub(super) fn run() -> Report {
         Ok(folder) => {
             // This virtual environment sees neither Proton, which is a Debian package, nor Scapy.
             let options = ["--strict", "--ignore-missing-imports", "--cache-dir=/dev/null"];
-            check(&mut report, "mypy", Command::new(folder.join("mypy")).args(options).args([PROTON_BROKER, SCAPY_SERVER]));
+            check(
+                &mut report,
+                "mypy",
+                Command::new(folder.join("mypy")).args(options).args([PROTON_BROKER, SCAPY_SERVER]),
+            );
         }
         Err(error) => report.skip("mypy", "mypy", &error),
     }
