@@ -20,6 +20,7 @@ mod queues;
 mod requests;
 mod routes;
 mod runtime;
+mod security_checks;
 mod services;
 #[cfg(test)]
 mod simulation;

@@ -25,7 +25,7 @@ const BRIDGE: &[&[&str]] = &[
     &["peers", "ids", "deliveries", "requests", "tap"],
     &["encryption"],
     &["routes"],
-    &["translate", "queues"],
+    &["translate", "queues", "security_checks"],
     &["acks"],
     &["msmq_in", "pulling", "amqp_out", "amqp_in", "msmq_out"],
     &["queue_admin", "explain"],

@@ -18,7 +18,6 @@ use self::memory::MemoryMedium;
 pub(crate) use self::stored::StoredNames;
 use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptionRequester, SenderTrustLevel};
 use crate::bridge::encryption::protector::MessageProtector;
-use crate::bridge::msmq_in::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::peers::return_addresses::ReturnAddresses;
 use crate::bridge::routes::admission::Admission;
@@ -29,6 +28,7 @@ use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::{
     BodyHandling, FIRST_PRIVATE_ID, RouteEntry, RouteServices, RouteTable, RouteTableError, listed_access, private_id,
 };
+use crate::bridge::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::translate::{ForwardedBody, ProcessedBody, to_amqp};

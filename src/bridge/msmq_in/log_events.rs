@@ -6,8 +6,8 @@ use crate::net::Peer;
 use crate::store::InSequence;
 use crate::telemetry::{Counters, GAP, STALE};
 
-use super::diagnosis::RefusalDiagnosis;
 use crate::bridge::routes::rejection::Rejection;
+use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
 use crate::bridge::tap;
 
 /// The log fields of an incoming message: its ID, destination and sender.

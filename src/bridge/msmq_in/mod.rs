@@ -1,13 +1,11 @@
 //! Incoming MSMQ messages: admission and security checks, then storage or refusal.
 
-mod diagnosis;
 pub(super) mod duplicate_key;
 pub(super) mod ingress;
 pub(super) mod log_events;
 mod outcome;
 pub(super) mod ports;
 pub(super) mod refusal;
-pub(super) mod security_checks;
 pub(super) mod session;
 pub(super) mod unreadable;
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::diagnosis::RefusalDiagnosis;
 use super::ingress::QUEUE_WAS_FULL;
 use super::log_events::MessageLogFields;
 use super::refusal::note_dead_letter;
@@ -11,6 +10,7 @@ use crate::bridge::acks::order_acks::OrderAcks;
 use crate::bridge::encryption::decrypted::DecryptedBodyGuard;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
+use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
 use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
 use crate::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
 use crate::net::{Clock, Peer, SettlementHandle};

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::diagnosis::RefusalDiagnosis;
 use super::ingress::{CheckedMessage, Ingress};
 use super::log_events::MessageLogFields;
 use crate::bridge::peers::order_queue::order_queue;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
+use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
 use crate::bridge::services::queue_names::DEAD_LETTERS;
 use crate::mqqb::sequence::OrderCheck;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};

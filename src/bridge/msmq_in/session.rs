@@ -6,13 +6,13 @@ use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
 
 use super::ingress::{CheckedMessage, Ingress};
-use super::security_checks::{NotAdmitted, SecurityCheckResult, SecurityChecker, SessionLiveness};
 use super::unreadable::UnreadablePacket;
 use crate::bridge::acks::order_acks::DestinationKeys;
 use crate::bridge::encryption::decryptor::{DecryptionRequester, SenderTrustLevel};
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::RouteCache;
 use crate::bridge::routes::rejection::Rejection;
+use crate::bridge::security_checks::{NotAdmitted, SecurityCheckResult, SecurityChecker, SessionLiveness};
 use crate::mqqb::wire::{UndecodableMessage, UserMessage};
 use crate::net::{MessageHandler, Peer, ReceivedMessage, SettlementHandle};
 use crate::store::Stream;

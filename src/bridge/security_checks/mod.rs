@@ -1,3 +1,7 @@
+//! The security checks on messages from MSMQ: at arrival in a session, and in the forwarder if they were pulled.
+
+pub(super) mod diagnosis;
+
 use std::sync::Arc;
 
 use tokio::sync::watch;
