@@ -139,8 +139,8 @@ pub struct SocketError {
 
 /// The maximum length of a request line, in bytes.
 const MAX_REQUEST: u64 = 64 * 1024;
-/// The maximum length of any other line: enough for a record with the largest packet in base64.
-pub(crate) const MAX_LINE: u64 = 8 * 1024 * 1024;
+/// The maximum length of any other line: enough for a record with the largest pulled packet, 6 MiB, in base64.
+pub(crate) const MAX_LINE: u64 = 9 * 1024 * 1024;
 /// How long to wait for a request. Also the interval of progress lines during a reload.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for each further line to be read or written.

@@ -42,12 +42,12 @@ pub use explain::{
 pub use ids::ordinals::MessageIdAllocator;
 pub use msmq_in::ingress::Ingress;
 pub(crate) use pulling::login::{explain, open_once};
-pub(crate) use queue_admin::ReadableBody;
 pub use queue_admin::{
     BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, MoveRequest,
     OperationCounts, Peek, PeekRow, Purge, QueueAdmin, QueueError, Record, RecordReason, SetAsideMessage,
     SetAsideQueue,
 };
+pub(crate) use queue_admin::{PeekedMessage, ReadableBody};
 pub use queues::outgoing::OutgoingQueues;
 pub use queues::outgoing::state::OutgoingState;
 pub use queues::outgoing::status::OutgoingStatus;
@@ -63,6 +63,7 @@ pub use runtime::reload::{ChangedNames, ReloadChanges, ReloadInput, ReloadPlan, 
 pub use runtime::supervisor::Stopping;
 pub use runtime::{Bridge, BridgeParts, KeySlots, StartError};
 pub use services::live::Reloadable;
+pub(crate) use services::pulled::PulledPacket;
 pub use services::route_state::{RouteState, RouteStates};
 pub(crate) use status::problems::{FullStatus, Problem};
 pub(crate) use status::pulls::PullStatus;

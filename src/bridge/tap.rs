@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use connector_api::{Body, IncomingMessage, Message, Value};
 
-use crate::bridge::services::stored::read_packet;
+use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
 use crate::mqqb::wire::{MessageId, UserMessage};
 use crate::security::Cipher;
 use crate::telemetry::tap::{BodyRef, TapEvent};
@@ -98,9 +98,13 @@ fn delivery(outcome: &str, incoming: &IncomingMessage) -> TapEvent {
 
 fn stored(outcome: &str, packet: &Bytes) -> TapEvent {
     let passage = TapEvent { outcome: outcome.to_owned(), ..TapEvent::default() };
-    match read_packet(packet) {
-        Ok(message) => TapEvent { encryption_in: cipher_of(&message), ..with_message(passage, &message) },
-        Err(_) => passage,
+    match StoredPacket::read(packet) {
+        Ok(packet) => {
+            let message = packet.message();
+            let encryption_in = packet.was_encrypted().then(|| cipher_name(message.properties.encryption_algorithm));
+            TapEvent { encryption_in, ..with_message(passage, message) }
+        }
+        Err(_) => TapEvent { message_id: pulled_id(packet).map(|id| id.to_string()), ..passage },
     }
 }
 
@@ -120,4 +124,23 @@ fn cipher_of(message: &UserMessage) -> Option<String> {
 
 fn cipher_name(algorithm: u32) -> String {
     Cipher::from_calg(algorithm).map_or("unknown", Cipher::name).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use test_support::queued_packet::{QueueForm, stored as pulled};
+
+    use super::*;
+
+    #[test]
+    fn a_pulled_message_is_described_as_far_as_it_is_readable() {
+        let form = QueueForm::new(7, "hello").decrypted();
+        let (event, _) = set_aside(&pulled("win01", 1, 1, &form.build()), "why");
+        assert_eq!(
+            (event.label, event.encryption_in.as_deref()),
+            (Some(form.label.clone()), Some(Cipher::Aes256.name()))
+        );
+        let (event, _) = set_aside(&pulled("win01", 1, 1, &form.build()[..70]), "why");
+        assert_eq!((event.message_id, event.label), (Some(form.id.to_string()), None));
+    }
 }

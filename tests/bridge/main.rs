@@ -5,6 +5,7 @@
 mod encryption;
 mod local_session;
 mod metrics;
+mod pulled_messages;
 mod pulling;
 mod queues;
 mod reload;

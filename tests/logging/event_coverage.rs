@@ -63,6 +63,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("message_left_with_sender", "tests/bridge/reload/events.rs"),
     ("own_names_changed", "tests/bridge/reload/events.rs"),
     ("signature_unread", "tests/security/admission/unreadable_signatures.rs"),
+    ("signature_unproven", "tests/bridge/pulled_messages/signatures.rs"),
     ("jwe_key_short", "tests/bridge/encryption/reencryption.rs"),
     ("deliveries_returned", "tests/bridge/to_msmq/outage.rs"),
     ("reply_to_dropped", "tests/bridge/to_msmq/requests.rs"),

@@ -13,6 +13,7 @@ mod journal;
 mod key_rotation;
 mod keys;
 mod logs;
+mod pulled_packets;
 mod reference;
 mod released;
 mod report;

@@ -4,27 +4,12 @@ pub(crate) mod record;
 
 use std::io;
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::socket::{JsonLines, MAX_LINE, Request};
-use crate::bridge::{
-    BodyPreview, BridgeView, Condition, Export, Import, MoveRequest, PeekRow, QueueAdmin, QueueError, ReadableBody,
-    Record,
-};
-
-/// One message in the output of `queue peek`.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct PeekedMessage {
-    #[serde(flatten)]
-    pub(crate) row: PeekRow,
-    /// The beginning of a packet that can't be read.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) packet: Option<BodyPreview>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) readable_body: Option<ReadableBody>,
-}
+pub(crate) use crate::bridge::PeekedMessage;
+use crate::bridge::{BridgeView, Condition, Export, Import, MoveRequest, QueueAdmin, QueueError, Record};
 
 type Socket = JsonLines<OwnedReadHalf, OwnedWriteHalf>;
 
@@ -77,14 +62,14 @@ async fn peek(queues: &QueueAdmin, queue: &str, limit: u64, lines: &mut Socket) 
     };
     let mut left = usize::try_from(limit).unwrap_or(usize::MAX);
     while left > 0 {
-        let rows = match peek.next_with_packets(left) {
+        let rows = match peek.next_messages(left) {
             Ok(rows) if rows.is_empty() => break,
             Ok(rows) => rows,
             Err(error) => return Ok(Err(error.to_string())),
         };
         left -= rows.len().min(left);
-        for (row, packet) in rows {
-            lines.send(&json!({ "item": PeekedMessage { row, packet, readable_body: None } })).await?;
+        for shown in rows {
+            lines.send(&json!({ "item": shown })).await?;
         }
     }
     Ok(Ok(json!({ "left": peek.left() })))
@@ -97,7 +82,7 @@ async fn peek_bodies(queues: &QueueAdmin, queue: &str, limit: u64, lines: &mut S
     };
     for _ in 0..limit {
         let shown = match peek.next_with_body().await {
-            Ok(Some((row, packet, readable_body))) => PeekedMessage { row, packet, readable_body },
+            Ok(Some(shown)) => shown,
             Ok(None) => break,
             Err(error) => return Ok(Err(error.to_string())),
         };

@@ -3,7 +3,7 @@
 use base64ct::{Base64, Encoding};
 use serde::{Deserialize, Serialize};
 
-use crate::bridge::{Record, RecordReason};
+use crate::bridge::{PulledPacket, Record, RecordReason};
 
 /// A record as a line of JSON, on the control socket and in files.
 #[derive(Debug, Serialize, Deserialize)]
@@ -13,10 +13,22 @@ struct RecordLine {
     received_at: u64,
     marks: u8,
     reason: Option<RecordReason>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pulled: Option<PulledFrom>,
     /// CRC-32 of the frame, hexadecimal.
     crc32: String,
-    /// The frame, in base64.
+    /// The packet as it was received, in base64.
     frame: String,
+}
+
+/// The header of a pulled message. It has its own field, so that `frame` is what Windows returned.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PulledFrom {
+    from: String,
+    /// Text, because many readers of JSON would round it.
+    lookup_id: String,
+    arrived: u32,
 }
 
 /// The most bytes in a set-aside reason or its origin, so that the record still fits into a line when it is exported
@@ -36,18 +48,27 @@ pub(crate) enum RecordError {
     OutOfRange,
     #[error("has a reason of more than {MAX_REASON_BYTES} bytes")]
     ReasonTooLong,
+    #[error("has an invalid origin or lookup id in \"pulled\"")]
+    Pulled,
 }
 
 /// Encodes a record as JSON.
 pub(crate) fn write(record: &Record) -> serde_json::Value {
     let Record { priority, received_at, marks, reason, frame } = record;
+    let (pulled, frame) = match PulledPacket::from_frame(frame) {
+        Ok(PulledPacket { origin, lookup_id, arrived, packet }) => {
+            (Some(PulledFrom { from: origin, lookup_id: lookup_id.to_string(), arrived }), packet)
+        }
+        Err(_) => (None, frame.clone()),
+    };
     let line = RecordLine {
         priority: *priority,
         received_at: *received_at,
         marks: *marks,
         reason: reason.clone(),
-        crc32: format!("{:08x}", crc32fast::hash(frame)),
-        frame: Base64::encode_string(frame),
+        pulled,
+        crc32: format!("{:08x}", crc32fast::hash(&frame)),
+        frame: Base64::encode_string(&frame),
     };
     // Serializing numbers and strings cannot fail.
     serde_json::to_value(line).unwrap_or_default()
@@ -56,7 +77,7 @@ pub(crate) fn write(record: &Record) -> serde_json::Value {
 /// Decodes and validates a record.
 pub(crate) fn read(line: &[u8]) -> Result<Record, RecordError> {
     let line: RecordLine = serde_json::from_slice(line)?;
-    let RecordLine { priority, received_at, marks, reason, crc32, frame } = line;
+    let RecordLine { priority, received_at, marks, reason, pulled, crc32, frame } = line;
     let frame = Base64::decode_vec(&frame).map_err(|_| RecordError::Base64)?;
     if format!("{:08x}", crc32fast::hash(&frame)) != crc32 {
         return Err(RecordError::Checksum);
@@ -67,7 +88,17 @@ pub(crate) fn read(line: &[u8]) -> Result<Record, RecordError> {
     if reason.as_ref().is_some_and(|reason| reason.reason.len().max(reason.origin.len()) > MAX_REASON_BYTES) {
         return Err(RecordError::ReasonTooLong);
     }
-    Ok(Record { priority, received_at, marks, reason, frame: frame.into() })
+    let frame = match pulled {
+        None => frame.into(),
+        Some(PulledFrom { from: origin, .. }) if u16::try_from(origin.len()).is_err() => {
+            return Err(RecordError::Pulled);
+        }
+        Some(PulledFrom { from: origin, lookup_id, arrived }) => {
+            let lookup_id = lookup_id.parse().map_err(|_| RecordError::Pulled)?;
+            PulledPacket { origin, lookup_id, arrived, packet: frame.into() }.to_frame()
+        }
+    };
+    Ok(Record { priority, received_at, marks, reason, frame })
 }
 
 #[cfg(test)]
@@ -86,6 +117,19 @@ mod tests {
                 .to_string()
                 .contains("reason")
         );
+    }
+
+    #[test]
+    fn a_pulled_record_has_its_origin_beside_the_original_bytes() {
+        let frame = test_support::queued_packet::stored("win01", u64::MAX, 7, &[0, 255, 10]);
+        let record = Record { priority: 0, received_at: 9, marks: 0, reason: None, frame };
+        let line = write(&record);
+        assert_eq!((&line["frame"], &line["pulled"]["from"]), (&"AP8K".into(), &"win01".into()));
+        let line = line.to_string();
+        assert_eq!(read(line.as_bytes()).unwrap(), record);
+        for changed in [line.replace("win01", &"x".repeat(1 << 16)), line.replace("1844", "-")] {
+            assert!(matches!(read(changed.as_bytes()), Err(RecordError::Pulled)));
+        }
     }
 
     #[test]

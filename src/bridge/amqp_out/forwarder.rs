@@ -13,6 +13,7 @@ use tokio::time::Sleep;
 
 use super::in_flight::{InFlight, PublishTicket};
 use super::machine::{BrokerLink, Event, ForwarderMachine, OnExpiry, OnUnroutable, Settings};
+use super::pulled::PulledAdmission;
 use super::reading::{Cursors, DecodedMessage};
 use super::refusal_exchange::RefusalExchanges;
 use super::reply_attempts::ReplyAttempts;
@@ -33,6 +34,7 @@ pub(crate) struct Forwarder {
     pub(crate) services: Arc<Services>,
     pub(crate) requests: Requests,
     pub(crate) set_aside_handler: SetAsideHandler,
+    pub(crate) pulled: PulledAdmission,
 }
 
 /// Messages read at once on routes that convert bodies, where even a tiny message can grow to 1 MiB.
@@ -108,6 +110,7 @@ struct ForwarderDriver<'a> {
     services: &'a Services,
     requests: &'a Requests,
     set_aside_handler: &'a SetAsideHandler,
+    pulled: &'a PulledAdmission,
     machine: ForwarderMachine<DecodedMessage, PublishTicket>,
     cursors: Cursors,
     in_flight: InFlight,
@@ -126,7 +129,7 @@ struct ForwarderDriver<'a> {
 
 impl<'a> ForwarderDriver<'a> {
     fn new(forwarder: &'a Forwarder) -> Self {
-        let Forwarder { route, connector, services, requests, set_aside_handler } = forwarder;
+        let Forwarder { route, connector, services, requests, set_aside_handler, pulled } = forwarder;
         let (name, store, clock) = (&route.config.name, &services.store, services.clock);
         let options = OutletOptions { route: name.clone(), max_in_flight: route.config.to.max_in_flight.into() };
         let mut status = connector.status();
@@ -136,6 +139,7 @@ impl<'a> ForwarderDriver<'a> {
             services,
             requests,
             set_aside_handler,
+            pulled,
             machine: ForwarderMachine::new(forwarder.settings(), link(&mut status)),
             cursors: Cursors::new(Arc::clone(route), store.clone(), clock),
             in_flight: InFlight::new(RefusalExchanges::new(Arc::clone(connector), options.clone(), clock)),

@@ -6,8 +6,9 @@ use connector_api::{BurstSettlement, DeliveryError};
 use super::bursts::Bursts;
 use super::refusal_exchange::{DivertedMessage, RefusalExchanges};
 use super::set_aside::UndeliverableMessage;
+use crate::bridge::services::stored_packet::SessionMessage;
 use crate::mqqb::Moment;
-use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
+use crate::mqqb::wire::{MessageClass, MessageId};
 use crate::store::Position;
 
 /// Published messages that await the broker's confirm, in queue order.
@@ -35,7 +36,7 @@ pub(crate) struct PublishTicket {
     /// When the message was passed to the connector.
     pub(crate) handed_over: Moment,
     /// The message, when its sender asked for acknowledgments.
-    pub(crate) asks: Option<Box<UserMessage>>,
+    pub(crate) asks: Option<SessionMessage>,
 }
 
 impl PublishTicket {
@@ -49,6 +50,7 @@ impl PublishTicket {
             class,
             reason,
             is_repeat: false,
+            refusal: None,
         }
     }
 }

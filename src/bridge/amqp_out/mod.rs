@@ -6,6 +6,7 @@ pub(super) mod in_flight;
 pub(super) mod machine;
 pub(super) mod overdue;
 mod preparation;
+pub(super) mod pulled;
 mod reading;
 mod refusal_exchange;
 mod reply_attempts;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use connector_api::{Message, Value};
 
 use super::in_flight::PublishTicket;
+use super::pulled::{NotForwarded, PulledAdmission};
 use super::reading::DecodedMessage;
 use super::set_aside::UndeliverableMessage;
 use crate::bridge::encryption::decryptor::DecryptionRequester;
@@ -13,10 +14,11 @@ use crate::bridge::requests::Requests;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::bridge::services::cpu_pool::CpuPool;
+use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
 use crate::bridge::translate::frameworks::UNPARSED;
 use crate::bridge::translate::{
-    ConversionResult, DestinationText, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, address_reply,
-    forwarded,
+    ConversionResult, DestinationText, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, add_pulled_headers,
+    address_reply, forwarded,
 };
 use crate::config::{BodyPolicy, FailureDestination};
 use crate::mqqb::Moment;
@@ -31,6 +33,7 @@ pub(super) struct PublishPreparer<'a> {
     clock: Clock,
     cpu_pool: &'a CpuPool,
     requests: &'a Requests,
+    pulled: &'a PulledAdmission,
     reseal: Option<(&'a Reencryptor, ReencryptionKey)>,
     /// Seconds since 1970 (UTC).
     now: u64,
@@ -42,8 +45,8 @@ pub(super) struct PublishPreparer<'a> {
 pub(super) enum PrepareError<'a> {
     /// The message is undeliverable, and goes to the given queue or exchange.
     Misfit(UndeliverableMessage, &'a FailureDestination),
-    /// Re-encryption is unavailable. The message and those behind it stay in the queue.
-    NotResealed(ReencryptError),
+    /// The directory or re-encryption is unavailable. The message and those behind it stay in the queue.
+    Later(String),
 }
 
 impl<'a> PublishPreparer<'a> {
@@ -52,6 +55,7 @@ impl<'a> PublishPreparer<'a> {
         clock: Clock,
         cpu_pool: &'a CpuPool,
         requests: &'a Requests,
+        pulled: &'a PulledAdmission,
     ) -> Result<Self, ReencryptError> {
         let reseal = match &route.handling {
             BodyHandling::NonTransparent { resealer: Some(resealer), .. } => Some((resealer, resealer.key().await?)),
@@ -62,6 +66,7 @@ impl<'a> PublishPreparer<'a> {
             clock,
             cpu_pool,
             requests,
+            pulled,
             reseal,
             now: clock.unix_now(),
             handed_over: clock.now(),
@@ -76,21 +81,25 @@ impl<'a> PublishPreparer<'a> {
         repeated: bool,
     ) -> Result<(Message, PublishTicket), PrepareError<'a>> {
         let (position, config) = (stored.position, &self.route.config);
-        let undeliverable = |message: Option<Box<UserMessage>>, class, reason, place| {
-            let (id, packet) = (message.as_deref().map(UserMessage::id), stored.frame.clone());
-            PrepareError::Misfit(
-                UndeliverableMessage { position, id, packet, message, class, reason, is_repeat: false },
-                place,
-            )
-        };
-        let message = message
+        let undeliverable =
+            |packet, class, reason, place| PrepareError::Misfit(undeliverable(&stored, packet, class, reason), place);
+        let packet = message
             .map_err(|error| undeliverable(None, MessageClass::NACK_DELETED, error.to_string(), &config.refused))?;
-        let contents = match self.open(position, &message).await {
+        let marks = match packet.pulled() {
+            None => AuthenticationFlags::from_bits(stored.marks),
+            // Boxed, so that its size does not add to the future of every other message.
+            Some(pulled) => match Box::pin(self.pulled.admit(pulled, self.route)).await {
+                Ok(marks) => marks,
+                Err(why) => return Err(self.not_forwarded(&stored, packet, why)),
+            },
+        };
+        let message = packet.message();
+        let contents = match self.open(position, message).await {
             Ok(contents) => contents,
             // Decryption succeeded on arrival, so the key has been removed since.
             Err(why) => {
                 return Err(undeliverable(
-                    Some(message),
+                    Some(packet),
                     MessageClass::NACK_BAD_ENCRYPTION,
                     why.to_string(),
                     &config.refused,
@@ -100,14 +109,14 @@ impl<'a> PublishPreparer<'a> {
         let conversion = self.convert(&contents, message.properties.body_type).await;
         let contents = match (contents, &self.reseal) {
             (ForwardedBody::Clear(body), Some((resealer, key))) => {
-                let resealed = resealer.seal(key, &message, &body, conversion.body()).await;
-                ForwardedBody::Resealed(resealed.map_err(PrepareError::NotResealed)?)
+                let resealed = resealer.seal(key, message, &body, conversion.body()).await;
+                ForwardedBody::Resealed(resealed.map_err(|why| PrepareError::Later(why.to_string()))?)
             }
             (contents, _) => contents,
         };
-        let found = ProcessedBody { contents, marks: AuthenticationFlags::from_bits(stored.marks) };
-        let stay = stay(self.route, self.clock, self.now, &stored, &message);
-        let translated = forwarded(&message, self.route, stay, repeated, found, &conversion, &mut self.destination);
+        let found = ProcessedBody { contents, marks };
+        let stay = stay(self.route, self.clock, self.now, &stored, message);
+        let translated = forwarded(message, self.route, stay, repeated, found, &conversion, &mut self.destination);
         let mut translated = match translated {
             Ok(translated) => translated,
             Err(why) => {
@@ -117,7 +126,7 @@ impl<'a> PublishPreparer<'a> {
                     Untranslatable::Extension { .. } => (MessageClass::NACK_RECEIVE_REJECTED, config.dead_letters()),
                     Untranslatable::RoutingKey(_) => (MessageClass::NACK_RECEIVE_REJECTED, &config.refused),
                 };
-                return Err(undeliverable(Some(message), class, why.to_string(), place));
+                return Err(undeliverable(Some(packet), class, why.to_string(), place));
             }
         };
         let id = message.id();
@@ -128,13 +137,13 @@ impl<'a> PublishPreparer<'a> {
             }
             if sets_aside {
                 let reason = format!("its body can't be converted: {reason}");
-                return Err(undeliverable(Some(message), MessageClass::NACK_RECEIVE_REJECTED, reason, &config.refused));
+                return Err(undeliverable(Some(packet), MessageClass::NACK_RECEIVE_REJECTED, reason, &config.refused));
             }
         }
-        let requester = self.requests.requester_of(&message, config.to.routing_key.is_reply_to());
+        let requester = self.requests.requester_of(message, config.to.routing_key.is_reply_to());
         if let Err(why) = address_reply(&mut translated, &config.to, requester) {
             return Err(undeliverable(
-                Some(message),
+                Some(packet),
                 MessageClass::NACK_RECEIVE_REJECTED,
                 why.to_string(),
                 &config.refused,
@@ -143,10 +152,26 @@ impl<'a> PublishPreparer<'a> {
         if !repeated {
             self.warn_unparsed(&translated, id);
         }
-        let asks = wants_answers(&message).then_some(message);
+        if let Some(pulled) = packet.pulled() {
+            add_pulled_headers(pulled, &mut translated.headers);
+        }
+        let asks = packet.into_session().filter(|message| wants_answers(message));
         let StoredMessage { frame: packet, received_at, .. } = stored;
         let size = packet.len().max(translated.body.bytes().len());
         Ok((translated, PublishTicket { position, id, packet, size, received_at, handed_over: self.handed_over, asks }))
+    }
+
+    fn not_forwarded(&self, stored: &StoredMessage, packet: StoredPacket, why: NotForwarded) -> PrepareError<'a> {
+        let (class, reason, refusal) = match why {
+            NotForwarded::Later(reason) => return PrepareError::Later(reason),
+            NotForwarded::Refused(refusal) => (refusal.terms.class, refusal.diagnosis.reason.clone(), Some(refusal)),
+            NotForwarded::Transparent => {
+                let reason = "it was pulled from Windows, which decrypts bodies, but the route is transparent";
+                (MessageClass::NACK_RECEIVE_REJECTED, reason.to_owned(), None)
+            }
+        };
+        let message = UndeliverableMessage { refusal, ..undeliverable(stored, Some(packet), class, reason) };
+        PrepareError::Misfit(message, &self.route.config.refused)
     }
 
     async fn convert(&self, contents: &ForwardedBody, body_type: u32) -> ConversionResult {
@@ -221,22 +246,32 @@ pub(super) fn stay(
 
 /// Marks a message that expired in the queue as undeliverable.
 pub(super) fn expired(DecodedMessage { stored, message }: DecodedMessage, unix_now: u64) -> UndeliverableMessage {
-    let reason = message.as_ref().map_or_else(ToString::to_string, |message| {
+    let reason = message.as_ref().map_or_else(ToString::to_string, |packet| {
+        let message = packet.message();
         let limit = message.user.time_to_be_received;
         // The sender's clock may be ahead of ours.
         let age = unix_now.saturating_sub(message.user.sent_time.into()).max(u64::from(limit) + 1);
         Untranslatable::Expired { age, limit }.to_string()
     });
-    let message = message.ok();
-    let (id, class) = (message.as_deref().map(UserMessage::id), MessageClass::NACK_RECEIVE_TIMEOUT);
+    undeliverable(&stored, message.ok(), MessageClass::NACK_RECEIVE_TIMEOUT, reason)
+}
+
+/// `packet` is `None` if the message is unreadable.
+fn undeliverable(
+    stored: &StoredMessage,
+    packet: Option<StoredPacket>,
+    class: MessageClass,
+    reason: String,
+) -> UndeliverableMessage {
     UndeliverableMessage {
         position: stored.position,
-        id,
-        packet: stored.frame,
-        message,
+        id: packet.as_ref().map(|packet| packet.message().id()).or_else(|| pulled_id(&stored.frame)),
+        packet: stored.frame.clone(),
+        message: packet.and_then(StoredPacket::into_session),
         class,
         reason,
         is_repeat: false,
+        refusal: None,
     }
 }
 

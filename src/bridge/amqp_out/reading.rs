@@ -6,18 +6,20 @@ use std::time::Duration;
 use super::machine::{QueuedMessage, READ_BYTES};
 use super::preparation::stay;
 use crate::bridge::routes::RouteEntry;
-use crate::bridge::services::stored::{InvalidStoredPacket, read_packet};
+use crate::bridge::services::stored_packet::{StoredPacket, UnreadableFrame};
 use crate::bridge::translate::time_left;
-use crate::mqqb::wire::UserMessage;
+use crate::mqqb::wire::{Guid, UserMessage};
 use crate::net::Clock;
 use crate::store::{Position, Reader, Store, StoreError, StoredMessage};
 
 /// Number of messages read at once when scanning for expiry deadlines.
 const SCAN_BATCH: usize = 512;
+/// Pulled messages keep the order of their queue, so they count as one sender.
+const PULLED_SENDER: Guid = Guid::NULL;
 
 pub(super) struct DecodedMessage {
     pub(super) stored: StoredMessage,
-    pub(super) message: Result<Box<UserMessage>, InvalidStoredPacket>,
+    pub(super) message: Result<StoredPacket, UnreadableFrame>,
 }
 
 pub(super) struct Cursors {
@@ -26,13 +28,22 @@ pub(super) struct Cursors {
     route: Arc<RouteEntry>,
     store: Store,
     clock: Clock,
+    /// The sender of the last readable pulled message.
+    last_pulled: Option<Guid>,
 }
 
 type Batch = Result<Vec<QueuedMessage<DecodedMessage>>, StoreError>;
 
 impl Cursors {
     pub(super) fn new(route: Arc<RouteEntry>, store: Store, clock: Clock) -> Self {
-        Self { forwarding: store.reader(route.queue), expiry: store.reader(route.queue), route, store, clock }
+        Self {
+            forwarding: store.reader(route.queue),
+            expiry: store.reader(route.queue),
+            route,
+            store,
+            clock,
+            last_pulled: None,
+        }
     }
 
     /// Skips damaged messages, which must not stop those behind them.
@@ -72,7 +83,7 @@ impl Cursors {
     }
 
     /// Skips messages that are gone or damaged.
-    pub(super) async fn load(&self, positions: Vec<Position>) -> Batch {
+    pub(super) async fn load(&mut self, positions: Vec<Position>) -> Batch {
         let (store, queue) = (self.store.clone(), self.route.queue);
         let task = tokio::task::spawn_blocking(move || {
             let found = positions.into_iter().filter_map(|position| store.message(queue, position).transpose());
@@ -83,25 +94,39 @@ impl Cursors {
 
     /// Decodes the messages that `decoded` does not have at the same index.
     fn decode(
-        &self,
+        &mut self,
         messages: Vec<StoredMessage>,
         decoded: Vec<Option<Box<UserMessage>>>,
     ) -> Vec<QueuedMessage<DecodedMessage>> {
         let unix_now = self.clock.unix_now();
         let mut decoded = decoded.into_iter();
         let decode = |stored: StoredMessage| {
-            let message = decoded.next().flatten().map_or_else(|| read_packet(&stored.frame).map(Box::new), Ok);
-            let valid = message.as_deref().ok();
+            let message = StoredPacket::read_unless_known(&stored.frame, decoded.next().flatten());
+            let valid = message.as_ref().ok().map(StoredPacket::message);
             QueuedMessage {
                 position: stored.position,
                 size: stored.frame.len(),
-                sender: valid.filter(|message| message.transaction().is_some()).map(|message| message.id().source),
+                sender: self.ordered_sender(&message),
                 time_left: valid.and_then(|message| self.time_left(&stored, message, unix_now)),
                 is_repeat: stored.may_be_repeated,
                 message: DecodedMessage { stored, message },
             }
         };
         messages.into_iter().map(decode).collect()
+    }
+
+    /// Returns the sender whose order a transactional message must keep.
+    fn ordered_sender(&mut self, packet: &Result<StoredPacket, UnreadableFrame>) -> Option<Guid> {
+        match packet {
+            Ok(StoredPacket::Session(message)) => message.transaction().map(|_| message.id().source),
+            Err(UnreadableFrame::Session(_)) => None,
+            Ok(StoredPacket::Pulled(pulled)) => {
+                self.last_pulled = pulled.queued.message.transaction().map(|_| PULLED_SENDER);
+                self.last_pulled
+            }
+            // A queue on Windows holds only one kind of message, so this keeps the order among refusals.
+            Err(UnreadableFrame::PulledHeader(_) | UnreadableFrame::PulledPacket(_)) => self.last_pulled,
+        }
     }
 
     fn time_left(&self, stored: &StoredMessage, message: &UserMessage, unix_now: u64) -> Option<Duration> {

@@ -16,10 +16,13 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 
 use super::set_aside::UndeliverableMessage;
+use crate::bridge::services::pulled::PulledPacket;
 use crate::mqqb::Moment;
 use crate::net::Clock;
 
 const CONTENT_TYPE: &str = "application/vnd.msmq.packet";
+/// The stored form of a pulled message: its origin, then the packet as Windows returned it.
+const PULLED_CONTENT_TYPE: &str = "application/vnd.mqbridge.pulled-packet";
 /// Consecutive bursts without a result before the failure is reported to the route. A connector needs three to identify
 /// the message that makes the broker close the channel.
 const ATTEMPTS: u32 = 3;
@@ -201,6 +204,7 @@ fn wrapped(undeliverable: &UndeliverableMessage, address: &Address) -> Message {
     headers.set("msmq-refused-class", Value::Int(i64::from(undeliverable.class.0)));
     headers.set("msmq-refused-reason", Value::Text(undeliverable.reason.clone()));
     headers.set("msmq-refused-route", Value::Text(address.routing_key.clone()));
+    let content_type = if PulledPacket::is_frame(&undeliverable.packet) { PULLED_CONTENT_TYPE } else { CONTENT_TYPE };
     let unreadable = || format!("unreadable-{:08x}", crc32fast::hash(&undeliverable.packet));
     Message {
         address: address.clone(),
@@ -211,7 +215,7 @@ fn wrapped(undeliverable: &UndeliverableMessage, address: &Address) -> Message {
         priority: undeliverable.position.priority(),
         durable: true,
         expiration: None,
-        content_type: CONTENT_TYPE.to_owned(),
+        content_type: content_type.to_owned(),
         headers,
         body: Body::Clear(undeliverable.packet.clone()),
     }

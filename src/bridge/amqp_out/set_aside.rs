@@ -6,11 +6,14 @@ use connector_api::DeliveryError;
 use tracing::field::DisplayValue;
 
 use super::machine::SetAsideOutcome;
+use super::pulled::PulledRefusal;
 use crate::bridge::acks::Acknowledger;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
-use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
+use crate::bridge::services::pulled::PulledPacket;
+use crate::bridge::services::stored_packet::{SessionMessage, StoredPacket};
+use crate::mqqb::wire::{Guid, MessageClass, MessageId};
 use crate::store::{NewMessage, Position, QueueId, Reason, SetAside, StoreError, TransferItem};
 
 /// Moves a route's undeliverable messages to a sub-queue or the dead-letter queue.
@@ -28,17 +31,29 @@ pub(crate) struct UndeliverableMessage {
     pub(crate) id: Option<MessageId>,
     pub(crate) packet: Bytes,
     /// The decoded message, if it is readable and may need an acknowledgment.
-    pub(crate) message: Option<Box<UserMessage>>,
+    pub(crate) message: Option<SessionMessage>,
     /// The class of the negative acknowledgment for its sender.
     pub(crate) class: MessageClass,
     pub(crate) reason: String,
     /// Whether the broker may have a copy from an earlier attempt.
     pub(crate) is_repeat: bool,
+    /// Present if it was pulled and not admitted.
+    pub(crate) refusal: Option<Box<PulledRefusal>>,
+}
+
+impl UndeliverableMessage {
+    /// An unreadable message counts as non-transactional.
+    fn is_transactional(&self) -> bool {
+        if PulledPacket::is_frame(&self.packet) {
+            return StoredPacket::read(&self.packet).is_ok_and(|packet| packet.message().transaction().is_some());
+        }
+        self.message.as_ref().is_some_and(|message| message.transaction().is_some())
+    }
 }
 
 impl SetAsideHandler {
     /// Builds the acknowledgments of this class for the sender of `message`.
-    pub(crate) fn answers(&self, message: Option<&UserMessage>, class: MessageClass) -> Vec<NewMessage> {
+    pub(crate) fn answers(&self, message: Option<&SessionMessage>, class: MessageClass) -> Vec<NewMessage> {
         // The local address only matters for names with an IP address, which were checked on arrival.
         const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
         message.map(|message| self.acknowledger.all(message, class, CALLED)).unwrap_or_default()
@@ -58,8 +73,8 @@ impl SetAsideHandler {
                 let name = self.route.sub_queue(sub_queue);
                 (self.services.store.queue_when_made(&name).await, name, Vec::new())
             } else {
-                let (queue, name) = self.dead_letters.of(undeliverable.message.as_deref());
-                (Ok(queue), name.to_owned(), self.answers(undeliverable.message.as_deref(), undeliverable.class))
+                let (queue, name) = self.dead_letters.of_kind(undeliverable.is_transactional());
+                (Ok(queue), name.to_owned(), self.answers(undeliverable.message.as_ref(), undeliverable.class))
             };
             moves.push((
                 to.map(|to| self.submit(&undeliverable, to, answers)),
@@ -87,6 +102,7 @@ impl SetAsideHandler {
 
     /// Counts and logs that a message was dead-lettered to the queue or exchange `name`.
     pub(crate) fn note_dead_letter(&self, undeliverable: &UndeliverableMessage, name: &str) {
+        self.note_refusal(undeliverable);
         if undeliverable.class == MessageClass::NACK_RECEIVE_TIMEOUT {
             self.route.counters.expired();
         }
@@ -113,7 +129,14 @@ impl SetAsideHandler {
         undeliverable.reason = format!("{}; exchange {exchange:?} did not accept it: {why}", undeliverable.reason);
     }
 
+    fn note_refusal(&self, undeliverable: &UndeliverableMessage) {
+        if let Some(refusal) = &undeliverable.refusal {
+            refusal.report(&self.route, &self.services.counters);
+        }
+    }
+
     fn note_set_aside(&self, undeliverable: &UndeliverableMessage, name: &str) {
+        self.note_refusal(undeliverable);
         self.route.counters.set_aside();
         tracing::warn!(
             event = "message_set_aside", route = %self.route.config.name, queue = %name,

@@ -7,7 +7,7 @@ use super::log_events::MessageLogFields;
 use crate::bridge::peers::order_queue::order_queue;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
-use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
+use crate::bridge::security_checks::diagnosis::{RefusalDiagnosis, shortened};
 use crate::bridge::services::queue_names::DEAD_LETTERS;
 use crate::mqqb::sequence::OrderCheck;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
@@ -161,13 +161,6 @@ fn dead_letter_key(message: &UserMessage) -> MessageId {
     let MessageId { source, ordinal } = message.id();
     let destination = message.destination().map(|name| name.to_string().to_lowercase()).unwrap_or_default();
     MessageId { source: Guid::derived(source, &format!("refused {destination}")), ordinal }
-}
-
-/// Truncates sender-controlled text that is stored with a dead letter.
-fn shortened(mut text: String) -> String {
-    const LONGEST: usize = 4096;
-    text.truncate(text.floor_char_boundary(LONGEST));
-    text
 }
 
 /// Logs and counts the result of dead-lettering a refused message at its sender's request.

@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::move_checks::MoveRefusal;
 use super::naming::{QueueKind, ResolvedQueue};
-use super::{QueueAdmin, QueueError, QueueSnapshot, STEP, decode, read};
-use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
+use super::{QueueAdmin, QueueError, QueueSnapshot, STEP, decode};
+use crate::bridge::services::stored_packet::StoredPacket;
+use crate::mqqb::wire::{MessageClass, MessageId};
 use crate::store::{Enqueued, NewMessage, SetAside, StoredMessage, Stream};
 
 /// An exported message, with all the metadata that the store has for it.
@@ -23,7 +24,7 @@ pub struct Record {
     pub marks: u8,
     /// Why it was set aside.
     pub reason: Option<RecordReason>,
-    /// The packet, exactly as it was received.
+    /// The packet, exactly as it was received. That of a pulled message follows a header with its origin.
     pub frame: Bytes,
 }
 
@@ -80,8 +81,8 @@ impl QueueAdmin {
             if some.is_empty() {
                 break;
             }
-            for message in some.iter().filter_map(decode) {
-                known.note(message.id());
+            for packet in some.iter().filter_map(decode) {
+                known.note(packet.message().id());
             }
         }
         let (quota, stream) = (self.quota(&queue), Stream::new());
@@ -163,10 +164,10 @@ impl Import {
         for record in records {
             let size = record.frame.len() as u64;
             match self.fitting(&record) {
-                Ok(message) => {
-                    let is_new = message.as_ref().is_none_or(|message| self.known.note(message.id()));
+                Ok(packet) => {
+                    let is_new = packet.as_ref().is_none_or(|packet| self.known.note(packet.message().id()));
                     let Record { priority, received_at, marks, reason, frame } = record;
-                    let reason = self.reason(reason, message.as_ref());
+                    let reason = self.reason(reason, &frame, packet.as_ref());
                     let message = NewMessage {
                         marks: marks & 0xF,
                         queue_quota: self.quota,
@@ -198,22 +199,24 @@ impl Import {
     }
 
     /// Decodes a record and checks that it may be put into the queue that the operator chose.
-    fn fitting(&self, record: &Record) -> Result<Option<UserMessage>, MoveRefusal> {
-        let message = read(&record.frame);
-        self.queues.fits(None, message.as_ref(), None, &self.queue, &[])?;
-        Ok(message)
+    fn fitting(&self, record: &Record) -> Result<Option<StoredPacket>, MoveRefusal> {
+        let packet = StoredPacket::read(&record.frame).ok();
+        self.queues.fits(None, &record.frame, packet.as_ref(), None, &self.queue, &[])?;
+        Ok(packet)
     }
 
     /// Returns the set-aside reason to store: sub-queues and dead-letter queues always have one, other queues never.
-    fn reason(&self, reason: Option<RecordReason>, message: Option<&UserMessage>) -> Option<SetAside> {
+    fn reason(&self, reason: Option<RecordReason>, frame: &Bytes, packet: Option<&StoredPacket>) -> Option<SetAside> {
+        let route_queue = || match packet {
+            Some(StoredPacket::Session(message)) => self.queues.queue_of(message),
+            _ => self.queues.pulling_queue_of(frame),
+        };
         match self.queue.kind {
             QueueKind::Route | QueueKind::Outgoing | QueueKind::Sent | QueueKind::NoRoute | QueueKind::Journal => None,
             QueueKind::SubQueue | QueueKind::DeadLetter => Some(match reason {
                 Some(RecordReason { origin, class, reason, at }) => SetAside { origin, class, reason, at },
                 None => SetAside {
-                    origin: message
-                        .and_then(|message| self.queues.queue_of(message))
-                        .unwrap_or_else(|| self.queue.whole().to_owned()),
+                    origin: route_queue().unwrap_or_else(|| self.queue.whole().to_owned()),
                     class: MessageClass::NORMAL.0,
                     reason: "imported by an operator".to_owned(),
                     at: self.queues.clock.unix_now(),

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use super::message_id;
 use crate::config::parse_time;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
 use crate::store::StoredMessage;
@@ -98,7 +99,7 @@ impl Condition {
     pub(super) fn holds(&self, stored: &StoredMessage, message: Option<&UserMessage>, now: u64) -> bool {
         let why = stored.reason.as_ref();
         match self {
-            Self::MessageId(id) => message.is_some_and(|message| message.id().to_string() == *id),
+            Self::MessageId(id) => message_id(stored, message).is_some_and(|own| own.to_string() == *id),
             Self::Label(wanted) => {
                 let label = message.and_then(|message| message.properties.label.as_ref());
                 label.map_or_else(String::new, ToString::to_string).to_lowercase() == *wanted
@@ -109,7 +110,7 @@ impl Condition {
             }
             Self::Reason(part) => why.is_some_and(|why| why.reason.to_lowercase().contains(part)),
             Self::Origin(queue) => why.is_some_and(|why| why.origin.to_lowercase() == *queue),
-            Self::SourceMachine(machine) => message.is_some_and(|message| message.id().source == *machine),
+            Self::SourceMachine(machine) => message_id(stored, message).is_some_and(|id| id.source == *machine),
             Self::OlderThan(age) => now.saturating_sub(why.map_or(stored.received_at, |why| why.at)) > age.as_secs(),
         }
     }

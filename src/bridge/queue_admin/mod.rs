@@ -9,6 +9,7 @@ mod filter;
 mod move_checks;
 mod moving;
 mod naming;
+mod peeked;
 mod preview;
 mod purging;
 mod readable;
@@ -17,17 +18,16 @@ mod set_aside;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use self::naming::ResolvedQueue;
 use crate::bridge::acks::Acknowledger;
 use crate::bridge::deliveries::Deliveries;
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::cpu_pool::CpuPool;
+use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::reader_lock::OperatorLockGuard;
-use crate::bridge::services::stored::read_packet;
-use crate::mqqb::wire::{Frame, MessageClass, UserMessage};
+use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
+use crate::mqqb::wire::{Frame, MessageClass, MessageId, UserMessage};
 use crate::net::{Clock, Stop};
 use crate::store::{Reader, Store, StoreError, StoredMessage};
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,7 @@ use serde::{Deserialize, Serialize};
 pub use self::export_import::{Export, Import, ImportCounts, Record, RecordReason};
 pub use self::filter::{BadCondition, Condition};
 pub use self::moving::{Move, MoveRequest};
+pub(crate) use self::peeked::PeekedMessage;
 pub use self::preview::{BodyForm, BodyPreview};
 pub use self::purging::Purge;
 pub(crate) use self::readable::ReadableBody;
@@ -214,26 +215,32 @@ impl Peek {
 
     /// Like `next`, but also returns the start of each packet that cannot be decoded.
     pub fn next_with_packets(&mut self, limit: usize) -> Result<Vec<(PeekRow, Option<BodyPreview>)>, QueueError> {
+        Ok(self.next_messages(limit)?.into_iter().map(|peeked| (peeked.row, peeked.packet)).collect())
+    }
+
+    /// Like `next`, with everything that `queue peek` shows but the bodies.
+    pub(crate) fn next_messages(&mut self, limit: usize) -> Result<Vec<PeekedMessage>, QueueError> {
         let messages = self.messages.next(limit.clamp(1, STEP))?;
         self.left = self.left.saturating_sub(messages.len() as u64);
-        Ok(messages.iter().map(|stored| (row(stored), unreadable_packet(stored, PACKET_SHOWN))).collect())
+        Ok(messages.iter().map(PeekedMessage::of).collect())
     }
 
     /// Returns the next message with its body. One at a time, because a decoded body may be far larger than its packet.
-    pub(crate) async fn next_with_body(
-        &mut self,
-    ) -> Result<Option<(PeekRow, Option<BodyPreview>, Option<ReadableBody>)>, QueueError> {
+    pub(crate) async fn next_with_body(&mut self) -> Result<Option<PeekedMessage>, QueueError> {
         let Some(stored) = self.messages.next(1)?.pop() else { return Ok(None) };
         self.left = self.left.saturating_sub(1);
-        let body = match decode(&stored) {
-            Some(message) if message.is_encrypted() => Some(ReadableBody::unread("it is encrypted")),
-            Some(UserMessage { properties, .. }) => {
-                let read = move || ReadableBody::or_raw(&properties.body, properties.body_type);
+        let readable_body = match decode(&stored) {
+            Some(packet) if packet.message().is_encrypted() => Some(ReadableBody::unread("it is encrypted")),
+            Some(packet) => {
+                let read = move || {
+                    let properties = &packet.message().properties;
+                    ReadableBody::or_raw(&properties.body, properties.body_type)
+                };
                 Some(self.cpu_pool.run(read).await.ok_or(QueueError::Stopping)?)
             }
             None => None,
         };
-        Ok(Some((row(&stored), unreadable_packet(&stored, PACKET_SHOWN), body)))
+        Ok(Some(PeekedMessage { readable_body, ..PeekedMessage::of(&stored) }))
     }
 
     /// Returns how many messages of the snapshot have not been read yet.
@@ -248,7 +255,7 @@ fn row(stored: &StoredMessage) -> PeekRow {
     let why = stored.reason.as_ref();
     let own_class = message.map(|message| message.properties.class).filter(|class| *class != MessageClass::NORMAL);
     PeekRow {
-        message_id: message.map(|message| message.id().to_string()),
+        message_id: message_id(stored, message).map(|id| id.to_string()),
         label: message.and_then(|message| message.properties.label.as_ref()).map(ToString::to_string),
         class: why.map(|why| MessageClass(why.class)).or(own_class).map(|class| class.to_string()),
         reason: why.map(|why| why.reason.clone()),
@@ -274,20 +281,25 @@ fn delivery(message: &UserMessage) -> &'static str {
 }
 
 /// Decodes a stored message; `None` if the packet is malformed.
-fn decode(stored: &StoredMessage) -> Option<UserMessage> {
-    read(&stored.frame)
+fn decode(stored: &StoredMessage) -> Option<StoredPacket> {
+    StoredPacket::read(&stored.frame).ok()
 }
 
 /// Decodes a stored message, or only its leading headers if the rest is malformed.
 fn decode_beginning(stored: &StoredMessage) -> Option<UserMessage> {
-    decode(stored).or_else(|| UserMessage::decode_beginning(&Frame::new(stored.frame.clone()).ok()?))
+    let beginning = || UserMessage::decode_beginning(&Frame::new(stored.frame.clone()).ok()?);
+    decode(stored).map(|packet| packet.message().clone()).or_else(beginning)
 }
 
-/// Returns up to `limit` bytes of the packet if it cannot be decoded.
+/// Returns the id of `message`, or else of an unreadable pulled packet.
+fn message_id(stored: &StoredMessage, message: Option<&UserMessage>) -> Option<MessageId> {
+    message.map(UserMessage::id).or_else(|| pulled_id(&stored.frame))
+}
+
+/// Returns up to `limit` bytes of the packet, as it was received, if it cannot be decoded.
 fn unreadable_packet(stored: &StoredMessage, limit: usize) -> Option<BodyPreview> {
-    decode(stored).is_none().then(|| preview::preview(&stored.frame, 0, limit))
-}
-
-fn read(frame: &Bytes) -> Option<UserMessage> {
-    read_packet(frame).ok()
+    decode(stored).is_none().then(|| {
+        let pulled = PulledPacket::from_frame(&stored.frame);
+        preview::preview(pulled.as_ref().map_or(&stored.frame, |pulled| &pulled.packet), 0, limit)
+    })
 }

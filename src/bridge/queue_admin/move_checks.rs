@@ -2,9 +2,15 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use bytes::Bytes;
+
 use super::naming::{QueueKind, ResolvedQueue, destination};
 use super::{Condition, QueueAdmin, QueueError};
+use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::queue_names::{TRANSACTIONAL_DEAD_LETTERS, UNREADABLE};
+use crate::bridge::services::stored_packet::StoredPacket;
+use crate::config::machines::PULL_PREFIX;
+use crate::config::{Privacy, SecurityMode};
 use crate::mqqb::wire::{FormatName, UserMessage};
 use crate::store::SetAside;
 
@@ -40,6 +46,12 @@ pub(super) enum MoveRefusal {
     Signed,
     #[error("it is encrypted for the original machine, and no other can decrypt it")]
     Encrypted,
+    #[error("it was pulled from a queue on Windows, and a pulled message can't be sent to another machine")]
+    Pulled,
+    #[error("it was pulled from Windows, which decrypts bodies, but route {route} is transparent")]
+    PulledToTransparent { route: String },
+    #[error("it was pulled from Windows, which decrypts bodies, but from.privacy of route {route} requires encryption")]
+    PulledToPrivate { route: String },
     #[error(transparent)]
     Target(#[from] QueueError),
 }
@@ -85,16 +97,29 @@ impl QueueAdmin {
         }
     }
 
-    /// Checks that a message may be put into `to`. `from` is `None` for an import.
+    /// Checks that a message may be put into `to`. `packet` is `None` if `frame` is unreadable, and `from` for an
+    /// import.
     pub(super) fn fits(
         &self,
         reason: Option<&SetAside>,
-        message: Option<&UserMessage>,
+        frame: &Bytes,
+        packet: Option<&StoredPacket>,
         from: Option<&ResolvedQueue>,
         to: &ResolvedQueue,
         conditions: &[Condition],
     ) -> Result<(), MoveRefusal> {
-        let Some(message) = message else {
+        if PulledPacket::is_frame(frame) {
+            match to.kind {
+                QueueKind::Outgoing | QueueKind::Sent => return Err(MoveRefusal::Pulled),
+                // Also an unreadable one: the route checks it again.
+                QueueKind::Route | QueueKind::SubQueue => {
+                    self.check_pulled(to)?;
+                    return check_origin(reason, from, to, conditions);
+                }
+                QueueKind::DeadLetter | QueueKind::Journal | QueueKind::NoRoute => {}
+            }
+        }
+        let Some(message) = packet.map(StoredPacket::message) else {
             let is_kept = to.kind == QueueKind::DeadLetter && to.name != TRANSACTIONAL_DEAD_LETTERS;
             return if is_kept { Ok(()) } else { Err(MoveRefusal::Unreadable) };
         };
@@ -129,14 +154,7 @@ impl QueueAdmin {
                 {
                     return Err(MoveRefusal::OtherRoute { queue });
                 }
-                let names_origin = conditions.iter().any(|condition| matches!(condition, Condition::Origin(_)));
-                match reason {
-                    Some(why) if from.is_none_or(|from| from.kind == QueueKind::DeadLetter) && !names_origin => {
-                        let origin = why.origin.to_lowercase();
-                        if origin == to.whole() { Ok(()) } else { Err(MoveRefusal::OtherOrigin { origin }) }
-                    }
-                    _ => Ok(()),
-                }
+                check_origin(reason, from, to, conditions)
             }
             QueueKind::Outgoing => {
                 let destination = destination(&to.name)?;
@@ -155,6 +173,25 @@ impl QueueAdmin {
             }
             QueueKind::Journal | QueueKind::NoRoute | QueueKind::Sent => Ok(()),
         }
+    }
+
+    /// Checks that the route of `to` can forward a pulled message.
+    fn check_pulled(&self, to: &ResolvedQueue) -> Result<(), MoveRefusal> {
+        match self.route(to).filter(|_| to.kind == QueueKind::Route).as_ref().map(|route| &route.config) {
+            Some(route) if route.mode == SecurityMode::Transparent => {
+                Err(MoveRefusal::PulledToTransparent { route: route.name.clone() })
+            }
+            Some(route) if route.from.privacy == Privacy::Required => {
+                Err(MoveRefusal::PulledToPrivate { route: route.name.clone() })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the queue of the route that pulls from where a pulled message comes from, if any.
+    pub(super) fn pulling_queue_of(&self, frame: &Bytes) -> Option<String> {
+        let origin = PulledPacket::from_frame(frame).ok()?.origin;
+        self.admission.routes().of_path(&format!("{PULL_PREFIX}{origin}").to_lowercase()).map(|route| route.path())
     }
 
     /// Returns the route queue that a message is addressed to, if any.
@@ -179,6 +216,24 @@ impl QueueAdmin {
             }
             _ => self.admission.is_ours(&name, CALLED) || self.admission.find(&name, CALLED).is_ok(),
         }
+    }
+}
+
+/// Checks that a dead letter or an imported message goes back to the queue that it was set aside from, unless the
+/// operator has selected it by its origin.
+fn check_origin(
+    reason: Option<&SetAside>,
+    from: Option<&ResolvedQueue>,
+    to: &ResolvedQueue,
+    conditions: &[Condition],
+) -> Result<(), MoveRefusal> {
+    let names_origin = conditions.iter().any(|condition| matches!(condition, Condition::Origin(_)));
+    match reason {
+        Some(why) if from.is_none_or(|from| from.kind == QueueKind::DeadLetter) && !names_origin => {
+            let origin = why.origin.to_lowercase();
+            if origin == to.whole() { Ok(()) } else { Err(MoveRefusal::OtherOrigin { origin }) }
+        }
+        _ => Ok(()),
     }
 }
 

@@ -8,7 +8,8 @@ use super::naming::{QueueKind, ResolvedQueue};
 use super::{Condition, OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode, decode_beginning};
 use crate::bridge::deliveries::ledger::SendOutcome;
 use crate::bridge::services::reader_lock::OperatorLockGuard;
-use crate::mqqb::wire::{MessageClass, UserMessage};
+use crate::bridge::services::stored_packet::{SessionMessage, StoredPacket};
+use crate::mqqb::wire::MessageClass;
 use crate::store::{IfFull, NewMessage, Reason, SetAside, StoredMessage, Transfer, TransferItem};
 
 /// A request to move messages between queues.
@@ -45,7 +46,8 @@ pub struct Move {
 /// A message that is to be moved.
 struct MoveCandidate {
     stored: StoredMessage,
-    message: Option<UserMessage>,
+    /// `None` if it is unreadable or was pulled.
+    message: Option<SessionMessage>,
 }
 
 impl QueueAdmin {
@@ -131,16 +133,18 @@ impl Move {
         while candidates.len() < most
             && let Some(stored) = self.read.pop_front()
         {
-            let message = decode(&stored);
+            let packet = decode(&stored);
             let conditions = &self.order.conditions;
-            let beginning = if message.is_none() { decode_beginning(&stored) } else { None };
-            let known = message.as_ref().or(beginning.as_ref());
+            let beginning = if packet.is_none() { decode_beginning(&stored) } else { None };
+            let known = packet.as_ref().map(StoredPacket::message).or(beginning.as_ref());
             if !conditions.iter().all(|condition| condition.holds(&stored, known, now)) {
                 continue;
             }
             let reason = stored.reason.as_ref();
-            match self.queues.fits(reason, message.as_ref(), Some(&self.from), &self.to, conditions) {
-                Ok(()) => candidates.push(MoveCandidate { stored, message }),
+            match self.queues.fits(reason, &stored.frame, packet.as_ref(), Some(&self.from), &self.to, conditions) {
+                Ok(()) => {
+                    candidates.push(MoveCandidate { stored, message: packet.and_then(StoredPacket::into_session) })
+                }
                 Err(why) => {
                     self.tally.unfit += 1;
                     self.tally.unfit_reason.get_or_insert_with(|| why.to_string());
@@ -205,9 +209,9 @@ impl Move {
         let QueueAdmin { outgoing, store, .. } = &self.queues;
         let mut moves = Vec::new();
         for MoveCandidate { stored, message } in candidates {
-            // Only readable messages fit into an outgoing queue.
+            // Only readable messages that were not pulled fit into an outgoing queue.
             let Some(message) = message else { continue };
-            match outgoing.replayed(self.to.id, &stored, message) {
+            match outgoing.replayed(self.to.id, &stored, message.into()) {
                 Ok(row) => moves.push((stored.frame.len() as u64, store.supersede(self.from.id, stored.position, row))),
                 Err(why) => {
                     self.tally.stopped = Some(format!("{}: {why}", self.to.name));
@@ -255,7 +259,7 @@ impl Drop for Move {
 
 impl QueueAdmin {
     /// Returns the acknowledgments of this class to send for a message.
-    pub(super) fn answers(&self, message: Option<&UserMessage>, class: MessageClass) -> Vec<NewMessage> {
+    pub(super) fn answers(&self, message: Option<&SessionMessage>, class: MessageClass) -> Vec<NewMessage> {
         // A placeholder: the address that the sender connected to was checked at admission.
         const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
         message.map(|message| self.acknowledger.all(message, class, CALLED)).unwrap_or_default()

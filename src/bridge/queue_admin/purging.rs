@@ -4,6 +4,7 @@ use super::naming::{QueueKind, ResolvedQueue};
 use super::{OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode};
 use crate::bridge::deliveries::ledger::SendOutcome;
 use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
+use crate::bridge::services::stored_packet::StoredPacket;
 use crate::mqqb::wire::MessageClass;
 
 /// A purge in progress. Dropping it ends the purge; messages already removed are not restored.
@@ -16,7 +17,7 @@ pub struct Purge {
 
 impl QueueAdmin {
     /// Starts removing the messages that are currently in a queue. Senders of waiting messages get `NACK_Q_PURGED`
-    /// (MS-MQMQ 2.2.18.1.6); dead letters and journal copies cause no acknowledgment.
+    /// (MS-MQMQ 2.2.18.1.6); dead letters, journal copies and pulled messages cause no acknowledgment.
     pub fn begin_purge(&self, queue: &str) -> Result<Purge, QueueError> {
         let queue = self.find(queue)?;
         let messages = QueueSnapshot::of(self, &queue)?;
@@ -42,7 +43,7 @@ impl Purge {
         let waited = matches!(self.queue.kind, QueueKind::Route | QueueKind::SubQueue | QueueKind::NoRoute);
         let (mut positions, mut companions, mut bytes) = (Vec::new(), Vec::new(), 0);
         for stored in messages {
-            let message = decode(&stored);
+            let message = decode(&stored).and_then(StoredPacket::into_session);
             let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
             if self.queue.kind == QueueKind::Outgoing && is_transactional {
                 self.tally.unfit += 1;

@@ -4,9 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::naming::QueueKind;
 use super::preview::{BodyPreview, preview};
-use super::{QueueAdmin, QueueError, decode_beginning, delivery, time, unreadable_packet};
+use super::{QueueAdmin, QueueError, decode, decode_beginning, delivery, message_id, time, unreadable_packet};
 use crate::bridge::routes::RouteTable;
 use crate::bridge::routes::redaction::{conceal_body, conceal_stored};
+use crate::bridge::services::pulled::PulledPacket;
 use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::store::{SetAside, StoredMessage};
 
@@ -63,7 +64,7 @@ pub struct SetAsideMessage {
     pub bytes: u64,
     /// `express`, `recoverable` or `transactional`.
     pub delivery: Option<String>,
-    /// Whether its body is encrypted.
+    /// Whether its body is encrypted, or was before Windows queued it.
     pub encrypted: bool,
     /// The label, if it may be shown.
     pub label: Option<String>,
@@ -120,21 +121,24 @@ fn row(stored: &StoredMessage, disclosure: Disclosure, routes: &RouteTable) -> S
     let message = message.as_ref();
     let why = stored.reason.as_ref();
     let own_class = message.map(|message| message.properties.class).filter(|class| *class != MessageClass::NORMAL);
+    let encrypted = decode(stored).is_some_and(|packet| packet.was_encrypted());
     let mut row = SetAsideMessage {
-        message_id: message.map(|message| message.id().to_string()),
+        message_id: message_id(stored, message).map(|id| id.to_string()),
         class: why.map(|why| MessageClass(why.class)).or(own_class).map(|class| class.to_string()),
-        reason: why.map(|why| reason(why, message, disclosure, routes)),
+        reason: why.map(|why| reason(why, message, encrypted, disclosure, routes)),
         origin: why.map(|why| why.origin.clone()),
         at: why.and_then(|why| time(why.at)),
         sent_at: message.and_then(|message| time(u64::from(message.user.sent_time))),
         bytes: stored.frame.len() as u64,
         delivery: message.map(|message| delivery(message).to_owned()),
-        encrypted: message.is_some_and(UserMessage::is_encrypted),
+        encrypted,
         label: None,
         body: None,
     };
     let packet = |limit| unreadable_packet(stored, limit);
     match (disclosure, message) {
+        // The packet may hold a body that Windows has decrypted.
+        (_, None) if PulledPacket::is_frame(&stored.frame) => {}
         (Disclosure::Beginning(limit), _) if let Some(packet) = packet(limit) => row.body = Some(packet),
         (Disclosure::Beginning(limit), Some(message)) => {
             let properties = &message.properties;
@@ -147,14 +151,20 @@ fn row(stored: &StoredMessage, disclosure: Disclosure, routes: &RouteTable) -> S
 }
 
 /// Returns why a message was set aside, with message content removed as `disclosure` requires.
-fn reason(why: &SetAside, message: Option<&UserMessage>, disclosure: Disclosure, routes: &RouteTable) -> String {
+fn reason(
+    why: &SetAside,
+    message: Option<&UserMessage>,
+    encrypted: bool,
+    disclosure: Disclosure,
+    routes: &RouteTable,
+) -> String {
     if disclosure == Disclosure::Nothing {
         let label = message.and_then(|message| message.properties.label.as_ref()).map(ToString::to_string);
-        let route = why.origin.parse().ok().and_then(|queue| routes.by_path(&queue));
+        let route = routes.of_path(&why.origin.to_lowercase());
         return conceal_stored(&why.reason, label.as_deref(), route.map(|route| &route.config));
     }
     let mut reason = why.reason.clone();
-    if message.is_none_or(UserMessage::is_encrypted) {
+    if encrypted || message.is_none() {
         conceal_body(&mut reason);
     }
     reason

@@ -25,11 +25,7 @@ impl DeadLetters {
         Ok(letters)
     }
 
-    /// Returns the dead-letter queue for a message. An unreadable message (`None`) counts as non-transactional.
-    pub(crate) fn of(self, message: Option<&UserMessage>) -> (QueueId, &'static str) {
-        self.of_kind(message.and_then(UserMessage::transaction).is_some())
-    }
-
+    /// Returns the dead-letter queue for a kind of message, and its name.
     pub(crate) const fn of_kind(self, is_transactional: bool) -> (QueueId, &'static str) {
         if is_transactional { (self.transactional, TRANSACTIONAL_DEAD_LETTERS) } else { (self.plain, DEAD_LETTERS) }
     }

@@ -81,7 +81,8 @@ impl Bridge {
 
         let ack_receiver = queues.ack_receiver(&services, &routing);
         let (acknowledger, dead_letters) = (queues.acknowledger.clone(), queues.dead_letters);
-        let ingress = queues.ingress(&services, &ack_receiver, directory.clone());
+        let checker = security_checker(&services, directory.clone());
+        let ingress = queues.ingress(&services, &ack_receiver, checker.clone());
         background.spawn(ingress.order_acks.clone().run(services.store.clone(), acknowledger.clone(), drain.clone()));
         let reception: Arc<dyn SessionHandler> = Arc::new(ingress);
         let pool = pool(manager, clock, &reception, &sessions, &switches.hang_up.1, guid);
@@ -124,6 +125,7 @@ impl Bridge {
             services,
             opener: keys.opener.clone(),
             sealer: keys.sealer.clone(),
+            checker,
             dead_letters,
             connections,
             reconnects,
@@ -261,14 +263,7 @@ impl QueueLayer {
         })
     }
 
-    fn ingress(
-        &self,
-        services: &Arc<Services>,
-        ack_receiver: &Arc<AckReceiver>,
-        directory: Option<Arc<dyn Directory>>,
-    ) -> Ingress {
-        let checker =
-            SecurityChecker::new(directory, services.cpu_pool.clone(), services.clock, Arc::clone(&services.counters));
+    fn ingress(&self, services: &Arc<Services>, ack_receiver: &Arc<AckReceiver>, checker: SecurityChecker) -> Ingress {
         Ingress::new(
             Arc::clone(services),
             self.acknowledger.clone(),
@@ -326,6 +321,10 @@ impl StopSignals {
     fn new() -> Self {
         Self { close: StopSwitch::new(), drain: StopSwitch::new(), hang_up: StopSwitch::new() }
     }
+}
+
+fn security_checker(services: &Services, directory: Option<Arc<dyn Directory>>) -> SecurityChecker {
+    SecurityChecker::new(directory, services.cpu_pool.clone(), services.clock, Arc::clone(&services.counters))
 }
 
 /// Checks that the connector of every route exists.

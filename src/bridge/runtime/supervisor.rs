@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use crate::bridge::acks::Acknowledger;
 use crate::bridge::amqp_in::task::ConsumerTask;
 use crate::bridge::amqp_out::forwarder::{Forwarder, ForwarderShutdown};
+use crate::bridge::amqp_out::pulled::PulledAdmission;
 use crate::bridge::amqp_out::set_aside::SetAsideHandler;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::decryptor::BodyDecryptor;
@@ -29,6 +30,7 @@ use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::bridge::security_checks::SecurityChecker;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::status::reconnects::Reconnects;
@@ -53,6 +55,7 @@ pub(crate) struct RouteDependencies {
     pub(crate) services: Arc<Services>,
     pub(crate) opener: BodyDecryptor,
     pub(crate) sealer: MessageProtector,
+    pub(crate) checker: SecurityChecker,
     pub(crate) dead_letters: DeadLetters,
     pub(crate) connections: Arc<Connections>,
     pub(crate) reconnects: Reconnects,
@@ -256,7 +259,7 @@ impl RouteSupervisor {
     }
 
     fn forwarder(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>) -> Forwarder {
-        let RouteDependencies { services, dead_letters, acknowledger, requests, .. } = &self.0.dependencies;
+        let RouteDependencies { services, checker, dead_letters, acknowledger, requests, .. } = &self.0.dependencies;
         let set_aside_handler = SetAsideHandler {
             route: Arc::clone(entry),
             services: Arc::clone(services),
@@ -269,6 +272,7 @@ impl RouteSupervisor {
             services: Arc::clone(services),
             requests: requests.clone(),
             set_aside_handler,
+            pulled: PulledAdmission { checker: checker.clone(), max_message: acknowledger.admission.max_message() },
         }
     }
 

@@ -27,6 +27,13 @@ impl RefusalDiagnosis {
     }
 }
 
+/// Truncates sender-controlled text that is stored with a refused message.
+pub(crate) fn shortened(mut text: String) -> String {
+    const LONGEST: usize = 4096;
+    text.truncate(text.floor_char_boundary(LONGEST));
+    text
+}
+
 fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option<RefusalAdvice> {
     let allow = |choice| {
         let line = ciphers_line(route.from.ciphers.iter().copied().chain([choice]));

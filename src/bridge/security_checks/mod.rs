@@ -1,6 +1,7 @@
 //! The security checks on messages from MSMQ: at arrival in a session, and in the forwarder if they were pulled.
 
 pub(super) mod diagnosis;
+mod pulled;
 
 use std::sync::Arc;
 
@@ -103,10 +104,13 @@ impl SecurityChecker {
     /// Returns whether any security check applies. Most messages are neither signed nor encrypted, and most queues
     /// accept them from any sender.
     pub(crate) fn is_needed(message: &UserMessage, route: &RouteEntry) -> bool {
+        message.is_signed() || message.is_encrypted() || Self::has_requirements(route)
+    }
+
+    /// Returns whether the route may refuse a message that is neither signed nor encrypted.
+    fn has_requirements(route: &RouteEntry) -> bool {
         let from = &route.config.from;
-        message.is_signed()
-            || message.is_encrypted()
-            || from.authenticate == Authenticate::Required
+        from.authenticate == Authenticate::Required
             || from.privacy == Privacy::Required
             || !route.access.now().is_empty()
             || route.object.is_some()

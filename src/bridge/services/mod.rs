@@ -9,6 +9,7 @@ pub(super) mod queue_names;
 pub(super) mod reader_lock;
 pub(super) mod route_state;
 pub(super) mod stored;
+pub(super) mod stored_packet;
 
 use std::sync::Arc;
 

@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[error("cannot decode the stored packet: {0}")]
 pub(crate) struct InvalidStoredPacket(#[from] Malformed);
 
-/// Decodes the message in a stored packet.
+/// Decodes a packet in the form of a session. A pulled message is an error: local queues are read with `StoredPacket`.
 pub(crate) fn read_packet(packet: &Bytes) -> Result<UserMessage, InvalidStoredPacket> {
     Ok(UserMessage::decode(&Frame::new(packet.clone())?)?)
 }

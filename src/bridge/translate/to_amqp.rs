@@ -319,7 +319,8 @@ fn extension(message: &UserMessage, route: &RouteEntry, headers: &mut Headers) -
     }
 }
 
-fn sender_id(security: &SecurityHeader) -> Option<String> {
+/// Returns the sender that a message claims, as text.
+pub(in crate::bridge) fn sender_id(security: &SecurityHeader) -> Option<String> {
     match security.sender() {
         // A malformed sender ID is treated as absent.
         Ok(SenderId::None) | Err(_) => None,

@@ -8,16 +8,16 @@ use sha2::{Digest as _, Sha256};
 use super::names;
 use crate::mqqb::wire::{
     AckRequest, AddressList, BaseHeader, ConnectionParameters, DebugHeader, EstablishConnection, FinalAckBody, Frame,
-    Guid, InternalHeader, ListElement, ListName, MessageId, MessageProperties, MultiQueueHeader, OperatingSystem,
-    OrderAckBody, Packet, Ping, QueueField, SecurityHeader, SenderId, SessionHeader, SoapHeader, SoapSection,
-    TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage, WideText,
+    Guid, InternalHeader, ListElement, ListName, Malformed, MessageId, MessageProperties, MultiQueueHeader,
+    OperatingSystem, OrderAckBody, Packet, Ping, QueueField, SecurityHeader, SenderId, SessionHeader, SoapHeader,
+    SoapSection, TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage, WideText,
 };
 
 /// Byte strings up to this size are shown in full.
 const MAX_SHOWN_BYTES: usize = 4096;
 
 pub(super) fn packet(packet: &Packet, frame: &Frame) -> Value {
-    let base = base(frame);
+    let base = base_header(frame.base(), frame.packet_size());
     match packet {
         Packet::Establish(establish) => json!({
             "kind": packet.name(),
@@ -63,7 +63,11 @@ pub(super) fn ping(ping: &Ping) -> Value {
     })
 }
 
-fn user_message(message: &UserMessage, base: &Value) -> Value {
+pub(super) fn malformed(error: &Malformed) -> Value {
+    json!({ "error": { "kind": "malformed", "field": error.field, "why": error.reason.to_string() } })
+}
+
+pub(super) fn user_message(message: &UserMessage, base: &Value) -> Value {
     let layout = message.layout().unwrap_or_default();
     let layout: Vec<_> = layout.into_iter().map(|(name, range)| part(name, range.start, range.len())).collect();
     let kind = message.kind();
@@ -98,8 +102,7 @@ fn user_message(message: &UserMessage, base: &Value) -> Value {
     described
 }
 
-fn base(frame: &Frame) -> Value {
-    let base = frame.base();
+pub(super) fn base_header(base: BaseHeader, packet_size: usize) -> Value {
     json!({
         "version": BaseHeader::VERSION,
         "reserved": base.reserved,
@@ -113,7 +116,7 @@ fn base(frame: &Frame) -> Value {
             "trace": base.has(BaseHeader::TRACE),
         },
         "signature": hex32(u32::from_le_bytes(BaseHeader::SIGNATURE)),
-        "packet_size": frame.packet_size(),
+        "packet_size": packet_size,
         "time_to_reach_queue": base.time_to_reach_queue,
     })
 }

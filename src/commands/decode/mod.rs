@@ -6,6 +6,7 @@ pub(crate) mod inspection;
 mod json;
 mod names;
 pub(crate) mod packets;
+mod pulled;
 mod report;
 mod text;
 
@@ -19,7 +20,8 @@ use serde_json::{Map, Value};
 
 use self::capture::{CaptureCounts, CaptureError, CapturedPacket, Ports, is_capture, read_capture};
 use self::inspection::DecodeOptions;
-use self::packets::{DecodedRange, decode_file, in_words};
+use self::packets::{DecodedRange, bytes_in, in_words};
+use self::pulled::Piece;
 use self::report::SpecReport;
 use super::context::{CommandContext, Exit, report_failure};
 use super::files;
@@ -87,13 +89,23 @@ pub fn run(args: &DecodeArgs, context: &mut CommandContext<'_>) -> Exit {
         }
         Ok(_) => {}
     }
-    match decode_file(&file) {
+    match bytes_in(&file).map(|bytes| pulled::pieces(&bytes, &looking)) {
+        Ok(pieces) if args.report && pieces.iter().any(|piece| matches!(piece, Piece::Pulled(_))) => {
+            let why = "has a packet from a queue, and --report is about sessions; decode it without --report";
+            report_failure(context, &format!("{} {why}", args.file.display()))
+        }
         Ok(pieces) => {
             for piece in &pieces {
-                printer.take(piece, None, Value::Object(Map::new()));
+                match piece {
+                    Piece::Session(range) => printer.take(range, None, Value::Object(Map::new())),
+                    Piece::Pulled(shown) => {
+                        printer.is_whole &= shown.get("error").is_none();
+                        printer.print(shown);
+                    }
+                }
             }
             let is_whole = printer.end();
-            if args.report && !pieces.iter().any(DecodedRange::is_whole) {
+            if args.report && !pieces.iter().any(Piece::is_whole_session_packet) {
                 let why =
                     "is not a pcap or pcapng capture and has no MSMQ packet; convert an .etl file to pcapng first";
                 return report_failure(context, &format!("{} {why}", args.file.display()));

@@ -65,50 +65,49 @@ pub enum DecodeInputError {
 /// # Errors
 /// The file is empty, or its hex text is not a whole number of bytes.
 pub fn decode_file(file: &[u8]) -> Result<Vec<DecodedRange>, DecodeInputError> {
-    let bytes = match dump::hex_text(file)? {
-        Some(bytes) => Bytes::from(bytes),
-        None => Bytes::copy_from_slice(file),
-    };
-    if bytes.is_empty() {
-        return Err(DecodeInputError::Empty);
-    }
-    Ok(cut(&bytes))
-}
-
-fn cut(bytes: &Bytes) -> Vec<DecodedRange> {
-    let cutter = FrameSplitter::new(MAX_PACKET_SIZE);
-    let mut buffer = BytesMut::from(&bytes[..]);
-    let mut pieces = Vec::new();
+    let bytes = bytes_in(file)?;
+    let (mut buffer, mut pieces) = (BytesMut::from(&bytes[..]), Vec::new());
     while !buffer.is_empty() {
         let offset = bytes.len() - buffer.len();
-        let left = buffer.len();
-        let (length, content) = match cutter.cut(&mut buffer) {
-            Ok(Some(frame)) => {
-                let length = frame.bytes().len();
-                match Packet::decode(&frame) {
-                    Ok(packet) => (length, Content::Packet(Box::new(packet), frame)),
-                    Err(error) => (length, Content::Malformed(error)),
-                }
-            }
-            // A ping has neither the version nor the signature of a packet, so the two can't be confused.
-            other => match (Ping::decode(&buffer), other) {
-                (Some(ping), _) => {
-                    let _ = buffer.split_to(Ping::SIZE);
-                    (Ping::SIZE, Content::Ping(ping))
-                }
-                (None, Err(error)) => {
-                    buffer.clear();
-                    (left, Content::Malformed(error))
-                }
-                (None, Ok(_)) => {
-                    buffer.clear();
-                    (left, Content::Incomplete)
-                }
-            },
-        };
-        pieces.push(DecodedRange { offset, length, content });
+        pieces.push(cut_one(&mut buffer, offset));
     }
-    pieces
+    Ok(pieces)
+}
+
+/// Returns the bytes of a file, or those that its hex text stands for.
+pub(super) fn bytes_in(file: &[u8]) -> Result<Bytes, DecodeInputError> {
+    let bytes = dump::hex_text(file)?.map_or_else(|| Bytes::copy_from_slice(file), Bytes::from);
+    if bytes.is_empty() { Err(DecodeInputError::Empty) } else { Ok(bytes) }
+}
+
+/// Takes the next piece from `buffer`, which begins at `offset` of the input.
+pub(super) fn cut_one(buffer: &mut BytesMut, offset: usize) -> DecodedRange {
+    let left = buffer.len();
+    let (length, content) = match FrameSplitter::new(MAX_PACKET_SIZE).cut(buffer) {
+        Ok(Some(frame)) => {
+            let length = frame.bytes().len();
+            match Packet::decode(&frame) {
+                Ok(packet) => (length, Content::Packet(Box::new(packet), frame)),
+                Err(error) => (length, Content::Malformed(error)),
+            }
+        }
+        // A ping has neither the version nor the signature of a packet, so the two can't be confused.
+        other => match (Ping::decode(buffer), other) {
+            (Some(ping), _) => {
+                let _ = buffer.split_to(Ping::SIZE);
+                (Ping::SIZE, Content::Ping(ping))
+            }
+            (None, Err(error)) => {
+                buffer.clear();
+                (left, Content::Malformed(error))
+            }
+            (None, Ok(_)) => {
+                buffer.clear();
+                (left, Content::Incomplete)
+            }
+        },
+    };
+    DecodedRange { offset, length, content }
 }
 
 impl DecodedRange {
@@ -118,9 +117,7 @@ impl DecodedRange {
         let content = match &self.content {
             Content::Packet(packet, frame) => packet_to_json(packet, frame),
             Content::Ping(ping) => ping_to_json(ping),
-            Content::Malformed(error) => json!({
-                "error": { "kind": "malformed", "field": error.field, "why": error.reason.to_string() }
-            }),
+            Content::Malformed(error) => json::malformed(error),
             Content::Incomplete => json!({
                 "error": { "kind": "incomplete", "why": "the packet is truncated" }
             }),

@@ -106,10 +106,13 @@ fn number_in_words(key: &str, number: u64) -> String {
         "time_to_reach_queue" | "time_to_be_received" if number == NO_LIMIT => "no limit".to_owned(),
         "time_to_reach_queue" | "time_to_be_received" => format!("{number} s"),
         "recoverable_ack_timeout" | "ack_timeout" => format!("{number} ms"),
-        "sent_time" => match Timestamp::from_second(i64::try_from(number).unwrap_or_default()) {
-            Ok(time) => format!("{time} ({number})"),
-            Err(_) => number.to_string(),
-        },
+        "reach_queue_by" if number == NO_LIMIT => "no limit".to_owned(),
+        "sent_time" | "arrived" | "reach_queue_by" => {
+            match Timestamp::from_second(i64::try_from(number).unwrap_or_default()) {
+                Ok(time) => format!("{time} ({number})"),
+                Err(_) => number.to_string(),
+            }
+        }
         _ => number.to_string(),
     }
 }
@@ -117,7 +120,7 @@ fn number_in_words(key: &str, number: u64) -> String {
 fn string(key: &str, text: &str) -> String {
     match key {
         "label" | "header" | "body" | "format_name" | "name" | "why" | "reading" | "certificate" | "preview"
-        | "shown" | "unread" => safe(text.chars()),
+        | "shown" | "unread" | "pulled_from" => safe(text.chars()),
         _ => digits(text),
     }
 }

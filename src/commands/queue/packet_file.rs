@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 
 use super::import_error::ImportFileError;
-use crate::bridge::Record;
+use crate::bridge::{PulledPacket, Record};
 use crate::mqqb::wire::{Frame, FrameSplitter, UserMessage};
 
 /// Maximum file size, because the whole file is read into memory.
@@ -41,6 +41,7 @@ pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, ImportF
     let parse: fn(Vec<u8>) -> _ = match bytes[..] {
         // `BaseHeader.VersionNumber` and `Signature`.
         [0x10, _, _, _, b'L', b'I', b'O', b'R', ..] => concatenated,
+        _ if PulledPacket::is_frame(&bytes) => concatenated,
         [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => {
             return Err(ImportFileError::Utf16);
         }
@@ -51,16 +52,17 @@ pub(super) fn read(path: &Path, now: u64) -> Result<Option<Vec<Record>>, ImportF
     if bytes.len() as u64 > MAX_MIB << 20 {
         return Err(ImportFileError::TooLarge);
     }
-    let record = |(index, frame): (usize, Frame)| {
-        UserMessage::decode(&frame).map_err(|why| damaged(index, why))?;
+    let record = |(index, frame): (usize, Bytes)| {
+        let priority = if PulledPacket::is_frame(&frame) {
+            // Its route decodes and checks the packet. One priority keeps the order of the queue on Windows.
+            PulledPacket::from_frame(&frame).map_err(|why| damaged(index, why))?;
+            0
+        } else {
+            let message = Frame::new(frame.clone()).and_then(|frame| UserMessage::decode(&frame));
+            message.map_err(|why| damaged(index, why))?.base.priority()
+        };
         // Any broker client may have published the packet, so its sender is not marked as verified.
-        Ok(Record {
-            priority: frame.base().priority(),
-            received_at: now,
-            marks: 0,
-            reason: None,
-            frame: frame.bytes().clone(),
-        })
+        Ok(Record { priority, received_at: now, marks: 0, reason: None, frame })
     };
     parse(bytes)?.into_iter().enumerate().map(record).collect::<Result<_, ImportFileError>>().map(Some)
 }
@@ -74,11 +76,19 @@ fn is_list(beginning: &[u8]) -> bool {
     matches!((signs.next(), signs.next()), (Some(b'['), Some(b'{' | b']')))
 }
 
-fn concatenated(bytes: Vec<u8>) -> Result<Vec<Frame>, ImportFileError> {
+fn concatenated(bytes: Vec<u8>) -> Result<Vec<Bytes>, ImportFileError> {
     let (cutter, mut rest) = (FrameSplitter::new(u32::MAX), BytesMut::from(Bytes::from(bytes)));
     let mut frames = Vec::new();
     while !rest.is_empty() {
-        let frame = cutter.cut(&mut rest).map_err(|why| damaged(frames.len(), why))?;
+        let frame = if PulledPacket::is_frame(&rest) {
+            let length = PulledPacket::frame_length(&rest).map_err(|why| damaged(frames.len(), why))?;
+            usize::try_from(length)
+                .ok()
+                .filter(|length| *length <= rest.len())
+                .map(|length| rest.split_to(length).freeze())
+        } else {
+            cutter.cut(&mut rest).map_err(|why| damaged(frames.len(), why))?.map(|frame| frame.bytes().clone())
+        };
         frames.push(frame.ok_or_else(|| damaged(frames.len(), "it is truncated"))?);
         // Some consumers end each body with a line break.
         let breaks = rest.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
@@ -87,7 +97,7 @@ fn concatenated(bytes: Vec<u8>) -> Result<Vec<Frame>, ImportFileError> {
     Ok(frames)
 }
 
-fn listed(text: &[u8]) -> Result<Vec<Frame>, ImportFileError> {
+fn listed(text: &[u8]) -> Result<Vec<Bytes>, ImportFileError> {
     let list: Vec<ManagementApiMessage> =
         serde_json::from_slice(without_bom(text)).map_err(ImportFileError::NotAList)?;
     let frame = |(index, ManagementApiMessage { payload, payload_encoding })| {
@@ -97,7 +107,7 @@ fn listed(text: &[u8]) -> Result<Vec<Frame>, ImportFileError> {
             }
             PayloadEncoding::String => payload.into_bytes(),
         };
-        Frame::new(packet.into()).map_err(|why| damaged(index, why))
+        Ok(packet.into())
     };
     list.into_iter().enumerate().map(frame).collect()
 }

@@ -25,6 +25,13 @@ impl PeekedMessage {
     /// Formats a peeked message. An undecodable packet is written as a hex dump that `mqbridge decode` can read.
     pub(super) fn to_text(&self) -> String {
         let mut out = row(&self.row);
+        if let Some(origin) = &self.pulled_from {
+            let arrived = self.arrived_at.as_deref().unwrap_or("-");
+            let _ = writeln!(out, "    pulled from {}, where it arrived at {arrived}", Escaped(origin));
+        }
+        if let Some(why) = self.unreadable.as_ref().filter(|why| self.row.reason.as_ref() != Some(why)) {
+            let _ = writeln!(out, "    {}", Escaped(why));
+        }
         out.extend(self.readable_body.as_ref().map(body));
         let Some(packet) = self.packet.as_ref().filter(|packet| packet.form == BodyForm::Hex) else { return out };
         for (number, line) in packet.shown.as_bytes().chunks(32).enumerate() {
@@ -87,7 +94,7 @@ mod tests {
         let shown = PeekedMessage {
             row: PeekRow { bytes: 18, ..PeekRow::default() },
             packet: Some(packet),
-            readable_body: None,
+            ..PeekedMessage::default()
         };
         let text = shown.to_text();
         let dump: Vec<&str> = text.lines().filter(|line| line.contains("0000")).collect();

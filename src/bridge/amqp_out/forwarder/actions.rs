@@ -90,9 +90,10 @@ impl<'a> ForwarderDriver<'a> {
     /// If a message can be neither published nor set aside, it stays in the queue with those behind it.
     async fn publish(&mut self, messages: Vec<QueuedMessage<DecodedMessage>>) {
         let (route, services) = (self.route, self.services);
-        let mut preparation = PublishPreparer::begin(route, services.clock, &services.cpu_pool, self.requests)
-            .await
-            .map_err(|why| why.to_string());
+        let mut preparation =
+            PublishPreparer::begin(route, services.clock, &services.cpu_pool, self.requests, self.pulled)
+                .await
+                .map_err(|why| why.to_string());
         let (mut burst, mut tickets) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
         for QueuedMessage { position, is_repeat, message, .. } in messages {
             let prepared = match &mut preparation {
@@ -119,9 +120,9 @@ impl<'a> ForwarderDriver<'a> {
                         preparation = Err(reason);
                     }
                 }
-                Err(PrepareError::NotResealed(why)) => {
-                    self.fail(position, why.to_string());
-                    preparation = Err(why.to_string());
+                Err(PrepareError::Later(reason)) => {
+                    self.fail(position, reason.clone());
+                    preparation = Err(reason);
                 }
             }
         }
@@ -170,7 +171,7 @@ impl<'a> ForwarderDriver<'a> {
             match outcome {
                 Ok(()) => {
                     confirmed.push(position);
-                    answers.extend(set_aside_handler.answers(undeliverable.message.as_deref(), undeliverable.class));
+                    answers.extend(set_aside_handler.answers(undeliverable.message.as_ref(), undeliverable.class));
                     set_aside_handler.note_dead_letter(&undeliverable, &format!("exchange:{exchange}"));
                     self.handle(Event::Finished(position, SetAsideOutcome::Diverted));
                 }
@@ -202,7 +203,7 @@ impl<'a> ForwarderDriver<'a> {
                 elapsed_ms = millis(now - ticket.handed_over), age_s = age(ticket),
                 "message confirmed by the broker"
             );
-            answers.extend(self.set_aside_handler.answers(ticket.asks.as_deref(), MessageClass::ACK_RECEIVE));
+            answers.extend(self.set_aside_handler.answers(ticket.asks.as_ref(), MessageClass::ACK_RECEIVE));
         }
         route.counters.confirmed(tickets.len() as u64);
         let ages = tickets.iter().map(|ticket| (ticket.position.arrival(), Duration::from_secs(age(ticket))));
@@ -236,7 +237,7 @@ impl<'a> ForwarderDriver<'a> {
                 event = "unroutable_dropped", route = %self.route.config.name, queue = %self.route.queue_name,
                 source_machine = %ticket.id.source, message_id = %ticket.id, "an unroutable message was dropped"
             );
-            answers.extend(self.set_aside_handler.answers(ticket.asks.as_deref(), MessageClass::NACK_BAD_DST_Q));
+            answers.extend(self.set_aside_handler.answers(ticket.asks.as_ref(), MessageClass::NACK_BAD_DST_Q));
         }
         self.removals.start_without_copies(tickets.iter().map(|ticket| ticket.position).collect(), answers);
     }

@@ -1,0 +1,80 @@
+//! Admits pulled messages. They are stored unchecked, so that a refused one keeps its place in the order and its bytes.
+
+use crate::bridge::routes::authentication_flags::AuthenticationFlags;
+use crate::bridge::routes::rejection::{RefusalCode, Rejection};
+use crate::bridge::routes::{BodyHandling, RouteEntry};
+use crate::bridge::security_checks::diagnosis::{RefusalDiagnosis, shortened};
+use crate::bridge::security_checks::{NotAdmitted, SecurityChecker};
+use crate::bridge::services::stored_packet::PulledMessage;
+use crate::bridge::translate::sender_id;
+use crate::mqqb::wire::MessageId;
+use crate::telemetry::Counters;
+
+/// The checks that a session runs on arrival, as far as they apply to a message that is already in a queue.
+#[derive(Clone, Debug)]
+pub(crate) struct PulledAdmission {
+    pub(crate) checker: SecurityChecker,
+    /// `queue_manager.max_message`.
+    pub(crate) max_message: u32,
+}
+
+/// Why a pulled message is not published.
+pub(super) enum NotForwarded {
+    Refused(Box<PulledRefusal>),
+    /// The route is transparent, so it must not publish a body that Windows may have decrypted.
+    Transparent,
+    /// The checks cannot be completed now.
+    Later(String),
+}
+
+/// The refusal of a pulled message. It is reported once the message is set aside, because that may take many attempts.
+pub(crate) struct PulledRefusal {
+    pub(super) terms: RefusalCode,
+    pub(super) diagnosis: RefusalDiagnosis,
+    id: MessageId,
+    sender: Option<String>,
+}
+
+impl PulledAdmission {
+    /// Returns what the bridge has verified about the sender.
+    pub(super) async fn admit(
+        &self,
+        pulled: &PulledMessage,
+        route: &RouteEntry,
+    ) -> Result<AuthenticationFlags, NotForwarded> {
+        if matches!(route.handling, BodyHandling::Transparent) {
+            return Err(NotForwarded::Transparent);
+        }
+        let (message, size, limit) = (&pulled.queued.message, pulled.queued.message_size, self.max_message);
+        let rejection = if size as u64 > u64::from(limit) {
+            Rejection::TooLarge { size, limit }
+        } else {
+            match self.checker.examine_pulled(message, route).await {
+                Ok(marks) => return Ok(marks),
+                Err(NotAdmitted::Later(reason)) => return Err(NotForwarded::Later(reason)),
+                Err(NotAdmitted::Refused(rejection)) => rejection,
+            }
+        };
+        let mut diagnosis = RefusalDiagnosis::of(&rejection, message, Some(&route.config));
+        diagnosis.reason = shortened(diagnosis.reason);
+        Err(NotForwarded::Refused(Box::new(PulledRefusal {
+            terms: rejection.terms(),
+            diagnosis,
+            id: message.id(),
+            sender: message.security.as_ref().and_then(sender_id),
+        })))
+    }
+}
+
+impl PulledRefusal {
+    /// Logs and counts the refusal.
+    pub(super) fn report(&self, route: &RouteEntry, counters: &Counters) {
+        let Self { terms, diagnosis, id, sender } = self;
+        counters.rejected_with(&route.config.name, terms.reason, terms.class, diagnosis.advice.clone());
+        tracing::warn!(
+            event = "message_refused", route = %route.config.name, queue = %route.queue_name, source_machine = %id.source,
+            message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
+            reason = %diagnosis.reason, "pulled message refused"
+        );
+    }
+}

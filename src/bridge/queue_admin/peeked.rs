@@ -1,0 +1,43 @@
+//! A message in the output of `queue peek`.
+
+use serde::{Deserialize, Serialize};
+
+use super::{BodyPreview, PACKET_SHOWN, PeekRow, ReadableBody, row, time, unreadable_packet};
+use crate::bridge::services::pulled::PulledPacket;
+use crate::bridge::services::stored_packet::StoredPacket;
+use crate::store::StoredMessage;
+
+/// One message in the output of `queue peek`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct PeekedMessage {
+    #[serde(flatten)]
+    pub(crate) row: PeekRow,
+    /// The machine and queue that the message was pulled from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) pulled_from: Option<String>,
+    /// When it reached that queue (RFC 3339).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) arrived_at: Option<String>,
+    /// Why a pulled message can't be read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unreadable: Option<String>,
+    /// The beginning of a packet that can't be read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) packet: Option<BodyPreview>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) readable_body: Option<ReadableBody>,
+}
+
+impl PeekedMessage {
+    /// Describes a message without its body.
+    pub(super) fn of(stored: &StoredMessage) -> Self {
+        let mut peeked = Self { row: row(stored), packet: unreadable_packet(stored, PACKET_SHOWN), ..Self::default() };
+        if PulledPacket::is_frame(&stored.frame) {
+            peeked.unreadable = StoredPacket::read(&stored.frame).err().map(|why| why.to_string());
+            if let Ok(PulledPacket { origin, arrived, .. }) = PulledPacket::from_frame(&stored.frame) {
+                (peeked.pulled_from, peeked.arrived_at) = (Some(origin), time(arrived.into()));
+            }
+        }
+        peeked
+    }
+}

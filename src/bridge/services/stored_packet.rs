@@ -1,0 +1,121 @@
+//! Decodes a frame of a local queue, which came from a session or was pulled from a queue on Windows.
+
+use std::ops::Deref;
+
+use bytes::Bytes;
+use msmq::remote::QueuedPacket;
+
+use super::pulled::{InvalidPulledFrame, PulledPacket};
+use super::stored::{InvalidStoredPacket, read_packet};
+
+use crate::mqqb::wire::{Malformed, MessageId, UserMessage};
+
+/// A decoded frame.
+#[derive(Debug)]
+pub(crate) enum StoredPacket {
+    Session(SessionMessage),
+    Pulled(Box<PulledMessage>),
+}
+
+/// A message whose acknowledgments are the bridge's job. Those of a pulled message are Windows' job, so whatever
+/// answers a stored message takes this type, and only [`StoredPacket`] creates it.
+#[derive(Debug)]
+pub(crate) struct SessionMessage(Box<UserMessage>);
+
+/// A decoded message from a queue on Windows.
+#[derive(Debug)]
+pub(crate) struct PulledMessage {
+    /// The machine and queue, such as `win01\private$\orders`.
+    pub(crate) origin: String,
+    /// When the message reached the queue on Windows, in Unix seconds.
+    pub(crate) arrived: u32,
+    pub(crate) queued: QueuedPacket,
+}
+
+/// Why a frame can't be decoded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UnreadableFrame {
+    #[error(transparent)]
+    Session(#[from] InvalidStoredPacket),
+    #[error("cannot decode the stored packet: {0}")]
+    PulledHeader(#[from] InvalidPulledFrame),
+    #[error("cannot decode the packet that was pulled from Windows: {0}")]
+    PulledPacket(Box<Malformed>),
+}
+
+impl StoredPacket {
+    pub(crate) fn read(frame: &Bytes) -> Result<Self, UnreadableFrame> {
+        Self::read_unless_known(frame, None)
+    }
+
+    /// Like [`Self::read`], but uses the message that the frame's session has decoded, if there is one.
+    pub(crate) fn read_unless_known(frame: &Bytes, known: Option<Box<UserMessage>>) -> Result<Self, UnreadableFrame> {
+        if PulledPacket::is_frame(frame) {
+            let PulledPacket { origin, arrived, packet, .. } = PulledPacket::from_frame(frame)?;
+            let queued = QueuedPacket::decode(&packet).map_err(|why| UnreadableFrame::PulledPacket(Box::new(why)))?;
+            return Ok(Self::Pulled(Box::new(PulledMessage { origin, arrived, queued })));
+        }
+        Ok(Self::Session(SessionMessage(known.map_or_else(|| read_packet(frame).map(Box::new), Ok)?)))
+    }
+
+    pub(crate) fn message(&self) -> &UserMessage {
+        match self {
+            Self::Session(message) => message,
+            Self::Pulled(pulled) => &pulled.queued.message,
+        }
+    }
+
+    pub(crate) fn pulled(&self) -> Option<&PulledMessage> {
+        match self {
+            Self::Session(_) => None,
+            Self::Pulled(pulled) => Some(pulled),
+        }
+    }
+
+    /// Returns the message unless it was pulled.
+    pub(crate) fn into_session(self) -> Option<SessionMessage> {
+        match self {
+            Self::Session(message) => Some(message),
+            Self::Pulled(_) => None,
+        }
+    }
+
+    /// Returns whether the body was encrypted on its way here. A pulled body is clear nevertheless.
+    pub(crate) fn was_encrypted(&self) -> bool {
+        self.pulled().map_or_else(|| self.message().is_encrypted(), |pulled| pulled.queued.was_encrypted)
+    }
+}
+
+impl Deref for SessionMessage {
+    type Target = UserMessage;
+
+    fn deref(&self) -> &UserMessage {
+        &self.0
+    }
+}
+
+impl From<SessionMessage> for UserMessage {
+    fn from(message: SessionMessage) -> Self {
+        *message.0
+    }
+}
+
+/// Returns the message id in the frame of a pulled message, even if the rest of its packet is unreadable.
+pub(crate) fn pulled_id(frame: &Bytes) -> Option<MessageId> {
+    PulledPacket::from_frame(frame).ok()?.message_id()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The forwarder holds one of each for every message.
+    #[test]
+    fn pulled_messages_do_not_enlarge_the_types_of_other_messages() {
+        assert_eq!(
+            size_of::<Result<StoredPacket, UnreadableFrame>>(),
+            size_of::<Result<Box<UserMessage>, InvalidStoredPacket>>()
+        );
+        assert_eq!(size_of::<Option<SessionMessage>>(), size_of::<usize>());
+    }
+}
