@@ -105,7 +105,7 @@ struct LaterHeaders {
 
 impl LaterHeaders {
     /// Looks after the allocated size of the body, then after its real size, where `after_body` is. Prefers the reading
-    /// that adds up.
+    /// that adds up.
     fn find(message: &UserMessage, packet: &Bytes, after_body: &Reader<'_>) -> Result<Self, Malformed> {
         let by_size = Self::decode(message, packet, after_body.clone());
         let Some(after_allocation) = skip_allocation(&message.properties, after_body.clone()) else { return by_size };

@@ -107,7 +107,7 @@ impl UserMessage {
             message.debug = Some(DebugHeader::decode(&mut reader)?);
         }
         let user = &message.user;
-        // The flag alone is harmless, but with its headers the body would be lost in the trailer.
+        // The flag alone is harmless, but with its headers the body would be lost in the trailer.
         if user.has(UserHeader::CAME_OVER_HTTP) && read_http_body(&mut reader.clone()).is_ok() {
             let why = "the packet has the headers of an HTTP message, which only a packet in a queue may have";
             return Err(Malformed::because("UserHeader.Flags.AH", why));

@@ -7,7 +7,7 @@ use crate::wire::reader::Reader;
 
 /// Reads `SRMPEnvelopeHeader` and `CompoundMessageHeader`, and returns the message body from the second.
 pub(in crate::wire) fn read_http_body(reader: &mut Reader<'_>) -> Result<Bytes, Malformed> {
-    // The specification gives `DataLength` no unit: characters as in a `SoapHeader`, or else bytes.
+    // The specification gives `DataLength` no unit: characters as in a `SoapHeader`, or else bytes.
     let start = reader.clone();
     read_with_unit(reader, 2).or_else(|error| {
         *reader = start;
