@@ -10,6 +10,7 @@ use super::config_file::{self, DefaultFile};
 use super::key_pair::KeyPairArgs;
 use super::new::NewArgs;
 use super::receive::ReceiveArgs;
+use super::route::PullImportArgs;
 use super::store::StoreArgs;
 use super::tap::TapArgs;
 use super::{Cli, Command, Exit};
@@ -17,6 +18,7 @@ use super::{Cli, Command, Exit};
 const KEY: &str = "key";
 const NEW: &str = "new";
 const RECEIVE: &str = "receive";
+const ROUTE: &str = "route";
 const STORE: &str = "store";
 const TAP: &str = "tap";
 
@@ -31,6 +33,7 @@ pub(super) enum Action {
     Released(Command),
     KeyPair(KeyPairArgs),
     New(NewArgs),
+    PullImport(PullImportArgs),
     Receive(ReceiveArgs),
     Store(StoreArgs),
     Tap(TapArgs),
@@ -39,8 +42,11 @@ pub(super) enum Action {
 impl Invocation {
     /// All commands and flags. The parser, the manual pages and the completions are built from it.
     pub fn definition() -> clap::Command {
-        let released = Cli::command()
-            .mut_subcommands(|command| if command.get_name() == KEY { KeyPairArgs::augment(command) } else { command });
+        let released = Cli::command().mut_subcommands(|command| match command.get_name() {
+            KEY => KeyPairArgs::augment(command),
+            ROUTE => PullImportArgs::augment(command),
+            _ => command,
+        });
         let beside = |name| released.find_subcommand(name).map_or(0, clap::Command::get_display_order);
         let added = [
             NewArgs::augment_args(clap::Command::new(NEW)).display_order(beside("run")),
@@ -63,6 +69,7 @@ impl Invocation {
         }
         let action = match matches.subcommand() {
             Some((KEY, matches)) if let Some(args) = KeyPairArgs::of(matches) => Ok(Action::KeyPair(args)),
+            Some((ROUTE, matches)) if let Some(args) = PullImportArgs::of(matches) => Ok(Action::PullImport(args)),
             Some((NEW, matches)) => NewArgs::from_arg_matches(matches).map(Action::New),
             Some((RECEIVE, matches)) => ReceiveArgs::from_arg_matches(matches).map(Action::Receive),
             Some((TAP, matches)) => TapArgs::from_arg_matches(matches).map(Action::Tap),

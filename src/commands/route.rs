@@ -32,6 +32,7 @@ use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, Sid};
 use crate::net::Clock;
 
 pub use self::import::ImportArgs;
+pub(super) use self::import::PullImportArgs;
 
 /// Arguments of `route`.
 #[derive(Args, Clone, Debug)]
@@ -60,7 +61,8 @@ pub enum RouteCommand {
     /// The script windows/inventory.ps1 writes the input file on that machine. Comments with DECIDE mark what you have
     /// to decide before you copy a route to the bridge. No file is overwritten. Exits with 1 if a queue was left out.
     #[command(after_help = "Examples:\n  mqbridge route import inventory.json --dry-run\n  \
-        mqbridge route import inventory.json --queue orders --queue invoices --into drafts")]
+        mqbridge route import inventory.json --queue orders --queue invoices --into drafts\n  \
+        mqbridge route import inventory.json --pull")]
     Import(ImportArgs),
 }
 
@@ -136,7 +138,7 @@ fn path_name(text: &str) -> Result<FormatName, String> {
 pub async fn run(args: RouteArgs, context: &mut CommandContext<'_>) -> Exit {
     let args = match args.command {
         RouteCommand::Explain(args) => args,
-        RouteCommand::Import(args) => return import::run(&args, context),
+        RouteCommand::Import(args) => return import::run(&args, import::RouteKind::Listening, context),
     };
     let (config, snapshot, problems) = read(&args.config.config, context.environment);
     show(&problems, context.err);

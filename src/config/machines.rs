@@ -2,7 +2,7 @@
 
 pub(super) mod login;
 pub(crate) mod queue;
-pub(crate) mod section;
+pub(super) mod section;
 pub(super) mod source;
 
 use std::fmt;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use mqbridge::config::{self, Route, Senders};
@@ -156,6 +157,65 @@ fn the_checklist_follows_the_manual() {
     let manual = fs::read_to_string("docs/migrating.md").unwrap();
     let steps: Vec<_> = said.lines().filter(|line| line.starts_with(char::is_numeric)).collect();
     assert_eq!(steps, manual.lines().filter_map(|line| line.strip_prefix("## ")).collect::<Vec<_>>());
+}
+
+/// Imports with `--pull`, follows the checklist, and returns what `check` says.
+fn checked_after_pulling_import(folder: &ImportFixture) -> String {
+    let (code, said) = folder.import(&["--pull", "--json"]);
+    assert_eq!(code, 0, "{said}");
+    let machine = &serde_json::from_str::<Value>(&said).unwrap()["machine"];
+    let main = folder.0.path().join("mqbridge.toml");
+    fs::write(&main, format!("{}\n{}", fs::read_to_string(&main).unwrap(), machine["text"].as_str().unwrap())).unwrap();
+    let password = folder.0.path().join(format!("{}.password", machine["name"].as_str().unwrap()));
+    fs::write(&password, "secret").unwrap();
+    fs::set_permissions(password, fs::Permissions::from_mode(0o600)).unwrap();
+    let settings = config::Settings::load(&main, |_| None).unwrap();
+    assert_eq!(settings.inspect().to_string(), "");
+    settings.summary().to_string()
+}
+
+#[test]
+fn pulling_routes_pass_check_whatever_the_queues_settings_and_names() {
+    let mut strict = queue("orders", true);
+    for (key, value) in [("transactional", json!(true)), ("authenticate", json!(true)), ("privacy", json!("Body"))] {
+        strict[key] = value;
+    }
+    let queues = json!([strict, queue("a=b", false), queue("${HOME}", true), queue(&"n".repeat(124), true)]);
+    for machine in ["WIN01", "WIN01\n[x]\u{1b}", "倉庫", "17", "_", &"m".repeat(300)] {
+        let folder = ImportFixture::with(json!({ "machine": machine, "queues": queues }).to_string());
+        let shown = checked_after_pulling_import(&folder);
+        assert_eq!(shown.matches(": pulls DIRECT=OS:").count(), 4, "{shown}");
+        assert_eq!(shown.matches("from everyone, signed or not, encrypted or not").count(), 4, "{shown}");
+    }
+}
+
+#[test]
+fn queues_of_one_name_on_two_machines_get_two_routes_and_one_queue_in_the_broker() {
+    let of = |machine: &str| json!({ "machine": machine, "queues": queue("Orders", true) }).to_string();
+    let folder = ImportFixture::with(of("TILL1"));
+    checked_after_pulling_import(&folder);
+    fs::write(folder.0.path().join("inventory.json"), of("TILL2")).unwrap();
+    let shown = checked_after_pulling_import(&folder);
+    assert!(shown.contains(r"route till2-orders: pulls DIRECT=OS:TILL2\private$\Orders from machine till2"), "{shown}");
+    assert_eq!(shown.matches("default exchange, routing key \"orders\"").count(), 2, "{shown}");
+}
+
+#[test]
+fn the_checklist_for_pulling_names_rights_ports_and_the_old_reader() {
+    let mut orders = queue("orders", true);
+    orders["messages"] = 12.into();
+    let folder = ImportFixture::with(json!({ "machine": "WIN01", "queues": orders }).to_string());
+    let (code, said) = folder.import(&["--pull", "--dry-run"]);
+    assert!(code == 0 && !folder.0.path().join("imported").exists() && !said.contains("sender"), "{said}");
+    for words in [
+        "add to mqbridge.toml:\n\n[machines.win01]\n",
+        r"Receive Message and Peek Message on private$\orders",
+        "TCP 135, 2103 and 2105",
+        r"Stop the old reader of private$\orders; the bridge takes over its backlog (12 messages)",
+        "mqbridge queue peek --remote win01-orders",
+    ] {
+        assert!(said.contains(words), "{words}\n{said}");
+    }
 }
 
 #[test]

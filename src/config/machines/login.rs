@@ -26,7 +26,8 @@ const METHODS: [(&str, Method); 3] = [("ntlm", Method::Ntlm), ("kerberos", Metho
 /// Returns `None` after an error.
 pub(super) fn read(section: &Section<'_>, secret_line: &mut Option<u32>) -> Option<MachineLogin> {
     let method = section.choice("login", &METHODS).map(|method| method.value);
-    let account = section.text("user").and_then(|text| section.parsed("user", &text, parse_account));
+    let parse = if method == Some(Method::Kerberos) { parse_principal } else { parse_account };
+    let account = section.text("user").and_then(|text| section.parsed("user", &text, parse));
     let password = read_password(section, secret_line);
     let keytab = section.path("keytab", FileUse::Secret);
     let method = if section.has("login") { method? } else { Method::Ntlm };
@@ -60,6 +61,15 @@ pub(super) fn read(section: &Section<'_>, secret_line: &mut Option<u32>) -> Opti
             Some(MachineLogin::None)
         }
     }
+}
+
+/// Also accepts `service/host@REALM`, which `ktpass` maps to an account.
+fn parse_principal(text: &str) -> Result<Account, String> {
+    let text = text.trim();
+    if text.contains('@') && is_account(&text.replacen('/', "-", 1)) {
+        return Ok(Account(text.to_owned()));
+    }
+    parse_account(text)
 }
 
 /// The general error does not quote the text, which may be `user:password`.

@@ -9,7 +9,7 @@ use crate::config::problem::{Escaped, Quoted, Severity};
 use crate::config::raw::{Context, Section};
 
 /// The name is part of the queue's name in the store, and of every pulled message.
-pub(crate) const MAX_NAME: usize = 64;
+const MAX_NAME: usize = 64;
 const MAPPER_PORT: u16 = 135;
 const SESSION_PORT: u16 = 1801;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,7 +81,7 @@ impl Machines {
 }
 
 /// Returns whether `name` may follow `machines.`.
-pub(crate) fn is_section_name(name: &str) -> bool {
+fn is_section_name(name: &str) -> bool {
     name.len() <= MAX_NAME
         && name.starts_with(|letter: char| letter.is_ascii_alphanumeric())
         && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter))

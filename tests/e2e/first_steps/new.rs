@@ -15,7 +15,7 @@ use super::terminal::finish;
 const CONNECTION_STRING: &str = "Endpoint=sb://127.0.0.1:1/;SharedAccessKeyName=a;SharedAccessKey=s3cret";
 
 fn run_in(folder: &Path, arguments: &[&str]) -> (i32, String) {
-    let passwords = ["RABBIT", "SALES", "AUDIT"].map(|name| (format!("{name}_PASSWORD"), "s3cret"));
+    let passwords = ["RABBIT", "SALES", "AUDIT", "WIN01"].map(|name| (format!("{name}_PASSWORD"), "s3cret"));
     let others = [("MQBRIDGE_CONFIG", "mqbridge.toml"), ("SERVICEBUS_CONNECTION_STRING", CONNECTION_STRING)];
     finish(mqbridge(arguments).current_dir(folder).envs(others).envs(passwords))
 }

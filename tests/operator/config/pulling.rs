@@ -251,6 +251,21 @@ fn a_password_file_is_checked_before_it_can_lock_the_account() {
 }
 
 #[test]
+fn kerberos_needs_a_keytab_and_a_host_name() {
+    const KEYTAB: &[u8] = &[5, 2];
+    let with = |keys: &str, content, mode| {
+        with_secret(files(&format!("login = 'kerberos'\nkeytab = 'secret'\n{keys}"), ORDERS), content, mode)
+    };
+    for user in [r"CORP\mqbridge", "mqbridge@CORP.EXAMPLE", "mqbridge/bridge01@CORP.EXAMPLE"] {
+        let shown = summary(&with(&format!("user = '{user}'"), KEYTAB, 0o600));
+        assert!(shown.contains(&format!("as {user} with Kerberos and the keys in ")), "{shown}");
+    }
+    assert_one(&with("user = 'u'", KEYTAB, 0o644), "machines.win01.keytab: secret holds a secret and has mode 0644");
+    assert_one(&with("user = 'u'", b"s3cret", 0o600), "secret is not a keytab");
+    assert_one(&with("user = 'u'\nhost = '10.1.2.9'", KEYTAB, 0o600), "warning: machines.win01.host: Kerberos finds");
+}
+
+#[test]
 fn only_a_bridge_whose_routes_all_pull_may_do_without_listening() {
     let main = format!("{}[machines.win01]\n{LOGIN}\n", main_with("listen = []"));
     let files = ConfigFiles::new(&main).with("routes/orders.toml", &route("win01", ORDERS));

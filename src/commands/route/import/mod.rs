@@ -2,6 +2,7 @@
 
 mod checklist;
 mod inventory;
+mod pull;
 mod route_file;
 
 use std::fmt::Write as _;
@@ -9,11 +10,12 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use serde::Serialize;
 use serde_json::json;
 
 use self::inventory::{Inventory, Queue};
+use self::pull::MachineSection;
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::CommandOutput;
 use crate::config::problem::Escaped;
@@ -41,6 +43,40 @@ pub struct ImportArgs {
     pub json: bool,
 }
 
+/// Arguments of `route import --pull`.
+#[derive(Debug)]
+pub(in crate::commands) struct PullImportArgs(ImportArgs);
+
+impl PullImportArgs {
+    const FLAG: &str = "pull";
+
+    /// Adds the flag to the command `route`, whose released arguments have no field for it.
+    pub(in crate::commands) fn augment(route: Command) -> Command {
+        let flag = Arg::new(Self::FLAG).long(Self::FLAG).action(ArgAction::SetTrue).help(
+            "Write routes that pull from the queues on Windows, and print the machine's section for mqbridge.toml",
+        );
+        route
+            .mut_subcommands(|command| if command.get_name() == "import" { command.arg(flag.clone()) } else { command })
+    }
+
+    /// Returns the arguments if the command is `route import --pull`.
+    pub(in crate::commands) fn of(route: &ArgMatches) -> Option<Self> {
+        let import = route.subcommand_matches("import").filter(|import| import.get_flag(Self::FLAG))?;
+        ImportArgs::from_arg_matches(import).ok().map(Self)
+    }
+
+    pub(in crate::commands) fn run(&self, context: &mut CommandContext<'_>) -> Exit {
+        run(&self.0, RouteKind::Pulling, context)
+    }
+}
+
+/// How the imported routes get their messages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RouteKind {
+    Listening,
+    Pulling,
+}
+
 #[derive(Serialize)]
 struct ImportedRoute {
     queue: String,
@@ -54,7 +90,7 @@ struct SkippedQueue {
     why: String,
 }
 
-pub(super) fn run(args: &ImportArgs, context: &mut CommandContext<'_>) -> Exit {
+pub(super) fn run(args: &ImportArgs, kind: RouteKind, context: &mut CommandContext<'_>) -> Exit {
     let shown = args.file.display();
     let inventory = match Inventory::read(&args.file) {
         Ok(inventory) => inventory,
@@ -65,21 +101,35 @@ pub(super) fn run(args: &ImportArgs, context: &mut CommandContext<'_>) -> Exit {
         return report_failure(context, &why);
     }
     let (mut routes, mut left_out, mut queues) = (Vec::new(), Vec::new(), Vec::new());
-    for (queue, route) in inventory.queues.iter().zip(route_file::names(&inventory.queues)) {
+    let section = (kind == RouteKind::Pulling).then(|| MachineSection::of(&inventory.machine));
+    // Many machines may have a queue of the same name.
+    let prefix = section.as_ref().map(|section| format!("{}-", section.name)).unwrap_or_default();
+    let names = route_file::names(&inventory.queues, &prefix).into_iter().zip(route_file::names(&inventory.queues, ""));
+    for (queue, (route, target)) in inventory.queues.iter().zip(names) {
         if !args.queue.is_empty() && !args.queue.iter().any(|name| queue.is_called(name)) {
             continue;
         }
-        match import(queue, &route, &inventory.machine, args) {
+        let text = match &section {
+            Some(section) => pull::route_text(queue, &target, &section.name, &args.connector),
+            None => route_file::text(queue, &target, &inventory.machine, &args.connector),
+        };
+        match text.map_err(|error| error.to_string()).and_then(|text| import(queue, &route, text, args)) {
             Ok(imported) => {
                 routes.push(imported);
-                queues.push(queue);
+                queues.push((queue, route));
             }
             Err(why) => left_out.push(SkippedQueue { queue: queue.path(), why }),
         }
     }
-    let checklist = checklist::of(&inventory, &queues, &args.into);
-    let text = in_words(&routes, &checklist, args.dry_run);
-    let json = json!({ "dry_run": args.dry_run, "routes": routes, "left_out": left_out, "checklist": checklist });
+    let checklist = match &section {
+        Some(section) => pull::checklist(&inventory, &queues, section, &args.into),
+        None => checklist::of(&inventory, &queues.iter().map(|(queue, _)| *queue).collect::<Vec<_>>(), &args.into),
+    };
+    let text = in_words(&routes, section.as_ref(), &checklist, args.dry_run);
+    let mut json = json!({ "dry_run": args.dry_run, "routes": routes, "left_out": left_out, "checklist": checklist });
+    if let (Some(section), Some(fields)) = (section, json.as_object_mut()) {
+        fields.insert("machine".to_owned(), json!(section));
+    }
     CommandOutput::new(text, json).print(args.json, context.out);
     for SkippedQueue { queue, why } in &left_out {
         report_failure(context, &Escaped(&format!("{queue} is left out: {why}")));
@@ -87,8 +137,7 @@ pub(super) fn run(args: &ImportArgs, context: &mut CommandContext<'_>) -> Exit {
     if left_out.is_empty() { Exit::Done } else { Exit::Failed }
 }
 
-fn import(queue: &Queue, route: &str, machine: &str, args: &ImportArgs) -> Result<ImportedRoute, String> {
-    let text = route_file::text(queue, route, machine, &args.connector).map_err(|error| error.to_string())?;
+fn import(queue: &Queue, route: &str, text: String, args: &ImportArgs) -> Result<ImportedRoute, String> {
     let path = args.into.join(format!("{route}.toml"));
     let file = path.display().to_string();
     if path.symlink_metadata().is_ok() {
@@ -107,7 +156,12 @@ fn write_new(path: &Path, text: &str) -> std::io::Result<()> {
     written.or_else(|error| fs::remove_file(path).and(Err(error)))
 }
 
-fn in_words(routes: &[ImportedRoute], checklist: &[checklist::ChecklistStep], dry_run: bool) -> String {
+fn in_words(
+    routes: &[ImportedRoute],
+    section: Option<&MachineSection>,
+    checklist: &[checklist::ChecklistStep],
+    dry_run: bool,
+) -> String {
     let mut words = if routes.is_empty() { "no queue was imported\n".to_owned() } else { String::new() };
     for ImportedRoute { queue, file, text } in routes {
         let _ = if dry_run {
@@ -115,6 +169,9 @@ fn in_words(routes: &[ImportedRoute], checklist: &[checklist::ChecklistStep], dr
         } else {
             writeln!(words, "wrote {file} for {}", Escaped(queue))
         };
+    }
+    if let Some(section) = section.filter(|_| !routes.is_empty()) {
+        let _ = write!(words, "\nadd to mqbridge.toml:\n\n{}", section.text);
     }
     for checklist::ChecklistStep { step, tasks } in checklist {
         let _ = writeln!(words, "\n{step}");

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use icu_normalizer::DecomposingNormalizerBorrowed;
 
 use super::inventory::{AccessEntry, Privacy, Queue};
+use crate::config::machines::queue::PulledQueueError;
 use crate::config::problem::Escaped;
 use crate::config::queue_name::{check_name, parse_local};
 use crate::config::queue_name_error::QueueNameError;
@@ -18,6 +19,8 @@ pub(super) enum RouteFileError {
     #[error(transparent)]
     Queue(#[from] QueueNameError),
     #[error(transparent)]
+    Pulled(#[from] PulledQueueError),
+    #[error(transparent)]
     Sender(#[from] NotASid),
 }
 
@@ -27,15 +30,13 @@ const NOBODY: &str = "S-1-0-0";
 const EVERYONE: &str = "S-1-1-0";
 const ANONYMOUS: &str = "S-1-5-7";
 
-/// Returns a route name for each queue. Empty or colliding names get a checksum of the queue's path.
-pub(super) fn names(queues: &[Queue]) -> Vec<String> {
+/// Returns a route name for each queue, after `prefix`. Empty or colliding names get a checksum of the queue's path.
+pub(super) fn names(queues: &[Queue], prefix: &str) -> Vec<String> {
     /// A route's name has at most 64 characters, checksum included.
     const LONGEST: usize = 55;
     let plain = |queue: &Queue| {
-        let letters = without_accents(&queue.name);
-        let words = letters.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-        let mut name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-").to_ascii_lowercase();
-        name.truncate(LONGEST);
+        let mut name = slug(&queue.name);
+        name.truncate(LONGEST.saturating_sub(prefix.len()));
         name
     };
     let mut uses = HashMap::<String, usize>::new();
@@ -47,7 +48,14 @@ pub(super) fn names(queues: &[Queue]) -> Vec<String> {
         (name, _) if uses.get(&name) == Some(&1) => name,
         (name, checksum) => format!("{name}-{checksum:08x}"),
     };
-    queues.iter().map(unique).collect()
+    queues.iter().map(|queue| format!("{prefix}{}", unique(queue))).collect()
+}
+
+/// Reduces a name to lower-case ASCII letters, digits, `_` and `-`.
+pub(super) fn slug(name: &str) -> String {
+    let letters = without_accents(name);
+    let words = letters.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-").to_ascii_lowercase()
 }
 
 fn without_accents(name: &str) -> String {
@@ -55,12 +63,17 @@ fn without_accents(name: &str) -> String {
     DecomposingNormalizerBorrowed::new_nfd().normalize(name).replace(is_accent, "").replace('ß', "ss")
 }
 
-/// Returns the content of the route file, or why the queue can't have a route.
-pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -> Result<String, RouteFileError> {
+/// Returns the value of `from.queue`.
+pub(super) fn from_queue(queue: &Queue) -> Result<String, RouteFileError> {
     check_name(&queue.name).map_err(RouteFileError::InvalidName)?;
     // Without a machine these would be read as a format name or as a framework's address.
     let needs_machine = !queue.private && queue.name.contains(['=', '@', ':']);
-    let path = if needs_machine { format!(".\\{}", queue.name) } else { queue.path() };
+    Ok(if needs_machine { format!(".\\{}", queue.name) } else { queue.path() })
+}
+
+/// Returns the content of the route file, or why the queue can't have a route.
+pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -> Result<String, RouteFileError> {
+    let path = from_queue(queue)?;
     parse_local(&path, None)?;
 
     let mut file = RouteFileText::default();
@@ -96,26 +109,30 @@ pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -
     file.decide("Choose the exchange and the routing key. The queue in RabbitMQ gets the name of this file.");
     file.text("exchange", route);
     file.text("routing_key", route);
-    Ok(file.0)
+    Ok(file.finish())
 }
 
 #[derive(Default)]
-struct RouteFileText(String);
+pub(super) struct RouteFileText(String);
 
 impl RouteFileText {
-    fn line(&mut self, line: &str) {
+    pub(super) fn finish(self) -> String {
+        self.0
+    }
+
+    pub(super) fn line(&mut self, line: &str) {
         self.0.extend([line, "\n"]);
     }
 
-    fn comment(&mut self, text: &str) {
+    pub(super) fn comment(&mut self, text: &str) {
         self.line(&format!("# {}", Escaped(text)));
     }
 
-    fn decide(&mut self, text: &str) {
+    pub(super) fn decide(&mut self, text: &str) {
         self.comment(&format!("DECIDE: {text}"));
     }
 
-    fn text(&mut self, key: &str, text: &str) {
+    pub(super) fn text(&mut self, key: &str, text: &str) {
         // The configuration would replace ${NAME} from the environment.
         self.line(&format!("{key} = {}", toml_edit::Value::from(text.replace("${", "$${"))));
     }
