@@ -6,6 +6,7 @@ use std::time::Duration;
 use mqbridge::mqqb::session::SendToken;
 use mqbridge::mqqb::wire::Ping;
 use test_support::process;
+use test_support::remote_read::RemoteReadServer;
 use test_support::sender;
 use test_support::wait::{TIMEOUT, pass, until};
 use testkit::PortBlock;
@@ -94,4 +95,15 @@ fn a_bridge_without_its_broker_starts_with_closed_ports_and_stops_cleanly() {
     assert!(bridge.wait_for_event("ports_closed")["reason"].as_str().unwrap().contains(CUT_OFF));
     process::until("status says so", || process::status(&setup)["not_ready"].to_string().contains(CUT_OFF));
     assert!(bridge.stop().success());
+}
+
+#[tokio::test]
+async fn a_pulling_route_does_not_keep_the_ports_open() {
+    let (setup, server) = (Setup::new(""), RemoteReadServer::running());
+    setup.process("", &format!("[machines.win01]\nhost = '127.0.0.1'\nport = {}\nlogin = 'none'", server.rpc_port()));
+    setup.route("orders", "orders", CONFIRMED, REFUSAL_EXCHANGE);
+    setup.route("pulled", "orders", "machine = 'win01'", "");
+    let running = setup.start().await;
+    setup.system.disconnect("the cluster is away");
+    closed_because(&running, CUT_OFF).await;
 }

@@ -23,7 +23,8 @@ pub(crate) enum BrokerNaming {
 pub(crate) struct MsmqEndpoint {
     pub(crate) queue: String,
     pub(crate) machine: String,
-    pub(crate) is_transactional: bool,
+    /// `None` for a pulled queue, because a remote read does not tell.
+    pub(crate) is_transactional: Option<bool>,
 }
 
 /// The exchange and, if it is the same for all messages, the routing key.
@@ -126,7 +127,10 @@ impl EndpointTable {
         let msmq = MsmqEndpoint {
             queue: queue.clone(),
             machine: options.machine_of(&route.name, &own.name).to_owned(),
-            is_transactional: route.from.accepts != Accepts::NonTransactional,
+            is_transactional: options
+                .pull(&route.name)
+                .is_none()
+                .then_some(route.from.accepts != Accepts::NonTransactional),
         };
         let broker = BrokerEndpoint { exchange: route.to.exchange.clone(), key: route.fixed_key() };
         let endpoints = self.of_mut(&route.to.connector);
@@ -164,7 +168,7 @@ impl EndpointTable {
 fn destination(route: &ReturnRoute) -> Option<MsmqEndpoint> {
     let Destination::Fixed(name) = &route.to.queue else { return None };
     let (queue, machine) = private_queue(name)?;
-    let is_transactional = route.to.delivery == Some(Delivery::Transactional);
+    let is_transactional = Some(route.to.delivery == Some(Delivery::Transactional));
     Some(MsmqEndpoint { queue: queue.to_owned(), machine: machine.to_owned(), is_transactional })
 }
 

@@ -44,6 +44,8 @@ enum Untranslated<'a> {
         machine: &'a str,
     },
     NoRouteToBroker(&'a str),
+    /// The address must say whether the queue is transactional, and a wrong guess would lose the sender's messages.
+    UnknownKind,
     Malformed,
 }
 
@@ -117,6 +119,9 @@ impl AddressTranslator<'_> {
             Err(Untranslated::NoRouteToBroker(name)) => {
                 format!("add a route from 'private$\\{0}' that publishes to \"{0}\"", shortened(name))
             }
+            Err(Untranslated::UnknownKind) => {
+                "its queue is pulled, and MassTransit must be told whether it is transactional".to_owned()
+            }
             Err(Untranslated::Malformed) => "the address names no machine or queue".to_owned(),
         };
         self.warn(&format!("no route leads back to {field}: {why}"));
@@ -177,7 +182,9 @@ impl AddressTranslator<'_> {
         };
         Ok(match self.dialect {
             // MassTransit 2 cannot ask a remote queue whether it is transactional.
-            Dialect::MassTransit => format!("msmq://{machine}/{queue}?tx={is_transactional}"),
+            Dialect::MassTransit => {
+                format!("msmq://{machine}/{queue}?tx={}", is_transactional.ok_or(Untranslated::UnknownKind)?)
+            }
             Dialect::NServiceBus | Dialect::Rebus => format!("{queue}@{machine}"),
         })
     }

@@ -3,6 +3,7 @@
 use connector_api::IncomingMessage;
 use mqbridge::config::Framework::{NServiceBus, Rebus};
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
+use test_support::remote_read::RemoteReadServer;
 use test_support::setup::{incoming, route};
 
 use super::round_trip::{RoundTrip, extension, inward, packed, republished, text, with};
@@ -62,6 +63,27 @@ async fn a_name_in_the_broker_becomes_the_msmq_address_of_its_route() {
     ] {
         let message = trip.back(with(incoming("x"), &[(REPLY_TO, name)])).await;
         assert_eq!(packed(NServiceBus, &message).get(REPLY_TO), Some(expected));
+    }
+}
+
+#[tokio::test]
+async fn a_pulled_queue_keeps_its_address_on_windows_and_is_no_response_queue_of_the_bridge() {
+    let server = RemoteReadServer::running();
+    let section = format!("[machines.till]\nhost = '127.0.0.1'\nport = {}\nlogin = 'none'", server.rpc_port());
+    let pulling = inward("cash", "", "cash", "").replace("queue = '", "machine = 'till'\nqueue = 'DIRECT=OS:till7\\");
+    let mut trip = RoundTrip::with_sections([THERE, TO_NSERVICEBUS], vec![("cash", pulling.clone())], &section).await;
+    for (address, expected) in [("cash@TILL7", "cash"), ("cash@till", "cash"), ("cash@bridge01", "cash@bridge01")] {
+        let (_, published) =
+            trip.there(|it| it.properties.extension = extension(NServiceBus, &[(REPLY_TO, address)])).await;
+        assert_eq!(text(&published, REPLY_TO), Some(expected));
+    }
+    let message = trip.back(with(incoming("x"), &[(REPLY_TO, "cash")])).await;
+    assert_eq!(packed(NServiceBus, &message).get(REPLY_TO), Some("cash@till7"));
+
+    let trip = RoundTrip::with_sections(["", ""], vec![("cash", pulling)], &section).await;
+    for (reply_to, has_response_queue) in [("sales", true), ("cash", false)] {
+        let message = trip.back(IncomingMessage { reply_to: Some(reply_to.to_owned()), ..incoming("x") }).await;
+        assert_eq!(message.response_queue().is_some(), has_response_queue, "{reply_to}");
     }
 }
 

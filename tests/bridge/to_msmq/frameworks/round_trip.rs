@@ -32,12 +32,21 @@ impl RoundTrip {
         Self::with_routes([there, back], Vec::new()).await
     }
 
-    pub(super) async fn with_routes([there, back]: [&str; 2], mut routes: Vec<(&str, String)>) -> Self {
+    pub(super) async fn with_routes(keys: [&str; 2], routes: Vec<(&str, String)>) -> Self {
+        Self::with_sections(keys, routes, "").await
+    }
+
+    /// Also adds `sections` to the main file.
+    pub(super) async fn with_sections(
+        [there, back]: [&str; 2],
+        mut routes: Vec<(&str, String)>,
+        sections: &str,
+    ) -> Self {
         let mut machine = FakeQueueManager::new("win01");
         machine.switch_on().await;
         routes.push(("there", inward("sales", "", "{queue}", there)));
         routes.push(("back", route(&machine.queue("shop"), "", back)));
-        let setup = Setup::new("accept_as = ['gateway.corp.example']", &routes);
+        let setup = Setup::new(&format!("accept_as = ['gateway.corp.example']\n{sections}"), &routes);
         setup.know(&[&machine]);
         Self { bridge: setup.start().await, setup, machine, sent: 0 }
     }
