@@ -41,7 +41,7 @@ pub use explain::{
 };
 pub use ids::ordinals::MessageIdAllocator;
 pub use msmq_in::ingress::Ingress;
-pub(crate) use pulling::login::{explain, open_once};
+pub(crate) use pulling::probe::{ProbeError, QueueProbe};
 pub use queue_admin::{
     BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, MoveRequest,
     OperationCounts, Peek, PeekRow, Purge, QueueAdmin, QueueError, Record, RecordReason, SetAsideMessage,

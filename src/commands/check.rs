@@ -1,5 +1,7 @@
 //! `mqbridge check`.
 
+mod machines;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -26,7 +28,8 @@ pub struct CheckArgs {
     /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// Also log in to the brokers and the directory, and check that the routes' exchanges and queues exist
+    /// Also log in to the brokers, the directory and the machines of pulling routes, and check that the routes' exchanges and
+    /// queues exist. No message is taken
     #[arg(long)]
     pub online: bool,
     /// Print one JSON object
@@ -142,7 +145,7 @@ fn connector_errors(config: &Settings, make_connector: MakeConnector) -> Option<
     (!faults.is_empty()).then(|| Problems::sorted(faults, &[]))
 }
 
-/// Checks the brokers and Active Directory. Also returns the differences between the domain and the configuration.
+/// Checks the brokers, the machines of pulling routes and Active Directory. Also returns the differences between the domain and the configuration.
 async fn check_online(
     config: &Settings,
     make_connector: MakeConnector,
@@ -173,6 +176,9 @@ async fn check_online(
         for why in broker_problems {
             exit = report_failure(context, &format!("connector {name}: {why}"));
         }
+    }
+    if machines::check(config, context).await != Exit::Done {
+        exit = Exit::Failed;
     }
     let Some(DirectoryConfig::Ldap(ldap)) = &config.directory else { return (exit, Problems::default()) };
     let (of_domain, problems) = check_domain_with(config, ldap, context).await;

@@ -9,6 +9,7 @@ use clap::{Args, CommandFactory, FromArgMatches};
 use super::config_file::{self, DefaultFile};
 use super::key_pair::KeyPairArgs;
 use super::new::NewArgs;
+use super::queue::remote::RemotePeekArgs;
 use super::receive::ReceiveArgs;
 use super::route::PullImportArgs;
 use super::store::StoreArgs;
@@ -17,6 +18,7 @@ use super::{Cli, Command, Exit};
 
 const KEY: &str = "key";
 const NEW: &str = "new";
+const QUEUE: &str = "queue";
 const RECEIVE: &str = "receive";
 const ROUTE: &str = "route";
 const STORE: &str = "store";
@@ -35,6 +37,7 @@ pub(super) enum Action {
     New(NewArgs),
     PullImport(PullImportArgs),
     Receive(ReceiveArgs),
+    RemotePeek(RemotePeekArgs),
     Store(StoreArgs),
     Tap(TapArgs),
 }
@@ -44,6 +47,7 @@ impl Invocation {
     pub fn definition() -> clap::Command {
         let released = Cli::command().mut_subcommands(|command| match command.get_name() {
             KEY => KeyPairArgs::augment(command),
+            QUEUE => RemotePeekArgs::augment(command),
             ROUTE => PullImportArgs::augment(command),
             _ => command,
         });
@@ -69,6 +73,7 @@ impl Invocation {
         }
         let action = match matches.subcommand() {
             Some((KEY, matches)) if let Some(args) = KeyPairArgs::of(matches) => Ok(Action::KeyPair(args)),
+            Some((QUEUE, matches)) if let Some(args) = RemotePeekArgs::of(matches) => Ok(Action::RemotePeek(args)),
             Some((ROUTE, matches)) if let Some(args) = PullImportArgs::of(matches) => Ok(Action::PullImport(args)),
             Some((NEW, matches)) => NewArgs::from_arg_matches(matches).map(Action::New),
             Some((RECEIVE, matches)) => ReceiveArgs::from_arg_matches(matches).map(Action::Receive),

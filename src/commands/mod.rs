@@ -231,6 +231,7 @@ impl Invocation {
             Action::KeyPair(args) => return key_pair::run(&args, context),
             Action::New(args) => return new::run(&args, context),
             Action::PullImport(args) => return args.run(context),
+            Action::RemotePeek(args) => return wait_for(async |world| args.run(world).await, context),
             Action::Tap(args) => return wait_for(async |world| tap::run(&args, world).await, context),
             Action::Store(args) => return wait_for(async |world| store::run(args, world).await, context),
         };

@@ -14,6 +14,7 @@ mod key_rotation;
 mod keys;
 mod logs;
 mod pulled_packets;
+mod pulling;
 mod reference;
 mod released;
 mod report;

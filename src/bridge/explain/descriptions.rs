@@ -2,7 +2,7 @@
 
 use connector_api::{GROUP_ID, Headers, Message, Value};
 
-use super::{ExampleOutcome, ExplainedProperty, ExplanationRow};
+use super::{ExampleOutcome, ExplainedProperty, ExplanationRow, RouteDescription};
 use crate::bridge::routes::rejection::{AccessListSource, Rejection};
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{
@@ -10,9 +10,10 @@ use crate::config::{
     Placeholder, Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route, RoutingKeyTemplate, SecurityMode,
     Senders, Unroutable,
 };
+use crate::mqqb::wire::FormatName;
 use crate::security::{AccessDenied, BadSignature, Cipher, DecryptError, HashAlgorithm};
 
-fn line(what: &str, is: impl Into<String>) -> ExplanationRow {
+pub(super) fn line(what: &str, is: impl Into<String>) -> ExplanationRow {
     ExplanationRow { what: what.to_owned(), is: is.into(), class: None, outcome: None }
 }
 
@@ -25,14 +26,30 @@ impl ExplanationRow {
     }
 }
 
-pub(super) const fn mode(mode: SecurityMode) -> &'static str {
+/// `format_names` are the queue's names besides the direct one.
+pub(super) fn route(route: &RouteEntry, format_names: &[FormatName]) -> RouteDescription {
+    let config = &route.config;
+    RouteDescription {
+        name: config.name.clone(),
+        queue: route.queue_name.clone(),
+        format_names: format_names.iter().map(ToString::to_string).collect(),
+        connector: config.to.connector.clone(),
+        exchange: config.to.exchange.clone(),
+        routing_key: config.to.routing_key.to_string(),
+        is_address: config.to.is_address,
+        placeholders: placeholders(&config.to.routing_key),
+        mode: mode(config.mode),
+    }
+}
+
+const fn mode(mode: SecurityMode) -> &'static str {
     match mode {
         SecurityMode::Transparent => "transparent",
         SecurityMode::NonTransparent => "non-transparent",
     }
 }
 
-pub(super) fn placeholders(key: &RoutingKeyTemplate) -> Vec<ExplanationRow> {
+fn placeholders(key: &RoutingKeyTemplate) -> Vec<ExplanationRow> {
     let mut lines: Vec<ExplanationRow> = Vec::new();
     // Render the template only to collect its placeholders.
     let _ = key.render(|placeholder| {
@@ -87,9 +104,7 @@ pub(super) fn admits(route: &RouteEntry, max_message: u32) -> Vec<ExplanationRow
             lines.push(line("ciphers", is).otherwise(&Rejection::Unopened(DecryptError::Cipher(Cipher::Rc4))));
         }
     }
-    if !from.trust.is_empty() {
-        lines.push(line("trust", "external certificates only from the authorities in from.trust"));
-    }
+    lines.extend(trust(route));
     lines.push(
         line("size", format!("packets of up to {max_message} bytes"))
             .otherwise(&Rejection::TooLarge { size: 0, limit: max_message }),
@@ -117,7 +132,11 @@ pub(super) fn admits(route: &RouteEntry, max_message: u32) -> Vec<ExplanationRow
     lines
 }
 
-fn senders(route: &RouteEntry) -> ExplanationRow {
+pub(super) fn trust(route: &RouteEntry) -> Option<ExplanationRow> {
+    route.trust.is_some().then(|| line("trust", "external certificates only from the authorities in from.trust"))
+}
+
+pub(super) fn senders(route: &RouteEntry) -> ExplanationRow {
     let listed = match &route.config.from.senders {
         Senders::Everyone => "everyone".to_owned(),
         Senders::Listed(senders) => senders.join(", "),
@@ -160,9 +179,11 @@ pub(super) fn replies(routes: &[ReturnRoute]) -> Vec<ExplanationRow> {
 /// Describes what happens to a message that cannot be forwarded, for each kind of failure.
 pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
     let route = &entry.config;
+    // Acknowledgments of a pulled message are the job of Windows.
+    let notice = if entry.is_pulling() { "is not notified" } else { "is notified if it requested that" };
     let place = |aside: &FailureDestination| match aside {
         FailureDestination::DeadLetter => {
-            "it is dead-lettered, its sender is notified if it requested that, and the next message proceeds".to_owned()
+            format!("it is dead-lettered, its sender {notice}, and the next message proceeds")
         }
         FailureDestination::SubQueue(name) => {
             format!(
@@ -171,8 +192,8 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
             )
         }
         FailureDestination::Exchange(name) => format!(
-            "its packet is published to exchange \"{name}\" with routing key \"{}\", its sender is notified if \
-             it requested that, and the next message proceeds",
+            "its packet is published to exchange \"{name}\" with routing key \"{}\", its sender {notice}, \
+             and the next message proceeds",
             route.name
         ),
     };
@@ -194,6 +215,7 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
         line(
             "the broker can't be reached",
             match route.from.acknowledge {
+                _ if entry.is_pulling() => "the route pulls nothing, and the backlog stays on Windows",
                 Acknowledge::Stored | Acknowledge::Safe => "it waits on disk, in order, without a time limit",
                 Acknowledge::Confirmed => "it is not acknowledged, and its sender keeps it",
             },
@@ -334,6 +356,10 @@ fn origin(header: &str) -> &'static str {
         "msmq-redelivered" => "whether it may have been published before",
         "msmq-extension" | "msmq-extension-omitted" => "the extension",
         "msmq-encrypted" => "whether the body is encrypted",
+        "msmq-pulled-from" => "the machine and queue that the route pulls from",
+        "msmq-arrived" => "when the message reached that queue",
+        "msmq-was-encrypted" => "whether Windows has decrypted the body",
+        "msmq-windows-authenticated" => "whether Windows has accepted the signature",
         _ => "the message",
     }
 }

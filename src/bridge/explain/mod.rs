@@ -5,6 +5,7 @@
 
 mod descriptions;
 mod memory;
+mod pulled;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +32,8 @@ use crate::bridge::routes::{
 use crate::bridge::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
-use crate::bridge::translate::{ForwardedBody, ProcessedBody, to_amqp};
+use crate::bridge::services::stored_packet::PulledMessage;
+use crate::bridge::translate::{ForwardedBody, ProcessedBody, add_pulled_headers, to_amqp};
 use crate::config::{Accepts, BodyPolicy, Config, Destination, Options, ReturnRoute, Settings, check_sendable};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{
@@ -368,6 +370,9 @@ impl Explainer {
             Ok(route) => return Ok(self.taken(name, &route, example, called).await),
             Err(rejection) => rejection,
         };
+        if let Some(pulled) = self.pulled(name, example).await? {
+            return Ok(pulled);
+        }
         let undecided = self.admission.undecided_name(name, &rejection);
         match (self.way(name).await, undecided) {
             (Ok(Some(way)), _) if !self.admission.is_ours(name, called) => Ok(elsewhere(name, way, &rejection)),
@@ -376,7 +381,11 @@ impl Explainer {
                 example: Some(ExampleOutcome::Held { why }),
                 ..refused(name, &rejection)
             }),
-            (way, None) => way.map(|_| refused(name, &rejection)),
+            (way, None) => way.map(|_| {
+                let mut refused = refused(name, &rejection);
+                refused.notes.extend(self.pulled_namesake(name));
+                refused
+            }),
         }
     }
 
@@ -406,17 +415,7 @@ impl Explainer {
                 ),
                 None => self.because(name, called),
             },
-            route: Some(RouteDescription {
-                name: config.name.clone(),
-                queue: route.queue_name.clone(),
-                format_names: format_names.iter().map(ToString::to_string).collect(),
-                connector: config.to.connector.clone(),
-                exchange: config.to.exchange.clone(),
-                routing_key: config.to.routing_key.to_string(),
-                is_address: config.to.is_address,
-                placeholders: descriptions::placeholders(&config.to.routing_key),
-                mode: descriptions::mode(config.mode),
-            }),
+            route: Some(descriptions::route(route, &format_names)),
             admits: descriptions::admits(route, self.admission.max_message()),
             example: Some(self.outcome(message, called).await),
             replies: descriptions::replies(&self.return_routes),
@@ -483,7 +482,7 @@ impl Explainer {
 
     /// Passes a message through encoding, admission, the security checks and translation, like a real one.
     async fn outcome(&self, message: UserMessage, called: IpAddr) -> ExampleOutcome {
-        let (mut message, size) = match over_the_wire(&message) {
+        let (message, size) = match over_the_wire(&message) {
             Ok(arrived) => arrived,
             Err(why) => return ExampleOutcome::Held { why },
         };
@@ -503,6 +502,17 @@ impl Explainer {
         } else {
             AuthenticationFlags::default()
         };
+        self.translated(message, &route, marks, None)
+    }
+
+    /// Translates an admitted message.
+    fn translated(
+        &self,
+        mut message: UserMessage,
+        route: &RouteEntry,
+        marks: AuthenticationFlags,
+        pulled: Option<&PulledMessage>,
+    ) -> ExampleOutcome {
         if let Some(body) = route.config.to.body {
             let (sample, body_type) = sample_body(message.properties.body_type);
             if body.policy == BodyPolicy::SetAside
@@ -516,8 +526,13 @@ impl Explainer {
             (BodyHandling::NonTransparent { .. }, Some(body)) => ForwardedBody::Clear(body),
             _ => ForwardedBody::AsItCame,
         };
-        match to_amqp(&message, &route, now, false, ProcessedBody { contents, marks }) {
-            Ok(published) => descriptions::published(&published, route.config.to.is_address),
+        match to_amqp(&message, route, self.clock.unix_now(), false, ProcessedBody { contents, marks }) {
+            Ok(mut published) => {
+                if let Some(pulled) = pulled {
+                    add_pulled_headers(pulled, &mut published.headers);
+                }
+                descriptions::published(&published, route.config.to.is_address)
+            }
             Err(untranslatable) => ExampleOutcome::SetAside { why: untranslatable.to_string() },
         }
     }

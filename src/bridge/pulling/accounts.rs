@@ -69,18 +69,21 @@ pub(super) enum LoginOutcome {
 /// The right to log in. Dropping it admits the next login.
 pub(super) struct LoginPermit(#[expect(dead_code, reason = "held until dropped")] [oneshot::Sender<()>; 2]);
 
+/// `CORP\name` and `name@corp.example` count as one account, and a name without a domain as local to the host.
+pub(super) fn account_name(user: &str, host: &str) -> String {
+    let (user, host) = (user.to_lowercase(), host.to_lowercase());
+    match (user.split_once('\\'), user.rsplit_once('@')) {
+        (Some((".", name)), _) => format!("{host}\\{name}"),
+        (Some((domain, name)), _) | (None, Some((name, domain))) => {
+            format!("{}\\{name}", domain.split('.').next().unwrap_or(domain))
+        }
+        (None, None) => format!("{host}\\{user}"),
+    }
+}
+
 impl Credential {
-    /// `CORP\name` and `name@corp.example` count as one account, and a name without a domain as local to the host.
     pub(super) fn new(user: &str, secret: SecretDigest, host: &str) -> Self {
-        let (user, host) = (user.to_lowercase(), host.to_lowercase());
-        let account = match (user.split_once('\\'), user.rsplit_once('@')) {
-            (Some((".", name)), _) => format!("{host}\\{name}"),
-            (Some((domain, name)), _) | (None, Some((name, domain))) => {
-                format!("{}\\{name}", domain.split('.').next().unwrap_or(domain))
-            }
-            (None, None) => format!("{host}\\{user}"),
-        };
-        Self { account, secret, host }
+        Self { account: account_name(user, host), secret, host: host.to_lowercase() }
     }
 
     fn on_any_host(&self) -> (String, SecretDigest) {

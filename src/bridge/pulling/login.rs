@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use msmq::net::{RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
+use msmq::net::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
 use msmq::remote::{Access, Ntlm, SecurityContext, SecurityError};
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
@@ -48,14 +48,14 @@ impl QueueOpener {
     /// Opens the queue for receiving, unless the login could lock the account.
     pub(super) async fn open(&self, source: &PullSource) -> Result<RemoteQueue, OpenError> {
         let access = if source.exclusive { Access::ReceiveExclusive } else { Access::Receive };
+        let machine = remote_machine(&source.machine, self.connect_timeout);
         let Some(login) = Login::read(&source.machine, self.clock).await.map_err(OpenError::Secret)? else {
-            let opened = open_once(source, access, self.connect_timeout, self.client, self.clock).await;
+            let opened = RemoteQueue::open(&machine, &Anonymous, &source.queue, access, self.client).await;
             return opened.map_err(OpenError::Remote);
         };
         let credential = &login.credential;
         self.accounts.check(credential, self.clock.now()).map_err(OpenError::Refused)?;
         let guarded = GuardedLogin { login: &login, accounts: &self.accounts, permit: Mutex::default() };
-        let machine = remote_machine(&source.machine, self.connect_timeout);
         let opened = RemoteQueue::open(&machine, &guarded, &source.queue, access, self.client).await;
         // Recorded before the permit is dropped, so that the next login sees it.
         if let Some(outcome) = outcome_of(opened.as_ref().err(), source) {
@@ -68,19 +68,7 @@ impl QueueOpener {
     }
 }
 
-/// Opens a queue with one login attempt, for commands.
-pub(crate) async fn open_once(
-    source: &PullSource,
-    access: Access,
-    connect_timeout: Duration,
-    client: Guid,
-    clock: Clock,
-) -> Result<RemoteQueue, RemoteError> {
-    let login = UnguardedLogin { machine: &source.machine, clock };
-    RemoteQueue::open(&remote_machine(&source.machine, connect_timeout), &login, &source.queue, access, client).await
-}
-
-fn remote_machine(machine: &MachineConfig, connect_timeout: Duration) -> RemoteMachine {
+pub(super) fn remote_machine(machine: &MachineConfig, connect_timeout: Duration) -> RemoteMachine {
     RemoteMachine::new(&machine.host)
         .with_port(machine.port)
         .with_mapper_port(machine.mapper_port)
@@ -102,7 +90,7 @@ fn outcome_of(error: Option<&RemoteError>, source: &PullSource) -> Option<LoginO
 }
 
 /// Describes an error with its remedy.
-pub(crate) fn explain(error: &RemoteError, source: &PullSource) -> String {
+pub(super) fn explain(error: &RemoteError, source: &PullSource) -> String {
     let PullSource { machine, queue, .. } = source;
     let (user, secret) = match &machine.login {
         MachineLogin::None => ("ANONYMOUS LOGON", "login"),
@@ -190,11 +178,11 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|error| SecurityError::Unavailable(error.to_string()))?
 }
 
-type ContextResult<'a> = BoxFuture<'a, Result<Option<Box<dyn SecurityContext>>, SecurityError>>;
+pub(super) type ContextResult<'a> = BoxFuture<'a, Result<Option<Box<dyn SecurityContext>>, SecurityError>>;
 
-struct UnguardedLogin<'a> {
-    machine: &'a MachineConfig,
-    clock: Clock,
+pub(super) struct UnguardedLogin<'a> {
+    pub(super) machine: &'a MachineConfig,
+    pub(super) clock: Clock,
 }
 
 impl RemoteLogin for UnguardedLogin<'_> {

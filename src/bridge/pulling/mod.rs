@@ -3,6 +3,7 @@
 //! * `machine`: decides which call to make next, without I/O or clock.
 //! * `task`: makes the calls. `offer` hands each message to the store.
 //! * `login`: opens a queue. `accounts` keeps wrong credentials from locking an account.
+//! * `probe`: peeks into a queue for commands.
 //!
 //! Admission is left to the forwarder: no sender has a copy of a pulled message, so even a refused one must be stored.
 
@@ -10,4 +11,5 @@ pub(super) mod accounts;
 pub(super) mod login;
 pub(super) mod machine;
 mod offer;
+pub(super) mod probe;
 pub(super) mod task;

@@ -1,11 +1,12 @@
 //! A message in the output of `queue peek`.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{BodyPreview, PACKET_SHOWN, PeekRow, ReadableBody, row, time, unreadable_packet};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
-use crate::store::StoredMessage;
+use crate::store::{Position, StoredMessage};
 
 /// One message in the output of `queue peek`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -29,6 +30,23 @@ pub(crate) struct PeekedMessage {
 }
 
 impl PeekedMessage {
+    /// Describes a pulled frame that is not in the store.
+    pub(crate) fn of_frame(frame: &Bytes, with_body: bool) -> Self {
+        let stored = StoredMessage {
+            position: Position::of_lowest_priority(0),
+            frame: frame.clone(),
+            received_at: 0,
+            may_be_repeated: false,
+            marks: 0,
+            reason: None,
+        };
+        let readable_body = StoredPacket::read(frame).ok().filter(|_| with_body).map(|packet| {
+            let properties = &packet.message().properties;
+            ReadableBody::or_raw(&properties.body, properties.body_type)
+        });
+        Self { readable_body, ..Self::of(&stored) }
+    }
+
     /// Describes a message without its body.
     pub(super) fn of(stored: &StoredMessage) -> Self {
         let mut peeked = Self { row: row(stored), packet: unreadable_packet(stored, PACKET_SHOWN), ..Self::default() };

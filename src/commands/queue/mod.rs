@@ -3,6 +3,7 @@
 mod export_file;
 mod import_error;
 mod packet_file;
+pub(super) mod remote;
 mod table;
 
 use std::io::{self, BufRead, IsTerminal};
@@ -39,7 +40,8 @@ pub enum QueueCommand {
     List(JsonArgs),
     /// Show the first messages of a queue, and why they are there
     #[command(after_help = "Examples:\n  mqbridge queue peek 'private$\\orders;failed'\n  \
-                            mqbridge queue peek 'system$;deadletter' --limit 1000 --json | jq -r '.[].reason' | sort | uniq -c")]
+                            mqbridge queue peek 'system$;deadletter' --limit 1000 --json | jq -r '.[].reason' | sort | uniq -c\n  \
+                            mqbridge queue peek --remote orders --body --save first.bin")]
     Peek(PeekArgs),
     /// Move messages to another queue: back to their route, to a sub-queue, or to the dead letters
     ///
