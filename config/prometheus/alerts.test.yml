@@ -109,8 +109,8 @@ tests:
             exp_annotations:
               summary: 'Route orders on bridge01:9180 is not ready'
               description: >-
-                Its connector is not connected or is blocked, or a message can't be forwarded. mqbridge status shows the
-                reason. Messages wait in order; nothing is lost.
+                Its connector is not connected or is blocked, a message can't be forwarded, or its queue on Windows can't
+                be read. mqbridge status shows the reason. Messages wait in order; nothing is lost.
               runbook_url: docs/monitoring.md#mqbridgeroutenotready
 
   - name: 'MqbridgeRouteNotReady is quiet'
@@ -121,6 +121,48 @@ tests:
     alert_rule_test:
       - eval_time: 14m
         alertname: MqbridgeRouteNotReady
+        exp_alerts: []
+
+  - name: 'MqbridgeOnlyStandbys fires'
+    interval: 1m
+    input_series:
+      - series: 'mqbridge_pull_state{instance="bridge01:9180", job="mqbridge", route="orders", state="standby"}'
+        values: '1x20'
+      - series: 'mqbridge_pull_state{instance="bridge02:9180", job="mqbridge", route="orders", state="standby"}'
+        values: '1x20'
+      - series: 'mqbridge_pull_state{instance="bridge01:9180", job="mqbridge", route="prices", state="standby"}'
+        values: '0x20'
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: MqbridgeOnlyStandbys
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              job: 'mqbridge'
+              route: 'orders'
+            exp_annotations:
+              summary: 'No bridge pulls for route orders'
+              description: >-
+                Another program has the queue on Windows open, so every bridge is a standby. Stop the old reader, or
+                remove the route.
+              runbook_url: docs/monitoring.md#mqbridgeonlystandbys
+
+  - name: 'MqbridgeOnlyStandbys is quiet while one bridge pulls, and during a takeover'
+    interval: 1m
+    input_series:
+      - series: 'mqbridge_pull_state{instance="bridge01:9180", job="mqbridge", route="orders", state="standby"}'
+        values: '0x20 1x20'
+      - series: 'mqbridge_pull_state{instance="bridge02:9180", job="mqbridge", route="orders", state="standby"}'
+        values: '1x24 0x16'
+    alert_rule_test:
+      - eval_time: 19m
+        alertname: MqbridgeOnlyStandbys
+        exp_alerts: []
+      - eval_time: 23m
+        alertname: MqbridgeOnlyStandbys
+        exp_alerts: []
+      - eval_time: 40m
+        alertname: MqbridgeOnlyStandbys
         exp_alerts: []
 
   - name: 'MqbridgeConnectorDown fires'

@@ -47,9 +47,22 @@ groups:
         annotations:
           summary: 'Route {{ $labels.route }} on {{ $labels.instance }} is not ready'
           description: >-
-            Its connector is not connected or is blocked, or a message can't be forwarded. mqbridge status shows the
-            reason. Messages wait in order; nothing is lost.
+            Its connector is not connected or is blocked, a message can't be forwarded, or its queue on Windows can't
+            be read. mqbridge status shows the reason. Messages wait in order; nothing is lost.
           runbook_url: docs/monitoring.md#mqbridgeroutenotready
+
+      # Bridges that pull from one queue must give its route the same name, and other routes a different one.
+      - alert: MqbridgeOnlyStandbys
+        expr: 'min by (job, route) (mqbridge_pull_state{state="standby"}) == 1'
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'No bridge pulls for route {{ $labels.route }}'
+          description: >-
+            Another program has the queue on Windows open, so every bridge is a standby. Stop the old reader, or remove
+            the route.
+          runbook_url: docs/monitoring.md#mqbridgeonlystandbys
 
       - alert: MqbridgeConnectorDown
         expr: 'mqbridge_connector_up == 0'

@@ -10,12 +10,14 @@ use test_support::machine::FakeQueueManager;
 use test_support::setup::{Setup, inward, route};
 
 use super::endpoint::{HttpEndpoint, ScrapedMetrics};
+use super::pulling::{pulling, windows};
 
-/// Returns the metrics of a newly started bridge with a directory and a route in each direction.
+/// Returns the metrics of a newly started bridge with a directory, a route in each direction and a pulling route.
 async fn fresh() -> ScrapedMetrics {
     let machine = FakeQueueManager::new("win01");
     let back = route(&machine.queue("replies"), "", "");
-    let setup = Setup::new("", &[("in", inward("orders", "x", "")), ("back", back)]);
+    let (_windows, section) = windows();
+    let setup = Setup::new(&section, &[("in", inward("orders", "x", "")), ("back", back), pulling()]);
     setup.know(&[&machine]);
     let bridge = setup.start().await;
     HttpEndpoint::of(&bridge).await.scrape().await
@@ -115,6 +117,10 @@ async fn all_counters_are_exported_as_zero_at_startup() {
         r#"mqbridge_queue_messages{queue="outgoing:*"}"#,
         r#"mqbridge_queue_messages{queue="sent:*"}"#,
         r#"mqbridge_destinations{state="failing"}"#,
+        r#"mqbridge_pulled_messages_total{route="orders"}"#,
+        r#"mqbridge_pull_given_back_total{route="orders"}"#,
+        r#"mqbridge_pull_repeated_total{route="orders"}"#,
+        r#"mqbridge_queue_messages{queue="pull:win01\\private$\\orders"}"#,
     ] {
         assert_eq!(metrics.of(series), 0.0, "{series}");
     }
@@ -136,7 +142,7 @@ pub(crate) fn expressions_of_dashboard() -> Vec<String> {
         }
     }
     let rows: Vec<_> = panels.iter().filter(|panel| panel["type"] == "row").map(|row| row["title"].clone()).collect();
-    assert_eq!(rows.len(), 8, "{rows:?}");
+    assert_eq!(rows.len(), 9, "{rows:?}");
     let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().cloned().unwrap_or_default());
     let mut found: Vec<_> = targets.map(|target| target["expr"].as_str().unwrap().to_owned()).collect();
     for variable in dashboard["templating"]["list"].as_array().unwrap() {
@@ -168,7 +174,7 @@ fn metrics_in(expression: &str) -> Vec<(String, Vec<(String, String)>)> {
 }
 
 /// Labels with a fixed set of values, as opposed to values from the configuration.
-const FIXED_VALUE_LABELS: [&str; 7] = ["cause", "class", "direction", "kind", "reason", "result", "role"];
+const FIXED_VALUE_LABELS: [&str; 8] = ["cause", "class", "direction", "kind", "reason", "result", "role", "state"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dashboard_and_alerts_use_metrics_and_labels_that_exist_and_the_dashboard_shows_all() {

@@ -5,6 +5,7 @@
 mod contract;
 mod endpoint;
 mod prometheus;
+mod pulling;
 mod stalls;
 mod traffic;
 mod updates;

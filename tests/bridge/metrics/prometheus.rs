@@ -1,5 +1,6 @@
 //! Validates the metrics and the alert rules in `config/prometheus` with Prometheus and `promtool`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -8,12 +9,14 @@ use connector_api::Address;
 use connector_api::memory::PublishResponse;
 use serde_json::Value;
 use test_support::machine::FakeQueueManager;
+use test_support::orders_route::ORDERS;
 use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 use test_support::transactional_sender::TransactionalSender;
 use testkit::{PrivatePrometheus, require};
 
 use super::contract::expressions_of_dashboard;
 use super::endpoint::HttpEndpoint;
+use super::pulling::{pulling, windows};
 use super::traffic::{express, message, send};
 
 /// Returns whether Prometheus is installed, and records a skip if it is not.
@@ -79,7 +82,7 @@ fn promtool_finds_nothing_wrong_with_alerts_configuration_and_dashboard_and_the_
         return;
     }
     assert!(promtool(&config(), &["check", "config", "prometheus.yml"], None).contains("SUCCESS"));
-    assert!(promtool(&config(), &["check", "rules", "alerts.yml"], None).contains("26 rules found"));
+    assert!(promtool(&config(), &["check", "rules", "alerts.yml"], None).contains("27 rules found"));
     assert!(promtool(&config(), &["test", "rules", "alerts.test.yml"], None).contains("SUCCESS"));
     // Substitute Grafana's variables, then wrap each expression in a rule so that `promtool` parses it.
     let expressions = expressions_of_dashboard().into_iter().filter(|text| !text.starts_with("label_values"));
@@ -101,35 +104,43 @@ fn firing(prometheus: &PrivatePrometheus) -> Vec<String> {
     firing.map(|alert| alert["labels"]["alertname"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Uses the shipped alert rules with shortened waiting times.
+/// Starts Prometheus with the shipped alert rules, without their waiting times, and then `more_rules`.
+async fn scraping(bridges: &[&HttpEndpoint], more_rules: &str) -> PrivatePrometheus {
+    let alerts = fs::read_to_string(config().join("alerts.yml")).unwrap() + more_rules;
+    let impatient: Vec<_> =
+        alerts.lines().map(|line| if line.trim().starts_with("for: ") { "        for: 0s" } else { line }).collect();
+    let targets: Vec<_> = bridges.iter().map(|bridge| bridge.address.to_string()).collect();
+    let settings = fs::read_to_string(config().join("prometheus.yml")).unwrap();
+    let settings = settings.replace("15s", "200ms").replace("['127.0.0.1:9180']", &format!("{targets:?}"));
+    let files = [("prometheus.yml", settings), ("alerts.yml", impatient.join("\n"))];
+    tokio::task::spawn_blocking(move || {
+        PrivatePrometheus::running(&files.each_ref().map(|(name, text)| (*name, text.as_str()))).unwrap()
+    })
+    .await
+    .unwrap()
+}
+
+/// Blocks until `holds` is true of the names of the firing alerts.
+fn wait_for_alerts(prometheus: &PrivatePrometheus, what: &str, holds: impl Fn(&[String]) -> bool) {
+    let deadline = Instant::now() + super::TIMEOUT;
+    loop {
+        let names = firing(prometheus);
+        if holds(&names) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "not in time: {what}; {names:?} fire");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_scrapes_the_bridge_and_alerts_on_a_broker_outage() {
     if !is_there() {
         return;
     }
     let (setup, _bridge, served, _sender) = busy().await;
-    let alerts = fs::read_to_string(config().join("alerts.yml")).unwrap();
-    let impatient: Vec<_> =
-        alerts.lines().map(|line| if line.trim().starts_with("for: ") { "        for: 0s" } else { line }).collect();
-    let settings = fs::read_to_string(config().join("prometheus.yml")).unwrap();
-    let settings = settings.replace("15s", "200ms").replace("127.0.0.1:9180", &served.address.to_string());
-    let files = [("prometheus.yml", settings), ("alerts.yml", impatient.join("\n"))];
-    let prometheus = tokio::task::spawn_blocking(move || {
-        PrivatePrometheus::running(&files.each_ref().map(|(name, text)| (*name, text.as_str()))).unwrap()
-    })
-    .await
-    .unwrap();
-    let until = |what: &'static str, holds: fn(&[String]) -> bool| {
-        let deadline = Instant::now() + super::TIMEOUT;
-        loop {
-            let names = firing(&prometheus);
-            if holds(&names) {
-                return names;
-            }
-            assert!(Instant::now() < deadline, "not in time: {what}; {names:?} fire");
-            std::thread::sleep(Duration::from_millis(100));
-        }
-    };
+    let prometheus = scraping(&[&served], "").await;
+    let until = |what, holds: fn(&[String]) -> bool| wait_for_alerts(&prometheus, what, holds);
     tokio::task::block_in_place(|| {
         // A scrape that takes over 200 ms marks the bridge as down until the next scrape.
         until("a message is set aside, and nothing is down", |names| {
@@ -147,4 +158,36 @@ async fn prometheus_scrapes_the_bridge_and_alerts_on_a_broker_outage() {
     });
     drop(served);
     tokio::task::block_in_place(|| until("nobody answers", |names| names.iter().any(|name| name == "MqbridgeDown")));
+}
+
+/// Fires once Prometheus has seen both bridges, so that the silence of the other alerts means something.
+const ONE_PULLS: &str = r#"
+      - alert: OnePullsAndOneStandsBy
+        expr: 'sum(mqbridge_pull_state{state="pulling"}) == 1 and sum(mqbridge_pull_state{state="standby"}) == 1'
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prometheus_alerts_only_if_no_bridge_can_pull() {
+    if !is_there() {
+        return;
+    }
+    let (windows, machine) = windows();
+    let old_reader = windows.hold_exclusively(ORDERS).unwrap();
+    let setups = [(); 2].map(|()| Setup::new(&machine, &[pulling()]));
+    let bridges = [setups[0].start().await, setups[1].start().await];
+    let served = [HttpEndpoint::of(&bridges[0]).await, HttpEndpoint::of(&bridges[1]).await];
+    let prometheus = scraping(&served.each_ref(), ONE_PULLS).await;
+    let expect = |wanted: &[&str]| {
+        let is_exact = |names: &[String]| {
+            // The free space on this machine is not under test.
+            let names = names.iter().map(String::as_str).filter(|name| !name.starts_with("MqbridgeStateVolume"));
+            names.collect::<BTreeSet<_>>() == wanted.iter().copied().collect()
+        };
+        tokio::task::block_in_place(|| wait_for_alerts(&prometheus, &format!("only {wanted:?}"), is_exact));
+    };
+    expect(&["MqbridgeOnlyStandbys"]);
+    windows.release(old_reader);
+    expect(&["OnePullsAndOneStandsBy"]);
+    windows.stop();
+    expect(&["MqbridgeNotReady", "MqbridgeRouteNotReady"]);
 }

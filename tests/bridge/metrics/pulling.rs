@@ -1,0 +1,61 @@
+//! The metrics of a route that pulls from Windows.
+
+use std::time::Duration;
+
+use test_support::orders_route::{ORDERS, arrived, orders};
+use test_support::queued_packet::QueueForm;
+use test_support::remote_read::RemoteReadServer;
+use test_support::setup::Setup;
+use test_support::wait::{pass, until};
+
+use super::endpoint::HttpEndpoint;
+use super::traffic::now;
+
+/// Starts a machine with the queue `private$\orders`, and returns it with its section, `win01`.
+pub(super) fn windows() -> (RemoteReadServer, String) {
+    let windows = RemoteReadServer::running();
+    windows.allow_anonymous(true);
+    windows.create_queue(ORDERS);
+    let port = windows.rpc_port();
+    (windows, format!("[machines.win01]\nhost = '127.0.0.1'\nport = {port}\nlogin = 'none'\ncall_timeout = '10m'"))
+}
+
+/// Returns the route `orders` from that queue.
+pub(super) fn pulling() -> (&'static str, String) {
+    orders("machine = 'win01'\nacknowledge = 'confirmed'", "[on_failure]\nrefused = 'exchange:refused'")
+}
+
+#[tokio::test]
+async fn pulled_messages_are_counted_when_they_arrive_go_back_and_repeat() {
+    const PULLED: &str = r#"mqbridge_pulled_messages_total{route="orders"}"#;
+    const GIVEN_BACK: &str = r#"mqbridge_pull_given_back_total{route="orders"}"#;
+    const REPEATED: &str = r#"mqbridge_pull_repeated_total{route="orders"}"#;
+    let (windows, machine) = windows();
+    let an_hour_ago = Duration::from_secs(u64::from(now()) - 3600);
+    windows.queues(|queues| queues.push(ORDERS, QueueForm::new(1, "old").build(), an_hour_ago));
+    let setup = Setup::new(&machine, &[pulling()]);
+    let bridge = setup.start().await;
+    let served = HttpEndpoint::of(&bridge).await;
+    let metrics = served
+        .wait_for(&[
+            (PULLED, 1.0),
+            (GIVEN_BACK, 0.0),
+            (REPEATED, 0.0),
+            (r#"mqbridge_pull_state{route="orders",state="pulling"}"#, 1.0),
+            (r#"mqbridge_received_messages_total{route="orders",kind="recoverable"}"#, 1.0),
+            (r#"mqbridge_confirmed_messages_total{route="orders"}"#, 1.0),
+        ])
+        .await;
+    let age = metrics.of(r#"mqbridge_pull_last_age_seconds{route="orders"}"#);
+    assert!((3599.0..7200.0).contains(&age), "{age}");
+    until("its deletion", || windows.remaining_count(ORDERS) == 0).await;
+
+    setup.system.confirm_after(Duration::from_mins(1));
+    windows.push(ORDERS, QueueForm::new(2, "slow").build());
+    until("its publish", || arrived(&setup).len() == 2).await;
+    pass(Duration::from_secs(45)).await;
+    served.wait_for(&[(GIVEN_BACK, 1.0), (r#"mqbridge_pull_state{route="orders",state="paused"}"#, 1.0)]).await;
+    setup.system.confirm_after(Duration::ZERO);
+    pass(Duration::from_mins(1)).await;
+    served.wait_for(&[(PULLED, 3.0), (GIVEN_BACK, 1.0), (REPEATED, 1.0)]).await;
+}
