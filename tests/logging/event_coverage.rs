@@ -20,7 +20,7 @@ use test_support::setup::{RunningBridge, Setup, incoming, route};
 
 use super::process::Setup as ProcessSite;
 use super::rare_events::{self, LoopbackProxy, send_as};
-use super::{capture, message_tracing};
+use super::{capture, message_tracing, pulling};
 
 /// Events that other tests trigger and check, with the test file.
 const TESTED_ELSEWHERE: &[(&str, &str)] = &[
@@ -148,6 +148,7 @@ async fn everything() {
     coming_in().await;
     in_sequence().await;
     going_out().await;
+    pulling::all().await;
     rare_events::all().await;
 }
 

@@ -7,6 +7,7 @@ mod capture;
 mod event_coverage;
 mod message_tracing;
 mod process;
+mod pulling;
 mod rare_events;
 mod snippets;
 mod systemd;
