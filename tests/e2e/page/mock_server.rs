@@ -80,6 +80,7 @@ fn answer(mut stream: TcpStream, scene: &Mutex<StatusScenario>, passed: Duration
         "/status.json" => {
             let mut status = serde_json::to_value(status(scene, passed)).unwrap();
             status["problems"] = problems(scene, &status);
+            status["pulls"] = json!([]);
             status["refusal_causes"] =
                 json!({ "unknown-queue": "no route has the queue", "expired": "expired before arrival" });
             if scene == StatusScenario::Garbled {
