@@ -56,7 +56,9 @@ pub(super) fn run() -> Report {
     if let Some(sysroot) = report.require("msmq for Windows", "rust-std-windows", testkit::windows_sysroot()) {
         let mut build = cargo_command(&["check", "--quiet", "--package", "msmq", "--lib", "--examples"]);
         // With --target, cargo does not apply these flags to build scripts and macros.
-        build.args(["--target", WINDOWS]).env("CARGO_ENCODED_RUSTFLAGS", format!("--sysroot={}", sysroot.display()));
+        build
+            .args(["--features", "remote", "--target", WINDOWS])
+            .env("CARGO_ENCODED_RUSTFLAGS", format!("--sysroot={}", sysroot.display()));
         check(&mut report, "msmq for Windows", &build);
     }
     report
