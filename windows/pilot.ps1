@@ -27,7 +27,9 @@ param(
     # How long to wait for each answer.
     [ValidateRange(1, 600)] [int] $TimeoutSeconds = 30,
     # The path of the JSON report.
-    [string] $Report = 'pilot-report.json'
+    [string] $Report = 'pilot-report.json',
+    # Adds rows in which the bridge pulls from this machine with this account, such as CORP\mqbridge, or 'anonymous'.
+    [string] $PullAccount
 )
 
 Set-StrictMode -Version 2.0
@@ -50,6 +52,11 @@ $Causes = @{
     CouldNotEncrypt = 'Windows found no key of the bridge, or does not allow the cipher.', 'pilot.md#signed-and-encrypted-messages'
     ReachQueueTimeout = 'The clocks of the two machines differ.', 'troubleshooting.md#messages-expire'
     ReceiveTimeout = 'The clocks of the two machines differ.', 'troubleshooting.md#messages-expire'
+    NotQueued = 'Windows did not put the message into its own queue, or -ReplyTo does not name this machine.', 'pilot.md#pulling'
+    NotPulled = 'The bridge does not pull; pull_failed in its log says why. Check that the routes of its folder "pull" are in "routes", that [machines.windows] has this machine, the account of -PullAccount and its password, and that the firewall admits TCP 135 and the RPC ports below.', 'pilot.md#pulling'
+    PulledAnswer = 'The bridge has pulled the message, but has set it aside, cannot reach RabbitMQ, or its route "pilot-answers-new-id" is failing.', 'pilot.md#pulling'
+    NotDeleted = 'The bridge has forwarded the message, but Windows did not delete it, or does not acknowledge a remote read.', 'pilot.md#pulling'
+    PullQueueExists = 'Another pilot is running, or an earlier one was killed. Delete that queue in Computer Management.', 'pilot.md#pulling'
     Windows = 'Windows refused the call: a permission is missing, a quota is full, or a policy forbids it.', 'windows.md'
 }
 
@@ -66,7 +73,10 @@ $Queues = @{}
 $State = @{
     Row = ''; Serial = 0; Address = $null; Echoes = 0; Timeouts = 0; GivenUp = ''; Capturing = $false
     NewIdWorks = $false; CertificateKnown = $CertificateAdded -or $PublicQueue -ne [guid]::Empty; Advice = @()
+    # The default destination, whether the bridge pulls from it, the queues it has pulled from, and the facts for the report.
+    To = ''; Pulling = $false; Pulled = @(); PullFacts = $null
 }
+$NameWidth = if ($PullAccount) { 29 } else { 28 }
 
 # Ends the current row. $Kind is a key of $Causes, or 'Skipped'.
 function Exit-Row([string] $Kind, [string] $Detail) {
@@ -76,6 +86,7 @@ function Exit-Row([string] $Kind, [string] $Detail) {
 }
 
 function Invoke-Row([string] $What, [scriptblock] $Check) {
+    if ($State.Pulling) { $What = "pull $What" }
     $row = [ordered]@{ what = $What; result = 'ok'; milliseconds = 0; detail = $null; cause = $null; page = $null }
     $State.Row = $What
     $watch = [Diagnostics.Stopwatch]::StartNew()
@@ -97,7 +108,7 @@ function Invoke-Row([string] $What, [scriptblock] $Check) {
     }
     $row.milliseconds = $watch.ElapsedMilliseconds
     $null = $Rows.Add($row)
-    ('{0,-28} {1,-8} {2,6} ms  {3}' -f $What, $row.result, $row.milliseconds, $row.detail).TrimEnd()
+    ('{0} {1,-8} {2,6} ms  {3}' -f $What.PadRight($NameWidth), $row.result, $row.milliseconds, $row.detail).TrimEnd()
     if ($row.cause) { "    Probable cause: $($row.cause)", "    See $($row.page)" }
 }
 
@@ -157,7 +168,7 @@ function Get-Fingerprint($Message) {
 }
 
 # Sends one test message, and returns the record that Wait-Answer matches answers against.
-function Send-Probe([hashtable] $With = @{}, [string] $To = (Get-DirectName $Bridge 'private$\pilot'), [int] $Size = 100, $Formatter, $Transaction) {
+function Send-Probe([hashtable] $With = @{}, [string] $To = $State.To, [int] $Size = 100, $Formatter, $Transaction) {
     $State.Serial += 1
     $message = [System.Messaging.Message]::new()
     if ($null -ne $Formatter) {
@@ -214,6 +225,14 @@ function Exit-SilentRow([string[]] $Missing, [timespan] $Wait) {
     if ($Missing -contains 'Receive') { $kind = 'Broker' }
     if ($Missing -contains 'ReachQueue') { $kind = 'Silence' }
     if ($Missing -notcontains 'echo') { $kind = 'Acknowledgment' }
+    if ($State.Pulling) {
+        # Here Windows itself acknowledges: Receive means that the bridge has deleted the message.
+        $kind = 'PulledAnswer'
+        if ($Missing -contains 'Receive') { $kind = 'NotPulled' }
+        if ($Missing -contains 'ReachQueue') { $kind = 'NotQueued' }
+        if ($Missing -notcontains 'echo') { $kind = 'NotDeleted' }
+        if ($kind -eq 'NotPulled' -and -not $State.Pulled) { $State.GivenUp = 'the bridge does not pull' }
+    }
     Exit-Row $kind "missing after $($Wait.TotalSeconds) s: $($Missing -join ', ')"
 }
 
@@ -284,6 +303,18 @@ function Test-TransactionalAnswer {
     Wait-Answer $probes -Path $TransactionalPath
 }
 
+function Test-Transaction([string] $To) {
+    $transaction = [System.Messaging.MessageQueueTransaction]::new()
+    try {
+        $transaction.Begin()
+        $probes = 1..20 | ForEach-Object { Send-Probe -To $To -Transaction $transaction }
+        $transaction.Commit()
+    } finally {
+        $transaction.Dispose()
+    }
+    Wait-Answer $probes
+}
+
 function Test-Delivery {
     Invoke-Row "answer with the bridge's id" { Test-NewId }
     foreach ($protocol in 'OS', 'TCP') {
@@ -298,17 +329,7 @@ function Test-Delivery {
             }
         }
     }
-    Invoke-Row '20 in one transaction' {
-        $transaction = [System.Messaging.MessageQueueTransaction]::new()
-        try {
-            $transaction.Begin()
-            $probes = 1..20 | ForEach-Object { Send-Probe -Transaction $transaction }
-            $transaction.Commit()
-        } finally {
-            $transaction.Dispose()
-        }
-        Wait-Answer $probes
-    }
+    Invoke-Row '20 in one transaction' { Test-Transaction $State.To }
     Invoke-Row 'transactional to Windows' { Test-TransactionalAnswer }
 }
 
@@ -495,6 +516,7 @@ function Save-Report {
         bridge = $Bridge
         rows = $Rows
     }
+    if ($State.PullFacts) { $content['pulling'] = $State.PullFacts }
     [IO.File]::WriteAllText($ReportFile, (ConvertTo-Json $content -Depth 4))
 }
 
@@ -508,6 +530,13 @@ try {
     } catch {
         throw 'System.Messaging is missing. Run the script in Windows PowerShell 5.1 (powershell.exe), not in PowerShell 7.'
     }
+    $State.To = Get-DirectName $Bridge 'private$\pilot'
+    if ($PullAccount) {
+        $part = Join-Path $PSScriptRoot 'pilot-pull.ps1'
+        if (-not (Test-Path -LiteralPath $part)) { throw '-PullAccount needs pilot-pull.ps1. Copy it into the folder of this script.' }
+        . $part
+        $Puller = Resolve-Account $PullAccount
+    }
     $ReportFile = $ExecutionContext.SessionState.Path.GetUnresolvedProviderPathFromPSPath($Report)
     $TraceFile = [IO.Path]::ChangeExtension($ReportFile, 'etl')
     # Fail now if the report cannot be written, not after the last row.
@@ -516,12 +545,16 @@ try {
         Open-AnswerQueue $AnswerPath $false
         Open-AnswerQueue $TransactionalPath $true
         if ($Capture) { Start-Capture }
-        '{0,-28} {1,-8} {2,9}' -f 'What', 'Result', 'Time'
+        '{0} {1,-8} {2,9}' -f 'What'.PadRight($NameWidth), 'Result', 'Time'
         Invoke-Row 'connection' { Test-Bridge }
         Test-Delivery
         Test-Content
         Test-Option
         Test-Security
+        if ($PullAccount) {
+            Test-Pulling
+            $State.PullFacts = Get-PullFact
+        }
         Invoke-Row 'bridge with an empty state' { Test-Replacement }
     } finally {
         try {
@@ -539,6 +572,10 @@ try {
     exit 2
 }
 
+if ($State.PullFacts) {
+    ''
+    Format-Fact $State.PullFacts
+}
 $results = @($Rows | ForEach-Object { $_.result })
 ''
 '{0} ok, {1} failed, {2} skipped. The report is {3}' -f @($results -eq 'ok').Count, @($results -eq 'failed').Count, @($results -eq 'skipped').Count, $ReportFile
