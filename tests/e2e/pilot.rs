@@ -5,11 +5,15 @@ mod inventory;
 mod message;
 mod network;
 mod powershell;
+mod probe;
+mod pulled_queues;
+mod pulling;
 mod queue_manager;
 // The example is shipped as one self-contained file, so it cannot move into a library.
 #[path = "../../msmq/examples/receiver.rs"]
 #[expect(dead_code, reason = "its main is not called")]
 mod receiver;
+mod workflow;
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -42,6 +46,8 @@ struct PilotResult {
     code: i32,
     said: String,
     rows: Vec<Value>,
+    /// The facts that `-PullAccount` adds.
+    pulling: Value,
 }
 
 impl PilotFixture {
@@ -59,6 +65,11 @@ impl PilotFixture {
 
     /// Sets up the files of `mqbridge new` with this test's port and queue names. The bridge creates the queues.
     fn with_users(users: &str) -> Option<Self> {
+        Self::prepared(users, |_| {})
+    }
+
+    /// `edit` changes the files of `mqbridge new` as a user would.
+    fn prepared(users: &str, edit: impl FnOnce(&Self)) -> Option<Self> {
         let mut pilot = Self::without_bridge()?;
         let (uri, queue) = (SharedBroker::uri().unwrap(), unique("pilot"));
         let file = |name| pilot.shell.file(name);
@@ -67,6 +78,7 @@ impl PilotFixture {
         let output = new.arg(file("")).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         assert!(fs::read(file("windows/pilot.ps1")).unwrap() == fs::read("windows/pilot.ps1").unwrap());
+        edit(&pilot);
         for route in fs::read_dir(file("routes")).unwrap().map(|entry| entry.unwrap().path()) {
             fs::write(&route, fs::read_to_string(&route).unwrap().replace("= \"pilot", &format!("= \"{queue}")))
                 .unwrap();
@@ -97,7 +109,7 @@ impl PilotFixture {
                 }
                 "prompt" => self.bridge = Some(BridgeProcess::start(&self.shell.file("mqbridge.toml"))),
                 "pktmon" => self.pktmon.push(text.split(' ').take(2).collect::<Vec<_>>().join(" ")),
-                _ => return self.windows.answer(call, body),
+                _ => return self.windows.answer(call, &body),
             }
             value("")
         });
@@ -105,8 +117,10 @@ impl PilotFixture {
         assert!(self.windows.is_clean(), "the pilot has left something behind");
         let report: Value = serde_json::from_slice(&fs::read(self.shell.file("pilot-report.json")).unwrap()).unwrap();
         let rows = report["rows"].as_array().unwrap().clone();
-        assert_eq!(rows.len(), FAULTS.len() + 1);
-        PilotResult { code, said, rows }
+        if !arguments.contains("-PullAccount") {
+            assert_eq!((rows.len(), report.get("pulling")), (FAULTS.len() + 1, None));
+        }
+        PilotResult { code, said, rows, pulling: report["pulling"].clone() }
     }
 }
 

@@ -66,6 +66,8 @@ namespace Mqbridge
             "S-1-1-0" => "Jeder",
             "S-1-5-7" => "ANONYMOUS-ANMELDUNG",
             "S-1-5-21-1-2-3-1104" => "CORP\\alice",
+            "S-1-5-21-1-2-3-1105" => "CORP\\mqbridge",
+            "CORP\\mqbridge" or "mqbridge@corp.example" => "S-1-5-21-1-2-3-1105",
             _ => throw new SystemException("no such account"),
         });
     }
@@ -92,13 +94,13 @@ namespace System.Messaging
     public enum EncryptionRequired { None, Optional, Body }
     public enum HashAlgorithm { None = 0, Md2 = 0x8001, Md4, Md5, Sha, Mac, Sha256 = 0x800C, Sha384, Sha512 }
     public enum MessagePriority { Lowest, VeryLow, Low, Normal, AboveNormal, High, VeryHigh, Highest }
-    public enum MessageQueueAccessRights { WriteMessage = 4 }
+    public enum MessageQueueAccessRights { ReceiveMessage = 3, WriteMessage = 4 }
     public enum MessageQueueErrorCode
     {
         IOTimeout = unchecked((int)0xC00E001B), UnsupportedFormatNameOperation = unchecked((int)0xC00E0020),
         AccessDenied = unchecked((int)0xC00E0025), InsufficientResources = unchecked((int)0xC00E0027),
         NoInternalUserCertificate = unchecked((int)0xC00E002F), CorruptedSecurityData = unchecked((int)0xC00E0030),
-        UnsupportedOperation = unchecked((int)0xC00E006A),
+        UnsupportedOperation = unchecked((int)0xC00E006A), QueueExists = unchecked((int)0xC00E0005),
     }
     public enum MessageQueueTransactionType { None = 0, Automatic = 1, Single = 3 }
 
@@ -128,6 +130,7 @@ namespace System.Messaging
         public Acknowledgment Acknowledgment => Received<Acknowledgment>();
         public MessageQueue AdministrationQueue { get => Get<MessageQueue>(null); set => Given[nameof(AdministrationQueue)] = value; }
         public int AppSpecific { get => Get(0); set => Set(value); }
+        public bool AttachSenderId { get => Get(true); set => Set(value); }
         public string CorrelationId { get => Get(""); set => Set(value == "" ? value : Normalized(value)); }
         public EncryptionAlgorithm EncryptionAlgorithm { get => Get(EncryptionAlgorithm.Rc2); set => Set(Defined(value)); }
         public byte[] Extension { get => Get(new byte[0]); set => Set(value); }
@@ -139,7 +142,7 @@ namespace System.Messaging
         public MessagePriority Priority { get => Get(MessagePriority.Normal); set => Set(Defined(value)); }
         public bool Recoverable { get => Get(false); set => Set(value); }
         public MessageQueue ResponseQueue { get => Get<MessageQueue>(null); set => Given[nameof(ResponseQueue)] = value; }
-        public byte[] SenderCertificate => Get(new byte[0]);
+        public byte[] SenderCertificate { get => Get(new byte[0]); set => Set(value); }
         public byte[] SenderId => Received<byte[]>();
         public TimeSpan TimeToBeReceived { get => Get(Infinite); set => Set(value); }
         public TimeSpan TimeToReachQueue { get => Get(Infinite); set => Set(value); }
@@ -271,6 +274,8 @@ namespace System.Messaging
 
     public class MessageQueue : IEnumerable
     {
+        bool isReading;
+
         public MessageQueue(string path) => FormatName = path.Replace("FormatName:", "");
         public string FormatName { get; }
         public MessagePropertyFilter MessageReadPropertyFilter { get; } = new();
@@ -291,8 +296,22 @@ namespace System.Messaging
         }
 
         public static void Delete(string path) => Ask("delete", path);
-        public void SetPermissions(string user, MessageQueueAccessRights rights) => Call(new { call = "allow", name = FormatName, user });
-        public void Close() { }
+        public void SetPermissions(string user, MessageQueueAccessRights rights) => Call(new { call = "allow", name = FormatName, user, rights });
+        public void Close()
+        {
+            if (isReading) Ask("close", FormatName);
+            isReading = false;
+        }
+
+        // A peek opens the queue with receive access, until Close.
+        public Message PeekById(string id, TimeSpan timeout)
+        {
+            isReading = true;
+            Call(new { call = "peek", name = FormatName, id });
+            return new Message();
+        }
+
+        public Message[] GetAllMessages() => new Message[int.Parse(Ask("count", FormatName))];
         public IEnumerator GetEnumerator() => throw new InvalidOperationException("PowerShell has unrolled a queue.");
 
         public void Send(object obj) => Post((Message)obj, false);

@@ -15,6 +15,7 @@ function Add-Type($AssemblyName, $Namespace, $Name, $MemberDefinition) {
 function New-Object([string] $TypeName, [object[]] $ArgumentList) {
     switch ($TypeName) {
         System.Security.Principal.SecurityIdentifier { Microsoft.PowerShell.Utility\New-Object Mqbridge.Account $ArgumentList }
+        System.Security.Principal.NTAccount { [Mqbridge.Account]::new($ArgumentList[0]) }
         System.Security.AccessControl.RawSecurityDescriptor {
             $entries = ConvertFrom-Json ([Text.Encoding]::UTF8.GetString($ArgumentList[0]).TrimEnd([char] 0))
             @{ DiscretionaryAcl = @($entries | ForEach-Object {
@@ -40,3 +41,63 @@ function pktmon {
 function Get-MsmqQueue([ValidateSet('Private', 'Public')] $QueueType) { Invoke-QueueManager settings $QueueType }
 
 function Get-MsmqOutgoingQueue { Invoke-QueueManager settings Outgoing }
+
+# A member of a domain, to which the bridge has logged in with NTLM.
+
+function Get-CimInstance([ValidateSet('Win32_ComputerSystem', 'Win32_Service')] $ClassName, $Filter) { @{ PartOfDomain = $true; ProcessId = 7 } }
+
+function Get-ItemProperty([Parameter(Mandatory = $true)] $LiteralPath) {
+    if ($LiteralPath -like '*\Policies\*') { throw [Management.Automation.ItemNotFoundException]::new() }
+    if ($LiteralPath -like '*\Lsa\*') { throw [Security.SecurityException]::new('Requested registry access is not allowed.') }
+    [pscustomobject] @{ RpcCancelTimeout = 2 }
+}
+
+function Get-NetTCPConnection([Parameter(Mandatory = $true)] [ValidateSet(7)] $OwningProcess) {
+    1801, 2103, 2105, 2103 | ForEach-Object { @{ State = 'Listen'; LocalPort = $_; RemoteAddress = '0.0.0.0'; RemotePort = 0 } }
+    @{ State = 'Established'; LocalPort = 2105; RemoteAddress = '127.0.0.1'; RemotePort = 40000 }
+    @{ State = 'Established'; LocalPort = 2103; RemoteAddress = '192.0.2.9'; RemotePort = 40000 }
+    @{ State = 'Established'; LocalPort = 50000; RemoteAddress = '127.0.0.1'; RemotePort = 1801 }
+}
+
+function Get-NetFirewallPortFilter([Parameter()] $PolicyStore) {
+    @{ InstanceID = 'Mapper'; LocalPort = 'RPCEPMap' }, @{ InstanceID = 'Ports'; LocalPort = '80', '2103' }, @{ InstanceID = 'Web'; LocalPort = '80' }
+}
+
+function Get-NetFirewallApplicationFilter([Parameter()] $PolicyStore) {
+    @{ InstanceID = 'Program'; Program = '%systemroot%\system32\mqsvc.exe' }, @{ InstanceID = 'Web'; Program = 'Any' }
+}
+
+function Get-NetFirewallRule([Parameter()] $PolicyStore, $Enabled, $Direction) {
+    'Mapper', 'Ports', 'Program', 'Web' | ForEach-Object { @{ InstanceID = $_; DisplayName = $_; Action = 'Allow'; Profile = 'Any' } }
+}
+
+function Get-WinEvent([Parameter()] $LogName, [ValidatePattern("'S-1-5-21-1-2-3-1105'")] $FilterXPath, $MaxEvents) {
+    [pscustomobject] @{ TimeCreated = [datetime]::Now } | Add-Member -PassThru ScriptMethod ToXml {
+        "<Event xmlns='http://schemas.microsoft.com/win/2004/08/events/event'><EventData><Data Name='AuthenticationPackageName'>NTLM</Data></EventData></Event>"
+    }
+}
+
+# What the workflow changes on its machine.
+
+function New-LocalUser([Parameter()] $Name, [securestring] $Password) {
+    Invoke-QueueManager user "$Name $(ConvertFrom-SecureString $Password -AsPlainText)"
+}
+
+function Remove-LocalUser([Parameter()] $Name) { Invoke-QueueManager change "remove user $Name" }
+
+function New-SelfSignedCertificate([Parameter()] $Subject, $CertStoreLocation, $Provider, $KeySpec) { @{ RawData = [byte[]] (1, 2) } }
+
+function Restart-Service([Parameter()] $Name, [switch] $Force) { Invoke-QueueManager change "restart $Name" }
+
+function Test-Path([Parameter()] [Alias('LiteralPath')] $Path) { $Path -like 'HKLM:*' -or (Microsoft.PowerShell.Management\Test-Path -LiteralPath $Path) }
+
+function Set-ItemProperty([Parameter()] $Path, $Name, $Type, $Value) { Invoke-QueueManager change "set $Name $Value" }
+
+function Remove-ItemProperty([Parameter()] $Path, $Name) { Invoke-QueueManager change "remove $Name" }
+
+function docker {
+    $variables = @{ MSMQ_USER = $env:MSMQ_USER; MSMQ_PASSWORD = $env:MSMQ_PASSWORD }
+    $result = Invoke-QueueManager docker (ConvertTo-Json @{ words = [string[]] $args; variables = $variables })
+    $result.lines
+    $global:LASTEXITCODE = $result.code
+}

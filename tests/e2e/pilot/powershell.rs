@@ -46,6 +46,7 @@ impl PowerShell {
         command.envs([
             ("PROJECT", env!("CARGO_MANIFEST_DIR")),
             ("COMPUTERNAME", "WIN01"),
+            ("GITHUB_ACTIONS", "true"),
             ("USERDOMAIN", "CORP"),
             ("USERNAME", "o'brien"),
             ("POWERSHELL_TELEMETRY_OPTOUT", "1"),

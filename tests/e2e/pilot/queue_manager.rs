@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mqbridge::mqqb::sequence::{IncomingSequence, OrderCheck, SequencePosition};
@@ -11,11 +12,13 @@ use mqbridge::mqqb::wire::{
 };
 use serde_json::{Value, json};
 use test_support::process::TIMEOUT;
+use test_support::remote_read::Rights;
 
 use super::fault::InjectedFault;
 use super::message;
 use super::network::StandInSessions;
 use super::powershell::{error, value};
+use super::pulled_queues::PulledQueues;
 
 const JOURNAL: &str = "SYSTEM$;JOURNAL";
 const DEAD_LETTERS: &str = "SYSTEM$;DEADXACT";
@@ -23,6 +26,7 @@ const DEAD_LETTERS: &str = "SYSTEM$;DEADXACT";
 pub(super) struct FakeQueueManager {
     pub(super) guid: Guid,
     pub(super) network: StandInSessions,
+    pub(super) pulled: PulledQueues,
     peer: SocketAddr,
     /// The fault to inject, keyed by the name of the pilot's row.
     pub(super) faults: BTreeMap<&'static str, InjectedFault>,
@@ -47,6 +51,7 @@ impl FakeQueueManager {
         Self {
             guid,
             network: StandInSessions::start(guid, peer),
+            pulled: PulledQueues::start(),
             peer,
             faults: BTreeMap::new(),
             is_privileged: true,
@@ -63,12 +68,18 @@ impl FakeQueueManager {
 
     /// Returns whether only the system queues are left, and those are empty.
     pub(super) fn is_clean(&self) -> bool {
-        self.queues.len() == 2 && self.queues.values().all(Vec::is_empty)
+        self.queues.len() == 2 && self.queues.values().all(Vec::is_empty) && self.pulled.is_clean()
     }
 
-    pub(super) fn answer(&mut self, call: &Value, body: Bytes) -> (Value, Bytes) {
+    pub(super) fn answer(&mut self, call: &Value, body: &Bytes) -> (Value, Bytes) {
         let name = call["name"].as_str().unwrap();
+        let is_pulled = PulledQueues::has(name);
         match call["call"].as_str().unwrap() {
+            "create" if is_pulled => return self.pulled.create(name, call["transactional"] == true),
+            "delete" if is_pulled => self.pulled.delete(name),
+            "allow" if is_pulled && call["rights"] == 3 => {
+                self.pulled.set_rights(name, call["user"].as_str().unwrap(), Rights::PeekAndReceive);
+            }
             "connect" => return value(TcpStream::connect(self.peer).is_ok()),
             "send" => return self.send(call, body),
             "receive" => return self.receive(path(name), call["id"].as_str(), call["wait"] == true),
@@ -93,9 +104,9 @@ impl FakeQueueManager {
         self.faults.get(row(sent).as_str()).copied()
     }
 
-    fn send(&mut self, call: &Value, body: Bytes) -> (Value, Bytes) {
+    fn send(&mut self, call: &Value, body: &Bytes) -> (Value, Bytes) {
         let id = MessageId { source: self.guid, ordinal: self.sent.len() as u32 + 1 };
-        let mut message = message::from_call(id, call, body);
+        let mut message = message::from_call(id, call, body.clone());
         let name = call["name"].as_str().unwrap();
         match self.fault(&message) {
             // MS-MQMP 3.1.5.2.
@@ -113,6 +124,8 @@ impl FakeQueueManager {
         self.sent.push(message.clone());
         if call["transactional"] == true {
             self.uncommitted.push(message);
+        } else if PulledQueues::has(name) {
+            self.pulled.push(&message, body);
         } else if name.starts_with('.') {
             self.queues.get_mut(path(name)).unwrap().push(message);
         } else {
@@ -142,7 +155,11 @@ impl FakeQueueManager {
             header.set_transaction_index(self.sent.len() as u32);
             message.delivery = DeliveryMode::Transactional(header);
             message.base.set_priority(0);
-            self.network.outgoing.send(message).unwrap();
+            if PulledQueues::has(&message.destination_text().unwrap()) {
+                self.pulled.push(&message, &message.properties.body);
+            } else {
+                self.network.outgoing.send(message).unwrap();
+            }
         }
     }
 
@@ -152,7 +169,11 @@ impl FakeQueueManager {
         if is_system && !self.is_privileged {
             return error("AccessDenied");
         }
+        let deadline = Instant::now() + TIMEOUT;
         loop {
+            for ack in self.pulled.acknowledgments() {
+                self.queues.get_mut(path(&ack.destination_text().unwrap())).unwrap().push(ack);
+            }
             let messages = self.queues.get_mut(queue).unwrap();
             if let Some(at) = messages.iter().position(|message| id.is_none_or(|id| message.id().to_string() == id)) {
                 return message::to_answer(&messages.remove(at));
@@ -162,11 +183,12 @@ impl FakeQueueManager {
                 Some(InjectedFault::FinalAckLost) => is_system,
                 _ => false,
             });
-            if is_hopeless || !wait {
+            if is_hopeless || self.pulled.is_hopeless() || !wait {
                 return error("IOTimeout");
             }
-            let arrived = self.network.incoming.recv_timeout(TIMEOUT);
-            let arrived = arrived.unwrap_or_else(|_| panic!("no answer in the row {:?}", self.sent.last().map(row)));
+            assert!(Instant::now() < deadline, "no answer in the row {:?}", self.sent.last().map(row));
+            // A deletion by a remote reader wakes nobody.
+            let Ok(arrived) = self.network.incoming.recv_timeout(Duration::from_millis(10)) else { continue };
             match arrived.kind() {
                 UserKind::Message => self.take(arrived),
                 UserKind::FinalAck => self.settle(&arrived),
