@@ -34,7 +34,7 @@ impl ScapyServer {
     /// The password of [`USER`](Self::USER).
     pub const PASSWORD: &str = "Sc4py-pässword";
 
-    /// Installs Scapy from PyPI into a virtual environment, unless an earlier run has done so.
+    /// Installs Scapy with pip into a virtual environment, unless an earlier run has done so.
     pub fn install_if_missing() -> Result<(), TestkitError> {
         python().map(drop)
     }

@@ -1,7 +1,7 @@
 //! The Windows side of remote reading (MS-MQRR), for tests and benchmarks.
 //!
 //! [`Queues`] is a queue manager without I/O or clock. [`RemoteReadServer`] serves it on loopback, with an endpoint
-//! mapper, NTLMv2 and packet privacy. It shares no code with the client in `msmq::remote`, so that each checks the other.
+//! mapper, NTLM and packet privacy. It shares no code with the client in `msmq::remote`, so that each checks the other.
 
 mod calls;
 mod connection;

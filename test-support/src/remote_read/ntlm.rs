@@ -1,4 +1,4 @@
-//! The server side of NTLMv2 with sealing (MS-NLMP 3.2.5.1, 3.3.2, 3.4). It accepts nothing weaker.
+//! The server side of NTLM v2 with sealing (MS-NLMP 3.2.5.1, 3.3.2, 3.4). It accepts nothing weaker.
 
 use std::ops::Range;
 use std::time::Duration;
