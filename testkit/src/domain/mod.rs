@@ -1,3 +1,5 @@
+mod accounts;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
 use std::net::{Ipv4Addr, TcpStream};
@@ -36,8 +38,10 @@ const NAME: &str = "the domain controller";
 const REALM: &str = "TEST.LAN";
 const SHORT_NAME: &str = "TEST";
 const HOST: &str = "dc1";
-/// The ports of LDAP, LDAPS and the global catalog, which Samba does not let us change.
-const PORTS: [u16; 4] = [389, 636, 3268, 3269];
+/// The standard ports of the controller's services. The last two are those of the global catalog.
+const PORTS: [u16; 6] = [KDC, ENDPOINT_MAPPER, 389, LDAPS, 3268, 3269];
+const KDC: u16 = 88;
+const ENDPOINT_MAPPER: u16 = 135;
 const LDAPS: u16 = 636;
 /// The file from which [`Domain::at`] reads the controller's address.
 const ADDRESS_FILE: &str = "address";
@@ -46,8 +50,8 @@ const ADDRESS_FILE: &str = "address";
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);
 
-/// A private Active Directory domain, `test.lan`: a Samba domain controller that serves only LDAP. Its ports are fixed,
-/// so each domain gets its own loopback address.
+/// A private Active Directory domain, `test.lan`: a Samba domain controller that serves LDAP, Kerberos, and RPC
+/// with the endpoint mapper and SAMR. Its ports are fixed, so each domain gets its own loopback address.
 ///
 /// It is killed and its directory is removed when it is dropped, or when this process ends for any reason. The methods
 /// block; creating a domain takes about five seconds.
@@ -248,6 +252,7 @@ impl Domain {
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
             .env("LANG", "C.UTF-8")
             .env("HOME", &self.directory)
+            .env("KRB5_CONFIG", self.kerberos_config_file())
             .env("PYTHONWARNINGS", "ignore")
             .current_dir(&self.directory);
         command
@@ -263,6 +268,7 @@ impl Domain {
         for name in ["cache", "lock", "log", "run", "run/ncalrpc", "run/winbindd", "run/ntp"] {
             private_dir(&home.join(name))?;
         }
+        write(&self.kerberos_config_file(), &self.kerberos_configuration())?;
         // An empty configuration keeps Samba from reading the system's `smb.conf`.
         let base = home.join("base.conf");
         write(&base, "[global]\n")?;
@@ -290,7 +296,9 @@ impl Domain {
              realm = {REALM}\n\
              workgroup = {SHORT_NAME}\n\
              server role = active directory domain controller\n\
-             server services = ldap\n\
+             server services = ldap, kdc, rpc\n\
+             dcerpc endpoint servers = epmapper, samr\n\
+             kpasswd port = 0\n\
              registry shares = no\n\
              interfaces = {address}/8\n\
              bind interfaces only = yes\n\
@@ -315,7 +323,7 @@ impl Domain {
     fn await_service(&self, process: &mut Child) -> Result<(), TestkitError> {
         let started = Instant::now();
         loop {
-            if TcpStream::connect((self.address, LDAPS)).is_ok() {
+            if [KDC, ENDPOINT_MAPPER, LDAPS].into_iter().all(|port| TcpStream::connect((self.address, port)).is_ok()) {
                 return Ok(());
             }
             let ended = process.try_wait().map_err(TestkitError::running("samba"))?;
@@ -363,7 +371,7 @@ impl Drop for Server {
 #[derive(Debug)]
 struct Claim(#[expect(dead_code, reason = "closing the file releases the lock")] File);
 
-/// Finds a loopback address whose LDAP ports are free, and locks it so that concurrent test runs use different ones.
+/// Finds a loopback address whose ports are free, and locks it so that concurrent test runs use different ones.
 fn claim_address() -> Result<(Ipv4Addr, Claim), TestkitError> {
     const ADDRESSES: u32 = 254;
     let locks = user_root()?.join("addresses");
