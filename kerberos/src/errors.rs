@@ -19,6 +19,7 @@ const CLIENT_REVOKED: i32 = 18;
 const CLIENT_NOTYET: i32 = 21;
 const KEY_EXPIRED: i32 = 23;
 const PREAUTH_FAILED: i32 = 24;
+pub(crate) const SVC_UNAVAILABLE: i32 = 29;
 const BAD_INTEGRITY: i32 = 31;
 const TKT_EXPIRED: i32 = 32;
 const TKT_NYV: i32 = 33;

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use msmq::remote::SecurityError;
 use rskrb5::client::{
     self, AsRepSession as Ticket, AsReqOptions, BuiltTgsReq, Error, KDC_OPTION_CANONICALIZE, KdcEndpoint, KdcProtocol,
@@ -11,12 +13,13 @@ use rskrb5::{Config, Principal, ap_req, kdc_req};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::account::{Account, ENCRYPTION_TYPES};
-use crate::errors::{self, unavailable};
+use crate::errors::{self, SVC_UNAVAILABLE, unavailable};
 
 /// For each request to each KDC.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Windows limits a ticket's groups to 64 KiB.
 const MAX_ANSWER: usize = 256 * 1024;
+const MAX_KDCS: u64 = 30;
 const MAX_REFERRALS: usize = 5;
 const NT_SRV_HST: i32 = 3;
 
@@ -92,19 +95,40 @@ impl KdcTransport for Kdc {
             Some((known, endpoint)) if known == realm => vec![endpoint.clone()],
             _ => runtime.block_on(self.transport.discover_kdcs(&self.config, realm, KdcProtocol::Tcp))?,
         };
-        let mut failures = Vec::new();
-        for endpoint in endpoints {
-            match runtime.block_on(self.transport.send_tcp((endpoint.host.as_str(), endpoint.port), request)) {
-                Ok(answer) => {
-                    self.chosen = Some((realm.to_owned(), endpoint));
-                    return Ok(answer);
-                }
-                Err(Error::Io(error)) => failures.push(format!("{}: {error}", endpoint.authority())),
-                Err(error) => failures.push(format!("{}: {error}", endpoint.authority())),
-            }
-        }
-        Err(Error::KdcEndpointFailures { realm: realm.to_owned(), protocol: KdcProtocol::Tcp, failures })
+        let (endpoint, answer) =
+            runtime.block_on(first_answer(&self.transport, endpoints, request)).map_err(|failures| {
+                Error::KdcEndpointFailures { realm: realm.to_owned(), protocol: KdcProtocol::Tcp, failures }
+            })?;
+        self.chosen = Some((realm.to_owned(), endpoint));
+        Ok(answer)
     }
+}
+
+/// Asks one more KDC each second until one answers: DNS also lists the controllers that a firewall hides.
+async fn first_answer(
+    transport: &TokioKdcTransport,
+    endpoints: Vec<KdcEndpoint>,
+    request: &[u8],
+) -> Result<(KdcEndpoint, Vec<u8>), Vec<String>> {
+    let attempt = async |(delay, endpoint): (u64, KdcEndpoint)| {
+        tokio::time::sleep(Duration::from_secs(delay)).await;
+        let answer = transport.send_tcp((endpoint.host.as_str(), endpoint.port), request).await;
+        (endpoint, answer)
+    };
+    let mut attempts: FuturesUnordered<_> = (0..MAX_KDCS).zip(endpoints).map(attempt).collect();
+    let mut failures = Vec::new();
+    while let Some((endpoint, answer)) = attempts.next().await {
+        let failure = match answer {
+            Ok(answer) if client::process_kdc_error(&answer).is_ok_and(|error| error.error_code == SVC_UNAVAILABLE) => {
+                "its service is unavailable".to_owned()
+            }
+            Ok(answer) => return Ok((endpoint, answer)),
+            Err(Error::Io(error)) => error.to_string(),
+            Err(error) => error.to_string(),
+        };
+        failures.push(format!("{}: {failure}", endpoint.authority()));
+    }
+    Err(failures)
 }
 
 impl Drop for Kdc {

@@ -4,10 +4,9 @@ use msmq::remote::{Fragment, SecurityContext};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use rasn_kerberos::{Authenticator, EncApRepPart};
-use rskrb5::client::AsRepSession as Ticket;
 use rskrb5::{ap_rep, ap_req};
 
-use super::kdc::{PEERS_TIME, der, error};
+use super::messages::{PEERS_TIME, der, error, ticket};
 use super::*;
 use crate::context::Context;
 use crate::wrap::{Direction, Sender};
@@ -15,29 +14,9 @@ use crate::wrap::{Direction, Sender};
 const SERVERS_SEQUENCE: u32 = 77;
 const BODY: [u8; 32] = [7; 32];
 
-/// Starts a login, `after` the peer's time, with a ticket whose session key is `key(AES256, 1)`.
+/// Starts a login, `after` the peer's time.
 fn started(after: Duration) -> (Context, Authenticator) {
-    let integer = |tag, value| der(tag, &der(2, &[value]));
-    let name = [integer(0xa0, 3), der(0xa1, &der(0x30, &der(0x1b, b"host")))].concat();
-    let encrypted = [integer(0xa0, 18), der(0xa2, &der(4, b"opaque"))].concat();
-    let fields = [
-        integer(0xa0, 5),
-        der(0xa1, &der(0x1b, b"B")),
-        der(0xa2, &der(0x30, &name)),
-        der(0xa3, &der(0x30, &encrypted)),
-    ];
-    let ticket = Ticket {
-        client: rskrb5::Principal::user("B", "a"),
-        service: rskrb5::Principal::user("B", "host"),
-        session_key: key(AES256, 1),
-        ticket: der(0x61, &der(0x30, &fields.concat())),
-        ticket_flags: [0; 4],
-        auth_time: UNIX_EPOCH,
-        start_time: UNIX_EPOCH,
-        end_time: UNIX_EPOCH,
-        renew_till: None,
-        key_expiration: None,
-    };
+    let ticket = ticket();
     let mut context = Context::new(&ticket, "win01".to_owned(), UNIX_EPOCH + PEERS_TIME + after).unwrap();
     let request = ap_req::decode_ap_req(&context.first_token().unwrap()).unwrap();
     (context, ap_req::decrypt_ap_req_authenticator(&request, &ticket.session_key, 11).unwrap())

@@ -1,33 +1,23 @@
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
 
+use rskrb5::{ap_req, kdc_req};
+
+use super::messages::{PEERS_TIME, error, ticket};
 use super::*;
 use crate::Client;
+use crate::account::Account;
+use crate::config::ConfigFiles;
+use crate::kdc::Kdc;
 
-/// The time in [`error`], 2020-01-01.
-pub(super) const PEERS_TIME: Duration = Duration::from_secs(1_577_836_800);
-
-pub(super) fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    assert!(content.len() < 128);
-    [&[tag, content.len() as u8], content].concat()
-}
-
-/// Builds a KRB-ERROR (RFC 4120, 5.9.1).
-pub(super) fn error(code: u8) -> Vec<u8> {
-    let integer = |tag, value| der(tag, &der(2, &[value]));
-    let name = [integer(0xa0, 1), der(0xa1, &der(0x30, &der(0x1b, b"a")))].concat();
-    let fields = [
-        integer(0xa0, 5),
-        integer(0xa1, 30),
-        der(0xa4, &der(0x18, b"20200101000000Z")),
-        integer(0xa5, 0),
-        integer(0xa6, code),
-        der(0xa9, &der(0x1b, b"B")),
-        der(0xaa, &der(0x30, &name)),
-    ];
-    der(0x7e, &der(0x30, &fields.concat()))
+fn read_request(stream: &mut TcpStream) -> Vec<u8> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length).unwrap();
+    let mut request = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut request).unwrap();
+    request
 }
 
 /// Starts a KDC that answers one request with each of `answers`. An empty one closes the connection.
@@ -37,9 +27,7 @@ fn kdc(answers: Vec<Vec<u8>>) -> SocketAddr {
     thread::spawn(move || {
         for answer in answers {
             let (mut stream, _) = listener.accept().unwrap();
-            let mut length = [0; 4];
-            stream.read_exact(&mut length).unwrap();
-            stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize]).unwrap();
+            read_request(&mut stream);
             if !answer.is_empty() {
                 stream.write_all(&[&(answer.len() as u32).to_be_bytes()[..], &answer].concat()).unwrap();
             }
@@ -67,7 +55,9 @@ fn without_a_kdc_the_login_is_unavailable() {
 
 #[test]
 fn the_next_kdc_is_asked_and_its_clock_is_compared() {
-    assert_unavailable(login(&[kdc(vec![vec![]]), kdc(vec![error(25), error(37)])]), "KDC of B differ by 600 s");
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (starting, working) = (kdc(vec![error(29)]), kdc(vec![error(25), error(37)]));
+    assert_unavailable(login(&[silent.local_addr().unwrap(), starting, working]), "KDC of B differ by 600 s");
 }
 
 #[test]
@@ -76,5 +66,29 @@ fn an_unanswered_key_is_not_sent_to_another_kdc() {
     let outcome = login(&[kdc(vec![error(25), vec![]]), second.local_addr().unwrap()]);
     assert!(matches!(&outcome, Err(SecurityError::Refused(text)) if text.contains("may have counted")), "{outcome:?}");
     second.set_nonblocking(true).unwrap();
-    assert!(second.accept().is_err());
+    // On a busy machine it may have got the first request, which has no key.
+    while let Ok((mut stream, _)) = second.accept() {
+        let mut bytes = Vec::new();
+        stream.read_to_end(&mut bytes).unwrap();
+        let request = bytes.get(4..).and_then(|request| kdc_req::decode_as_req(request).ok());
+        assert!(request.is_none_or(|request| request.0.padata.is_none()));
+    }
+}
+
+#[test]
+fn a_request_with_a_ticket_of_another_realm_names_the_clients_own() {
+    let (folder, listener) = (TempDir::new().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let config =
+        save(&folder, "krb5.conf", format!("[realms]\nHOME = {{\nkdc = {}\n}}", listener.local_addr().unwrap()));
+    let account = Account::from_keytab("a", &save(&folder, "keytab", keytab(&[("a@HOME", 1, AES256)]))).unwrap();
+    let mut granting = ticket();
+    granting.client = account.principal.clone();
+    let server = thread::spawn(move || read_request(&mut listener.accept().unwrap().0));
+    let mut kdc = Kdc::new(ConfigFiles::named(vec![config]).read().unwrap()).unwrap();
+    assert_unavailable(kdc.service_ticket(&account, &granting, "win01", UNIX_EPOCH), "no KDC of HOME answers");
+
+    let request = kdc_req::decode_tgs_req(&server.join().unwrap()).unwrap();
+    let request = ap_req::decode_ap_req(&request.0.padata.unwrap()[0].value).unwrap();
+    let authenticator = ap_req::decrypt_ap_req_authenticator(&request, &granting.session_key, 7).unwrap();
+    assert_eq!(authenticator.crealm.as_bytes(), b"HOME");
 }

@@ -5,6 +5,7 @@ mod account;
 mod config;
 mod context;
 mod kdc;
+mod messages;
 
 use std::path::PathBuf;
 
