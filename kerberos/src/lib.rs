@@ -21,9 +21,6 @@ use msmq::remote::{SecurityContext, SecurityError};
 
 pub use self::client::Client;
 
-/// Whether this build can log in with Kerberos. Every build can.
-pub const IS_AVAILABLE: bool = true;
-
 /// Calls [`Client::login`] on a client that the whole process shares, with the system's `krb5.conf`.
 pub fn login(user: &str, keytab: &Path, host: &str) -> Result<Box<dyn SecurityContext>, SecurityError> {
     static SHARED: LazyLock<Client> = LazyLock::new(Client::new);
