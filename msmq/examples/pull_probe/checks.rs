@@ -73,9 +73,9 @@ pub(super) async fn receiving(reader: &Reader<'_>, folder: &Path, report: &mut R
     let times = format!("handle free within {handle_freed:.1?}, locks within {:.1?}", reader.since(dropped));
     // Otherwise the next reader would overtake the locked messages.
     if were_free {
-        report.fact(what, times)?
+        report.fact(what, times)?;
     } else {
-        report.failure(what, times + ": they outlive the handle")?
+        report.failure(what, times + ": they outlive the handle")?;
     }
 
     let pulled = drain(reader, &mut queue, folder, report).await?;
