@@ -143,7 +143,7 @@ impl Move {
             let reason = stored.reason.as_ref();
             match self.queues.fits(reason, &stored.frame, packet.as_ref(), Some(&self.from), &self.to, conditions) {
                 Ok(()) => {
-                    candidates.push(MoveCandidate { stored, message: packet.and_then(StoredPacket::into_session) })
+                    candidates.push(MoveCandidate { stored, message: packet.and_then(StoredPacket::into_session) });
                 }
                 Err(why) => {
                     self.tally.unfit += 1;

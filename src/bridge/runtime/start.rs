@@ -74,8 +74,7 @@ impl Bridge {
         let routing =
             RoutingLayer::build(&services, &mut config, options, guid, directory.clone(), opener, credentials).await?;
         let (manager, switches) = (&config.queue_manager, StopSignals::new());
-        let (ports, sessions) = (Ports::open(manager)?, Sessions::new(places));
-        let mut background = JoinSet::new();
+        let (ports, sessions, mut background) = (Ports::open(manager)?, Sessions::new(places), JoinSet::new());
         let (queues, opened) = QueueLayer::open(&services, &config, guid, &routing, &switches, &mut background).await?;
         let (stop, drain) = (&switches.close.1, &switches.drain.1);
 
@@ -146,10 +145,9 @@ impl Bridge {
         let return_routes =
             config.return_routes.into_iter().map(|route| Arc::new(ReturnEntry::new(route, options, &[])));
         operations.run(ActiveRoutes::new(routes.now(), return_routes.collect(), connectors))?;
-        let settings = link_settings(manager, guid);
+        let (settings, name, shared) = (link_settings(manager, guid), manager.name.clone(), operations.clone());
         let listener = ListenerContext { clock, settings, reception: Arc::clone(&reception), sessions };
         let net = ports.serve(listener, active_routes, stop);
-        let (name, shared) = (manager.name.clone(), operations.clone());
         let refit =
             Reloader::new(reload::Inner { name, route_services, locator, operations: shared, routes, admission });
         let StopSignals { close: (close, _), drain: (drain, _), hang_up: (hang_up, _) } = switches;

@@ -103,10 +103,9 @@ fn short(key: &str, value: &Value) -> Option<String> {
 fn number_in_words(key: &str, number: u64) -> String {
     const NO_LIMIT: u64 = 0xFFFF_FFFF;
     match key {
-        "time_to_reach_queue" | "time_to_be_received" if number == NO_LIMIT => "no limit".to_owned(),
+        "time_to_reach_queue" | "time_to_be_received" | "reach_queue_by" if number == NO_LIMIT => "no limit".to_owned(),
         "time_to_reach_queue" | "time_to_be_received" => format!("{number} s"),
         "recoverable_ack_timeout" | "ack_timeout" => format!("{number} ms"),
-        "reach_queue_by" if number == NO_LIMIT => "no limit".to_owned(),
         "sent_time" | "arrived" | "reach_queue_by" => {
             match Timestamp::from_second(i64::try_from(number).unwrap_or_default()) {
                 Ok(time) => format!("{time} ({number})"),
