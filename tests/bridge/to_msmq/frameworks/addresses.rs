@@ -80,8 +80,9 @@ async fn a_pulled_queue_keeps_its_address_on_windows_and_is_no_response_queue_of
     let message = trip.back(with(incoming("x"), &[(REPLY_TO, "cash")])).await;
     assert_eq!(packed(NServiceBus, &message).get(REPLY_TO), Some("cash@till7"));
 
-    let trip = RoundTrip::with_sections(["", ""], vec![("cash", pulling)], &section).await;
-    for (reply_to, has_response_queue) in [("sales", true), ("cash", false)] {
+    let routes = vec![("cash", pulling), ("own", inward("own", "", "own", ""))];
+    let trip = RoundTrip::with_sections(["", ""], routes, &section).await;
+    for (reply_to, has_response_queue) in [("own", true), ("cash", false)] {
         let message = trip.back(IncomingMessage { reply_to: Some(reply_to.to_owned()), ..incoming("x") }).await;
         assert_eq!(message.response_queue().is_some(), has_response_queue, "{reply_to}");
     }
