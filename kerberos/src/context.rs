@@ -124,3 +124,21 @@ impl SecurityContext for Context {
         self.directions()?.1.unseal(fragment, signature)
     }
 }
+
+/// The fuzzing entry point. Returns whether the bytes pass as a server's login token or as a sealed fragment, which none
+/// can without the key. The first byte is the length of the signature.
+#[doc(hidden)]
+pub fn accepts(input: &[u8]) -> bool {
+    const AES256: i32 = 18;
+    let key = EncryptionKey { etype: AES256, value: vec![1; 32] };
+    let (session_key, subkey, time) = (key.clone(), key.clone(), UNIX_EPOCH);
+    let mut context =
+        Context { host: String::new(), request: Vec::new(), time, session_key, subkey, sequence: 0, directions: None };
+    let is_fragment = || {
+        let (length, rest) = input.split_first()?;
+        let (signature, body) = rest.split_at_checked(usize::from(*length))?;
+        let fragment = Fragment { header: &[], body: &mut body.to_vec(), trailer: &[], signs_header: true };
+        Direction::new(Sender::Acceptor, &key, false, 0).ok()?.unseal(fragment, signature).ok()
+    };
+    context.last_token(input).is_ok() || is_fragment().is_some()
+}

@@ -20,6 +20,7 @@ use std::sync::LazyLock;
 use msmq::remote::{SecurityContext, SecurityError};
 
 pub use self::client::Client;
+pub use self::context::accepts;
 
 /// Calls [`Client::login`] on a client that the whole process shares, with the system's `krb5.conf`.
 pub fn login(user: &str, keytab: &Path, host: &str) -> Result<Box<dyn SecurityContext>, SecurityError> {
