@@ -24,6 +24,7 @@ mod latency;
 mod program;
 mod protocols;
 mod publisher;
+mod pull;
 mod queues;
 mod scale;
 mod senders;
@@ -51,7 +52,7 @@ const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The sections, each with its default queue types.
-const SECTIONS: [(&str, &str); 19] = [
+const SECTIONS: [(&str, &str); 22] = [
     ("there", "quorum,classic"),
     ("instructions", "quorum"),
     ("shovel", "quorum,classic"),
@@ -62,6 +63,9 @@ const SECTIONS: [(&str, &str); 19] = [
     ("latency", "quorum"),
     ("back", "quorum,classic"),
     ("back-transactional", "quorum,classic"),
+    ("pull", "quorum"),
+    ("pull-idle", "quorum"),
+    ("pull-backlog", "quorum"),
     ("flood", "quorum"),
     ("slow", "quorum"),
     ("backlog", "quorum"),
@@ -114,6 +118,9 @@ async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Ta
         "latency" => latency::compare(queue, table).await,
         "back" => back::recoverable(queue, messages, table).await,
         "back-transactional" => back::transactional(queue, messages, table).await,
+        "pull" => pull::rate(queue, table).await,
+        "pull-idle" => pull::idle(queue, table).await,
+        "pull-backlog" => pull::backlog(queue, messages, table).await,
         "flood" => flood::compare(queue, messages, table).await,
         "slow" => slow::compare(queue, messages, table).await,
         "backlog" => backlog::compare(queue, table).await,
