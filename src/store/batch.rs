@@ -217,7 +217,7 @@ impl Request {
                 Self::Note { done, .. } | Self::UpdateDeliveries { done, .. } | Self::WriteHead { done, .. },
                 RequestOutcome::Done,
             ) => done(Ok(())),
-            (Self::Rows { .. } | Self::Reserve { .. }, _) => {}
+            (Self::Rows { .. } | Self::Reserve { .. } | Self::Forget { .. }, _) => {}
             (request, outcome) => request
                 .fail(StoreError::Disk(format!("internal error: unexpected outcome {outcome:?} for a store request"))),
         }
@@ -232,8 +232,8 @@ impl Request {
                 }
                 offer.waiter.settled(Err(error));
             }
-            // The writer creates these requests itself; they have no callback.
-            Self::Rows { .. } | Self::Reserve { .. } => {}
+            // These requests have no callback.
+            Self::Rows { .. } | Self::Reserve { .. } | Self::Forget { .. } => {}
             Self::Store { message, done, .. }
             | Self::StoreDelivery { message, done, .. }
             | Self::Restore { message, done, .. } => {
@@ -303,8 +303,8 @@ pub(super) fn apply(
             Request::UpdateDeliveries { update, .. } => {
                 batch.update_deliveries(update).map(|()| RequestOutcome::Done)?
             }
-            // The writer handled both before the transaction began.
-            Request::Offer(_) | Request::WriteHead { .. } => RequestOutcome::Done,
+            // The writer handled these before the transaction began.
+            Request::Offer(_) | Request::WriteHead { .. } | Request::Forget { .. } => RequestOutcome::Done,
             Request::Rows { rows, is_whole, .. } => {
                 rows.iter().try_for_each(|row| batch.write_late(row, *is_whole))?;
                 RequestOutcome::Done

@@ -203,7 +203,8 @@ impl DuplicateHistory {
         }
     }
 
-    fn forget(&mut self, source: Guid, first: u32) {
+    /// Removes the run that begins with this ordinal.
+    pub(super) fn forget(&mut self, source: Guid, first: u32) {
         if let Some(runs) = self.runs.get_mut(&source) {
             if let Some(run) = runs.remove(&first) {
                 self.by_age.remove(&(run.last_seen, run.serial));

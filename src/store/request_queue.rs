@@ -12,6 +12,7 @@ use super::{
     DeliveryRecord, DeliveryUpdate, Enqueued, NewMessage, Note, Offer, OverflowAction, Position, QueueId, Refusal,
     RetentionQueue, SetAside, StoreError, Stream, Transfer, Transferred,
 };
+use crate::mqqb::wire::MessageId;
 
 /// Maximum number of queued messages. Removals are not counted: they are bounded by the messages that readers have
 /// returned.
@@ -124,6 +125,10 @@ pub(super) enum Request {
     Expire {
         now: u64,
         done: CompletionCallback<usize>,
+    },
+    /// Removes a duplicate key from the history. Needs no transaction of its own.
+    Forget {
+        key: MessageId,
     },
     Note {
         notes: Vec<Note>,

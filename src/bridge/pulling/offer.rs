@@ -1,5 +1,6 @@
 //! Hands pulled messages to the store, and reports when each is safe.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
@@ -13,6 +14,10 @@ use crate::net::Clock;
 use crate::store::{Enqueued, NewMessage, Offer, OfferCallback, Position, StoreError, Stream};
 use crate::telemetry::Kind;
 
+/// How many deleted messages stay in the duplicate history, in case Windows crashes before it has recorded their deletion.
+/// Each takes a row, so a backlog would otherwise fill the history that all routes share.
+const REMEMBERED: usize = 128;
+
 /// The store's result for one message. An error means that it is not safe.
 pub(super) type Settlement = (Ticket, Result<(), String>);
 
@@ -23,6 +28,9 @@ pub(super) struct Offers<'a> {
     /// Identifies the queue on Windows.
     source: Guid,
     stream: Stream,
+    /// The duplicate keys of the messages that were offered in this stream and not deleted yet.
+    held_keys: VecDeque<(Ticket, MessageId)>,
+    deleted_keys: VecDeque<MessageId>,
     /// Unbounded, because at most `prefetch` messages are unsettled.
     settlements: mpsc::UnboundedSender<Settlement>,
 }
@@ -34,21 +42,35 @@ impl<'a> Offers<'a> {
     ) -> (Self, mpsc::UnboundedReceiver<Settlement>) {
         let (settlements, receiver) = mpsc::unbounded_channel();
         let source = Guid::derived(Guid::NULL, &route.path);
-        (Self { route, services, source, stream: Stream::new(), settlements }, receiver)
+        let (held_keys, deleted_keys) = (VecDeque::new(), VecDeque::new());
+        (Self { route, services, source, stream: Stream::new(), held_keys, deleted_keys, settlements }, receiver)
     }
 
     /// Abandons the messages that wait for memory, and accepts new ones even if an earlier one failed.
     pub(super) fn restart(&mut self) {
         self.services.store.end_stream(&std::mem::take(&mut self.stream));
+        self.held_keys.clear();
     }
 
-    pub(super) fn offer(&self, ticket: Ticket, pulled: &PulledPacket, may_be_repeated: bool) {
+    /// Records that Windows has deleted a message.
+    pub(super) fn deleted(&mut self, ticket: Ticket) {
+        self.deleted_keys.extend(self.held_keys.pop_front_if(|(oldest, _)| *oldest == ticket).map(|(_, key)| key));
+        if self.deleted_keys.len() > REMEMBERED
+            && let Some(key) = self.deleted_keys.pop_front()
+        {
+            self.services.store.forget(key);
+        }
+    }
+
+    pub(super) fn offer(&mut self, ticket: Ticket, pulled: &PulledPacket, may_be_repeated: bool) {
         let Services { store, clock, .. } = self.services;
         let (now, counters) = (clock.unix_now(), &self.route.counters);
         counters.pull.pulled(now.saturating_sub(pulled.arrived.into()));
+        let key = duplicate_key(self.source, pulled);
+        self.held_keys.push_back((ticket, key));
         // Windows has applied the priorities, and the task the quota: a message that exceeds it alone must pass too.
         let message = NewMessage {
-            duplicate_key: Some(duplicate_key(self.source, pulled)),
+            duplicate_key: Some(key),
             stream: Some(self.stream.clone()),
             ..NewMessage::plain(self.route.queue, 0, pulled.to_frame(), now)
         };
@@ -74,13 +96,9 @@ impl Drop for Offers<'_> {
 
 /// Returns a key that is equal only for the same queue, lookup id, arrival time and message id. The message id alone
 /// would discard a message that was put back into the queue on purpose.
-///
-/// Consecutive messages of one sender and second get the same source, so that they share a row in the history.
 fn duplicate_key(queue: Guid, pulled: &PulledPacket) -> MessageId {
-    let (high, ordinal) = (pulled.lookup_id >> 32, pulled.lookup_id as u32);
-    let id = pulled.message_id().unwrap_or_default();
-    let rest = format!("{high} {} {} {}", pulled.arrived, id.source, id.ordinal.wrapping_sub(ordinal));
-    MessageId { source: Guid::derived(queue, &rest), ordinal }
+    let message = format!("{} {} {}", pulled.lookup_id, pulled.arrived, pulled.message_id().unwrap_or_default());
+    MessageId { source: Guid::derived(queue, &message), ordinal: 0 }
 }
 
 /// Reads the delivery mode for the counters, without decoding the packet.
@@ -184,10 +202,8 @@ mod tests {
             key(1, 1, 2, 1, 1),
             key(1, 1, 1, 2, 1),
             key(1, 1, 1, 1, 2),
-            key(1, 2, 1, 1, 2),
         ];
-        assert_eq!(keys.iter().map(|key| (key.source, key.ordinal)).collect::<BTreeSet<_>>().len(), keys.len());
+        assert_eq!(keys.iter().map(|key| key.source).collect::<BTreeSet<_>>().len(), keys.len());
         assert_eq!(keys[0], key(1, 1, 1, 1, 1));
-        assert_eq!(keys[0].source, keys[7].source);
     }
 }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::mqqb::remote::EndReceive;
+use crate::net::{RemoteError, RemoteErrorKind, RemoteQueue};
 use connector_api::Status;
 use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
-use msmq::net::{RemoteError, RemoteErrorKind, RemoteQueue};
-use msmq::remote::EndReceive;
 use tokio::sync::{mpsc, watch};
 
 use super::login::{OpenError, QueueOpener, explain};
@@ -138,8 +138,8 @@ impl<'a> PullDriver<'a> {
                     continue;
                 }
                 Some(Action::Start { ticket, wait }) => self.start(ticket, wait).await,
-                Some(Action::Delete(ticket)) => self.end(ticket, EndReceive::Delete).await,
-                Some(Action::GiveBack(ticket)) => self.end(ticket, EndReceive::GiveBack).await,
+                Some(Action::Delete(ticket)) => self.delete(ticket).await,
+                Some(Action::GiveBack(ticket)) => self.give_back(ticket).await,
                 Some(Action::Close) => self.close().await,
             };
             if let Err(error) = called {
@@ -226,15 +226,25 @@ impl<'a> PullDriver<'a> {
         Ok(())
     }
 
-    async fn end(&mut self, ticket: Ticket, end: EndReceive) -> Result<(), RemoteError> {
+    async fn delete(&mut self, ticket: Ticket) -> Result<(), RemoteError> {
         let Some(queue) = &mut self.queue else { return Ok(()) };
-        match end {
-            EndReceive::GiveBack => self.puller.route.counters.pull.given_back(1),
-            // The store works again.
-            EndReceive::Delete if !self.machine.is_unwinding() => self.state = PullState::Pulling,
-            EndReceive::Delete => {}
+        queue.end_receive(ticket.request_id(), EndReceive::Delete).await?;
+        self.offers.deleted(ticket);
+        if !self.machine.is_unwinding() {
+            // The store works again, if it has failed.
+            self.state = PullState::Pulling;
         }
-        queue.end_receive(ticket.request_id(), end).await
+        Ok(())
+    }
+
+    async fn give_back(&mut self, ticket: Ticket) -> Result<(), RemoteError> {
+        self.count_given_back(1);
+        let Some(queue) = &mut self.queue else { return Ok(()) };
+        queue.end_receive(ticket.request_id(), EndReceive::GiveBack).await
+    }
+
+    fn count_given_back(&self, count: usize) {
+        self.puller.route.counters.pull.given_back(count as u64);
     }
 
     async fn close(&mut self) -> Result<(), RemoteError> {
@@ -262,10 +272,11 @@ impl<'a> PullDriver<'a> {
     }
 
     fn disconnect(&mut self, error: &RemoteError) {
-        let Puller { route, source, services, .. } = self.puller;
+        let Puller { source, services, .. } = self.puller;
         self.queue = None;
         self.offers.restart();
-        route.counters.pull.given_back(self.machine.disconnected(services.clock.now()) as u64);
+        let held = self.machine.disconnected(services.clock.now());
+        self.count_given_back(held);
         self.fail(explain(error, source));
     }
 

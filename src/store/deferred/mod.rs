@@ -95,6 +95,14 @@ impl Store {
         }
     }
 
+    /// Removes a duplicate key that has a source of its own from the history. The next commit records that.
+    pub(crate) fn forget(&self, key: MessageId) {
+        let shared = &self.writer.shared;
+        if let Some(request) = shared.try_in_memory(Request::Forget { key }) {
+            shared.push(request);
+        }
+    }
+
     /// Reserves an equal share of memory for each of this many queues that use [`WritePolicy::Never`].
     pub(crate) fn reserve_memory(&self, queues: usize) {
         self.writer.shared.heads.set_share(RESERVE.div_ceil(queues.max(1) as u64));

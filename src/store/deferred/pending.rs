@@ -149,6 +149,7 @@ impl WriterState {
                     |at: &Position| head.get(*at).is_some_and(|offer| offer.message.companions.is_empty());
                 if positions.iter().all(needs_no_disk) { ExecutionPath::Memory } else { ExecutionPath::Disk }
             }
+            Request::Forget { .. } => ExecutionPath::Memory,
             _ => ExecutionPath::Disk,
         }
     }
@@ -215,6 +216,7 @@ impl WriterState {
                 let news = self.mark_safe(&shared.queues.by_id_or_empty(queue), &positions);
                 return Completions { removed: Some(done), ..news };
             }
+            Request::Forget { key } => self.history.forget(key.source, key.ordinal),
             request => shared.push(request),
         }
         Completions::default()

@@ -64,7 +64,7 @@ async fn an_invalid_answer_is_reported_and_deletes_nothing() {
         let _running = setup.start().await;
         until("both faults", || windows.pending_faults() == 0).await;
         let logged = thread_log::take_lines("pull_failed");
-        assert!(logged[0].contains(&format!("127.0.0.1:{}", windows.rpc_port())), "{fault:?}: {logged:?}");
+        assert!(logged[0].contains(&format!("127.0.0.1 port {}", windows.rpc_port())), "{fault:?}: {logged:?}");
         assert_eq!((windows.remaining_count(ORDERS), arrived(&setup)), (1, vec![]), "{fault:?}");
     }
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use connector_api::memory::PublishResponse;
 use mqbridge::store::{Store, StoreOptions};
 use test_support::bridge::OPTIONS;
-use test_support::orders_route::{ORDERS, arrived, marked, message, treat};
+use test_support::orders_route::{ORDERS, arrived, marked, message, route, send, to, treat};
 use test_support::remote_read::{Ack, Request};
 use test_support::thread_log;
 use test_support::wait::{pass, until};
 
-use super::fixture::{LOCAL_QUEUE, drained, failure, push, ready, setup, windows};
+use super::fixture::{LOCAL_QUEUE, drained, failure, machine, pulling, push, ready, setup, setup_with, windows};
 
 const NEVER: Duration = Duration::from_hours(1);
 
@@ -133,4 +133,21 @@ async fn a_failing_route_pulls_again_after_its_queue_is_purged() {
     treat(&setup, PublishResponse::Accept);
     push(&windows, 2..=2);
     assert_eq!(drained(&windows, &setup, &running).await, [2]);
+}
+
+/// The history has a limit, and forgets its oldest rows first.
+#[tokio::test]
+async fn a_backlog_does_not_push_other_routes_out_of_the_duplicate_history() {
+    for acknowledge in ["stored", "safe"] {
+        let windows = windows();
+        let routes = [pulling("orders", acknowledge, ""), route("sent", "", "")];
+        let setup = setup_with(&machine("win01", "127.0.0.1", windows.mapper_port()), &routes);
+        let store = Store::open(&setup.path().join("store.redb"), StoreOptions { history_rows: 200, ..OPTIONS });
+        let running = setup.start_on(store.unwrap()).await;
+        send(&running, [to("sent", 1000)]).await;
+        push(&windows, 1..=400);
+        drained(&windows, &setup, &running).await;
+        send(&running, [to("sent", 1000)]).await;
+        assert_eq!(running.report().routes[1].duplicates, 1, "{acknowledge}");
+    }
 }
