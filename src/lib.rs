@@ -33,5 +33,5 @@ pub use msmq::net;
 
 /// The MSMQ binary protocol, from the crate [`msmq`].
 pub mod mqqb {
-    pub use msmq::{Moment, sequence, session, timers, wire};
+    pub use msmq::{Moment, remote, sequence, session, timers, wire};
 }

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use crate::mqqb::remote::{Access, Ntlm, SecurityContext, SecurityError};
+use crate::net::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
 use futures_util::future::BoxFuture;
-use msmq::net::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
-use msmq::remote::{Access, Ntlm, SecurityContext, SecurityError};
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 

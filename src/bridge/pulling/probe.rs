@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use msmq::net::{RemoteError, RemoteErrorKind, RemoteLogin, RemoteQueue};
-use msmq::remote::{Access, SecurityError};
+use crate::mqqb::remote::{Access, SecurityError};
+use crate::net::{RemoteError, RemoteErrorKind, RemoteLogin, RemoteQueue};
 use tokio::sync::{Notify, OwnedMutexGuard};
 
 use super::accounts::account_name;

@@ -2,8 +2,8 @@
 
 use std::ops::Deref;
 
+use crate::mqqb::remote::QueuedPacket;
 use bytes::Bytes;
-use msmq::remote::QueuedPacket;
 
 use super::pulled::{InvalidPulledFrame, PulledPacket};
 use super::stored::{InvalidStoredPacket, read_packet};
