@@ -28,6 +28,7 @@ mod message_format;
 mod page;
 mod pilot;
 mod prefetch;
+mod pulling;
 mod read_only;
 mod refusal_exchange;
 mod relay;

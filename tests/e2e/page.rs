@@ -3,6 +3,7 @@
 mod labels;
 mod live;
 mod mock_server;
+mod pulling;
 
 use serde_json::Value;
 use test_support::process::eventually;

@@ -2,5 +2,5 @@
 
 mod encrypting;
 mod receiving;
-mod streaming_command;
+pub(crate) mod streaming_command;
 mod tapping;
