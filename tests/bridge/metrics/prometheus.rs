@@ -146,15 +146,15 @@ async fn prometheus_scrapes_the_bridge_and_alerts_on_a_broker_outage() {
         until("a message is set aside, and nothing is down", |names| {
             let has = |name: &str| names.iter().any(|known| known == name);
             has("MqbridgeMessagesSetAside") && !has("MqbridgeConnectorDown") && !has("MqbridgeDown")
-        })
+        });
     });
     setup.system.disconnect("the broker is away");
     tokio::task::block_in_place(|| {
-        until("the connector is down", |names| names.iter().any(|name| name == "MqbridgeConnectorDown"))
+        until("the connector is down", |names| names.iter().any(|name| name == "MqbridgeConnectorDown"));
     });
     setup.system.reconnect();
     tokio::task::block_in_place(|| {
-        until("it is over", |names| !names.iter().any(|name| name == "MqbridgeConnectorDown"))
+        until("it is over", |names| !names.iter().any(|name| name == "MqbridgeConnectorDown"));
     });
     drop(served);
     tokio::task::block_in_place(|| until("nobody answers", |names| names.iter().any(|name| name == "MqbridgeDown")));

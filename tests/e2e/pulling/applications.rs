@@ -126,7 +126,7 @@ fn pull_into_a_full_queue(to: &str, form: fn(u32) -> QueueForm) {
         }
         first_arrivals(&received).len() == MESSAGES as usize
     });
-    assert_eq!(first_arrivals(&received), Vec::from_iter(1..=MESSAGES));
+    assert_eq!(first_arrivals(&received), (1..=MESSAGES).collect::<Vec<_>>());
     wait_until_empty(&windows);
     stop(bridge);
 }

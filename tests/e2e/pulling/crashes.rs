@@ -39,7 +39,7 @@ impl Backlog {
     fn assert_arrived(&self, application: &Application) {
         wait_until_empty(&self.windows);
         let received = application.receive_through(self.pushed);
-        assert_eq!(first_arrivals(&received), Vec::from_iter(1..=self.pushed));
+        assert_eq!(first_arrivals(&received), (1..=self.pushed).collect::<Vec<_>>());
         let mut copies = DuplicateTracker::default();
         for message in &received {
             copies.add(message);

@@ -139,7 +139,7 @@ fn drain(source: &impl Source, protocol: Protocol) {
     let bridge = pull.start();
     // An earlier reader may have published as many as it could lock.
     let marked = expect(&backlog).into_iter().filter(ReceivedDelivery::redelivered).map(|message| message.ordinal());
-    assert_eq!(Vec::from_iter(marked), Vec::from_iter(1..=32));
+    assert_eq!(marked.collect::<Vec<_>>(), (1..=32).collect::<Vec<_>>());
     expect(&enqueue(later()));
 
     let status = pull.status_when("all confirms", |status| status["routes"][0]["confirmed_messages"] == 56);
