@@ -9,7 +9,7 @@ use msmq::net::{RemoteLogin, RemoteMachine, RemoteQueue};
 use msmq::remote::{Access, EndReceive, Ntlm, SecurityContext, SecurityError};
 use msmq::wire::{FormatName, Guid};
 use test_support::orders_route::message;
-use test_support::remote_read::RemoteReadServer;
+use test_support::remote_read::{RemoteReadServer, loopback_round_trip};
 
 use super::daemon::{Bridge, route};
 use super::figures::{Table, measure, own_cpu};
@@ -30,7 +30,9 @@ pub(super) async fn rate(queue: &Queue<'_>, table: &mut Table) {
         let limit = 0.5 / round_trip.as_secs_f64();
         let messages = (RUN.as_millis() / round_trip.as_millis() / 2) as usize;
         let windows = windows(1);
-        windows.set_round_trip(round_trip);
+        // The server adds only what is missing to the round trip.
+        let loopback = loopback_round_trip(round_trip);
+        windows.set_round_trip(round_trip.saturating_sub(loopback));
         let mut reader = open(&windows).await;
         push(&windows, messages);
         let bare = measure(queue.broker, messages, own_cpu, read_all(&mut reader, messages)).await;
@@ -41,6 +43,7 @@ pub(super) async fn rate(queue: &Queue<'_>, table: &mut Table) {
                 ("of limit", rate / limit),
                 ("of reader", rate / bare.rate),
                 ("CPU µs", cpu),
+                ("loopback µs", loopback.as_secs_f64() * 1e6),
             ];
             table.add(format!("{millis} ms, {what}"), cells);
         };
@@ -78,7 +81,7 @@ pub(super) async fn idle(queue: &Queue<'_>, table: &mut Table) {
 
 /// The most memory in use while a backlog is pulled without a network delay.
 pub(super) async fn backlog(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    for messages in [messages / 4, messages, messages * 4] {
+    for messages in [messages / 8, messages / 2, messages * 2] {
         let (directory, windows) = (tempfile::tempdir().unwrap(), windows(1));
         let bridge = start(directory.path(), &windows, queue, 1, "safe").await;
         let mut most = 0.0_f64;

@@ -3,17 +3,15 @@
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use super::delay::wait_until;
 use super::ntlm::{Authenticate, Challenge, Sealing};
 use super::pdu::{self, Auth, Binding, Pdu};
 use super::session::{Answer, Session};
 use super::state::{Shared, now};
 use super::{Fault, LoginRefusal, Violation, calls, mapper, require};
 
-/// `thread::sleep` returns late by up to about this much, so the end of a delay is spent awake.
-const SLEEP_ERROR: Duration = Duration::from_micros(150);
 const OVERSIZED: usize = 7 << 20;
 const MAX_REQUEST: usize = 1 << 16;
 
@@ -202,10 +200,7 @@ impl Connection<'_> {
         let due = self.received + self.shared.lock().delay;
         let mut stream = self.stream;
         for pdu in pdus {
-            thread::sleep(due.saturating_duration_since(Instant::now()).saturating_sub(SLEEP_ERROR));
-            while Instant::now() < due {
-                std::hint::spin_loop();
-            }
+            wait_until(due);
             stream.write_all(&pdu)?;
         }
         Ok(())

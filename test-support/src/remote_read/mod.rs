@@ -5,6 +5,7 @@
 
 mod calls;
 mod connection;
+mod delay;
 mod listener;
 mod mapper;
 mod ndr;
@@ -18,6 +19,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub use delay::loopback_round_trip;
 pub use queues::{Access, Ack, Handle, Message, Queues, Share, Status};
 pub use script::{Call, CallKind, Fault, LoginRefusal, Request, Rights};
 pub use server::RemoteReadServer;
