@@ -16,6 +16,9 @@ use crate::mqqb::wire::DirectName;
 /// The prefix of a pulling route's queue in the store.
 pub(crate) const PULL_PREFIX: &str = "pull:";
 
+/// The port of the endpoint mapper on Windows.
+pub(crate) const MAPPER_PORT: u16 = 135;
+
 /// A Windows machine that routes pull from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MachineConfig {

@@ -378,7 +378,10 @@ fn read_routes(
     }
     // Routes to MSMQ need the port too: order acknowledgments may come on a new connection.
     if let Some(line) = main.and_then(|main| main.process.empty_listen_line).filter(|_| pulling.len() < drafts.len()) {
-        let text = "the list is empty, so no sender can connect; write [\"[::]:1801\"]".to_owned();
+        let mut text = "the list is empty, so no sender can connect; write [\"[::]:1801\"]".to_owned();
+        if main.is_some_and(|main| !main.machines.is_empty()) {
+            text.push_str(", or give every route a from.machine");
+        }
         context.report(Severity::Error, path, Some(line), Some("queue_manager.listen".to_owned()), text);
     }
     source_files.extend(files);
@@ -390,7 +393,7 @@ fn read_routes(
     for route in drafts.into_iter().filter_map(RouteDraft::into_route) {
         match route {
             AnyRoute::ToAmqp(route, own) => {
-                options.routes.insert(route.name.clone(), own);
+                options.routes.insert(route.name.clone(), *own);
                 routes.push(*route);
             }
             AnyRoute::ToMsmq(route, own) => {

@@ -292,7 +292,7 @@ pub enum Unroutable {
 /// A route of either direction.
 #[derive(Clone, Debug)]
 pub(super) enum AnyRoute {
-    ToAmqp(Box<Route>, RouteOptions),
+    ToAmqp(Box<Route>, Box<RouteOptions>),
     ToMsmq(Box<ReturnRoute>, Box<ReturnOptions>),
 }
 
@@ -378,7 +378,8 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         let transactional_order = to.flag("transactional_order").is_none_or(|flag| flag.value);
         let translate_addresses = super::framework::read_translation(&to, "unpack");
         let (conversion, body) = BodyReading::read(&to, mode);
-        let to = read_to_amqp(&to, connectors, conversion);
+        // Pulling promises the order of the queue, and is too slow to gain much from a window.
+        let to = read_to_amqp(&to, connectors, conversion, pull.as_ref().is_some_and(|pull| pull.exclusive));
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);
         let is_for_replies = to.as_ref().is_some_and(|to| to.routing_key.is_reply_to());
         let (refused, unroutable, drop_unroutable) =
@@ -400,7 +401,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
                 text.to_owned(),
             );
         }
-        draft.route = route.map(|route| AnyRoute::ToAmqp(Box::new(route), options));
+        draft.route = route.map(|route| AnyRoute::ToAmqp(Box::new(route), Box::new(options)));
     }
     read_declare(root, draft.route.as_mut(), connectors);
     security.finish();
@@ -580,6 +581,7 @@ fn read_to_amqp(
     to: &Section<'_>,
     connectors: Option<&Connectors>,
     body: Option<BodyConversion<msmq_bodies::OutputFormat>>,
+    is_strict_by_default: bool,
 ) -> Option<AmqpTarget> {
     let connector = to.text("connector");
     match &connector {
@@ -603,7 +605,7 @@ fn read_to_amqp(
         to.error("content_type", text.line, "a content type has 1 to 255 bytes".to_owned());
     }
     let max_in_flight = to.integer("max_in_flight", 1..=65_535);
-    let strict_order = to.flag("strict_order").is_some_and(|flag| flag.value);
+    let strict_order = to.flag("strict_order").map_or(is_strict_by_default, |flag| flag.value);
     let extension_limit = to.size("extension_limit", 0..=4 << 20).map_or(64 << 10, |size| size.value);
     let extension_policy =
         to.choice("extension_policy", &[("omit", ExtensionPolicy::Omit), ("dead-letter", ExtensionPolicy::DeadLetter)]);

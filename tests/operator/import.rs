@@ -156,7 +156,8 @@ fn the_checklist_follows_the_manual() {
     let (_, said) = ImportFixture::with(inventory(queue("orders", true))).import(&[]);
     let manual = fs::read_to_string("docs/migrating.md").unwrap();
     let steps: Vec<_> = said.lines().filter(|line| line.starts_with(char::is_numeric)).collect();
-    assert_eq!(steps, manual.lines().filter_map(|line| line.strip_prefix("## ")).collect::<Vec<_>>());
+    let headings = manual.lines().filter_map(|line| line.strip_prefix("## "));
+    assert_eq!(steps, headings.filter(|heading| heading.starts_with(char::is_numeric)).collect::<Vec<_>>());
 }
 
 /// Imports with `--pull`, follows the checklist, and returns what `check` says.

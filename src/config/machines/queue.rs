@@ -72,6 +72,8 @@ pub(super) fn parse(
     match whole {
         Some(name) if machine.is_called(&address) || may_be_it() => Ok(name),
         None if machine.is_called(&address) => Ok(machine.direct_name(queue)),
+        // The "machine" may be a misspelled `private$`.
+        None if let Err(hint) = queue_name::check_spelling(text) => Err(PulledQueueError::Name(hint.into())),
         _ => Err(PulledQueueError::OtherMachine {
             text: text.to_owned(),
             address,

@@ -3,14 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::{MachineConfig, MachineLogin, login};
+use super::{MAPPER_PORT, MachineConfig, MachineLogin, login};
 use crate::config::machine_address::{Host, MachineAddress, is_host_name};
 use crate::config::problem::{Escaped, Quoted, Severity};
 use crate::config::raw::{Context, Section};
 
 /// The name is part of the queue's name in the store, and of every pulled message.
 const MAX_NAME: usize = 64;
-const MAPPER_PORT: u16 = 135;
 const SESSION_PORT: u16 = 1801;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -30,6 +29,10 @@ pub(super) struct MachineSection {
 }
 
 impl Machines {
+    pub(in crate::config) const fn is_empty(&self) -> bool {
+        self.sections.is_empty()
+    }
+
     pub(in crate::config) fn read(section: &Section<'_>) -> Self {
         let mut machines = Self::default();
         for (name, entry) in section.entries() {

@@ -104,7 +104,7 @@ fn an_nservicebus_endpoint_gets_json_and_headers_and_replies() {
 }
 
 /// Pulls into a queue that holds five messages and rejects more, and checks the order of the first arrivals.
-fn pull_into_a_full_queue(to: &str, form: fn(u32) -> QueueForm) {
+fn pull_into_a_full_queue(form: fn(u32) -> QueueForm) {
     const MESSAGES: u32 = 60;
     let (uri, windows, runtime, queue) = (SharedBroker::uri().unwrap(), windows(), runtime(), unique("limited"));
     let client = runtime.block_on(Publisher::connect(&uri));
@@ -114,7 +114,7 @@ fn pull_into_a_full_queue(to: &str, form: fn(u32) -> QueueForm) {
     for ordinal in 1..=MESSAGES {
         windows.push(ORDERS, form(ordinal).build());
     }
-    let pull = PullSetup::new(&uri, windows.mapper_port(), &route("orders", "", &queue, "machine = 'win01'", to));
+    let pull = PullSetup::new(&uri, windows.mapper_port(), &route("orders", "", &queue, "machine = 'win01'", ""));
     let bridge = pull.start();
     bridge.wait_for_event("message_retried");
     let mut received = Vec::new();
@@ -133,10 +133,10 @@ fn pull_into_a_full_queue(to: &str, form: fn(u32) -> QueueForm) {
 
 #[test]
 fn a_full_queue_keeps_the_order_of_transactional_messages() {
-    pull_into_a_full_queue("", |ordinal| order(ordinal).transactional(ordinal, ordinal - 1));
+    pull_into_a_full_queue(|ordinal| order(ordinal).transactional(ordinal, ordinal - 1));
 }
 
 #[test]
-fn a_full_queue_keeps_the_order_of_other_messages_with_strict_order() {
-    pull_into_a_full_queue("strict_order = true", order);
+fn a_full_queue_keeps_the_order_of_other_messages() {
+    pull_into_a_full_queue(order);
 }

@@ -109,6 +109,7 @@ fn mistakes_in_the_queue_name_are_explained() {
         (r"'DIRECT=TCP:win01\q'", "DIRECT=TCP: with an IP address"),
         (r"'DIRECT=HTTP://win01/msmq/q'", "write DIRECT=OS:"),
         ("'PUBLIC=a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a'", "write the queue's name, such as"),
+        (r"'private\q'", "'private$\\q'"),
         (r"'private$\q;journal'", NOT_PLAIN),
         (r"'private$\q;poison'", NOT_PLAIN),
         (r"'.\private$\q\Journal$'", NOT_PLAIN),
