@@ -26,7 +26,9 @@ impl Status {
 
     /// Returns whether a server reports a failed login with this fault. MS-RPCE 3.3.1.5.2.1 leaves the code open.
     pub(crate) const fn refuses_login(self) -> bool {
-        matches!(self.0, 5 | 0x52E | 0x532 | 0x533 | 0x721 | 0x775 | 0x1C01_000B | 0x8009_030C)
+        let is_win32 = matches!(self.0, 5 | 0x525..=0x533 | 0x569 | 0x701 | 0x721 | 0x773 | 0x775);
+        // `nca_s_proto_error`, and any code of SSPI or the kernel.
+        is_win32 || matches!(self.0, 0x1C01_000B | 0x8009_0300..=0x8009_03FF | 0xC000_0000..=0xC000_FFFF)
     }
 
     const fn name(self) -> Option<&'static str> {

@@ -125,6 +125,7 @@ struct ForwarderDriver<'a> {
     requesters: watch::Receiver<usize>,
     timer: Pin<Box<Sleep>>,
     was_forwarding: bool,
+    can_publish: bool,
 }
 
 impl<'a> ForwarderDriver<'a> {
@@ -153,6 +154,7 @@ impl<'a> ForwarderDriver<'a> {
             requesters: route.reader_lock.requesters(),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             was_forwarding: false,
+            can_publish: false,
         }
     }
 
@@ -236,6 +238,10 @@ impl<'a> ForwarderDriver<'a> {
             (false, true) => self.route.pace.started(self.services.store.depth(self.route.queue).messages > 0),
             (true, false) => self.route.pace.stopped(),
             _ => {}
+        }
+        let can_publish = is_forwarding && !self.machine.is_failing();
+        if std::mem::replace(&mut self.can_publish, can_publish) != can_publish {
+            self.route.can_publish.send_replace(can_publish);
         }
     }
 }

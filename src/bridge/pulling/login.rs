@@ -1,18 +1,20 @@
 //! Opens a queue on Windows with its machine's credentials.
 
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::mqqb::remote::{Access, Ntlm, SecurityContext, SecurityError};
 use crate::net::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
 use futures_util::future::BoxFuture;
 use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use super::accounts::{Accounts, Credential, LoginOutcome, LoginPermit, Refusal};
 use crate::config::Password;
-use crate::config::machines::{MachineConfig, MachineLogin, PullSource};
+use crate::config::machines::{MAPPER_PORT, MachineConfig, MachineLogin, PullSource};
 use crate::mqqb::wire::Guid;
 use crate::net::Clock;
 use crate::telemetry::text::span;
@@ -20,10 +22,14 @@ use crate::telemetry::text::span;
 /// The computer name that Windows logs for the bridge's NTLM logins.
 const WORKSTATION: &str = "MQBRIDGE";
 
+/// How many routes read their password file or keytab at once. Each takes a thread.
+const FILE_READERS: usize = 2;
+
 /// Opens queues for the routes of one bridge. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct QueueOpener {
     pub(crate) accounts: Accounts,
+    file_readers: Arc<Semaphore>,
     /// The GUID of this queue manager.
     client: Guid,
     connect_timeout: Duration,
@@ -42,23 +48,39 @@ pub(super) enum OpenError {
 
 impl QueueOpener {
     pub(crate) fn new(client: Guid, connect_timeout: Duration, clock: Clock) -> Self {
-        Self { accounts: Accounts::default(), client, connect_timeout, clock }
+        Self {
+            accounts: Accounts::default(),
+            file_readers: Arc::new(Semaphore::new(FILE_READERS)),
+            client,
+            connect_timeout,
+            clock,
+        }
     }
 
     /// Opens the queue for receiving, unless the login could lock the account.
     pub(super) async fn open(&self, source: &PullSource) -> Result<RemoteQueue, OpenError> {
         let access = if source.exclusive { Access::ReceiveExclusive } else { Access::Receive };
         let machine = remote_machine(&source.machine, self.connect_timeout);
-        let Some(login) = Login::read(&source.machine, self.clock).await.map_err(OpenError::Secret)? else {
+        let login = {
+            let _permit = self.file_readers.acquire().await;
+            Login::read(&source.machine, self.clock).await
+        };
+        let Some(login) = login.map_err(OpenError::Secret)? else {
             let opened = RemoteQueue::open(&machine, &Anonymous, &source.queue, access, self.client).await;
             return opened.map_err(OpenError::Remote);
         };
         let credential = &login.credential;
         self.accounts.check(credential, self.clock.now()).map_err(OpenError::Refused)?;
-        let guarded = GuardedLogin { login: &login, accounts: &self.accounts, permit: Mutex::default() };
+        let guarded = GuardedLogin {
+            login: &login,
+            accounts: &self.accounts,
+            permit: Mutex::default(),
+            has_ticket: false.into(),
+        };
         let opened = RemoteQueue::open(&machine, &guarded, &source.queue, access, self.client).await;
         // Recorded before the permit is dropped, so that the next login sees it.
-        if let Some(outcome) = outcome_of(opened.as_ref().err(), source) {
+        let error = opened.as_ref().err().filter(|_| !guarded.has_ticket.load(Ordering::Relaxed));
+        if let Some(outcome) = outcome_of(error, source) {
             self.accounts.record(credential, outcome, self.clock.now());
         }
         opened.map_err(|error| match self.accounts.check(credential, self.clock.now()) {
@@ -92,14 +114,19 @@ fn outcome_of(error: Option<&RemoteError>, source: &PullSource) -> Option<LoginO
 /// Describes an error with its remedy.
 pub(super) fn explain(error: &RemoteError, source: &PullSource) -> String {
     let PullSource { machine, queue, .. } = source;
-    let (user, secret) = match &machine.login {
-        MachineLogin::None => ("ANONYMOUS LOGON", "login"),
-        MachineLogin::Ntlm { account, .. } => (account.0.as_str(), "password"),
-        MachineLogin::Kerberos { account, .. } => (account.0.as_str(), "keytab"),
+    let user = match &machine.login {
+        MachineLogin::None => "ANONYMOUS LOGON",
+        MachineLogin::Ntlm { account, .. } | MachineLogin::Kerberos { account, .. } => &account.0,
     };
+    let name = &machine.name;
+    let has_other_ports = machine.port.is_some() || machine.mapper_port != MAPPER_PORT;
+    let ports = if has_other_ports { format!("; check the ports in [machines.{name}]") } else { String::new() };
     match error.kind() {
-        RemoteErrorKind::LoginRefused | RemoteErrorKind::LoginUnanswered => {
-            format!("{error}; check the account {user} and the {secret} in [machines.{}]", machine.name)
+        RemoteErrorKind::LoginRefused => format!("{error}; the account is {user}, in [machines.{name}]"),
+        RemoteErrorKind::LoginUnanswered => format!("{error}; check the credentials of {user}{ports}"),
+        RemoteErrorKind::Unreachable => format!("{error}; check the machine and its firewall{ports}"),
+        RemoteErrorKind::NotRunning | RemoteErrorKind::LoginUnavailable | RemoteErrorKind::Protocol => {
+            format!("{error}{ports}")
         }
         RemoteErrorKind::AccessDenied => format!("{error}; check the rights of {user} on {}", queue.queue),
         RemoteErrorKind::QueueNotFound => format!("{error}; check the name {}\\{}", queue.address, queue.queue),
@@ -199,6 +226,8 @@ struct GuardedLogin<'a> {
     login: &'a Login,
     accounts: &'a Accounts,
     permit: Mutex<Option<LoginPermit>>,
+    /// Whether a KDC has accepted the key. Nothing that the machine then says counts against the account.
+    has_ticket: AtomicBool,
 }
 
 impl GuardedLogin<'_> {
@@ -214,7 +243,9 @@ impl RemoteLogin for GuardedLogin<'_> {
             self.keep(None);
             let permit = self.accounts.permit(&self.login.credential, self.login.clock).await;
             self.keep(Some(permit.map_err(|refusal| SecurityError::Unavailable(refusal.reason))?));
-            self.login.context().await.map(Some)
+            let context = self.login.context().await;
+            self.has_ticket.store(context.is_ok() && matches!(self.login.secret, Secret::Keytab(_)), Ordering::Relaxed);
+            context.map(Some)
         })
     }
 }

@@ -27,6 +27,8 @@ pub(super) struct Offers<'a> {
     services: &'a Services,
     /// Identifies the queue on Windows.
     source: Guid,
+    /// The source of the ids that the store reserves. After a crash it marks all messages in a reserved range.
+    reserved: Guid,
     stream: Stream,
     /// The duplicate keys of the messages that were offered in this stream and not deleted yet.
     held_keys: VecDeque<(Ticket, MessageId)>,
@@ -39,11 +41,18 @@ impl<'a> Offers<'a> {
     pub(super) fn new(
         route: &'a Arc<RouteEntry>,
         services: &'a Services,
+        is_exclusive: bool,
     ) -> (Self, mpsc::UnboundedReceiver<Settlement>) {
         let (settlements, receiver) = mpsc::unbounded_channel();
         let source = Guid::derived(Guid::NULL, &route.path);
+        // The state machine knows better what is in doubt in an exclusive queue, so each run gets ranges of its own.
+        let run = || Guid::derived(source, &services.clock.since_epoch().as_nanos().to_string());
+        let reserved = if is_exclusive { run() } else { source };
         let (held_keys, deleted_keys) = (VecDeque::new(), VecDeque::new());
-        (Self { route, services, source, stream: Stream::new(), held_keys, deleted_keys, settlements }, receiver)
+        (
+            Self { route, services, source, reserved, stream: Stream::new(), held_keys, deleted_keys, settlements },
+            receiver,
+        )
     }
 
     /// Abandons the messages that wait for memory, and accepts new ones even if an earlier one failed.
@@ -83,7 +92,7 @@ impl<'a> Offers<'a> {
             reply: Some((ticket, self.settlements.clone())),
         });
         // Consecutive ids let the store reserve thousands with one write, however many senders there are.
-        let id = MessageId { source: self.source, ordinal: pulled.lookup_id as u32 };
+        let id = MessageId { source: self.reserved, ordinal: pulled.lookup_id as u32 };
         store.offer(Offer { message, id, writing: self.route.write_policy(), may_be_repeated, waiter });
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::mqqb::remote::EndReceive;
 use crate::net::{RemoteError, RemoteErrorKind, RemoteQueue};
 use connector_api::Status;
-use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use tokio::sync::{mpsc, watch};
 
@@ -20,12 +19,16 @@ use crate::config::Acknowledge;
 use crate::config::machines::PullSource;
 use crate::mqqb::Moment;
 use crate::net::Stop;
+use crate::store::Depth;
 use crate::telemetry::pull::PullState;
 
 /// How often a standby tries to open the queue, and a refused login checks whether it may try again.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(5);
-/// How often a route checks whether the store has space again.
-const SPACE_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a route checks whether it is below its quota again.
+const QUOTA_INTERVAL: Duration = Duration::from_millis(50);
+/// A route takes no more while this many messages wait for the broker, unless it may publish more at once. The rest of a
+/// backlog is better left on Windows than copied to this disk.
+const MAX_WAITING: u64 = 2048;
 /// How long held messages may take to become safe after a stop.
 const STOP_GRACE: Duration = Duration::from_secs(2);
 /// How long a stop may take before the connection is dropped, which also frees the locks.
@@ -43,10 +46,9 @@ pub(crate) struct Puller {
 }
 
 impl Puller {
-    /// Runs until stopped. The route's forwarder must run until this returns, so that held messages can become safe.
+    /// Runs until stopped.
     pub(crate) async fn run(self, stop: Stop) {
-        // The forwarder needs the other half.
-        let timeout = STOP_TIMEOUT.min(self.shutdown_timeout / 2);
+        let timeout = STOP_TIMEOUT.min(self.shutdown_timeout);
         let mut driver = PullDriver::new(&self, stop.clone(), STOP_GRACE.min(timeout / 2));
         let expired = async {
             stop.clone().requested().await;
@@ -65,8 +67,6 @@ impl Puller {
 enum Obstacle {
     Broker,
     Quota,
-    /// The store's writer has a backlog.
-    Writer,
 }
 
 struct PullDriver<'a> {
@@ -77,11 +77,13 @@ struct PullDriver<'a> {
     offers: Offers<'a>,
     settlements: mpsc::UnboundedReceiver<Settlement>,
     broker: watch::Receiver<Status>,
-    is_forwarding: watch::Receiver<bool>,
+    can_publish: watch::Receiver<bool>,
     stop: Stop,
     stop_grace: Duration,
     /// The state of the connection to Windows, regardless of pauses.
     state: PullState,
+    /// Set from a failed write until a message is safe or the queue is empty.
+    is_store_failing: bool,
 }
 
 impl<'a> PullDriver<'a> {
@@ -94,7 +96,7 @@ impl<'a> PullDriver<'a> {
             yields_queue: route.config.from.acknowledge == Acknowledge::Confirmed,
             retry_interval: *retry_interval,
         };
-        let (offers, settlements) = Offers::new(route, services);
+        let (offers, settlements) = Offers::new(route, services, source.exclusive);
         Self {
             puller,
             machine: PullMachine::new(settings, services.clock.now()),
@@ -103,10 +105,11 @@ impl<'a> PullDriver<'a> {
             offers,
             settlements,
             broker: puller.broker.clone(),
-            is_forwarding: route.pace.is_forwarding(),
+            can_publish: route.can_publish.subscribe(),
             stop,
             stop_grace,
             state: PullState::Opening,
+            is_store_failing: false,
         }
     }
 
@@ -151,24 +154,24 @@ impl<'a> PullDriver<'a> {
     fn obstacle(&mut self) -> Option<Obstacle> {
         let Puller { route, services, .. } = self.puller;
         let is_up = matches!(*self.broker.borrow_and_update(), Status::Up { .. });
-        if !*self.is_forwarding.borrow_and_update() || !is_up {
+        if !*self.can_publish.borrow_and_update() || !is_up {
             Some(Obstacle::Broker)
-        } else if services.store.depth(route.queue).bytes >= route.config.from.quota {
-            Some(Obstacle::Quota)
         } else {
-            services.store.ready().now_or_never().is_none().then_some(Obstacle::Writer)
+            let Depth { messages, bytes } = services.store.depth(route.queue);
+            let most = MAX_WAITING.max(route.config.to.max_in_flight.into());
+            (bytes >= route.config.from.quota || messages >= most).then_some(Obstacle::Quota)
         }
     }
 
     async fn wait(&mut self, now: Moment, obstacle: Option<Obstacle>) {
         let clock = self.puller.services.clock;
-        let recheck = matches!(obstacle, Some(Obstacle::Quota | Obstacle::Writer)).then(|| now + SPACE_INTERVAL);
+        let recheck = (obstacle == Some(Obstacle::Quota)).then(|| now + QUOTA_INTERVAL);
         let deadline = self.machine.deadline(now).into_iter().chain(recheck).min();
         let is_running = !self.machine.is_stopping();
         tokio::select! {
             Some((ticket, outcome)) = self.settlements.recv() => self.machine.settled(ticket, outcome),
             Ok(()) = self.broker.changed() => {}
-            Ok(()) = self.is_forwarding.changed() => {}
+            Ok(()) = self.can_publish.changed() => {}
             Some(()) = OptionFuture::from(deadline.map(|deadline| clock.sleep_until(deadline))) => {}
             () = self.stop.requested(), if is_running => {}
         }
@@ -187,7 +190,11 @@ impl<'a> PullDriver<'a> {
                     event = "pull_opened", route = %route.config.name, queue = %route.queue_name,
                     peer = %format_args!("{}:{}", source.machine.host, queue.port()), "opened the queue on Windows"
                 );
-                (self.queue, self.state) = (Some(queue), PullState::Pulling);
+                self.queue = Some(queue);
+                // After a failure, the first receive shows whether it is over.
+                if !matches!(self.state, PullState::Failing { .. }) {
+                    self.state = PullState::Pulling;
+                }
                 return self.machine.opened();
             }
             Err(OpenError::Remote(error)) if error.kind() == RemoteErrorKind::SharingViolation => {
@@ -215,13 +222,22 @@ impl<'a> PullDriver<'a> {
         let Some(queue) = &mut self.queue else { return Ok(()) };
         let Some(message) = queue.start_receive(ticket.request_id(), wait).await? else {
             self.machine.found_nothing();
-            // Nothing is left that the store could have failed on.
-            self.state = PullState::Pulling;
+            self.recover();
             return Ok(());
         };
+        if !self.is_store_failing {
+            self.recover();
+        }
         let (origin, lookup_id, arrived) = (self.origin.clone(), message.lookup_id, message.arrived);
         let pulled = PulledPacket { origin, lookup_id, arrived, packet: message.packet };
-        let may_be_repeated = self.machine.received(pulled.packet.len(), pulled.priority());
+        let Services { store, clock, .. } = &*self.puller.services;
+        if self.stop.is_requested() {
+            self.machine.declined(clock.now());
+            return Ok(());
+        }
+        // An offer would block this thread while the store's writer has a backlog.
+        store.ready().await;
+        let may_be_repeated = self.machine.received(clock.now(), pulled.packet.len(), pulled.priority());
         self.offers.offer(ticket, &pulled, may_be_repeated);
         Ok(())
     }
@@ -231,8 +247,7 @@ impl<'a> PullDriver<'a> {
         queue.end_receive(ticket.request_id(), EndReceive::Delete).await?;
         self.offers.deleted(ticket);
         if !self.machine.is_unwinding() {
-            // The store works again, if it has failed.
-            self.state = PullState::Pulling;
+            self.recover();
         }
         Ok(())
     }
@@ -262,6 +277,7 @@ impl<'a> PullDriver<'a> {
             Unwinding::Stopping => "the route is stopping",
             Unwinding::NotStored(reason) => {
                 route.counters.held();
+                self.is_store_failing = true;
                 return self.fail(format!("cannot store a pulled message, so Windows keeps it: {reason}"));
             }
         };
@@ -278,6 +294,10 @@ impl<'a> PullDriver<'a> {
         let held = self.machine.disconnected(services.clock.now());
         self.count_given_back(held);
         self.fail(explain(error, source));
+    }
+
+    fn recover(&mut self) {
+        (self.state, self.is_store_failing) = (PullState::Pulling, false);
     }
 
     /// Logs a failure, unless it repeats the previous one.
@@ -299,9 +319,9 @@ impl<'a> PullDriver<'a> {
         let state = match obstacle {
             Some(Obstacle::Broker) => &PullState::Paused("the route cannot publish"),
             _ if matches!(self.state, PullState::Failing { .. }) => &self.state,
-            Some(Obstacle::Quota) => &PullState::Paused("the route's queue is at its quota"),
+            Some(Obstacle::Quota) => &PullState::Paused("the route's queue on the bridge is full"),
             None if self.machine.is_paused() => &PullState::Paused("the broker has not confirmed earlier messages"),
-            Some(Obstacle::Writer) | None => &self.state,
+            None => &self.state,
         };
         self.puller.route.counters.pull.set_state(state);
     }

@@ -16,6 +16,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use self::foreign::{ForeignComputerEntry, ForeignComputerTable, prefix_of};
 use self::pace::ConfirmPace;
 use self::registered::{DirectoryRefresh, QueueIdRecords, QueueObject};
@@ -79,6 +81,8 @@ pub struct RouteEntry {
     pub(super) reader_lock: ReaderLock,
     /// Tracks whether the broker confirms fast enough to skip disk writes.
     pub(super) pace: ConfirmPace,
+    /// Whether the forwarder runs, and its last publish has not failed.
+    pub(super) can_publish: watch::Sender<bool>,
     /// Bodies that admission has decrypted for the forwarder.
     pub(super) decrypted: DecryptedBodies,
     /// The queue GUIDs and numbers learned from directories.
@@ -136,6 +140,7 @@ impl RouteEntry {
             journal,
             reader_lock: before.reader_locks.of(queue),
             pace: ConfirmPace::new(),
+            can_publish: watch::Sender::new(false),
             decrypted: DecryptedBodies::default(),
             records: records.clone(),
             computer,

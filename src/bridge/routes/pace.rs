@@ -3,14 +3,10 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use tokio::sync::watch;
-
+/// Counts how often in a row a route's in-memory messages had to be written to disk; `STOPPED` while the route is not
+/// forwarding.
 #[derive(Debug)]
-pub(crate) struct ConfirmPace {
-    /// How often in a row the route's in-memory messages had to be written to disk; `STOPPED` while it is not forwarding.
-    misses: AtomicU8,
-    is_forwarding: watch::Sender<bool>,
-}
+pub(crate) struct ConfirmPace(AtomicU8);
 
 /// From this count on, messages are written at once. A broker's short stall stays below it.
 const SLOW: u8 = 4;
@@ -20,36 +16,30 @@ impl ConfirmPace {
     /// A message confirmed within this time of its arrival would not have needed a disk write.
     pub(crate) const SOON: Duration = Duration::from_millis(25);
 
-    pub(crate) fn new() -> Self {
-        Self { misses: AtomicU8::new(STOPPED), is_forwarding: watch::Sender::new(false) }
-    }
-
-    pub(crate) fn is_forwarding(&self) -> watch::Receiver<bool> {
-        self.is_forwarding.subscribe()
+    pub(crate) const fn new() -> Self {
+        Self(AtomicU8::new(STOPPED))
     }
 
     pub(crate) fn keeps_up(&self) -> bool {
-        self.misses.load(Ordering::Relaxed) < SLOW
+        self.0.load(Ordering::Relaxed) < SLOW
     }
 
     /// Records that the route started forwarding.
     pub(crate) fn started(&self, has_backlog: bool) {
-        self.misses.store(if has_backlog { SLOW } else { 0 }, Ordering::Relaxed);
-        self.is_forwarding.send_replace(true);
+        self.0.store(if has_backlog { SLOW } else { 0 }, Ordering::Relaxed);
     }
 
     pub(crate) fn stopped(&self) {
-        self.misses.store(STOPPED, Ordering::Relaxed);
-        self.is_forwarding.send_replace(false);
+        self.0.store(STOPPED, Ordering::Relaxed);
     }
 
     /// Resets the count, because the broker confirmed a message quickly or the disk is failing.
     pub(crate) fn prefer_broker(&self) {
-        self.misses.update(Ordering::Relaxed, Ordering::Relaxed, |count| if count == STOPPED { STOPPED } else { 0 });
+        self.0.update(Ordering::Relaxed, Ordering::Relaxed, |count| if count == STOPPED { STOPPED } else { 0 });
     }
 
     /// Records that overdue messages had to be written to disk.
     pub(crate) fn missed(&self) {
-        self.misses.update(Ordering::Relaxed, Ordering::Relaxed, |count| count + u8::from(count < SLOW));
+        self.0.update(Ordering::Relaxed, Ordering::Relaxed, |count| count + u8::from(count < SLOW));
     }
 }

@@ -235,15 +235,11 @@ impl RouteSupervisor {
         Some(RouteTask { route, stop: switch, ended })
     }
 
-    /// Runs a route's forwarder. On a pulling route it stops after the puller, whose last messages it makes safe.
+    /// Runs a route's forwarder, and its puller if it has one.
     fn forward(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>, stop: Stop) -> BoxFuture<'static, bool> {
         let RouteDependencies { services, queue_opener, retry_interval, drain, shutdown_timeout, .. } =
             &self.0.dependencies;
-        let ending = |stop| ForwarderShutdown { stop, drain: drain.clone(), shutdown_timeout: *shutdown_timeout };
-        let Some(source) = entry.options.pull.clone() else {
-            return Box::pin(self.forwarder(entry, connector).run(ending(stop)));
-        };
-        let puller = Puller {
+        let puller = entry.options.pull.clone().map(|source| Puller {
             route: Arc::clone(entry),
             source,
             services: Arc::clone(services),
@@ -251,11 +247,14 @@ impl RouteSupervisor {
             broker: connector.status(),
             retry_interval: *retry_interval,
             shutdown_timeout: *shutdown_timeout,
-        };
-        let (switch, after_pulling) = StopSwitch::new();
-        let forwarding = self.forwarder(entry, connector).run(ending(after_pulling));
-        let pulling = puller.run(stop).map(move |()| switch.stop());
-        Box::pin(join(forwarding, pulling).map(|(is_clean, ())| is_clean))
+        });
+        let ending =
+            ForwarderShutdown { stop: stop.clone(), drain: drain.clone(), shutdown_timeout: *shutdown_timeout };
+        let forwarding = self.forwarder(entry, connector).run(ending);
+        match puller {
+            Some(puller) => Box::pin(join(forwarding, puller.run(stop)).map(|(is_clean, ())| is_clean)),
+            None => Box::pin(forwarding),
+        }
     }
 
     fn forwarder(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>) -> Forwarder {

@@ -30,7 +30,7 @@ async fn a_cut_before_or_after_any_call_loses_and_repeats_nothing() {
         windows.stop();
         push(&windows, 21..=30);
         windows.start();
-        assert_eq!(drained(&windows, &setup, &running).await, Vec::from_iter(1..=30), "{acknowledge}");
+        assert_eq!(drained(&windows, &setup, &running).await, (1..=30).collect::<Vec<_>>(), "{acknowledge}");
         assert_eq!(windows.pending_faults(), 0);
         assert!(running.report().routes[0].duplicates > 0);
     }

@@ -30,10 +30,14 @@ pub(super) fn machine(name: &str, host: &str, mapper_port: u16) -> String {
     )
 }
 
-/// Returns a route from a queue of `win01`.
+/// Returns a route from a queue of `win01` that publishes without waiting for confirms.
 pub(super) fn pulling(queue: &'static str, acknowledge: &str, from: &str) -> (&'static str, String) {
     let on_failure = if acknowledge == "confirmed" { "[on_failure]\nrefused = \"exchange:refused\"" } else { "" };
-    route(queue, &format!("machine = \"win01\"\nacknowledge = \"{acknowledge}\"\n{from}"), on_failure)
+    route(
+        queue,
+        &format!("machine = \"win01\"\nacknowledge = \"{acknowledge}\"\n{from}"),
+        &format!("strict_order = false\n{on_failure}"),
+    )
 }
 
 pub(super) fn setup_with(machines: &str, routes: &[(&str, String)]) -> Setup {

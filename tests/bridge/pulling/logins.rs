@@ -11,7 +11,9 @@ use super::fixture::{ACCOUNT, PASSWORD, machine, pulling, ready, reload, set_pas
 const QUEUES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
 fn many_routes(windows: &RemoteReadServer) -> Setup {
-    QUEUES.iter().for_each(|queue| windows.create_queue(&format!(r"private$\{queue}")));
+    for queue in QUEUES {
+        windows.create_queue(&format!(r"private$\{queue}"));
+    }
     // Logins that did not wait for each other would overlap.
     windows.set_round_trip(Duration::from_millis(5));
     setup_with(&machine("win01", "127.0.0.1", windows.mapper_port()), &QUEUES.map(|queue| pulling(queue, "safe", "")))
@@ -69,4 +71,18 @@ async fn a_server_that_closes_the_connection_instead_of_refusing_gets_two_attemp
     set_password(&setup, "wrong");
     all_wait(&setup.start().await, "15 min").await;
     assert_eq!(windows.failed_logins(), 2);
+}
+
+#[tokio::test]
+async fn such_a_server_gets_three_attempts_with_a_password_that_has_worked() {
+    let windows = windows();
+    windows.set_login_refusal(LoginRefusal::Close);
+    let setup = many_routes(&windows);
+    let running = setup.start().await;
+    ready(&running).await;
+    windows.stop();
+    windows.add_account(ACCOUNT, "changed");
+    windows.start();
+    all_wait(&running, "15 min").await;
+    assert_eq!(windows.failed_logins(), 3);
 }

@@ -23,7 +23,7 @@ async fn the_backlog_and_later_messages_arrive_in_order() {
         let running = setup.start().await;
         drained(&windows, &setup, &running).await;
         push(&windows, 101..=110);
-        assert_eq!(drained(&windows, &setup, &running).await, Vec::from_iter(1..=110), "{acknowledge}");
+        assert_eq!(drained(&windows, &setup, &running).await, (1..=110).collect::<Vec<_>>(), "{acknowledge}");
         assert!(marked(&setup)[..8].iter().all(|mark| *mark), "an earlier reader may have published these");
         assert!(marked(&setup)[8..].iter().all(|mark| !mark), "{acknowledge}");
         let route = &running.report().routes[0];
@@ -57,7 +57,7 @@ async fn unconfirmed_messages_are_locked_and_go_back_before_their_locks_expire()
 
     setup.system.confirm_after(Duration::ZERO);
     pass(NEVER).await;
-    assert_eq!(drained(&windows, &setup, &running).await, Vec::from_iter(1..=10));
+    assert_eq!(drained(&windows, &setup, &running).await, (1..=10).collect::<Vec<_>>());
     assert_eq!(running.report().routes[0].duplicates, 4);
 }
 
@@ -68,17 +68,17 @@ async fn the_backlog_stays_on_windows_while_the_broker_is_down_or_blocks() {
         push(&windows, 1..=5);
         let setup = setup(&windows, "stored", "");
         if is_blocked {
-            setup.system.block("low on disk")
+            setup.system.block("low on disk");
         } else {
-            setup.system.disconnect("down")
+            setup.system.disconnect("down");
         }
         let running = setup.start().await;
         pass(Duration::from_mins(1)).await;
         assert_eq!((windows.connections(), windows.remaining_count(ORDERS)), (0, 5));
         if is_blocked {
-            setup.system.unblock()
+            setup.system.unblock();
         } else {
-            setup.system.reconnect()
+            setup.system.reconnect();
         }
         assert_eq!(drained(&windows, &setup, &running).await, [1, 2, 3, 4, 5]);
     }
@@ -116,7 +116,7 @@ async fn a_full_store_gives_messages_back_and_keeps_their_order() {
     until("a message goes back", || windows.calls().iter().any(|call| is_given_back(&call.request))).await;
     setup.system.confirm_after(Duration::ZERO);
     pass(Duration::from_secs(10)).await;
-    assert_eq!(drained(&windows, &setup, &running).await, Vec::from_iter(1..=40));
+    assert_eq!(drained(&windows, &setup, &running).await, (1..=40).collect::<Vec<_>>());
     ready(&running).await;
 }
 
@@ -150,4 +150,50 @@ async fn a_backlog_does_not_push_other_routes_out_of_the_duplicate_history() {
         send(&running, [to("sent", 1000)]).await;
         assert_eq!(running.report().routes[1].duplicates, 1, "{acknowledge}");
     }
+}
+
+#[tokio::test]
+async fn the_backlog_stays_on_windows_while_the_route_retries_a_rejected_message() {
+    let windows = windows();
+    push(&windows, 1..=1);
+    let setup = setup(&windows, "stored", "");
+    treat(&setup, PublishResponse::Nack);
+    let running = setup.start().await;
+    until("a failure", || running.failing().is_some()).await;
+    // The long poll that was open meanwhile may take one more.
+    setup.system.confirm_after(Duration::from_millis(200));
+    push(&windows, 2..=20);
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(windows.remaining_count(ORDERS) >= 18);
+    treat(&setup, PublishResponse::Accept);
+    assert_eq!(drained(&windows, &setup, &running).await, (1..=20).collect::<Vec<_>>());
+}
+
+/// A broker may reject one message and accept the next.
+#[tokio::test]
+async fn by_default_a_message_is_published_after_the_one_before_is_confirmed() {
+    for (from, expected) in [("", 1), ("exclusive = false", 3)] {
+        let windows = windows();
+        push(&windows, 1..=3);
+        let routes = [route("orders", &format!("machine = \"win01\"\n{from}"), "")];
+        let setup = setup_with(&machine("win01", "127.0.0.1", windows.mapper_port()), &routes);
+        setup.system.confirm_after(NEVER);
+        let _running = setup.start().await;
+        until("publishes", || windows.remaining_count(ORDERS) == 0 && arrived(&setup).len() >= expected).await;
+        pass(Duration::from_secs(1)).await;
+        assert_eq!(arrived(&setup).len(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_slow_broker_leaves_most_of_a_backlog_on_windows() {
+    let windows = windows();
+    windows.push_backlog(ORDERS, 3000, |number| message(number as u32 + 1).to_packet().unwrap());
+    let setup = setup(&windows, "safe", "prefetch = 256");
+    setup.system.confirm_after(NEVER);
+    let running = setup.start().await;
+    until("a full queue", || running.depth(LOCAL_QUEUE) >= 2048 && windows.locked(ORDERS).is_empty()).await;
+    pass(Duration::from_secs(1)).await;
+    // Messages that were on their way to the disk did not count yet.
+    assert!(windows.remaining_count(ORDERS) >= 3000 - 2048 - 256);
 }

@@ -215,6 +215,10 @@ impl<M, T> ForwarderMachine<M, T> {
         self.phase == Phase::Forwarding && self.link != BrokerLink::Down && self.owns_queue()
     }
 
+    pub(crate) const fn is_failing(&self) -> bool {
+        self.is_failing
+    }
+
     pub(crate) const fn is_stopping(&self) -> bool {
         matches!(self.phase, Phase::Stopping(_))
     }

@@ -23,6 +23,8 @@ const LONG_POLL: Duration = Duration::from_secs(2);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Windows frees a lock after a minute at its shortest setting (MS-MQRR 3.1.2.2).
 const MAX_HOLD: Duration = Duration::from_secs(45);
+/// The least time that a message gets to become safe. Its transfer may have taken all of [`MAX_HOLD`].
+const MIN_HOLD: Duration = Duration::from_secs(5);
 /// No receive starts while this many bytes are held.
 const MAX_HELD_BYTES: usize = 8 << 20;
 const PRIORITIES: usize = 8;
@@ -53,7 +55,7 @@ impl Ticket {
 pub(crate) enum Action {
     /// Answered by [`PullMachine::opened`] or [`PullMachine::not_opened`].
     Open,
-    /// Answered by [`PullMachine::received`], [`PullMachine::found_nothing`] or [`PullMachine::disconnected`].
+    /// Answered by [`PullMachine::received`], [`PullMachine::declined`], [`PullMachine::found_nothing`] or [`PullMachine::disconnected`].
     Start { ticket: Ticket, wait: Duration },
     /// Answered only if it fails, by [`PullMachine::disconnected`].
     Delete(Ticket),
@@ -78,7 +80,7 @@ pub(crate) enum Unwinding {
 #[derive(Debug)]
 struct Held {
     ticket: Ticket,
-    since: Moment,
+    overdue_at: Moment,
     size: usize,
     outcome: Outcome,
 }
@@ -89,6 +91,8 @@ enum Outcome {
     Pending,
     Safe,
     Failed(String),
+    /// It was never offered.
+    Declined,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +116,9 @@ pub(crate) struct PullMachine {
     abandoned: BTreeSet<Ticket>,
     /// The latest start, and when it was made.
     latest: (Ticket, Moment),
+    /// Whether the latest start was a long poll.
+    has_waited: bool,
+    is_first_start: bool,
     /// No open or start before this time.
     not_before: Moment,
     /// Since when the route cannot take messages.
@@ -132,6 +139,8 @@ impl PullMachine {
             held_bytes: 0,
             abandoned: BTreeSet::new(),
             latest: (Ticket(0), now),
+            has_waited: false,
+            is_first_start: true,
             not_before: now,
             blocked_since: Some(now),
             in_doubt: [0; PRIORITIES],
@@ -142,7 +151,9 @@ impl PullMachine {
     /// Returns the next action, or `None` to wait for an event or the [deadline](Self::deadline).
     pub(crate) fn poll(&mut self, now: Moment) -> Option<Action> {
         let is_unwinding = self.is_unwinding();
-        if let Some(oldest) = self.held.pop_front_if(|oldest| oldest.outcome == Outcome::Safe || is_unwinding) {
+        if let Some(oldest) =
+            self.held.pop_front_if(|oldest| matches!(oldest.outcome, Outcome::Safe | Outcome::Declined) || is_unwinding)
+        {
             return Some(self.end(&oldest));
         }
         if !is_unwinding && let Some(cause) = self.cause_to_unwind(now) {
@@ -166,7 +177,7 @@ impl PullMachine {
 
     /// Returns when [`Self::poll`] may have an action without any event. `now` is the time of the last poll.
     pub(crate) fn deadline(&self, now: Moment) -> Option<Moment> {
-        let overdue = self.held.front().map(|oldest| oldest.since + MAX_HOLD);
+        let overdue = self.held.front().map(|oldest| oldest.overdue_at);
         let deadlines = [overdue, self.stop_at, self.yields_at(), Some(self.not_before)];
         deadlines.into_iter().flatten().filter(|deadline| *deadline > now).min()
     }
@@ -177,7 +188,7 @@ impl PullMachine {
     }
 
     pub(crate) fn opened(&mut self) {
-        self.phase = Phase::Receiving;
+        (self.phase, self.is_first_start) = (Phase::Receiving, true);
         self.in_doubt = [self.settings.prefetch; PRIORITIES];
     }
 
@@ -188,16 +199,22 @@ impl PullMachine {
     /// Records the message that the latest start returned. Returns whether it may have been published before.
     ///
     /// An earlier reader held at most `prefetch` messages, and they are now the first ones of their priorities.
-    pub(crate) fn received(&mut self, size: usize, priority: u8) -> bool {
+    pub(crate) fn received(&mut self, now: Moment, size: usize, priority: u8) -> bool {
         let (ticket, since) = self.latest;
-        self.held.push_back(Held { ticket, since, size, outcome: Outcome::Pending });
+        let overdue_at = (since + MAX_HOLD).max(now + MIN_HOLD);
+        self.held.push_back(Held { ticket, overdue_at, size, outcome: Outcome::Pending });
         self.held_bytes += size;
         let in_doubt = &mut self.in_doubt[usize::from(priority) % PRIORITIES];
         std::mem::replace(in_doubt, in_doubt.saturating_sub(1)) > 0
     }
 
+    /// Records that the latest start returned a message after a stop. No route may be left to forward it.
+    pub(crate) fn declined(&mut self, now: Moment) {
+        self.held.push_back(Held { ticket: self.latest.0, overdue_at: now, size: 0, outcome: Outcome::Declined });
+    }
+
     pub(crate) fn found_nothing(&mut self) {
-        if self.held.is_empty() {
+        if self.has_waited {
             self.not_before = self.latest.1 + MIN_POLL_INTERVAL;
         } else {
             self.phase = Phase::Drained;
@@ -255,7 +272,9 @@ impl PullMachine {
         }
         let ticket = Ticket(self.latest.0.0 + 1);
         self.latest = (ticket, now);
-        Some(Action::Start { ticket, wait: if self.held.is_empty() { LONG_POLL } else { Duration::ZERO } })
+        // The first start does not wait, so that a message that arrives later is not in doubt.
+        self.has_waited = self.held.is_empty() && !std::mem::take(&mut self.is_first_start);
+        Some(Action::Start { ticket, wait: if self.has_waited { LONG_POLL } else { Duration::ZERO } })
     }
 
     fn end(&mut self, held: &Held) -> Action {
@@ -265,7 +284,7 @@ impl PullMachine {
         }
         match held.outcome {
             Outcome::Safe => Action::Delete(held.ticket),
-            Outcome::Failed(_) => Action::GiveBack(held.ticket),
+            Outcome::Failed(_) | Outcome::Declined => Action::GiveBack(held.ticket),
             Outcome::Pending => {
                 self.abandoned.insert(held.ticket);
                 Action::GiveBack(held.ticket)
@@ -277,14 +296,14 @@ impl PullMachine {
         let oldest = self.held.front()?;
         let failure = self.held.iter().find_map(|held| match &held.outcome {
             Outcome::Failed(reason) => Some(reason),
-            Outcome::Pending | Outcome::Safe => None,
+            Outcome::Pending | Outcome::Safe | Outcome::Declined => None,
         });
         if let Some(reason) = failure {
             Some(Unwinding::NotStored(reason.clone()))
-        } else if self.stop_at.is_some_and(|at| at <= now || self.blocked_since.is_some()) {
+        } else if self.stop_at.is_some_and(|at| at <= now) {
             Some(Unwinding::Stopping)
         } else {
-            (oldest.since + MAX_HOLD <= now).then_some(Unwinding::Overdue)
+            (oldest.overdue_at <= now).then_some(Unwinding::Overdue)
         }
     }
 

@@ -26,7 +26,7 @@ fn start(machine: &mut PullMachine, now: Moment) -> (Ticket, Duration) {
 fn take<const N: usize>(machine: &mut PullMachine) -> [Ticket; N] {
     [(); N].map(|()| {
         let (ticket, _) = start(machine, at(0));
-        machine.received(100, 3);
+        machine.received(at(0), 100, 3);
         ticket
     })
 }
@@ -67,7 +67,7 @@ fn large_messages_limit_the_prefetch() {
     let mut machine = open(SETTINGS);
     for _ in 0..2 {
         start(&mut machine, at(0));
-        machine.received(4 << 20, 3);
+        machine.received(at(0), 4 << 20, 3);
     }
     assert_eq!(machine.poll(at(0)), None);
 }
@@ -130,7 +130,7 @@ fn the_first_messages_of_each_priority_are_in_doubt_until_the_queue_was_empty() 
     let mut machine = open(Settings { prefetch: 2, ..SETTINGS });
     let pull = |machine: &mut PullMachine, priority| {
         let (ticket, _) = start(machine, at(9));
-        let is_in_doubt = machine.received(100, priority);
+        let is_in_doubt = machine.received(at(0), 100, priority);
         machine.settled(ticket, Ok(()));
         assert_eq!(machine.poll(at(9)), Some(Action::Delete(ticket)));
         is_in_doubt
@@ -139,4 +139,23 @@ fn the_first_messages_of_each_priority_are_in_doubt_until_the_queue_was_empty() 
     start(&mut machine, at(0));
     machine.found_nothing();
     assert!(!pull(&mut machine, 0));
+}
+
+#[test]
+fn a_message_whose_transfer_was_slow_has_time_to_become_safe() {
+    let mut machine = open(Settings { prefetch: 1, ..SETTINGS });
+    let (ticket, _) = start(&mut machine, at(0));
+    machine.received(at(60), 4 << 20, 3);
+    assert_eq!((machine.poll(at(60)), machine.deadline(at(60))), (None, Some(at(65))));
+    machine.settled(ticket, Ok(()));
+    assert_eq!(machine.poll(at(61)), Some(Action::Delete(ticket)));
+}
+
+#[test]
+fn the_first_start_does_not_wait() {
+    let mut machine = open(SETTINGS);
+    assert_eq!(start(&mut machine, at(0)).1, Duration::ZERO);
+    machine.found_nothing();
+    assert_eq!(start(&mut machine, at(0)).1, LONG_POLL);
+    assert!(!machine.received(at(1), 100, 3), "it arrived after the queue was empty");
 }

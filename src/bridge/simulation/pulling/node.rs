@@ -172,8 +172,9 @@ impl Node {
         match *answer {
             Answer::Opened => self.machine.opened(),
             Answer::Busy => self.machine.not_opened(env.now, RETRY_INTERVAL),
+            Answer::Message(..) if self.machine.is_stopping() => self.machine.declined(env.now),
             Answer::Message(ticket, id) => {
-                let is_in_doubt = self.machine.received(1000, env.audit.priority(id));
+                let is_in_doubt = self.machine.received(env.now, 1000, env.audit.priority(id));
                 self.store.offer(ticket, id, is_in_doubt, env.now);
             }
             Answer::Empty => self.machine.found_nothing(),
