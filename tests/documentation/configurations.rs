@@ -19,6 +19,9 @@ kind = "file"
 type = "amqp10"
 uris = ["amqp://127.0.0.1"]
 [foreign_computers.warehouse]
+[machines.win01]
+user = "bridge"
+password_file = "win01.password"
 [connectors.rabbit]
 type = "amqp091"
 uris = ["amqp://guest:guest@127.0.0.1:5672/%2f"]
