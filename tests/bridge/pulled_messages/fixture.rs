@@ -10,6 +10,7 @@ use mqbridge::net::Clock;
 use test_support::orders_route::{orders, route};
 use test_support::queued_packet::{QueueForm, stored};
 use test_support::setup::{RunningBridge, Setup};
+use test_support::wait::eventually;
 
 pub(super) const ORIGIN: &str = r"win01\private$\orders";
 pub(super) const PULL: &str = r"pull:win01\private$\orders";
@@ -99,7 +100,12 @@ pub(super) fn reasons(running: &RunningBridge, queue: &str) -> Vec<String> {
     running.peek(queue).into_iter().map(|row| row.reason.unwrap()).collect()
 }
 
-/// Returns how many messages were refused with each outcome.
-pub(super) fn refusals(running: &RunningBridge) -> Vec<(String, u64)> {
-    running.report().refusals.into_iter().map(|refusal| (refusal.outcome, refusal.messages)).collect()
+/// Returns how many messages were refused with each outcome, once this outcome has its count. A refusal is counted just
+/// after its message has left the queue.
+pub(super) async fn refusals(running: &RunningBridge, outcome: &str, count: u64) -> Vec<(String, u64)> {
+    let counted = || {
+        let all: Vec<_> = running.report().refusals.into_iter().map(|it| (it.outcome, it.messages)).collect();
+        all.iter().any(|it| it.0 == outcome && it.1 >= count).then_some(all)
+    };
+    eventually(outcome, counted).await
 }

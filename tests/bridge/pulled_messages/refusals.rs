@@ -34,7 +34,7 @@ async fn unreadable_and_oversized_packets_are_set_aside_in_order() {
         let reasons = reasons(&running, PULL_FAILED);
         assert!(reasons[0].contains("queue_manager.max_message allows 65536"), "{reasons:?}");
         assert!(reasons[1].contains("pulled from Windows: malformed packet: BaseHeader.PacketSize"), "{reasons:?}");
-        assert_eq!(refusals(&running), [("too-large".to_owned(), 2)]);
+        assert_eq!(refusals(&running, "too-large", 2).await, [("too-large".to_owned(), 2)]);
         let log = thread_log::take_lines("WARN");
         let count = |event: &str| log.iter().filter(|line| line.contains(event)).count();
         assert_eq!((count("message_refused"), count("message_set_aside")), (2, 4), "{log:#?}");
@@ -56,7 +56,7 @@ async fn a_refusal_exchange_gets_the_stored_form_under_its_own_content_type() {
         assert!(*message.body.bytes() == frame(&packet) && message.message_id == order(ordinal).id.to_string());
         assert!(matches!(message.headers.get("msmq-refused-reason"), Some(Value::Text(_))));
     }
-    assert_eq!(refusals(&running), [("too-large".to_owned(), 1)]);
+    assert_eq!(refusals(&running, "too-large", 1).await, [("too-large".to_owned(), 1)]);
     running.bridge.stop().await.unwrap();
 }
 
@@ -73,7 +73,7 @@ async fn a_refused_message_waits_while_the_dead_letter_queue_is_full() {
     running.purge(DEAD_LETTERS).await.unwrap();
     running.wait_for_depth(PLAIN, 0).await;
     assert_eq!((running.ordinals(DEAD_LETTERS), arrived(&setup)), (vec![2], vec![3]));
-    assert_eq!(refusals(&running), [("too-large".to_owned(), 2)], "each counts once");
+    assert_eq!(refusals(&running, "too-large", 2).await, [("too-large".to_owned(), 2)], "each counts once");
     running.bridge.stop().await.unwrap();
 }
 

@@ -116,7 +116,7 @@ async fn a_failed_proof_is_refused_if_the_route_demands_proof() {
         running.wait_for_depth(PULL, 0).await;
         assert_eq!((verdicts(&setup)[0], running.ordinals(PULL_FAILED)), ((1, true), expected), "{from}");
         assert!(reasons(&running, PULL_FAILED)[0].contains("does not match its signature"));
-        assert!(refusals(&running).contains(&("bad-signature".to_owned(), 1)));
+        assert!(refusals(&running, "bad-signature", 1).await.contains(&("bad-signature".to_owned(), 1)));
         running.bridge.stop().await.unwrap();
     }
 }
@@ -131,7 +131,7 @@ async fn the_list_of_senders_also_applies_after_a_failed_proof() {
     put(&running, PULL, [altered(1), stranger.build(), order(3).build()]).await;
     running.wait_for_depth(PULL, 0).await;
     assert_eq!((verdicts(&setup), running.ordinals(PULL_FAILED)), (vec![(1, false)], vec![2, 3]));
-    assert_eq!(refusals(&running), [("access-denied".to_owned(), 2)]);
+    assert_eq!(refusals(&running, "access-denied", 2).await, [("access-denied".to_owned(), 2)]);
     // Another route has other rules.
     running.shift(PULL_FAILED, PLAIN, &[]).await.unwrap();
     until("they are forwarded", || arrived(&setup) == [1, 2, 3]).await;
