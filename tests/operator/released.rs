@@ -31,6 +31,10 @@ macro_rules! members {
     (impl $name:ident, $type:ty, { $($item:ident)* }) => {
         let _ = || { $(let _ = <$type>::$item;)* };
     };
+    // A further path of a type whose members are listed under `$first`.
+    (same $name:ident, $type:ty, { $first:ty }) => {
+        let _: std::marker::PhantomData<$first> = std::marker::PhantomData::<$type>;
+    };
 }
 
 macro_rules! fields {
@@ -38,7 +42,14 @@ macro_rules! fields {
     ([$($path:tt)*] { $($index:tt)* }) => { $($path)* { $($index: _,)* } };
 }
 
-#[allow(unused_imports, deprecated, clippy::all, clippy::pedantic, reason = "generated, and only compiled")]
+#[allow(
+    unused_imports,
+    unused_qualifications,
+    deprecated,
+    clippy::all,
+    clippy::pedantic,
+    reason = "generated, and only compiled"
+)]
 mod api;
 
 #[tokio::test]

@@ -8,8 +8,20 @@ use serde_json::Value;
 
 use crate::command::{TaskError, cargo_command, root, run, target};
 
-const CRATES: [&str; 7] =
-    ["msmq", "msmq_bodies", "connector_api", "connector_amqp091", "connector_amqp10", "mqbridge", "testkit"];
+/// Every library of the workspace but `test-support`, each before those that re-export from it.
+const CRATES: [&str; 11] = [
+    "mqbridge_backoff",
+    "mqbridge_tls",
+    "msmq",
+    "msmq_bodies",
+    "mqbridge_kerberos",
+    "connector_api",
+    "connector_amqp091",
+    "connector_amqp10",
+    "connector_entra",
+    "mqbridge",
+    "testkit",
+];
 const LISTING: &str = "tests/operator/released/api.rs";
 const WIDTH: usize = 120;
 
@@ -22,7 +34,7 @@ pub(crate) fn write(arguments: &[String]) -> Result<(), TaskError> {
         let json = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
         crates.insert(name, Crate(json.map_err(|source| TaskError::File { path, source })?));
     }
-    let mut listing = Listing { crates: &crates, described: BTreeSet::new(), lines: Vec::new() };
+    let mut listing = Listing { crates: &crates, described: BTreeMap::new(), lines: Vec::new() };
     for name in CRATES {
         let krate = &crates[name];
         listing.module(name, krate, krate.item(&krate.0["root"]))?;
@@ -42,8 +54,9 @@ fn document() -> Result<PathBuf, TaskError> {
 
 struct Listing<'a> {
     crates: &'a BTreeMap<&'static str, Crate>,
-    /// Definition paths of the types whose members are listed. A type can have several public paths.
-    described: BTreeSet<String>,
+    /// The public path under which a type's members are listed, and its type arguments, by definition path. Its other
+    /// public paths refer to that one.
+    described: BTreeMap<String, (String, String)>,
     lines: Vec<String>,
 }
 
@@ -58,8 +71,12 @@ impl<'a> Listing<'a> {
             let definition = krate.item(&import["id"]);
             if summary["kind"] == "module" {
                 modules.extend(self.find_module(summary).map(|found| (name(import), found)));
-            } else if !definition.is_null() && self.described.insert(summary["path"].to_string()) {
-                members.extend(krate.members(name(import), definition));
+            } else if let Some((first, arguments)) = self.described.get(&summary["path"].to_string()) {
+                members.push(format!("{}{arguments}: same {{ {first}{arguments} }}", name(import)));
+            } else if let Some(inner) = definition["inner"].get("struct").or(definition["inner"].get("enum")) {
+                members.extend(krate.members(name(import), definition, inner));
+                let first = format!("{path}::{}", name(import));
+                self.described.insert(summary["path"].to_string(), (first, type_arguments(inner)));
             }
         }
         if items.is_empty() {
@@ -119,10 +136,8 @@ impl Crate {
     }
 
     /// The entries for the fields or variants of a type, and for its associated items.
-    fn members(&self, type_name: &str, item: &Value) -> Vec<String> {
-        let Some(inner) = item["inner"].get("struct").or(item["inner"].get("enum")) else { return Vec::new() };
-        let arguments = vec!["()"; type_parameters(inner)].join(", ");
-        let arguments = if arguments.is_empty() { arguments } else { format!("<{arguments}>") };
+    fn members(&self, type_name: &str, item: &Value, inner: &Value) -> Vec<String> {
+        let arguments = type_arguments(inner);
         let shape = if let Some(variants) = inner.get("variants") {
             let variant = |variant: &Value| match self.fields(variant, &variant["inner"]["variant"]["kind"]) {
                 fields if fields.is_empty() => name(variant).to_owned(),
@@ -168,4 +183,25 @@ fn is_non_exhaustive(item: &Value) -> bool {
 
 fn type_parameters(inner: &Value) -> usize {
     elements(&inner["generics"]["params"]).filter(|parameter| parameter["kind"].get("lifetime").is_none()).count()
+}
+
+/// Returns `<(), …>` for a generic type, and nothing for another.
+fn type_arguments(inner: &Value) -> String {
+    let arguments = vec!["()"; type_parameters(inner)].join(", ");
+    if arguments.is_empty() { arguments } else { format!("<{arguments}>") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_library_of_the_workspace_is_listed() {
+        let output = cargo_command(&["metadata", "--no-deps", "--format-version=1"]).current_dir(root()).output();
+        let metadata: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+        let targets = elements(&metadata["packages"]).flat_map(|package| elements(&package["targets"]));
+        let libraries = targets.filter(|target| target["kind"][0] == "lib").map(name);
+        let released: BTreeSet<_> = libraries.filter(|library| *library != "test_support").collect();
+        assert_eq!(released, BTreeSet::from(CRATES));
+    }
 }

@@ -1,62 +1,128 @@
 //! Written by `cargo xtask api` at a release. Do not edit.
 
 released! {
+    mqbridge_backoff {
+        [Exponential]
+        Exponential: impl { BROKER delay jittered }
+        Exponential: struct { first longest }
+    }
+    mqbridge_tls {
+        [ClientConfig TlsError TlsStream client_config client_config_from_pem handshake]
+        TlsError: enum { Read{path source} Pem{path what source} NoCertificate{path} InvalidAuthority{path source}
+            NoSystemAuthorities Identity{key_file source} Setup{0}; _ }
+    }
     msmq {
-        [Moment net sequence session timers wire]
+        [Moment Sender SenderError net remote sequence session timers wire]
         Moment: impl { ZERO from_start since_start as_timestamp saturating_since }
+        Sender: impl { connect connect_at connect_with send message acknowledged session close }
+        SenderError: enum { Name{0} Unsupported{0} NoHost{0} Resolve{0} Message{0} Session{0}; _ }
     }
     msmq::net {
-        [Arrival Clock Consignment DialError Dialed Intake Lane Lanes LanesParts LinkSettings ListenError Listener
-            Located Peer PingResponder Places Reception RetrySchedule SessionEnd SessionReport SessionRole SessionTally
-            Sessions Stop StopSwitch Unreachable Verdict Way WordCounters connect dial open_port resolve]
-        Arrival: struct { message frame peer }
-        Clock: impl { start off_by now instant sleep_until sleep unix_now }
-        Consignment: struct { token packet recoverable alone acknowledged }
+        [Anonymous Arrival Clock Consignment DialError Dialed Intake LabelCounters Lane Lanes LanesParts LinkSettings
+            ListenError Listener LocalSession LocalSessionError Located MessageHandler OutgoingSession Peer PeerLocation
+            PingResponder Places ReceivedMessage Reception RemoteError RemoteErrorKind RemoteLogin RemoteMachine
+            RemoteQueue RetrySchedule RpcConnection SendRequest Sender SenderError SessionChoice SessionCloser
+            SessionCounts SessionEnd SessionHandle SessionHandler SessionLimits SessionPool SessionPoolConfig
+            SessionReport SessionRole SessionTally Sessions SettlementHandle Stop StopSwitch Unreachable Verdict Way
+            WordCounters connect dial open_port resolve]
+        Anonymous: struct { }
+        Arrival: same { msmq::net::ReceivedMessage }
+        Clock: impl { start off_by now instant sleep_until sleep unix_now since_epoch }
+        Consignment: same { msmq::net::SendRequest }
         DialError: enum { Resolve{host source} Connect{address source} Lost{0} PeerClosed Session{0} Malformed{0} }
-        Dialed: impl { remote window_left send acknowledged take_messages received close }
-        Lane: impl { peer ip is_open closed reason was_idle send }
-        Lanes: impl { new sessions_with called_by failed worked finished abandon }
-        LanesParts: struct { clock settings reception sessions schedule most ping_port stop }
+        Dialed: same { msmq::net::OutgoingSession }
+        LabelCounters: impl { count read }
+        Lane: same { msmq::net::SessionHandle }
+        Lanes: same { msmq::net::SessionPool }
+        LanesParts: same { msmq::net::SessionPoolConfig }
         LinkSettings: struct { session max_packet slow_sender_timeout }
         ListenError: struct { address source }
         Listener: impl { bind bind_all address run }
-        Located: impl { is_at }
-        Located: struct { addresses server }
+        LocalSession: impl { new submit settled }
+        LocalSessionError: enum { Malformed{0} Closed{0}; _ }
+        Located: same { msmq::net::PeerLocation }
+        OutgoingSession: impl { remote window_left send acknowledged take_messages received close }
         Peer: struct { address local queue_manager }
+        PeerLocation: impl { is_at }
+        PeerLocation: struct { addresses server }
         PingResponder: impl { bind bind_all address run }
-        Places: impl { new within }
-        Places: struct { open pending }
+        Places: same { msmq::net::SessionLimits }
+        ReceivedMessage: struct { message frame peer }
+        RemoteError: impl { kind }
+        RemoteErrorKind: enum { Unreachable NotRunning LoginRefused LoginUnanswered LoginUnavailable AccessDenied
+            QueueNotFound SharingViolation Protocol Other; _ }
+        RemoteMachine: impl { with_port with_mapper_port with_connect_timeout with_call_timeout }
+        RemoteQueue: impl { open port start_receive peek end_receive close }
         RetrySchedule: struct { first longest connect }
-        SessionEnd: impl { close over is_over }
+        RpcConnection: impl { open port call }
+        SendRequest: struct { token packet recoverable alone acknowledged }
+        Sender: same { msmq::Sender }
+        SenderError: same { msmq::SenderError }
+        SessionChoice: enum { Open{0} Call{0} }
+        SessionCloser: impl { close over is_over }
+        SessionCounts: struct { opened closes malformed twins }
+        SessionEnd: same { msmq::net::SessionCloser }
+        SessionHandle: impl { peer ip is_open closed reason was_idle send }
+        SessionLimits: impl { new within }
+        SessionLimits: struct { open pending }
+        SessionPool: impl { new sessions_with sessions_between called_by failed worked finished abandon }
+        SessionPoolConfig: struct { clock settings reception sessions schedule most ping_port stop }
         SessionReport: struct { peer role since received }
         SessionRole: enum { Acceptor Initiator }
         SessionRole: impl { word }
-        SessionTally: struct { opened closes malformed twins }
+        SessionTally: same { msmq::net::SessionCounts }
         Sessions: impl { new places has_room report tally pending open lane_to lanes_to opened }
+        SettlementHandle: impl { session_end stored rejected hold }
         Stop: impl { requested is_requested }
         StopSwitch: impl { new stop }
         Unreachable: struct { reason attempt again_at }
-        Verdict: impl { session_end stored rejected hold }
-        Way: enum { Open{0} Call{0} }
-        WordCounters: impl { count read }
+        Verdict: same { msmq::net::SettlementHandle }
+        Way: same { msmq::net::SessionChoice }
+        WordCounters: same { msmq::net::LabelCounters }
+    }
+    msmq::remote {
+        [Access Answer Call Connection EndReceive Endpoint Fragment Interface MAX_ANSWER_SIZE Ntlm QueueHandle
+            QueuedPacket RemoteMessage RpcError SecurityContext SecurityError Status]
+        Access: enum { Peek Receive ReceiveExclusive; _ }
+        Answer: enum { Bound Response{0}; _ }
+        Call<()>: impl { opnum stub decode }
+        Connection: impl { bind is_login_unanswered call receive }
+        EndReceive: enum { Delete GiveBack }
+        Endpoint: struct { interface port; .. }
+        Fragment: struct { header body trailer signs_header }
+        Interface: impl { REMOTE_READ MAPPER new serves }
+        Ntlm: impl { new }
+        QueuedPacket: impl { decode }
+        QueuedPacket: struct { message message_size windows_authenticated was_encrypted came_over_http; .. }
+        RemoteMessage: struct { packet lookup_id arrived; .. }
+        RpcError: enum { Malformed{0} Truncated{0} TooLarge Cut{sent full} Unsigned Security{0} LoginRefused{0}
+            LoginRequired LoginNotOffered{0} BindRejected{0} InterfaceRejected Failed{0} Shutdown InvalidRequest{0}; _ }
+        SecurityError: enum { Refused{0} Unavailable{0} Signature{0}; _ }
+        Status: impl { code }
     }
     msmq::sequence {
-        [Acknowledged IncomingSequence Lives Numbering OrderAckSchedule OutgoingSequence Place ResendSchedule Step Turn]
+        [Acknowledged Epochs IncomingSequence Lives Numbering OrderAckSchedule OrderCheck OutgoingSequence Place
+            ResendSchedule SendAction SequenceNumbering SequencePosition Step Turn]
         Acknowledged: struct { arrival awaits_final }
         IncomingSequence: impl { turn after }
         IncomingSequence: struct { id number }
-        Numbering: impl { QUEUES new queue sequence place arrival }
+        Lives: same { msmq::sequence::Epochs }
+        Numbering: same { msmq::sequence::SequenceNumbering }
         OrderAckSchedule: impl { DELAY LONGEST new on_message due on_sent }
-        OutgoingSequence: impl { new begin step sent read_to_the_end on_order_ack finish arrival is_due due
-            on_session_end unacknowledged last_acknowledged }
-        Place: impl { of }
-        Place: struct { id number previous }
+        OrderCheck: enum { Now Past NotYet Stale }
+        OutgoingSequence: impl { new add_lives is_in_doubt first_unacknowledged abandon_unacknowledged begin step sent
+            read_to_the_end on_order_ack finish arrival is_due due on_session_end unacknowledged last_acknowledged }
+        Place: same { msmq::sequence::SequencePosition }
         ResendSchedule: impl { on_sent on_progress on_due on_session_end due interval }
-        Step: enum { Send{0} Skip Wait }
-        Turn: enum { Now Past NotYet Stale }
+        SendAction: enum { Send{0} Skip Wait }
+        SequenceNumbering: impl { QUEUES new queue queue_of sequence place arrival }
+        SequencePosition: impl { of }
+        SequencePosition: struct { id number previous }
+        Step: same { msmq::sequence::SendAction }
+        Turn: same { msmq::sequence::OrderCheck }
     }
     msmq::session {
-        [CloseCause Event Outgoing Receipt SendToken Session SessionSettings Settled Tally]
+        [CloseCause Event Outgoing Receipt SendToken Session SessionMessageCounts SessionSettings Settled Tally]
         CloseCause: enum { Malformed{0} Unexpected{packet state} WrongServer{wanted own} Refused WrongAnswer{wanted got}
             WrongClient{own got} Initialization{0} AckTimeout{unacknowledged waited} Idle{0} Counts{what theirs ours}
             FalseAck{what number} Overrun{0} Local{0} }
@@ -67,10 +133,11 @@ released! {
         Session: impl { excuse_silence acceptor refusing_acceptor initiator initiator_after_ping handle_frame
             handle_readable_frame receive_unreadable handle_acknowledgment handle_timeout settle send close
             poll_transmit poll_event deadline window_left unsettled remote is_open is_closed tally }
+        SessionMessageCounts: struct { received stored rejected sent acknowledged }
         SessionSettings: impl { new }
         SessionSettings: struct { local window ack_timeout initialization_timeout cleanup_timeout }
         Settled: enum { Stored Rejected }
-        Tally: struct { received stored rejected sent acknowledged }
+        Tally: same { msmq::session::SessionMessageCounts }
     }
     msmq::timers {
         [Timer Timers]
@@ -79,12 +146,12 @@ released! {
     }
     msmq::wire {
         [AckRequest AddressList BaseHeader ConnectionParameters DebugHeader DeliveryMode DirectField DirectName
-            EstablishConnection FinalAckBody FormatName FormatNameError Frame FrameCutter Guid InternalHeader
-            ListElement ListName MAX_PACKET_SIZE Malformed MessageClass MessageId MessageProperties MultiQueueHeader
-            MultiQueueSignature NotAMessageId NotASid OperatingSystem OrderAckBody Packet Padding PiggyBackedSession
-            Ping Protocol QueueField QueuePath QueueSuffix Reason SecurityHeader SecurityItem SenderId SessionAck
-            SessionHeader Sid SoapHeader SoapSection SystemQueue TransactionHeader TxSequenceId Unreadable UserHeader
-            UserKind UserMessage WideText append_session_header]
+            EstablishConnection FinalAckBody FormatName FormatNameError Frame FrameCutter FrameSplitter Guid
+            InternalHeader ListElement ListName MAX_PACKET_SIZE Malformed MalformedReason MessageClass MessageId
+            MessageProperties MultiQueueHeader MultiQueueSignature NotAMessageId NotASid OperatingSystem OrderAckBody
+            Packet Padding PiggyBackedSession Ping Protocol QueueField QueuePath QueueSuffix Reason SecurityHeader
+            SecurityItem SenderId SessionAck SessionHeader Sid SoapHeader SoapSection SystemQueue TransactionHeader
+            TxSequenceId UndecodableMessage Unreadable UserHeader UserKind UserMessage WideText append_session_header]
         AckRequest: impl { POSITIVE_ARRIVAL POSITIVE_READ NEGATIVE_ARRIVAL NEGATIVE_READ EVERYTHING asks }
         AckRequest: struct { 0 }
         AddressList: impl { FIXED_SIZE DESTINATION_ID ADMINISTRATION_ID RESPONSE_ID header_size }
@@ -99,6 +166,7 @@ released! {
         DeliveryMode: enum { Express Recoverable Transactional{0} }
         DirectField: impl { count }
         DirectField: struct { name padding }
+        DirectName: impl { to_text }
         DirectName: struct { protocol address queue }
         EstablishConnection: impl { PACKET_SIZE request response encode }
         EstablishConnection: struct { internal client server timestamp operating_system reserved padding }
@@ -106,11 +174,12 @@ released! {
         FinalAckBody: struct { sequence_id sequence_number previous_sequence_number message }
         FormatName: enum { Direct{0} Public{queue suffix} Private{machine id suffix} DistributionList{list domain}
             Machine{machine queue} Connector{site transactional} Multicast{address port} }
-        FormatName: impl { parse_list parse_direct is_read_only }
+        FormatName: impl { parse_list parse_direct to_text is_read_only }
         FormatNameError: struct { text why }
         Frame: impl { new bytes base packet_size }
-        FrameCutter: impl { new cut }
-        Guid: impl { NULL from_wire to_wire from_random derived is_null }
+        FrameCutter: same { msmq::wire::FrameSplitter }
+        FrameSplitter: impl { new cut }
+        Guid: impl { NULL from_wire to_wire from_random derived is_null to_text }
         InternalHeader: impl { SIZE SESSION_ACK ESTABLISH_CONNECTION CONNECTION_PARAMETERS flags }
         InternalHeader: struct { base_reserved base_flags time_to_reach_queue reserved unused_flags refused }
         ListElement: struct { padding_before_name name }
@@ -118,13 +187,14 @@ released! {
         ListName: impl { type_code }
         Malformed: impl { PARTS part }
         Malformed: struct { field reason }
+        MalformedReason: enum { Ends{needed left} Value{0} Size{found least most} NoNul OddLength{0} Because{0} }
         MessageClass: impl { NORMAL REPORT ACK_REACH_QUEUE ORDER_ACK ACK_RECEIVE NACK_BAD_DST_Q NACK_DELETED
             NACK_REACH_QUEUE_TIMEOUT NACK_Q_EXCEED_QUOTA NACK_ACCESS_DENIED NACK_HOP_COUNT_EXCEEDED NACK_BAD_SIGNATURE
             NACK_BAD_ENCRYPTION NACK_COULD_NOT_ENCRYPT NACK_NOT_TRANSACTIONAL_Q NACK_NOT_TRANSACTIONAL_MSG
             NACK_UNSUPPORTED_CRYPTO_PROVIDER NACK_Q_DELETED NACK_Q_PURGED NACK_RECEIVE_TIMEOUT NACK_RECEIVE_REJECTED
             name NAMED is_acknowledgment meaning is_negative }
         MessageClass: struct { 0 }
-        MessageId: impl { SIZE from_wire to_wire }
+        MessageId: impl { SIZE from_wire to_wire to_text }
         MessageId: struct { source ordinal }
         MessageProperties: impl { FIXED_SIZE MAX_LABEL_UNITS new set_body }
         MessageProperties: struct { ack_request class correlation_id body_type app_specific allocation_body_size
@@ -149,7 +219,7 @@ released! {
         QueueField: impl { direct naming type_code to_wire }
         QueuePath: enum { Private{name suffix} Public{name suffix} System{0} }
         QueueSuffix: enum { Journal SubQueue{0} }
-        Reason: enum { Ends{needed left} Value{0} Size{found least most} NoNul OddLength{0} Because{0} }
+        Reason: same { msmq::wire::MalformedReason }
         SecurityHeader: impl { FIXED_SIZE AUTHENTICATED ENCRYPTED DEFAULT_PROVIDER DATA_PRESENT sender_type
             signature_type is_encrypted set_user sender provider }
         SecurityHeader: struct { flags sender_id encryption_key signature sender_certificate provider_info }
@@ -171,7 +241,8 @@ released! {
         TransactionHeader: struct { flags sequence_id sequence_number previous_sequence_number connector_queue_manager }
         TxSequenceId: impl { to_u64 from_wire to_wire }
         TxSequenceId: struct { timestamp ordinal }
-        Unreadable: impl { frame why is_recoverable is_transactional session beginning lasting }
+        UndecodableMessage: impl { frame why is_recoverable is_transactional session beginning lasting }
+        Unreadable: same { msmq::wire::UndecodableMessage }
         UserHeader: impl { NEGATIVE_SOURCE_JOURNAL POSITIVE_SOURCE_JOURNAL SECURITY_HEADER TRANSACTION_HEADER
             PROPERTIES_HEADER CONNECTOR_TYPE MULTI_QUEUE_HEADER CAME_OVER_HTTP SOAP_HEADER hop_count has FIXED_SIZE }
         UserHeader: struct { source_queue_manager queue_manager_address time_to_be_received sent_time message_id flags
@@ -184,47 +255,83 @@ released! {
         WideText: impl { EMPTY from_text from_wire detached as_wire units has_nul is_empty is to_text }
     }
     msmq_bodies {
-        [Form Read Target Unread Unwritten Wanted Written read write write_declared]
-        Form: enum { ActiveX Xml DotnetBinary Wcf; _ }
-        Form: impl { name }
-        Read: struct { body content_type form }
-        Target: enum { ActiveXString XmlString Xml }
-        Unread: enum { Malformed{0} Excessive{0} Unsupported{0}; _ }
-        Wanted: enum { Text Json }
-        Written: struct { body body_type content_type }
+        [BodyDecodeError BodyEncodeError BodyFormat Charset CharsetError CodePage DecodedBody DecodedMessage EncodedBody
+            Form JsonShape ListError Lists OutputFormat Read ReadOptions Target TargetFormat UnknownCodePage Unread
+            Unwritten Wanted WcfOptions WriteFormat WriteOptions Written read read_with transcode write write_declared
+            write_with]
+        BodyDecodeError: enum { Malformed{0} Excessive{0} Unsupported{0}; _ }
+        BodyFormat: enum { ActiveX Xml DotnetBinary Wcf Text; _ }
+        BodyFormat: impl { name }
+        Charset: impl { UTF_8 declared name }
+        CharsetError: enum { Compressed{0} Unknown{0}; _ }
+        CodePage: impl { name }
+        DecodedBody: struct { body content_type form }
+        DecodedMessage: struct { decoded soap_action; .. }
+        EncodedBody: struct { body body_type content_type }
+        Form: same { msmq_bodies::BodyFormat }
+        JsonShape: enum { Literal Stable; _ }
+        ListError: enum { Syntax{0} Repeated{0}; _ }
+        Lists: impl { add is_empty }
+        OutputFormat: enum { Text Json }
+        Read: same { msmq_bodies::DecodedBody }
+        ReadOptions: struct { shape lists code_page; .. }
+        Target: same { msmq_bodies::TargetFormat }
+        TargetFormat: enum { ActiveXString XmlString Xml }
+        Unread: same { msmq_bodies::BodyDecodeError }
+        Unwritten: same { msmq_bodies::BodyEncodeError }
+        Wanted: same { msmq_bodies::OutputFormat }
+        WcfOptions: struct { action address service_namespace data_namespace member_namespaces keep_order session; .. }
+        WriteFormat: enum { Basic{0} BinaryString Wcf{0}; _ }
+        WriteOptions: impl { new }
+        WriteOptions: struct { format lists content_encoding; .. }
+        Written: same { msmq_bodies::EncodedBody }
+    }
+    mqbridge_kerberos {
+        [Client accepts login]
+        Client: impl { new login }
     }
     connector_api {
-        [Address Body BrokerConfig BrokerUri ClientCertificate Connector Delivery DeliveryError Disposition GROUP_ID
-            Headers Incoming Inlet InletError InletOptions MAX_DEPTH MAX_VALUES Mechanism Message Outlet OutletOptions
-            Place Receipt Secret Settlement Status TlsFiles UriError Value conformance conformance_tests memory
-            reconnect]
+        [Address Body BrokerConfig BrokerEntity BrokerUri BurstSettlement ClientCertificate Connector CredentialSource
+            Credentials Delivery DeliveryError Disposition GROUP_ID Headers Incoming IncomingMessage Inlet InletError
+            InletOptions MAX_DEPTH MAX_VALUES Mechanism Message Outlet OutletOptions Place QueueDeclaration Receipt
+            ReloadError Secret Settlement SharedCredentials Status TlsFiles UriError Value conformance conformance_tests
+            memory reconnect with_conformance_checks]
         Address: struct { exchange routing_key }
         Body: enum { Clear{0} Sealed{ciphertext encrypted_key algorithm provider} }
         Body: impl { bytes into_bytes }
         BrokerConfig<()>: impl { new }
         BrokerConfig<()>: struct { uris tls heartbeat confirm_timeout connection_name }
+        BrokerEntity: enum { Exchange{0} Queue{0} }
         BrokerUri: impl { parse expose holds_secret is_tls user password host port endpoint virtual_host heartbeat
             frame_max channel_max connection_timeout mechanism warnings }
         ClientCertificate: struct { cert_file key_file }
+        Credentials: impl { new uri_for }
+        Credentials: struct { uris password; .. }
         Delivery: impl { accept refuse requeue }
         Delivery: struct { message receipt }
         DeliveryError: enum { Retry{reason} Unroutable{reason} Refused{reason} }
         Disposition: enum { Accept Refuse Requeue }
-        Headers: impl { new get len is_empty table_size iter }
-        Incoming: impl { new }
-        Incoming: struct { address message_id correlation_id reply_to timestamp priority durable expiration content_type
-            content_encoding kind app_id user_id headers redelivered body }
+        Headers: impl { new with_capacity get len is_empty table_size iter }
+        Incoming: same { connector_api::IncomingMessage }
+        IncomingMessage: impl { new }
+        IncomingMessage: struct { address message_id correlation_id reply_to timestamp priority durable expiration
+            content_type content_encoding kind app_id user_id headers redelivered body }
         InletError: struct { reason }
         InletOptions: struct { route address prefetch }
         Mechanism: enum { Plain AmqPlain External Anonymous }
         Message: struct { address message_id correlation_id reply_to timestamp priority durable expiration content_type
             headers body }
         OutletOptions: struct { route max_in_flight }
-        Place: enum { Exchange{0} Queue{0} }
-        Receipt: impl { accept refuse requeue }
+        Place: same { connector_api::BrokerEntity }
+        QueueDeclaration: impl { ANY_KEY behind_exchange }
+        QueueDeclaration: struct { name binding dead_letters; .. }
+        Receipt: impl { accept refuse refuse_because requeue }
+        ReloadError: enum { Source{0} NoUri TimedOut Aborted{0}; _ }
         Secret: impl { expose }
+        SharedCredentials: impl { new current reload removed }
         Status: enum { Connecting{attempt reason} Up{peer} Blocked{peer reason} Closed }
         Status: impl { is_connected }
+        TlsFiles: impl { identity }
         TlsFiles: struct { ca_file client }
         UriError: enum { Scheme Host Port{0} Encoding{0} Path Parameter{0} Value{name value} }
         Value: enum { Bool{0} Int{0} Text{0} Bytes{0} Table{0} Null Float{0} Decimal{scale unscaled} Timestamp{0}
@@ -232,49 +339,70 @@ released! {
         Value: impl { table_size }
     }
     connector_api::conformance {
-        [Arrived ArrivedValue Rig Source brings_in_every_property_unchanged carries_every_property_unchanged
-            closes_in_bounded_time closes_in_bounded_time_when_the_system_is_frozen closes_its_inlets
-            closes_its_inlets_when_the_system_is_frozen confirms_what_has_arrived
+        [Arrived ArrivedMessage ArrivedValue CHECKS Rig Source SourceQueue TestBroker brings_in_every_property_unchanged
+            carries_every_property_unchanged closes_in_bounded_time closes_in_bounded_time_when_the_system_is_frozen
+            closes_its_inlets closes_its_inlets_when_the_system_is_frozen confirms_what_has_arrived
             delivers_again_what_was_open_when_the_connection_broke delivers_again_what_was_put_back
             fails_when_its_queue_is_deleted forgets_what_was_accepted forgives_dropped_settlements
             goes_on_receiving_while_sending_is_blocked keeps_the_order_of_the_calls keeps_within_the_prefetch
-            leaves_nothing_behind_when_an_inlet_is_dropped leaves_what_it_had_to_the_next_inlet
-            loses_no_delivery_when_receiving_is_given_up loses_nothing_when_the_connection_breaks
-            notices_when_the_system_freezes_under_an_inlet numbered numbers opens_inlets_that_do_not_disturb_each_other
-            opens_outlets_that_do_not_disturb_each_other probes_once_with_a_sentence
-            resolves_everything_when_the_system_freezes retries_after_a_negative_confirm says_which_places_are_missing
-            sends_refused_ones_to_the_dead_letters settles_after_the_outlet_is_gone shows_that_it_is_blocked
-            tells_that_a_queue_is_missing tells_unroutable_messages_from_those_around_them
-            waits_for_a_system_that_is_not_there waits_with_inlets_for_a_system_that_is_not_there]
-        Arrived: struct { message_id correlation_id reply_to timestamp priority durable expiration content_type headers
-            body }
+            leaves_nothing_behind_when_an_inlet_is_dropped leaves_nothing_behind_when_opening_an_inlet_is_cancelled
+            leaves_what_it_had_to_the_next_inlet loses_no_delivery_when_receiving_is_given_up
+            loses_nothing_when_the_connection_breaks notices_when_the_system_freezes_under_an_inlet numbered numbers
+            opens_inlets_that_do_not_disturb_each_other opens_outlets_that_do_not_disturb_each_other
+            probes_once_with_a_sentence resolves_everything_when_the_system_freezes retries_after_a_negative_confirm
+            run_check says_which_places_are_missing sends_refused_ones_to_the_dead_letters
+            settles_after_the_outlet_is_gone shows_that_it_is_blocked tells_that_a_queue_is_missing
+            tells_unroutable_messages_from_those_around_them waits_for_a_system_that_is_not_there
+            waits_with_inlets_for_a_system_that_is_not_there]
+        Arrived: same { connector_api::conformance::ArrivedMessage }
+        ArrivedMessage: struct { message_id correlation_id reply_to timestamp priority durable expiration content_type
+            headers body }
         ArrivedValue: enum { Bool{0} Int{0} Text{0} Bytes{0} Table{0} Null Float{0} Decimal{scale unscaled} Timestamp{0}
             List{0} }
-        Source: struct { queue entrance dead_letters }
+        Source: same { connector_api::conformance::SourceQueue }
+        SourceQueue: struct { queue entrance dead_letters }
     }
     connector_api::memory {
-        [MemoryConnector MemorySystem PEER Treatment]
-        MemorySystem: impl { delete cancel_inlets forbid waiting unsettled drain refused new arrived take treat
-            reconnect unblock confirm_after }
-        Treatment: enum { Accept Nack Unroutable Refuse }
+        [MemoryBroker MemoryConnector MemorySystem PEER PublishResponse Treatment]
+        MemoryBroker: impl { delete cancel_inlets forbid hide_redeliveries lose_settlements waiting unsettled drain
+            refused new arrived take treat reconnect unblock confirm_after }
+        MemorySystem: same { connector_api::memory::MemoryBroker }
+        PublishResponse: enum { Accept Nack Unroutable Refuse }
+        Treatment: same { connector_api::memory::PublishResponse }
     }
     connector_api::reconnect {
-        [Attempt STEADY delay in_turn]
-        Attempt: struct { number reason is_news }
+        [Attempt FailedAttempt STEADY delay in_turn]
+        Attempt: same { connector_api::reconnect::FailedAttempt }
+        FailedAttempt: struct { number reason is_news }
     }
     connector_amqp091 {
         [Amqp091Config Amqp091Connector BrokerUri CHATTY_LOG_TARGETS ConfigError TlsFiles UriError]
         Amqp091Config: struct { name uris tls heartbeat connection_name connect_timeout confirm_timeout }
         Amqp091Connector: impl { new }
+        BrokerUri: same { connector_api::BrokerUri }
         ConfigError: enum { NoUri HalfIdentity UnusedTls NoCertificateForLogin }
         TlsFiles: struct { ca_file cert_file key_file }
+        UriError: same { connector_api::UriError }
     }
     connector_amqp10 {
-        [Amqp10Connector ConfigError Login Settings parses]
-        Amqp10Connector: impl { new }
+        [AccessToken Amqp10Connector BrokerKind ConfigError Login Options Settings TokenSource parses]
+        AccessToken: impl { jwt secret expires_at }
+        Amqp10Connector: impl { new with_options }
+        BrokerKind: enum { Standard RabbitMq ServiceBus Artemis ActiveMq IbmMq; _ }
+        BrokerKind: impl { NAMES name }
         ConfigError: enum { NoUri UnusedTls TwoLogins NoCertificateForLogin AmqPlain }
         Login: struct { user password }
+        Options: struct { dialect jms_property_names jms_text_messages backout_queue tokens connect_to; .. }
         Settings: struct { name broker login clock }
+    }
+    connector_entra {
+        [Application EntraTokens Method Proxy SecretSource Settings SettingsError]
+        Application: struct { tenant_id client_id authority_host ca_file proxy }
+        EntraTokens: impl { new }
+        Method: enum { ClientSecret{0 1} WorkloadIdentity{0 1} ManagedIdentity{client_id metadata_host} }
+        Proxy: struct { url exceptions }
+        Settings: struct { connector method clock }
+        SettingsError: enum { AuthorityHost MetadataHost Proxy ManagedIdentity{0}; _ }
     }
     mqbridge {
         [admin bridge cli commands config daemon directory identity mqqb net security store telemetry]
@@ -297,13 +425,15 @@ released! {
         Piece: struct { offset length content }
     }
     mqbridge::admin::describe::capture {
-        [CaptureError Ports Sighting Tally is_capture read_capture]
+        [CaptureCounts CaptureError CapturedPacket Ports Sighting Tally is_capture read_capture]
+        CaptureCounts: struct { frames sightings fragments unknown_links }
         CaptureError: enum { Damaged{at why} }
+        CapturedPacket: impl { to_json }
+        CapturedPacket: struct { frame time from to piece }
         Ports: impl { STANDARD }
         Ports: struct { session }
-        Sighting: impl { to_json }
-        Sighting: struct { frame time from to piece }
-        Tally: struct { frames sightings fragments unknown_links }
+        Sighting: same { mqbridge::admin::describe::capture::CapturedPacket }
+        Tally: same { mqbridge::admin::describe::capture::CaptureCounts }
     }
     mqbridge::admin::domain {
         [check_domain check_domain_online run_show]
@@ -316,10 +446,11 @@ released! {
         Endpoint: impl { bind address run }
     }
     mqbridge::admin::page {
-        [EVERY Excerpt HTML History Hosts ICON KEPT MAX_SERIES Page PageOptions PageStatus SCRIPT STYLE Sample
-            SeriesExcerpt SetAside Subject]
-        Excerpt: struct { every_s kept last_slot series left_out }
+        [EVERY Excerpt HTML History HistoryExcerpt Hosts ICON KEPT MAX_SERIES Page PageOptions PageStatus SCRIPT STYLE
+            Sample SeriesExcerpt SeriesKind SetAside Subject]
+        Excerpt: same { mqbridge::admin::page::HistoryExcerpt }
         History: impl { new next_due record since }
+        HistoryExcerpt: struct { every_s kept last_slot series left_out }
         Hosts: impl { new allow }
         Page: impl { new keep_history }
         PageOptions: impl { of }
@@ -327,8 +458,9 @@ released! {
         PageStatus: struct { at uptime_ms report }
         Sample: struct { 0 1 2 }
         SeriesExcerpt: struct { subject name first_slot samples }
+        SeriesKind: enum { Route ReturnRoute Destination }
         SetAside: struct { body_preview queues }
-        Subject: enum { Route ReturnRoute Destination }
+        Subject: same { mqbridge::admin::page::SeriesKind }
     }
     mqbridge::admin::queues {
         [commands]
@@ -340,8 +472,9 @@ released! {
         [run_register run_verify]
     }
     mqbridge::admin::reload {
-        [Asked Fault ReloadReport Requests run_reload]
-        Fault: struct { problem shown }
+        [Asked Fault ReloadProblem ReloadReply ReloadReport ReloadRequests Requests run_reload]
+        Fault: same { mqbridge::admin::reload::ReloadProblem }
+        ReloadProblem: struct { problem shown }
         ReloadReport: impl { taken faulty renamed }
         ReloadReport: struct { file taken changes next_start accept_as log_level warnings problems }
     }
@@ -356,9 +489,11 @@ released! {
         Sent: struct { first count taken_by }
     }
     mqbridge::admin::socket {
-        [AskError ControlDesk ControlSocket Request SocketError ask_status]
-        AskError: enum { NotRunning{socket source} NoAnswer{socket source} Unknown{socket} Refused{0} }
-        ControlDesk: impl { new }
+        [AskError ControlDesk ControlError ControlHandler ControlSocket Request SocketError ask_status]
+        AskError: same { mqbridge::admin::socket::ControlError }
+        ControlDesk: same { mqbridge::admin::socket::ControlHandler }
+        ControlError: enum { NotRunning{socket source} NoAnswer{socket source} Unknown{socket} Refused{0} }
+        ControlHandler: impl { new }
         ControlSocket: impl { bind run }
         Request: enum { Status Reload LogLevel{level} QueueList QueuePeek{queue limit} QueuePeekBodies{queue limit}
             QueueMove{from to conditions limit rate dry_run} QueuePurge{queue} QueueExport{queue} QueueImport{queue} }
@@ -368,62 +503,90 @@ released! {
         [render render_keys]
     }
     mqbridge::bridge {
-        [Acknowledger Admission AsideMessage AsideQueue BadCondition BodyForm BodyPreview Bridge Cannot Changes
-            Condition ConnectorFigures ConnectorStatus Credentials Desk Differences DirectoryFigures DirectoryStatus
-            Disclosure Element Example ExampleDelivery Explainer Export FIRST_PRIVATE_ID Figures Foundation Handling
-            Import Imported InternalQueues KeyCacheStatus KeySlots Line Listed Live Marks Move MoveOrder Opener
-            OpenerFigures Ordinals Origin Outcome Outgoing OutgoingState OutgoingStatus OwnName OwnNames OwnQueues Parts
-            Peek PeekRow Plan PrivateKeyStatus Purge QueueError QueueFigures QueueManagerStatus QueueObject QueueStatus
-            Readiness Record RecordReason Refit RefusalStatus Rejection Renewal ReplyAddresses Resealer
-            ReturnRouteStatus RouteEntry RouteFigures RouteState RouteStatus RouteTable RouteTableError Sealer
-            SendersList SessionFigures SessionStatus StartError StateBoard StatusReport Stopping Tally Terms Verdict
+        [AccessListSource Acknowledger Admission AsideMessage AsideQueue AuthenticationFlags BadCondition BodyDecryptor
+            BodyForm BodyHandling BodyPreview Bridge BridgeParts BridgeSnapshot BridgeView Cannot ChangedNames Changes
+            Condition ConnectorFigures ConnectorStats ConnectorStatus Credentials DecryptionStats Desk Differences
+            DirectoryAccess DirectoryFigures DirectoryStats DirectoryStatus Disclosure Element Example ExampleDelivery
+            ExampleOutcome ExplainError ExplainedProperty Explainer ExplanationRow Export FIRST_PRIVATE_ID Figures
+            Foundation Handling Import ImportCounts Imported Ingress InternalQueues KeyCacheStatus KeySlots Line Listed
+            Live Marks MessageIdAllocator MessageProtector Move MoveOrder MoveRequest NameExplanation Opener
+            OpenerFigures OperationCounts Ordinals Origin Outcome Outgoing OutgoingQueues OutgoingState OutgoingStatus
+            OwnName OwnNames OwnQueues Parts Peek PeekRow Plan PrivateKeyStatus Purge QueueAdmin QueueError QueueFigures
+            QueueManagerStatus QueueObject QueueStats QueueStatus Readiness Record RecordReason Reencryptor Refit
+            RefusalCode RefusalStatus Rejection ReloadChanges ReloadInput ReloadPlan Reloadable Reloader Renewal
+            ReplyAddresses Resealer ReturnRouteStatus RouteEntry RouteFigures RouteServices RouteState RouteStates
+            RouteStats RouteStatus RouteTable RouteTableError Sealer SendersList SessionFigures SessionStats
+            SessionStatus SetAsideMessage SetAsideQueue StartError StateBoard StatusReport Stopping Tally Terms Verdict
             View translate]
+        AccessListSource: enum { Route Directory Descriptor }
         Acknowledger: impl { all all_at_once report companion }
         Admission: impl { new routes is_ours judge find is_acks }
-        AsideMessage: struct { message_id class reason origin at sent_at bytes delivery encrypted label body }
-        AsideQueue: struct { name kind messages bytes newest not_shown }
+        AsideMessage: same { mqbridge::bridge::SetAsideMessage }
+        AsideQueue: same { mqbridge::bridge::SetAsideQueue }
+        AuthenticationFlags: struct { authenticated certificate_verified signature signature_unread }
+        BodyDecryptor: impl { figures }
         BodyForm: enum { Text Hex }
+        BodyHandling: enum { Transparent NonTransparent{opener ciphers resealer} }
         BodyPreview: struct { form shown bytes is_cut }
-        Bridge: impl { start keys refit view lost stop }
-        Cannot: enum { Routes{0} Store{0} Directory{0} }
-        Changes: struct { routes connectors }
+        Bridge: impl { start start_with keys refit view local_session lost stop }
+        BridgeParts: struct { config guid store connectors places keyring credentials directory clock chance }
+        BridgeSnapshot: struct { queue_manager started_at is_ready not_ready reloads routes return_routes refusals
+            refused refused_without_route stored queues outgoing destinations outward unacknowledged final_acks_owed
+            final_acks_awaited sessions signatures bodies out_of_sequence opener skew connectors directory store }
+        BridgeView: impl { figures guid internal queues liveness readiness headline pulse report }
+        Cannot: same { mqbridge::bridge::ExplainError }
+        ChangedNames: impl { is_empty }
+        ChangedNames: struct { added changed removed unchanged }
+        Changes: same { mqbridge::bridge::ReloadChanges }
         Condition: enum { MessageId{0} Label{0} Class{0} Reason{0} Origin{0} SourceMachine{0} OlderThan{0} }
-        ConnectorFigures: struct { name is_up is_blocked reconnects status }
+        ConnectorFigures: same { mqbridge::bridge::ConnectorStats }
+        ConnectorStats: struct { name is_up is_blocked reconnects status }
         ConnectorStatus: impl { new }
         ConnectorStatus: struct { name state peer reason attempt }
         Credentials: struct { key certificate }
-        Differences: impl { is_empty }
-        Differences: struct { added changed removed unchanged }
-        DirectoryFigures: struct { is_up cache status }
+        DecryptionStats: struct { cache rsa_time private_keys }
+        Desk: same { mqbridge::bridge::Ingress }
+        Differences: same { mqbridge::bridge::ChangedNames }
+        DirectoryAccess: enum { List{0} At{0} }
+        DirectoryFigures: same { mqbridge::bridge::DirectoryStats }
+        DirectoryStats: struct { is_up cache status }
         DirectoryStatus: struct { kind state server reason unreachable_for_s cache }
         Disclosure: enum { Nothing Beginning{0} }
-        Element: struct { format_name verdict because route admits example replies failures way notes }
+        Element: same { mqbridge::bridge::NameExplanation }
         Example: struct { label app_specific body_type sender response_queue delivery machine called }
         ExampleDelivery: enum { Express Recoverable Transactional }
+        ExampleOutcome: enum { Published{exchange routing_key properties headers} Refused{class outcome why}
+            SetAside{why} Held{why} }
+        ExplainError: enum { Routes{0} Store{0} Directory{0} }
+        ExplainedProperty: struct { name value from }
         Explainer: impl { new explain }
+        ExplanationRow: struct { what is class outcome }
         Export: impl { queue some unreadable }
-        Figures: struct { queue_manager started_at is_ready not_ready reloads routes return_routes refusals refused
-            refused_without_route stored queues outgoing destinations outward unacknowledged final_acks_owed
-            final_acks_awaited sessions signatures bodies out_of_sequence opener skew connectors directory store }
-        Foundation: struct { own clock_skew store replies opener sealer }
-        Handling: enum { Transparent NonTransparent{opener ciphers resealer} }
+        Figures: same { mqbridge::bridge::BridgeSnapshot }
+        Foundation: same { mqbridge::bridge::RouteServices }
+        Handling: same { mqbridge::bridge::BodyHandling }
         Import: impl { imported put }
-        Imported: struct { messages bytes duplicates unfit unfit_reason }
-        InternalQueues: impl { set_aside begin_export begin_import begin_move begin_purge peek }
+        ImportCounts: struct { messages bytes duplicates unfit unfit_reason }
+        Imported: same { mqbridge::bridge::ImportCounts }
+        InternalQueues: same { mqbridge::bridge::QueueAdmin }
         KeyCacheStatus: struct { machines keys hits misses joined evictions rsa_operations rsa_ms private_keys }
         KeySlots: impl { replace }
-        Line: struct { what is class outcome }
-        Listed: enum { List{0} At{0} }
-        Live<()>: impl { new now }
-        Marks: struct { authenticated certificate_verified signature signature_unread }
+        Line: same { mqbridge::bridge::ExplanationRow }
+        Listed: same { mqbridge::bridge::DirectoryAccess }
+        Live<()>: same { mqbridge::bridge::Reloadable<()> }
+        Marks: same { mqbridge::bridge::AuthenticationFlags }
+        MessageIdAllocator: impl { new try_next next }
         Move: impl { tally step }
-        MoveOrder: struct { from to conditions limit rate dry_run }
-        Opener: impl { figures }
-        OpenerFigures: struct { cache rsa_time private_keys }
-        Ordinals: impl { new try_next next }
-        Origin: struct { name value from }
-        Outcome: enum { Published{exchange routing_key properties headers} Refused{class outcome why} SetAside{why}
-            Held{why} }
+        MoveOrder: same { mqbridge::bridge::MoveRequest }
+        MoveRequest: struct { from to conditions limit rate dry_run }
+        NameExplanation: struct { format_name verdict because route admits example replies failures way notes }
+        Opener: same { mqbridge::bridge::BodyDecryptor }
+        OpenerFigures: same { mqbridge::bridge::DecryptionStats }
+        OperationCounts: struct { messages bytes unfit unfit_reason unreadable stopped }
+        Ordinals: same { mqbridge::bridge::MessageIdAllocator }
+        Origin: same { mqbridge::bridge::ExplainedProperty }
+        Outcome: same { mqbridge::bridge::ExampleOutcome }
+        Outgoing: same { mqbridge::bridge::OutgoingQueues }
         OutgoingState: enum { Idle Waiting Connected Failing{reason since attempt} Stopped }
         OutgoingState: impl { word }
         OutgoingStatus: struct { queue destination state reason failing_for_s attempt sent_messages expired_messages
@@ -432,21 +595,26 @@ released! {
         OwnName: enum { Configured AcceptAs Local Called }
         OwnNames: impl { mean why }
         OwnQueues: impl { new }
-        Parts: struct { config guid store connectors places keyring credentials directory clock chance }
+        Parts: same { mqbridge::bridge::BridgeParts }
         Peek: impl { next next_with_packets left }
         PeekRow: struct { message_id label class reason origin set_aside_at bytes sent_at delivery }
+        Plan: same { mqbridge::bridge::ReloadPlan }
         PrivateKeyStatus: struct { fingerprint bits published former }
         Purge: impl { tally step }
+        QueueAdmin: impl { begin_export begin_import begin_move begin_purge set_aside peek }
         QueueError: enum { Unknown{name nearest} Senseless{0} Busy{0} Underway{0} Store{0} Stopping }
-        QueueFigures: struct { name messages bytes oldest quota }
+        QueueFigures: same { mqbridge::bridge::QueueStats }
         QueueManagerStatus: struct { name guid version listen uptime_s }
         QueueObject: struct { path; .. }
+        QueueStats: struct { name messages bytes oldest quota }
         QueueStatus: impl { has_no_route }
         QueueStatus: struct { name kind messages bytes oldest_age_s }
         Readiness: enum { Ready NotReady{0} }
         Record: struct { priority received_at marks reason frame }
         RecordReason: struct { origin class reason at }
-        Refit: impl { counters plan carry_out }
+        Refit: same { mqbridge::bridge::Reloader }
+        RefusalCode: impl { UNKNOWN_QUEUE EXPIRED UNSENDABLE ALL }
+        RefusalCode: struct { class reason }
         RefusalStatus: struct { route outcome class messages }
         Rejection: enum { NoDestination UnknownQueue{name nearest registered} OtherHost{name host}
             OtherQueueManager{machine own} NotADestination{name} NotTransactionalMessage{name}
@@ -454,51 +622,67 @@ released! {
             WrongOwner{certificate wrong has_directory} Untrusted{certificate wrong} Unproven{signed} AccessDenied{list
             denied} Unopened{0} NotEncrypted NotPrivate QueueFull{0} }
         Rejection: impl { takes_its_turn is_for_others leaves_dead_letter has_no_queue terms }
-        Renewal: struct { config connectors routes directory }
+        ReloadChanges: struct { routes connectors }
+        ReloadInput: struct { config connectors routes directory }
+        Reloadable<()>: impl { new now }
+        Reloader: impl { counters plan plan_with carry_out }
+        Renewal: same { mqbridge::bridge::ReloadInput }
         ReplyAddresses: impl { of }
+        Resealer: same { mqbridge::bridge::Reencryptor }
         ReturnRouteStatus: struct { name queue connector destination state reason received_messages duplicates
             rejected_messages }
         RouteEntry: struct { config queue private_id guid clock_skew handling signatures trust access object replies
             counters; .. }
-        RouteFigures: struct { name queue format_names destination connector is_required is_ready not_ready state
-            reading latency refused waiting set_aside }
+        RouteFigures: same { mqbridge::bridge::RouteStats }
+        RouteServices: struct { own clock_skew store replies opener sealer }
         RouteState: enum { Waiting Forwarding Failing{reason since} Stopped }
         RouteState: impl { word reason }
+        RouteStates: impl { of }
+        RouteStats: struct { name queue format_names destination connector is_required is_ready not_ready state reading
+            latency refused waiting set_aside }
         RouteStatus: struct { name queue format_names connector state reason received_messages duplicates
             confirmed_messages rejected_messages dead_lettered_messages set_aside_messages queue_messages queue_bytes
             queue_oldest_seconds }
         RouteTable: impl { entries by_path by_private_id by_guid registered_as nearest }
         RouteTableError: enum { Store{0} Trust{route why} Lost{0} PrivateId{id first second} }
-        SendersList: enum { Route Directory Descriptor }
-        SessionFigures: struct { each open pending places tally }
+        Sealer: same { mqbridge::bridge::MessageProtector }
+        SendersList: same { mqbridge::bridge::AccessListSource }
+        SessionFigures: same { mqbridge::bridge::SessionStats }
+        SessionStats: struct { each open pending places tally }
         SessionStatus: struct { peer source_machine role age_s received_messages }
+        SetAsideMessage: struct { message_id class reason origin at sent_at bytes delivery encrypted label body }
+        SetAsideQueue: struct { name kind messages bytes newest not_shown }
         StartError: enum { Listen{0} Routes{0} Store{0} NoCertificate{0} Directory{0} NoConnector{route connector}
             Stopping{0} }
-        StateBoard: impl { of }
+        StateBoard: same { mqbridge::bridge::RouteStates }
         StatusReport: struct { queue_manager ready not_ready rejected_without_route refusals final_acks_owed routes
             return_routes outgoing queues sessions directory connectors key_cache }
         Stopping: struct { }
-        Tally: struct { messages bytes unfit unfit_reason unreadable stopped }
-        Terms: impl { UNKNOWN_QUEUE EXPIRED UNSENDABLE ALL }
-        Terms: struct { class reason }
+        Tally: same { mqbridge::bridge::OperationCounts }
+        Terms: same { mqbridge::bridge::RefusalCode }
         Verdict: enum { Taken LeadsElsewhere Refused }
-        View: impl { figures guid internal queues liveness readiness headline pulse report }
+        View: same { mqbridge::bridge::BridgeView }
     }
     mqbridge::bridge::translate {
-        [Circumstances Contents Found LeadsTo Resealed Translated Unsendable Untranslatable encode frameworks to_amqp
-            to_msmq]
-        Circumstances: struct { fresh now acks leads_to }
-        Contents: enum { AsItCame Clear{0} Resealed{0} }
-        Found: struct { contents marks }
+        [Circumstances Contents ForwardedBody Found LeadsTo ProcessedBody ReplyQueueLookup Resealed Translated
+            TranslationContext Unsendable Untranslatable encode frameworks to_amqp to_msmq]
+        Circumstances: same { mqbridge::bridge::translate::TranslationContext }
+        Contents: same { mqbridge::bridge::translate::ForwardedBody }
+        ForwardedBody: enum { AsItCame Clear{0} Resealed{0} }
+        Found: same { mqbridge::bridge::translate::ProcessedBody }
+        ProcessedBody: struct { contents marks }
         Resealed: enum { Msmq{message provider} Jwe{0} }
         Translated: struct { destination message }
+        TranslationContext: struct { fresh now acks leads_to }
         Unsendable: enum { NoDestination{0} Destination{0} Label{0} Header{name what} TooLarge{size limit} Wire{0} }
         Untranslatable: enum { RoutingKey{0} Extension{size limit} Expired{age limit} }
     }
     mqbridge::bridge::translate::frameworks {
-        [FrameworkHeaders MAX_HEADERS OMITTED UNPARSED Unparsed read recognise write]
+        [FrameworkHeaders HeaderParseError MAX_HEADERS OMITTED UNPARSED Unparsed read recognise write]
         FrameworkHeaders: impl { get len is_empty iter }
-        Unparsed: enum { NotUtf8{0} CutOff Xml{0} Root DocumentType Reference{0} TooDeep TooMany Json{line column} }
+        HeaderParseError: enum { NotUtf8{0} CutOff Xml{0} Root DocumentType Reference{0} TooDeep TooMany Json{line
+            column} }
+        Unparsed: same { mqbridge::bridge::translate::frameworks::HeaderParseError }
     }
     mqbridge::cli {
         [AddCertArgs AddMachineArgs BodyAs COMMIT CheckArgs Cli Command CompletionsArgs ConfigArgs DecodeArgs Delivery
@@ -565,24 +749,38 @@ released! {
     }
     mqbridge::cli::register {
         [LoginArgs ObjectArgs RegisterArgs VerifyArgs print_ldif]
+        LoginArgs: same { mqbridge::cli::LoginArgs }
+        ObjectArgs: same { mqbridge::cli::ObjectArgs }
+        RegisterArgs: same { mqbridge::cli::RegisterArgs }
+        VerifyArgs: same { mqbridge::cli::VerifyArgs }
     }
     mqbridge::commands {
-        [BuiltIn Cli Command Exit Surroundings execute parse]
-        BuiltIn: struct { make_connector chatty_log_targets }
+        [BuiltIn BuiltInConnectors Cli Command CommandContext Exit Invocation Surroundings execute parse]
+        BuiltIn: same { mqbridge::commands::BuiltInConnectors }
+        BuiltInConnectors: struct { make_connector chatty_log_targets }
+        Cli: same { mqbridge::cli::Cli }
+        Command: same { mqbridge::cli::Command }
+        CommandContext: same { mqbridge::cli::Surroundings }
+        Exit: same { mqbridge::cli::Exit }
+        Invocation: impl { definition execute }
+        Surroundings: same { mqbridge::cli::Surroundings }
     }
     mqbridge::config {
-        [Accepts AckWanted Acknowledge AdminConfig Amqp091Config Amqp10Config AmqpSource AmqpTarget AmqpUri AnyConnector
-            Aside Authenticate BadRoutingKey BodyConversion BodyPolicy CipherChoice ClientCertificate Config
-            ConnectorConfig Contents Delivery Destination DirectoryConfig ExtensionPolicy FileUse Framework Hash
-            HttpConfig InForce KeyCacheConfig KeysConfig LdapConfig LdapSecurity LdapUri LogConfig LogFormat LogLevel
-            MsmqSource MsmqTarget NamedFile NotALogLevel NotAQuantity OnQuota Password PasswordSource Placeholder
-            Privacy Problem Problems Protection QueueManagerConfig Reseal ResealForm ReturnRoute Route
-            RoutingKeyTemplate SecurityMode Senders Severity Signature StoreConfig Summary TlsFiles Unpack Unroutable
-            UriSource check_sendable check_sub_queue control_socket load parse_size parse_time private_key read_trust]
+        [Accepts AckWanted Acknowledge ActiveConfig AdminConfig Amqp091Config Amqp10Config AmqpSource AmqpTarget AmqpUri
+            AnyConnector Aside Authenticate BadRoutingKey BodyConversion BodyPolicy CipherChoice ClientCertificate
+            Config ConnectorConfig Contents Delivery Destination DirectoryConfig ExtensionPolicy FailureDestination
+            FileFingerprints FileUse Framework Hash HttpConfig InForce KeyCacheConfig KeysConfig LdapConfig LdapSecurity
+            LdapUri LogConfig LogFormat LogLevel MsmqSource MsmqTarget NamedFile NotALogLevel NotAQuantity OnQuota
+            Options ParseLogLevelError ParseQuantityError Password PasswordSource Placeholder Privacy Problem Problems
+            Protection QueueManagerConfig Reseal ResealForm ReturnRoute Route RoutingKeyTemplate SecurityMode Senders
+            Settings Severity Signature StoreConfig Summary TlsFiles Unpack Unroutable UriSource check_sendable
+            check_sub_queue control_socket load parse_size parse_time private_key read_trust]
         Accepts: enum { NonTransactional Transactional Both }
         AckWanted: impl { any }
         AckWanted: struct { reach receive }
         Acknowledge: enum { Stored Safe Confirmed }
+        ActiveConfig: impl { other_connectors other_routes take_over }
+        ActiveConfig: struct { config contents }
         AdminConfig: struct { socket }
         Amqp10Config: struct { broker login }
         AmqpSource: struct { connector queue prefetch settle_after }
@@ -591,28 +789,30 @@ released! {
         AmqpUri: impl { parse read_file expose is_tls }
         AnyConnector: enum { Amqp091{0} Amqp10{0}; _ }
         AnyConnector: impl { broker }
-        Aside: enum { DeadLetter SubQueue{0} Exchange{0} }
+        Aside: same { mqbridge::config::FailureDestination }
         Authenticate: enum { Optional Required }
         BodyConversion<()>: struct { form policy }
         BodyPolicy: enum { Pass SetAside }
         CipherChoice: enum { Aes128 Aes192 Aes256 Rc2 Rc4 Rsa512 }
         CipherChoice: impl { DEFAULT }
+        ClientCertificate: same { connector_api::ClientCertificate }
         Config: impl { all_connectors directory_file needs_directory inspect }
         Config: struct { queue_manager store keys key_cache directory connectors other_connectors routes return_routes
             admin http log source_files named_files warnings }
         ConnectorConfig: enum { Amqp091{0} }
-        Contents: impl { read }
+        Contents: same { mqbridge::config::FileFingerprints }
         Delivery: enum { Express Recoverable Transactional }
         Destination: enum { Fixed{0} ReplyTo }
         DirectoryConfig: enum { File{0} Ldap{0} }
         ExtensionPolicy: enum { Omit DeadLetter }
+        FailureDestination: enum { DeadLetter SubQueue{0} Exchange{0} }
+        FileFingerprints: impl { read }
         FileUse: enum { Public Secret Uris Authorities PrivateKey{min_bits} OurOwn }
         Framework: enum { NServiceBus Rebus }
         Framework: impl { word }
         Hash: enum { Md2 Md4 Md5 Sha1 Sha256 Sha512 }
         HttpConfig: struct { listen page hosts body_preview }
-        InForce: impl { other_connectors other_routes take_over }
-        InForce: struct { config contents }
+        InForce: same { mqbridge::config::ActiveConfig }
         KeyCacheConfig: struct { machines keys_per_machine lifetime }
         KeysConfig: struct { private_key_file of_providers former_key_files }
         LdapConfig: struct { uris base_dn bind_dn password ca_file connect_timeout timeout cache_lifetime }
@@ -630,8 +830,10 @@ released! {
             acknowledgments carry_headers pack quota }
         NamedFile: impl { inspect }
         NamedFile: struct { path used_as config_file line key }
-        NotALogLevel: struct { }
+        NotALogLevel: same { mqbridge::config::ParseLogLevelError }
+        NotAQuantity: same { mqbridge::config::ParseQuantityError }
         OnQuota: enum { Hold Refuse }
+        ParseLogLevelError: struct { }
         Password: impl { new expose }
         PasswordSource: enum { Given{0} File{0} }
         PasswordSource: impl { read }
@@ -654,10 +856,12 @@ released! {
         SecurityMode: enum { Transparent NonTransparent }
         Senders: enum { Everyone Listed{0} }
         Senders: impl { named }
+        Settings: impl { split summary }
         Severity: enum { Error Warning }
         Signature: enum { V1 V2 V3 }
         StoreConfig: struct { quota journal_quota dead_letter_quota }
         Summary: struct { 0 }
+        TlsFiles: same { connector_api::TlsFiles }
         Unpack: enum { Only{0} Auto }
         Unpack: impl { word }
         Unroutable: enum { Retry SetAside{0} }
@@ -668,18 +872,20 @@ released! {
         [DaemonError MakeConnector Process STORE_FILE require_state shield_memory store_options]
         DaemonError: enum { Identity{0} NoState{state_dir what} Store{0} Start{0} Listen{0} Socket{0} Directory{0}
             Connector{name why} Lost{0} System{what source} }
-        Process: impl { begin run }
+        Process: impl { begin run run_with }
     }
     mqbridge::directory {
-        [Answer CertificateDigest Condition Directory Host Machine MachineAddress NoKey NotAMachineAddress NotAPathName
-            PathName PrivacyLevel PublicKeys Queue Reach Standing Unavailable User cached digest file ldap published
-            registration]
+        [Answer CertificateDigest Condition Directory DirectoryHealth Host Machine MachineAddress NoKey
+            NotAMachineAddress NotAPathName ParseMachineAddressError PathName PrivacyLevel PublicKeys Queue Reach
+            Reachability RegistrationStatus Standing Unavailable User cached digest file ldap published registration]
         CertificateDigest: struct { 0 }
-        Condition: struct { kind reach cache }
+        Condition: same { mqbridge::directory::DirectoryHealth }
+        DirectoryHealth: struct { kind reach cache }
         Host: enum { Ip{0} Name{0} }
         Machine: impl { key_for key_for_jwe }
         Machine: struct { guid name addresses keys has_damaged_keys certificates has_damaged_certificates }
         MachineAddress: struct { host port }
+        NotAMachineAddress: same { mqbridge::directory::ParseMachineAddressError }
         PathName: impl { identity is_private }
         PathName: struct { machine queue }
         PrivacyLevel: enum { None Optional Body }
@@ -687,9 +893,11 @@ released! {
         PublicKeys: impl { all named }
         PublicKeys: struct { base enhanced aes }
         Queue: struct { path guid private_id access is_transactional authenticate privacy quota_kib }
-        Reach: enum { Untried Reachable{server} Unreachable{since reason} }
-        Standing: enum { Agrees Differs{0} Missing }
-        Standing: impl { of_queue of_manager complaint_of_queue complaint_of_manager }
+        Reach: same { mqbridge::directory::Reachability }
+        Reachability: enum { Untried Reachable{server} Unreachable{since reason} }
+        RegistrationStatus: enum { Agrees Differs{0} Missing }
+        RegistrationStatus: impl { of_queue of_manager complaint_of_queue complaint_of_manager }
+        Standing: same { mqbridge::directory::RegistrationStatus }
         Unavailable: struct { reason }
         User: struct { sid name groups group_sids certificates has_damaged_certificates }
     }
@@ -702,24 +910,26 @@ released! {
         CachedDirectory: impl { new forget report }
     }
     mqbridge::directory::file {
-        [EditError FileDirectory NewCertificate NewMachine NewUser Snapshot WhoseName add_certificate add_machine groups
-            read read_for whose_name]
+        [EditError FileDirectory NameMatch NewCertificate NewMachine NewUser Snapshot WhoseName add_certificate
+            add_machine groups read read_for whose_name]
         EditError: enum { Faulty{0} WouldBeFaulty{0} Refused{0} Write{path why} }
         FileDirectory: impl { open open_for missed of path adopt snapshot }
+        NameMatch: enum { Known UserWithoutDomain{0} Nobodys{hint} }
         NewCertificate: struct { owner file new_user }
         NewMachine: struct { guid name addresses key_files certificates }
         NewUser: struct { name groups }
         Snapshot: impl { is_empty users machines queues user_by_sid user_by_certificate machine_by_guid machine_by_name
             queue_by_guid queue_by_path }
-        WhoseName: enum { Known UserWithoutDomain{0} Nobodys{hint} }
+        WhoseName: same { mqbridge::directory::file::NameMatch }
     }
     mqbridge::directory::ldap {
-        [Account LdapDirectory Registrar Survey inspect]
+        [Account DirectoryCounts LdapDirectory Registrar Survey inspect]
         Account: enum { Group Distribution User{0} Elsewhere{0} Nobody }
+        DirectoryCounts: impl { warning }
+        DirectoryCounts: struct { server users machines queues is_registered }
         LdapDirectory: impl { account names_of survey new forget try_servers }
         Registrar: impl { open server nothing_below_base computer_named sites signers find apply }
-        Survey: impl { warning }
-        Survey: struct { server users machines queues is_registered }
+        Survey: same { mqbridge::directory::ldap::DirectoryCounts }
     }
     mqbridge::directory::published {
         [BadDescriptor Malformed PublishedKeys SignCertificates access_list add_sign_certificate read_public_keys
@@ -731,81 +941,251 @@ released! {
         SignCertificates: struct { certificates damaged }
     }
     mqbridge::directory::registration {
-        [Attribute Change Choices Finding Found MAX_COMPUTER_NAME Object RegisteredQueue Registration UnreadKey
-            UnreadableCertificates as_foreign changes child computer_account computer_name first_certificate
-            has_too_long_a_name render report signing too_long_a_name]
+        [Attribute Change Choices ExistingObjects Finding Found MAX_COMPUTER_NAME Object RegisteredQueue Registration
+            RegistrationOptions UnloadedKey UnreadKey UnreadableCertificates as_foreign changes child computer_account
+            computer_name first_certificate has_too_long_a_name render report signing too_long_a_name]
         Attribute: struct { name values is_kept }
         Change: enum { Add{what object} Modify{what dn removed replaced added} }
-        Choices: struct { computer_dn create_computer foreign has_others_keys sites }
+        Choices: same { mqbridge::directory::registration::RegistrationOptions }
+        ExistingObjects: impl { ATTRIBUTES computer_alone queue }
+        ExistingObjects: struct { computer manager queues }
         Finding: struct { is_good text next }
-        Found: impl { ATTRIBUTES computer_alone queue }
-        Found: struct { computer manager queues }
+        Found: same { mqbridge::directory::registration::ExistingObjects }
         Object: impl { values is_foreign guid }
         Object: struct { dn attributes }
         RegisteredQueue: struct { name route common_name guid has_own_guid object takes_both }
         Registration: impl { new }
         Registration: struct { name accepted options computer create_computer certificate manager keys queues }
-        UnreadKey: struct { provider file process }
+        RegistrationOptions: struct { computer_dn create_computer foreign has_others_keys sites }
+        UnloadedKey: struct { provider file process }
+        UnreadKey: same { mqbridge::directory::registration::UnloadedKey }
     }
     mqbridge::identity {
-        [Alone Former FormerKey FormerKeyCard IDENTITY_FILE Identity IdentityCard IdentityError Made PrivateKeys
-            PublicKeyCard PublishedKey Retired Rotated RotationError inspect_state new_key_file]
-        Alone: impl { COMMAND BRIDGE wait }
-        Former: enum { Number{0} File{0} }
+        [Alone CreatedParts Former FormerKey FormerKeyCard FormerKeySelector IDENTITY_FILE Identity IdentityCard
+            IdentityError KeyLock Made PrivateKeys PublicKeyCard PublishedKey Retired RetiredKey Rotated RotationError
+            RotationResult inspect_state new_key_file]
+        Alone: same { mqbridge::identity::KeyLock }
+        CreatedParts: struct { identity key }
+        Former: same { mqbridge::identity::FormerKeySelector }
         FormerKey: struct { key file number }
         FormerKeyCard: impl { of }
         FormerKeyCard: struct { file number bits fingerprint }
+        FormerKeySelector: enum { Number{0} File{0} }
         Identity: impl { card certificate_file certificate retire open }
         Identity: struct { guid created key key_file }
         IdentityCard: struct { name guid created names public_keys former_keys }
         IdentityError: enum { Absent{0} StateDirectory{path why} Read{path why} Write{path why} Damaged{path why}
             PrivateKey{0} Key{path why} Exists{0} PublishedFormer{0} TooManyFormer{state_dir count} Busy{0}
             Certificate{path why} }
-        Made: struct { identity key }
+        KeyLock: impl { COMMAND BRIDGE wait }
+        Made: same { mqbridge::identity::CreatedParts }
         PrivateKeys: impl { open keyring }
         PrivateKeys: struct { published former }
         PublicKeyCard: impl { of of_published purpose }
         PublicKeyCard: struct { providers bits fingerprint pem publickeyblob }
         PublishedKey: struct { key file providers }
-        Retired: struct { file remains_in }
-        Rotated: struct { identity former_file former certificate }
+        Retired: same { mqbridge::identity::RetiredKey }
+        RetiredKey: struct { file remains_in }
+        Rotated: same { mqbridge::identity::RotationResult }
         RotationError: enum { Identity{0} Configured{0} Full{count} NotFormer{what state_dir there} Published{0}
             Link{file target} ConfiguredFormer{0} }
+        RotationResult: struct { identity former_file former certificate }
     }
     mqbridge::mqqb {
-        [Moment sequence session timers wire]
+        [Moment remote sequence session timers wire]
+        Moment: same { msmq::Moment }
+    }
+    mqbridge::mqqb::remote {
+        [Access Answer Call Connection EndReceive Endpoint Fragment Interface MAX_ANSWER_SIZE Ntlm QueueHandle
+            QueuedPacket RemoteMessage RpcError SecurityContext SecurityError Status]
+        Access: same { msmq::remote::Access }
+        Answer: same { msmq::remote::Answer }
+        Call<()>: same { msmq::remote::Call<()> }
+        Connection: same { msmq::remote::Connection }
+        EndReceive: same { msmq::remote::EndReceive }
+        Endpoint: same { msmq::remote::Endpoint }
+        Fragment: same { msmq::remote::Fragment }
+        Interface: same { msmq::remote::Interface }
+        Ntlm: same { msmq::remote::Ntlm }
+        QueueHandle: same { msmq::remote::QueueHandle }
+        QueuedPacket: same { msmq::remote::QueuedPacket }
+        RemoteMessage: same { msmq::remote::RemoteMessage }
+        RpcError: same { msmq::remote::RpcError }
+        SecurityError: same { msmq::remote::SecurityError }
+        Status: same { msmq::remote::Status }
     }
     mqbridge::mqqb::sequence {
-        [Acknowledged IncomingSequence Lives Numbering OrderAckSchedule OutgoingSequence Place ResendSchedule Step Turn]
+        [Acknowledged Epochs IncomingSequence Lives Numbering OrderAckSchedule OrderCheck OutgoingSequence Place
+            ResendSchedule SendAction SequenceNumbering SequencePosition Step Turn]
+        Acknowledged: same { msmq::sequence::Acknowledged }
+        Epochs: same { msmq::sequence::Epochs }
+        IncomingSequence: same { msmq::sequence::IncomingSequence }
+        Lives: same { msmq::sequence::Epochs }
+        Numbering: same { msmq::sequence::SequenceNumbering }
+        OrderAckSchedule: same { msmq::sequence::OrderAckSchedule }
+        OrderCheck: same { msmq::sequence::OrderCheck }
+        OutgoingSequence: same { msmq::sequence::OutgoingSequence }
+        Place: same { msmq::sequence::SequencePosition }
+        ResendSchedule: same { msmq::sequence::ResendSchedule }
+        SendAction: same { msmq::sequence::SendAction }
+        SequenceNumbering: same { msmq::sequence::SequenceNumbering }
+        SequencePosition: same { msmq::sequence::SequencePosition }
+        Step: same { msmq::sequence::SendAction }
+        Turn: same { msmq::sequence::OrderCheck }
     }
     mqbridge::mqqb::session {
-        [CloseCause Event Outgoing Receipt SendToken Session SessionSettings Settled Tally]
+        [CloseCause Event Outgoing Receipt SendToken Session SessionMessageCounts SessionSettings Settled Tally]
+        CloseCause: same { msmq::session::CloseCause }
+        Event: same { msmq::session::Event }
+        Outgoing: same { msmq::session::Outgoing }
+        Receipt: same { msmq::session::Receipt }
+        SendToken: same { msmq::session::SendToken }
+        Session: same { msmq::session::Session }
+        SessionMessageCounts: same { msmq::session::SessionMessageCounts }
+        SessionSettings: same { msmq::session::SessionSettings }
+        Settled: same { msmq::session::Settled }
+        Tally: same { msmq::session::SessionMessageCounts }
     }
     mqbridge::mqqb::timers {
         [Timer Timers]
+        Timer: same { msmq::timers::Timer }
+        Timers: same { msmq::timers::Timers }
     }
     mqbridge::mqqb::wire {
         [AckRequest AddressList BaseHeader ConnectionParameters DebugHeader DeliveryMode DirectField DirectName
-            EstablishConnection FinalAckBody FormatName FormatNameError Frame FrameCutter Guid InternalHeader
-            ListElement ListName MAX_PACKET_SIZE Malformed MessageClass MessageId MessageProperties MultiQueueHeader
-            MultiQueueSignature NotAMessageId NotASid OperatingSystem OrderAckBody Packet Padding PiggyBackedSession
-            Ping Protocol QueueField QueuePath QueueSuffix Reason SecurityHeader SecurityItem SenderId SessionAck
-            SessionHeader Sid SoapHeader SoapSection SystemQueue TransactionHeader TxSequenceId Unreadable UserHeader
-            UserKind UserMessage WideText append_session_header]
+            EstablishConnection FinalAckBody FormatName FormatNameError Frame FrameCutter FrameSplitter Guid
+            InternalHeader ListElement ListName MAX_PACKET_SIZE Malformed MalformedReason MessageClass MessageId
+            MessageProperties MultiQueueHeader MultiQueueSignature NotAMessageId NotASid OperatingSystem OrderAckBody
+            Packet Padding PiggyBackedSession Ping Protocol QueueField QueuePath QueueSuffix Reason SecurityHeader
+            SecurityItem SenderId SessionAck SessionHeader Sid SoapHeader SoapSection SystemQueue TransactionHeader
+            TxSequenceId UndecodableMessage Unreadable UserHeader UserKind UserMessage WideText append_session_header]
+        AckRequest: same { msmq::wire::AckRequest }
+        AddressList: same { msmq::wire::AddressList }
+        BaseHeader: same { msmq::wire::BaseHeader }
+        ConnectionParameters: same { msmq::wire::ConnectionParameters }
+        DebugHeader: same { msmq::wire::DebugHeader }
+        DeliveryMode: same { msmq::wire::DeliveryMode }
+        DirectField: same { msmq::wire::DirectField }
+        DirectName: same { msmq::wire::DirectName }
+        EstablishConnection: same { msmq::wire::EstablishConnection }
+        FinalAckBody: same { msmq::wire::FinalAckBody }
+        FormatName: same { msmq::wire::FormatName }
+        FormatNameError: same { msmq::wire::FormatNameError }
+        Frame: same { msmq::wire::Frame }
+        FrameCutter: same { msmq::wire::FrameSplitter }
+        FrameSplitter: same { msmq::wire::FrameSplitter }
+        Guid: same { msmq::wire::Guid }
+        InternalHeader: same { msmq::wire::InternalHeader }
+        ListElement: same { msmq::wire::ListElement }
+        ListName: same { msmq::wire::ListName }
+        Malformed: same { msmq::wire::Malformed }
+        MalformedReason: same { msmq::wire::MalformedReason }
+        MessageClass: same { msmq::wire::MessageClass }
+        MessageId: same { msmq::wire::MessageId }
+        MessageProperties: same { msmq::wire::MessageProperties }
+        MultiQueueHeader: same { msmq::wire::MultiQueueHeader }
+        MultiQueueSignature: same { msmq::wire::MultiQueueSignature }
+        NotAMessageId: same { msmq::wire::NotAMessageId }
+        NotASid: same { msmq::wire::NotASid }
+        OperatingSystem: same { msmq::wire::OperatingSystem }
+        OrderAckBody: same { msmq::wire::OrderAckBody }
+        Packet: same { msmq::wire::Packet }
+        Padding: same { msmq::wire::Padding }
+        PiggyBackedSession: same { msmq::wire::PiggyBackedSession }
+        Ping: same { msmq::wire::Ping }
+        Protocol: same { msmq::wire::Protocol }
+        QueueField: same { msmq::wire::QueueField }
+        QueuePath: same { msmq::wire::QueuePath }
+        QueueSuffix: same { msmq::wire::QueueSuffix }
+        Reason: same { msmq::wire::MalformedReason }
+        SecurityHeader: same { msmq::wire::SecurityHeader }
+        SecurityItem: same { msmq::wire::SecurityItem }
+        SenderId: same { msmq::wire::SenderId }
+        SessionAck: same { msmq::wire::SessionAck }
+        SessionHeader: same { msmq::wire::SessionHeader }
+        Sid: same { msmq::wire::Sid }
+        SoapHeader: same { msmq::wire::SoapHeader }
+        SoapSection: same { msmq::wire::SoapSection }
+        SystemQueue: same { msmq::wire::SystemQueue }
+        TransactionHeader: same { msmq::wire::TransactionHeader }
+        TxSequenceId: same { msmq::wire::TxSequenceId }
+        UndecodableMessage: same { msmq::wire::UndecodableMessage }
+        Unreadable: same { msmq::wire::UndecodableMessage }
+        UserHeader: same { msmq::wire::UserHeader }
+        UserKind: same { msmq::wire::UserKind }
+        UserMessage: same { msmq::wire::UserMessage }
+        WideText: same { msmq::wire::WideText }
     }
     mqbridge::net {
-        [Arrival Clock Consignment DialError Dialed Intake Lane Lanes LanesParts LinkSettings ListenError Listener
-            Located Peer PingResponder Places Reception RetrySchedule SessionEnd SessionReport SessionRole SessionTally
-            Sessions Stop StopSwitch Unreachable Verdict Way WordCounters connect dial open_port resolve]
+        [Anonymous Arrival Clock Consignment DialError Dialed Intake LabelCounters Lane Lanes LanesParts LinkSettings
+            ListenError Listener LocalSession LocalSessionError Located MessageHandler OutgoingSession Peer PeerLocation
+            PingResponder Places ReceivedMessage Reception RemoteError RemoteErrorKind RemoteLogin RemoteMachine
+            RemoteQueue RetrySchedule RpcConnection SendRequest Sender SenderError SessionChoice SessionCloser
+            SessionCounts SessionEnd SessionHandle SessionHandler SessionLimits SessionPool SessionPoolConfig
+            SessionReport SessionRole SessionTally Sessions SettlementHandle Stop StopSwitch Unreachable Verdict Way
+            WordCounters connect dial open_port resolve]
+        Anonymous: same { msmq::net::Anonymous }
+        Arrival: same { msmq::net::ReceivedMessage }
+        Clock: same { msmq::net::Clock }
+        Consignment: same { msmq::net::SendRequest }
+        DialError: same { msmq::net::DialError }
+        Dialed: same { msmq::net::OutgoingSession }
+        LabelCounters: same { msmq::net::LabelCounters }
+        Lane: same { msmq::net::SessionHandle }
+        Lanes: same { msmq::net::SessionPool }
+        LanesParts: same { msmq::net::SessionPoolConfig }
+        LinkSettings: same { msmq::net::LinkSettings }
+        ListenError: same { msmq::net::ListenError }
+        Listener: same { msmq::net::Listener }
+        LocalSession: same { msmq::net::LocalSession }
+        LocalSessionError: same { msmq::net::LocalSessionError }
+        Located: same { msmq::net::PeerLocation }
+        OutgoingSession: same { msmq::net::OutgoingSession }
+        Peer: same { msmq::net::Peer }
+        PeerLocation: same { msmq::net::PeerLocation }
+        PingResponder: same { msmq::net::PingResponder }
+        Places: same { msmq::net::SessionLimits }
+        ReceivedMessage: same { msmq::net::ReceivedMessage }
+        RemoteError: same { msmq::net::RemoteError }
+        RemoteErrorKind: same { msmq::net::RemoteErrorKind }
+        RemoteMachine: same { msmq::net::RemoteMachine }
+        RemoteQueue: same { msmq::net::RemoteQueue }
+        RetrySchedule: same { msmq::net::RetrySchedule }
+        RpcConnection: same { msmq::net::RpcConnection }
+        SendRequest: same { msmq::net::SendRequest }
+        Sender: same { msmq::Sender }
+        SenderError: same { msmq::SenderError }
+        SessionChoice: same { msmq::net::SessionChoice }
+        SessionCloser: same { msmq::net::SessionCloser }
+        SessionCounts: same { msmq::net::SessionCounts }
+        SessionEnd: same { msmq::net::SessionCloser }
+        SessionHandle: same { msmq::net::SessionHandle }
+        SessionLimits: same { msmq::net::SessionLimits }
+        SessionPool: same { msmq::net::SessionPool }
+        SessionPoolConfig: same { msmq::net::SessionPoolConfig }
+        SessionReport: same { msmq::net::SessionReport }
+        SessionRole: same { msmq::net::SessionRole }
+        SessionTally: same { msmq::net::SessionCounts }
+        Sessions: same { msmq::net::Sessions }
+        SettlementHandle: same { msmq::net::SettlementHandle }
+        Stop: same { msmq::net::Stop }
+        StopSwitch: same { msmq::net::StopSwitch }
+        Unreachable: same { msmq::net::Unreachable }
+        Verdict: same { msmq::net::SettlementHandle }
+        Way: same { msmq::net::SessionChoice }
+        WordCounters: same { msmq::net::LabelCounters }
     }
     mqbridge::security {
-        [Access AccessDenied AccessEntry AccessList Authenticity BadAuthority BadJwe BadSignature CacheFigures
-            CacheLimits CannotSeal CannotSealJwe CannotSign CarriedSignature Certificate CertificateError Cipher
-            CipherPolicy Claimant ClearBody DirectoryAnswer Flight FormatNameLists Groups HashAlgorithm Holding Jwe
-            KeyCache KeyError KeyForm Keyring Landing Lookup OpenedJwe OpenedSignature Owner Permit PrivateKey Proof
-            ProvenKey Provider PublicKey QueueNames Reading ReceivedJwe SealedBody SealedWith SealingKey SendKeyCache
-            SignatureClaim SignatureForm SignaturePolicy SignatureVersion Signer Trust Trusted Trustee Unopened
-            UnopenedJwe Untrusted UnwrappedKeys UserCertificate Whose WrongOwner]
+        [Access AccessDenied AccessEntry AccessList Authenticity BadAuthority BadJwe BadSignature BodyEncryptionKey
+            CacheFigures CacheLimits CannotSeal CannotSealJwe CannotSign CarriedSignature Certificate CertificateError
+            ChainPosition Cipher CipherPolicy Claimant ClaimedSender ClearBody DecryptError DecryptedJwe DirectoryAnswer
+            EncryptError EncryptedBody EncryptionParameters Flight FormatNameLists Groups HashAlgorithm Holding Jwe
+            JweDecryptError JweEncryptError KeyCache KeyCacheStats KeyError KeyForm KeyUnwrapFuture KeyUnwrapGuard
+            Keyring Landing Lookup OpenedJwe OpenedSignature Owner Permit PrivateKey PrivateKeyInfo Proof ProvenKey
+            Provider PublicKey QueueNames Reading ReceivedJwe RecoveredSignature SealedBody SealedWith SealingKey
+            SendKeyCache SenderIdentity SignError SignatureClaim SignatureForm SignatureLayout SignaturePolicy
+            SignatureVersion Signer Trust Trusted Trustee Unopened UnopenedJwe Untrusted UnwrappedKeys UserCertificate
+            VerifiedSignature Whose WrongOwner]
         Access: enum { Allow Deny }
         AccessDenied: enum { Denied NotAllowed NoSenderId QueueManager Unreadable{0} }
         AccessEntry: struct { access trustee }
@@ -819,52 +1199,70 @@ released! {
             ShortKey{found least} LongKey{0} Exponent{0} Length{found modulus} NotOpened{0} LabelWithNul
             WeakVersion{found least} HashDiffers }
         BadSignature: impl { is_unread }
-        CacheFigures: struct { hits misses joined evictions rsa_operations machines keys }
+        BodyEncryptionKey: impl { provider cipher seal }
+        CacheFigures: same { mqbridge::security::KeyCacheStats }
         CacheLimits: struct { machines keys_per_machine lifetime }
-        CannotSeal: enum { NoSuchCipher{provider cipher} Failed Encrypted }
-        CannotSealJwe: struct { }
-        CannotSign: enum { ObsoleteHash{0} NoName NoLists OtherKey Failed{0} }
+        CannotSeal: same { mqbridge::security::EncryptError }
+        CannotSealJwe: same { mqbridge::security::JweEncryptError }
+        CannotSign: same { mqbridge::security::SignError }
         CarriedSignature: impl { of }
         CarriedSignature: struct { value versions }
         Certificate: impl { from_der der key digest names }
         CertificateError: enum { NotX509 NotRsa Key{0} NotMade{0} }
+        ChainPosition: enum { Senders Intermediate }
         Cipher: enum { Aes128 Aes192 Aes256 Rc2 Rc4 }
         Cipher: impl { ALL from_calg calg name }
         CipherPolicy: struct { ciphers min_key_bits }
-        Claimant: impl { sender is_registered owner }
+        Claimant: same { mqbridge::security::ClaimedSender }
+        ClaimedSender: impl { sender is_registered owner }
         ClearBody: impl { of plaintext sealed_with }
+        DecryptError: enum { Cipher{0} ShortKey{found least} Closed }
+        DecryptedJwe: struct { plaintext content_type }
         DirectoryAnswer: enum { Unavailable Unknown Certificates{0} Damaged{0} }
-        Flight: impl { land }
+        EncryptError: enum { NoSuchCipher{provider cipher} Failed Encrypted }
+        EncryptedBody: impl { of source provider cipher encryption_key open }
+        EncryptionParameters: struct { provider cipher key_bits form }
+        Flight: same { mqbridge::security::KeyUnwrapGuard }
         FormatNameLists: enum { Destination DestinationWithPadding All AllWithPadding }
         Groups: struct { names sids }
         HashAlgorithm: enum { Md2 Md4 Md5 Sha1 Sha256 Sha512 }
         HashAlgorithm: impl { from_calg calg }
-        Holding: struct { fingerprint bits published former }
+        Holding: same { mqbridge::security::PrivateKeyInfo }
         Jwe: impl { as_str }
+        JweDecryptError: enum { Form Algorithm{0} Closed }
+        JweEncryptError: struct { }
         KeyCache: impl { new look_up put sweep clear figures }
+        KeyCacheStats: struct { hits misses joined evictions rsa_operations machines keys }
         KeyError: enum { Pkcs1 Encrypted Der NotAKey NotAPublicKey Size{0} Exponent Generation Encoding }
         KeyForm: enum { AsTransported ZeroSalt Effective40 }
+        KeyUnwrapGuard: impl { land }
         Keyring: impl { MAX_KEYS_PER_PROVIDER MAX_FORMER MAX_BITS new put retire opens_all_of holdings published }
+        Landing: same { mqbridge::security::KeyUnwrapFuture }
         Lookup: enum { Hit{0} Miss{0} Joined{0} }
-        OpenedJwe: struct { plaintext content_type }
-        OpenedSignature: impl { certificate verify }
-        Owner: impl { sender is_proven }
+        OpenedJwe: same { mqbridge::security::DecryptedJwe }
+        OpenedSignature: same { mqbridge::security::RecoveredSignature }
+        Owner: same { mqbridge::security::SenderIdentity }
         PrivateKey: impl { BITS from_file from_pem to_pem public }
-        Proof: impl { certificate version hash reading described }
+        PrivateKeyInfo: struct { fingerprint bits published former }
+        Proof: same { mqbridge::security::VerifiedSignature }
         Provider: enum { Base Enhanced Aes }
         Provider: impl { ALL of_privacy_level privacy_level name type_code min_key_bits key_size }
         PublicKey: impl { MIN_BITS MAX_BITS MIN_JWE_BITS from_blob from_pem bits to_pem fingerprint thumbprint to_blob }
         QueueNames: enum { Property Wire WireWithPadding Name NameWithoutNul PropertyWithoutNul PropertyLower
             PropertyShort PropertyLowerShort }
-        Reading: struct { queue_names label_with_nul absent_connector_as_zeros same_as_admin_repeated lists ciphertext
-            digest_info big_endian }
+        Reading: same { mqbridge::security::SignatureLayout }
         ReceivedJwe: impl { read }
-        SealedBody: impl { of source provider cipher encryption_key open }
-        SealedWith: struct { provider cipher key_bits form }
-        SealingKey: impl { provider cipher seal }
+        RecoveredSignature: impl { certificate verify }
+        SealedBody: same { mqbridge::security::EncryptedBody }
+        SealedWith: same { mqbridge::security::EncryptionParameters }
+        SealingKey: same { mqbridge::security::BodyEncryptionKey }
         SendKeyCache: impl { new }
+        SenderIdentity: impl { sender is_proven }
+        SignError: enum { ObsoleteHash{0} NoName NoLists OtherKey Failed{0} }
         SignatureClaim: impl { of certificate open }
         SignatureForm: enum { Property Wire }
+        SignatureLayout: struct { queue_names label_with_nul absent_connector_as_zeros same_as_admin_repeated lists
+            ciphertext digest_info big_endian }
         SignaturePolicy: impl { MAX_KEY_BITS MAX_EXPONENT }
         SignaturePolicy: struct { min_hash min_key_bits min_version }
         SignatureVersion: enum { V1 V2 V3 }
@@ -872,70 +1270,80 @@ released! {
         Signer: struct { key certificate hash form }
         Trust: impl { MIN_BITS add_pem has_root judge trace }
         Trustee: enum { Everyone Sid{0} Group{0} }
-        Unopened: enum { Cipher{0} ShortKey{found least} Closed }
-        UnopenedJwe: enum { Form Algorithm{0} Closed }
+        Unopened: same { mqbridge::security::DecryptError }
+        UnopenedJwe: same { mqbridge::security::JweDecryptError }
         Untrusted: enum { SelfIssued UnknownIssuer IssuerSignature IssuerAlgorithm Expired{whose until}
             NotYetValid{whose from} Version Usage Authority Constraint Other{0} }
         UnwrappedKeys: impl { operations }
         UserCertificate: impl { decode_all encode_all }
         UserCertificate: struct { identifier certificate }
-        Whose: enum { Senders Intermediate }
+        VerifiedSignature: impl { certificate version hash reading described }
+        Whose: same { mqbridge::security::ChainPosition }
         WrongOwner: enum { DirectoryUnavailable UnknownSender OtherCertificate DamagedRegistration Malformed{0} }
     }
     mqbridge::store {
-        [Depth Enqueued Foreign ForeignKey HeadState IfFull InSequence Instead Keep Latest Medium NewMessage Note Noted
-            Offer Position Pulse QueueId Reader Reason Refusal ReturnAddress SequenceKey SequenceState SetAside Store
-            StoreCondition StoreError StoreOptions StoredMessage Stream Subject Transfer TransferItem Transferred
-            VolumeSpace Waiter Writing queues_in]
+        [BrokerMessageDigest BrokerMessageKey Depth Enqueued Foreign ForeignKey HeadState IfFull InSequence Instead Keep
+            Latest LatestMessages Medium NewMessage Note NoteCategory NoteEntry Noted Offer OfferCallback OverflowAction
+            Position Pulse QueueId Reader Reason Refusal RetentionQueue ReturnAddress SequenceKey SequenceState SetAside
+            Store StoreCondition StoreError StoreOptions StoredMessage Stream Subject Transfer TransferItem Transferred
+            VolumeSpace Waiter WritePolicy WriterLiveness Writing queues_in]
+        BrokerMessageKey: struct { key may_be_repeated }
         Depth: struct { messages bytes }
         Enqueued: enum { Stored{0} Duplicate Refused{used quota kept} OutOfTurn{0 1} }
-        Foreign: struct { key may_be_repeated }
+        Foreign: same { mqbridge::store::BrokerMessageKey }
         HeadState: struct { queue messages oldest newest }
         IfFull: enum { Stop Remove }
         InSequence: struct { key place from }
-        Instead: struct { answers dead_letter }
-        Keep: struct { queue quota }
-        Latest: struct { messages unreadable }
+        Instead: same { mqbridge::store::OverflowAction }
+        Keep: same { mqbridge::store::RetentionQueue }
+        Latest: same { mqbridge::store::LatestMessages }
+        LatestMessages: struct { messages unreadable }
         NewMessage: struct { queue priority frame received_at duplicate_key sequence foreign marks queue_quota
             counts_too stream companions if_full }
         Note: impl { new }
+        NoteCategory: enum { Machine Queue }
         Offer: struct { message id writing may_be_repeated waiter }
+        OverflowAction: struct { answers dead_letter }
         Position: impl { priority arrival of_lowest_priority }
-        Pulse: struct { turns is_at_disk }
+        Pulse: same { mqbridge::store::WriterLiveness }
         QueueId: impl { number }
         Reader: impl { next wait rewind skip }
         Reason: enum { None KeepOr{0} Set{0} }
         Refusal: struct { sequence received_at stream companions }
+        RetentionQueue: struct { queue quota }
         ReturnAddress: impl { UNKNOWN is_known }
         ReturnAddress: struct { ip direct }
         SequenceKey: struct { source destination }
         SequenceState: struct { last seen from }
         SetAside: struct { origin class reason at }
-        Store: impl { condition commits has_lost_its_writer offer write_head checkpoint heads head_filled is_any_in_head
-            end_stream note notes pulse queue queue_when_made open_queue drop_queues find queues transfer shift message
-            begin_life set_aside set_aside_with requeue limit remove_keeping restore open open_on sequences ready remove
-            remove_with take_ordinals expire_history reader snapshot latest depth total_depth oldest look_for_file close
-            }
+        Store: impl { offer write_head checkpoint heads head_filled is_any_in_head end_stream condition commits
+            has_lost_its_writer pulse note notes queue queue_when_made open_queue drop_queues find queues transfer shift
+            message begin_life set_aside set_aside_with requeue limit remove_keeping restore open open_on sequences
+            ready remove remove_with take_ordinals expire_history reader snapshot latest depth total_depth oldest
+            look_for_file close }
         StoreCondition: struct { used quota file volume commits failures is_writable }
         StoreError: enum { Full{used quota} QueueFull{used quota} NoMemory Interrupted VolumeFull{free reserve}
             InUse{place pid} Unreadable{position reason} NoSuchQueue{0} Disk{0} Missing{0} Closed }
         StoreOptions: struct { quota history_lifetime history_rows }
         StoredMessage: struct { position frame received_at may_be_repeated marks reason }
         Stream: impl { new is_broken began_late }
-        Subject: enum { Machine Queue }
+        Subject: same { mqbridge::store::NoteCategory }
         Transfer: struct { from to items reason quota if_full }
         TransferItem: struct { position is_repeat companions }
         Transferred: struct { moved removed stopped }
         VolumeSpace: struct { size free reserve }
-        Writing: enum { AtOnce Late Never }
+        WritePolicy: enum { AtOnce Late Never }
+        WriterLiveness: struct { turns is_at_disk }
+        Writing: same { mqbridge::store::WritePolicy }
     }
     mqbridge::telemetry {
-        [Counters GAP GENUINE Kind Latency LatencyReading Metric OPENED OutwardCounter OutwardCounters OutwardReading
-            Refusal RouteCounter RouteCounters RouteReading STALE SessionSkew Skew SkewReading UNOPENED UNREAD
-            WordCounters log millis]
+        [Counters GAP GENUINE Kind LabelCounters Latency LatencyReading Metric OPENED OutwardCounter OutwardCounters
+            OutwardReading Refusal RouteCounter RouteCounters RouteReading STALE SessionSkew Skew SkewReading UNOPENED
+            UNREAD WordCounters log millis]
         Counters: impl { rejected refusals reloaded reloads rejected_by }
         Counters: struct { signatures bodies out_of_sequence outward skew; .. }
         Kind: enum { Express Recoverable Transactional }
+        LabelCounters: same { msmq::net::LabelCounters }
         Latency: impl { BOUNDS stored at_least read }
         LatencyReading: struct { cumulative sum }
         Metric: struct { name help labels }
@@ -957,6 +1365,7 @@ released! {
         SessionSkew: impl { note settle }
         Skew: impl { largest }
         SkewReading: struct { ahead behind }
+        WordCounters: same { msmq::net::LabelCounters }
     }
     mqbridge::telemetry::log {
         [JOURNAL_SOCKET LogError LogHandle LogLayer Record Sink init layer]
@@ -965,18 +1374,23 @@ released! {
         Record: struct { line datagram }
     }
     testkit {
-        [BrokerOptions Browser Call Certificates Domain Mono PackagingTools PortBlock PrivateBroker PrivateCluster
-            PrivateDomain PrivatePrometheus ProtonBroker Proxy Release ScratchDir Screen ScriptedBroker SharedBroker
-            SharedDomain TestkitError Tls actionlint install_jq_if_missing install_manual_judges_if_missing left_out
-            node_with_amqplib powershell windows_sysroot]
+        [BrokerOptions BrokerProfile Browser Call Certificates Domain Issuer Mono Outage PackagingTools PortBlock
+            PrivateBroker PrivateCluster PrivateDomain PrivatePrometheus ProtonBroker Proxy Release SKIP_FILE_VARIABLE
+            ScapyServer ScratchDir Screen ScriptedBroker SharedBroker SharedDomain TestkitError Tls TokenServer
+            actionlint freeze install_journald_if_missing install_jq_if_missing install_manual_judges_if_missing
+            left_out node_with_amqplib powershell require skip wait_until_closed windows_sysroot]
         BrokerOptions: struct { plugins tls release }
+        BrokerProfile: enum { Generic ServiceBus Artemis ActiveMq IbmMq; _ }
         Browser: impl { install_if_missing running hurry open resize evaluate picture requests complaints }
         Call: impl { answer frame refuse }
         Call: struct { channel method arguments }
         Certificates: impl { make authority_file server_file server_key_file client_file client_key_file }
-        Domain: impl { BASE_DN ADMINISTRATOR PASSWORD at uri plain_uri address authority_file directory samba_tool
-            add_user ldapmodify ldapsearch ldapsearch_as ldapsearch_below }
+        Domain: impl { CONTROLLER kerberos_config_file add_user_with_password export_keytab lock_out_after
+            set_user_attribute bad_password_count logon_count BASE_DN ADMINISTRATOR PASSWORD at uri plain_uri address
+            authority_file directory samba_tool add_user ldapmodify ldapsearch ldapsearch_as ldapsearch_below }
+        Issuer: struct { secret lifetime outage requests issued tunnels }
         Mono: impl { installed compile command }
+        Outage: enum { Silent Throttled{0} Answer{0 1} }
         PackagingTools: impl { install_if_missing }
         PackagingTools: struct { }
         PortBlock: impl { SIZE claim port }
@@ -985,10 +1399,13 @@ released! {
         PrivateCluster: impl { SIZE running nodes cut_off rejoin }
         PrivateDomain: impl { install_if_missing running start kill pause resume domain }
         PrivatePrometheus: impl { install_if_missing promtool running ask }
-        ProtonBroker: impl { install_if_missing running port uri order restart accepted }
-        Proxy: impl { to refusing port uri cut drop_connections heal stall }
+        ProtonBroker: impl { install_if_missing running with_profile port uri order state restart accepted }
+        Proxy: impl { to refusing refusing_for port uri bytes_forwarded cut refuse_new_connections drop_connections heal
+            stall }
         Release: enum { Packaged Newest }
         Release: impl { VARIABLE word of_this_run install_if_missing }
+        ScapyServer: impl { USER PASSWORD install_if_missing running anonymous mapper_port rpc_port create_queue push
+            remaining calls }
         ScratchDir: impl { new path }
         Screen: struct { width height scale dark }
         ScriptedBroker: impl { uri }
@@ -996,6 +1413,8 @@ released! {
         SharedDomain: impl { VARIABLE open }
         TestkitError: enum { Missing{program remedy} Install{command output} Command{command output} NoPorts{wanted from
             to} NotStarted{server seconds reason log} NotRunning{0} NoDomain{0} NoAddress Shared{0} Io{what source} }
+        TestkitError: impl { is_unavailable }
         Tls: enum { Off Plain Mutual }
+        TokenServer: impl { TENANT_ID CLIENT_ID TOKEN_PREFIX start token authority_host http_url ca_file issuer }
     }
 }
