@@ -12,3 +12,4 @@ mod reload;
 mod to_amqp;
 mod to_msmq;
 mod transactional;
+mod upgrade;
