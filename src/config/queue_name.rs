@@ -98,6 +98,10 @@ fn parse_exactly(text: &str, machine: Option<&QueueManagerConfig>) -> Result<Que
 
 /// Detects misspellings that turn the name of a private queue into another name.
 pub(crate) fn check_spelling(text: &str) -> Result<(), Misspelling> {
+    // A hint would hide the error about the list.
+    if FormatName::is_list(text) {
+        return Ok(());
+    }
     if let Some(why) = with_backslash(text) {
         return Err(Misspelling::Escape(why));
     }
@@ -175,6 +179,10 @@ pub(crate) fn check_name(name: &str) -> Result<(), &'static str> {
     if name.encode_utf16().count() > MAX_CHARACTERS {
         return Err("it has more than 124 characters");
     }
+    check_characters(name)
+}
+
+fn check_characters(name: &str) -> Result<(), &'static str> {
     if name.chars().any(|character| breaks_lines(character) || matches!(character, '\\' | ';' | '+' | ',' | '"')) {
         return Err("it can't contain a backslash, semicolon, plus, comma, quote or control character");
     }
@@ -199,6 +207,32 @@ pub fn check_sub_queue(name: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
+/// Checks that a format name is not a list, and has no character that MSMQ forbids (MS-MQMQ 2.1.1). The bridge would
+/// send such a name as it is, and the receiver would acknowledge and discard the message.
+///
+/// # Errors
+/// The cause and the remedy.
+pub(crate) fn check_destination(text: &str) -> Result<(), String> {
+    check_single(text)?;
+    let Ok(FormatName::Direct(name)) = text.parse() else { return Ok(()) };
+    let (QueuePath::Private { name: queue, .. } | QueuePath::Public { name: queue, .. }) = &name.queue else {
+        return Ok(());
+    };
+    let checked = match name.protocol {
+        Protocol::Os | Protocol::Tcp if name.address.contains(|letter| letter == ',' || breaks_lines(letter)) => {
+            Err("its machine can't contain a comma or control character")
+        }
+        Protocol::Os | Protocol::Tcp => check_characters(queue),
+        _ => Ok(()),
+    };
+    checked.map_err(|why| QueueNameError::Invalid { text: text.to_owned(), why }.to_string())
+}
+
+/// Refuses a multiple-element format name (MS-MQMQ 2.1.7).
+pub(super) fn check_single(text: &str) -> Result<(), String> {
+    if FormatName::is_list(text) { Err(QueueNameError::List(text.to_owned()).to_string()) } else { Ok(()) }
+}
+
 /// The queue that receives order acknowledgments (MS-MQQB 2.2.4).
 const ORDER_QUEUE: &str = "order_queue$";
 
@@ -214,6 +248,9 @@ pub(super) fn machine_of(text: &str) -> Option<String> {
 
 /// Splits a name into its machine, if any, and its queue path.
 fn split(text: &str) -> Result<(Option<String>, QueuePath), QueueNameError> {
+    if FormatName::is_list(text) {
+        return Err(QueueNameError::List(text.to_owned()));
+    }
     let is_format_name = text.find('=').is_some_and(|equals| !text[..equals].contains(['\\', ';']));
     if is_format_name {
         return match text.parse::<FormatName>() {

@@ -30,6 +30,11 @@ pub(crate) enum QueueNameError {
     Number(String),
     #[error("{} does not name one queue", Quoted(.0))]
     NotOneQueue(String),
+    #[error(
+        "{} is a list, because a comma separates format names; a route has one queue, so write one route for each",
+        Quoted(.0)
+    )]
+    List(String),
     #[error("{} begins with a backslash; write private$\\NAME or .\\private$\\NAME", Quoted(.0))]
     LeadingBackslash(String),
 }

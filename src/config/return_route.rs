@@ -6,7 +6,7 @@ use super::body::{BodyConversion, BodyWriting};
 use super::connector::Connectors;
 use super::framework::Framework;
 use super::process::QueueManagerConfig;
-use super::queue_name::{check_name, check_spelling, parse_with_hint};
+use super::queue_name::{check_destination, check_name, check_single, check_spelling, parse_with_hint};
 use super::raw::Section;
 use super::replies::ReplyOptions;
 use super::route::{Acknowledge, RouteContext, SecurityMode, check_connector};
@@ -335,6 +335,7 @@ fn destination(text: &str, machine: Option<&QueueManagerConfig>) -> Result<Desti
     if text.eq_ignore_ascii_case(REPLY_TO) {
         return Ok(Destination::ReplyTo);
     }
+    check_destination(text)?;
     let name: FormatName = text.parse().map_err(|error: crate::mqqb::wire::FormatNameError| error.to_string())?;
     // No queue can have such a name, so a warning would only lose messages.
     if let FormatName::Direct(direct) = &name
@@ -364,6 +365,7 @@ pub fn check_sendable(name: &FormatName) -> Result<(), String> {
                 | QueuePath::Public { suffix: Some(QueueSuffix::SubQueue(_)), .. }
         )
     };
+    check_single(&name.to_text())?;
     match name {
         name if name.is_read_only() => Err(format!("{name} is a journal or dead-letter queue, which can't be sent to")),
         FormatName::Direct(direct) if is_sub_queue(&direct.queue) => {

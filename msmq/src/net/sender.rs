@@ -40,7 +40,7 @@ pub enum SenderError {
     #[error(transparent)]
     Name(#[from] FormatNameError),
     /// The format name is of a kind that this protocol cannot send to.
-    #[error("{0} can't be sent to; use a DIRECT=OS:, DIRECT=TCP:, PRIVATE= or PUBLIC= name of a queue")]
+    #[error("{0} can't be sent to; use a DIRECT=OS:, DIRECT=TCP:, PRIVATE= or PUBLIC= name of one queue")]
     Unsupported(String),
     /// The format name contains no host.
     #[error("{0} does not name a host; use Sender::connect_at")]
@@ -164,6 +164,6 @@ fn destination(queue: &FormatName) -> Result<(Guid, QueueField), SenderError> {
     };
     let is_native =
         !matches!(queue, FormatName::Direct(name) if !matches!(name.protocol, Protocol::Os | Protocol::Tcp));
-    let field = QueueField::naming(queue, server).filter(|_| is_native);
+    let field = QueueField::naming(queue, server).filter(|_| is_native && !FormatName::is_list(&queue.to_text()));
     Ok((server, field.ok_or_else(|| SenderError::Unsupported(queue.to_string()))?))
 }

@@ -14,6 +14,7 @@ use crate::bridge::services::queue_names::{
 };
 use crate::config::check_sub_queue;
 use crate::config::machines::PULL_PREFIX;
+use crate::config::queue_name::check_destination;
 use crate::mqqb::wire::{DirectName, FormatName, FormatNameError, Protocol, QueuePath};
 use crate::store::QueueId;
 
@@ -108,6 +109,10 @@ impl QueueAdmin {
     pub(super) fn find_or_make(&self, text: &str) -> Result<ResolvedQueue, QueueError> {
         let name = self.canonical(text)?;
         let kind = QueueKind::of(&name, &self.admission);
+        // Also if the queue exists: a sender or an older version may have created it.
+        if let Some(destination) = name.strip_prefix(PREFIX) {
+            check_destination(destination).map_err(QueueError::Senseless)?;
+        }
         if let Some(id) = self.store.find(&name) {
             return Ok(ResolvedQueue { name, kind, id });
         }

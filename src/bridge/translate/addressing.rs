@@ -7,10 +7,12 @@ use percent_encoding::percent_decode_str;
 
 use super::signed_headers::text;
 use super::{ReplyQueueLookup, Unsendable};
-use crate::config::{Destination, ReturnRoute, check_sendable};
+use crate::config::queue_name::check_destination;
+use crate::config::{Destination, Protection, ReturnRoute, check_sendable};
 use crate::mqqb::wire::{FormatName, FormatNameError};
 
 const RESPONSE_QUEUE: &str = "msmq-response-queue";
+const ADMIN_QUEUE: &str = "msmq-admin-queue";
 const JMS_QUEUE: &str = "queue://";
 
 pub(super) fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<FormatName, Unsendable> {
@@ -20,6 +22,7 @@ pub(super) fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Re
     let from_header = text(&incoming.headers, RESPONSE_QUEUE);
     let mut why = String::new();
     for given in [incoming.reply_to.as_deref(), from_header].into_iter().flatten() {
+        check_destination(&queue_name(given)).map_err(Unsendable::Destination)?;
         match format_name(given) {
             Ok(name) => {
                 check_sendable(&name).map_err(Unsendable::Destination)?;
@@ -30,6 +33,34 @@ pub(super) fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Re
         }
     }
     Err(Unsendable::NoDestination(why))
+}
+
+/// Refuses a delivery that names a list of response or administration queues. A packet's field holds one queue, so
+/// every reply would go to a queue that does not exist.
+pub(super) fn check_no_lists(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<(), Unsendable> {
+    let response = text(&incoming.headers, RESPONSE_QUEUE);
+    let has_response = response.is_some_and(|name| format_name(name).is_ok());
+    let used = [
+        (RESPONSE_QUEUE, response),
+        ("reply-to", incoming.reply_to.as_deref().filter(|_| !has_response)),
+        (ADMIN_QUEUE, text(&incoming.headers, ADMIN_QUEUE).filter(|_| passes_admin_queue(route))),
+    ];
+    match used.into_iter().find(|(_, given)| given.is_some_and(|given| FormatName::is_list(&queue_name(given)))) {
+        Some((name, _)) => Err(Unsendable::Header {
+            name,
+            what: "a list, because a comma separates format names; the publisher must name one queue",
+        }),
+        None => Ok(()),
+    }
+}
+
+/// Returns the administration queue that a transparent route passes on.
+pub(super) fn admin_queue(incoming: &IncomingMessage, route: &ReturnRoute) -> Option<FormatName> {
+    text(&incoming.headers, ADMIN_QUEUE).filter(|_| passes_admin_queue(route))?.parse().ok()
+}
+
+fn passes_admin_queue(route: &ReturnRoute) -> bool {
+    route.protection == Protection::Transparent && !route.to.acknowledgments.any()
 }
 
 fn shortened(text: &str) -> String {

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use connector_api::{Address, Headers, IncomingMessage, Value};
 
 use self::header_values::{integer, is_lost};
-use super::addressing::{destination, response_queue};
+use super::addressing::{admin_queue, check_no_lists, destination, response_queue};
 use super::body_type::body_type;
 use super::carried;
 use super::frameworks::Packer;
@@ -163,6 +163,7 @@ fn translate(
 ) -> Result<Translated, Unsendable> {
     let headers = &incoming.headers;
     let destination = destination(incoming, route)?;
+    check_no_lists(incoming, route)?;
     let (machine, field) = address(&destination)?;
     let is_transactional = route.to.delivery == Some(Delivery::Transactional);
     // A transactional message always gets an ID of the bridge: sequences belong to the sending queue manager, and
@@ -200,9 +201,7 @@ fn translate(
     if route.to.acknowledgments.any() {
         message.user.admin = QueueField::naming(world.acks, machine).unwrap_or_default();
         properties.ack_request = ack_request(route.to.acknowledgments);
-    } else if route.protection == Protection::Transparent
-        && let Some(queue) = text(headers, "msmq-admin-queue").and_then(|name| name.parse::<FormatName>().ok())
-    {
+    } else if let Some(queue) = admin_queue(incoming, route) {
         message.user.admin = QueueField::naming(&queue, machine).unwrap_or_default();
     }
     properties.class = MessageClass(

@@ -188,6 +188,10 @@ pub(super) async fn deliver(request: &SendRequest, clock: Clock) -> Result<(Sent
 
 /// Connects and sends. Leaves the sender in `slot`, so that its count can be read after a timeout.
 async fn converse(request: &SendRequest, clock: Clock, slot: &mut Option<Sender>) -> Result<(Sent, bool), SendError> {
+    // Report a wrong name before connecting.
+    for name in [&request.response_queue, &request.admin_queue] {
+        queue_field(name.as_ref())?;
+    }
     let addresses = resolve(request).await?;
     let settings = SessionSettings {
         initialization_timeout: request.timeout,
@@ -347,6 +351,9 @@ impl Sequence {
 
 async fn resolve(request: &SendRequest) -> Result<Vec<SocketAddr>, SendError> {
     let unreachable = |expected| SendError::Destination { name: request.to.to_string(), expected };
+    if FormatName::is_list(&request.to.to_text()) {
+        return Err(unreachable("it is a list, because a comma separates format names; send to each queue separately"));
+    }
     let named = match &request.to {
         FormatName::Direct(direct) if matches!(direct.protocol, Protocol::Os | Protocol::Tcp) => Some(&direct.address),
         FormatName::Direct(_) => return Err(unreachable("only DIRECT=OS: and DIRECT=TCP: names are supported")),
@@ -440,5 +447,8 @@ fn protect(message: &mut UserMessage, request: &SendRequest) -> Result<(), SendE
 
 fn queue_field(name: Option<&FormatName>) -> Result<QueueField, SendError> {
     let Some(name) = name else { return Ok(QueueField::None) };
+    if FormatName::is_list(&name.to_text()) {
+        return Err(SendError::Queue(format!("the list {name}")));
+    }
     QueueField::naming(name, Guid::NULL).ok_or_else(|| SendError::Queue(name.to_string()))
 }

@@ -171,3 +171,21 @@ fn invalid_queue_commands_print_a_clear_error() {
         assert!(errors.contains(part), "{arguments:?}: {errors}");
     }
 }
+
+#[test]
+fn commands_refuse_a_list_of_queues_as_destination() {
+    const ONE: &str = r"DIRECT=TCP:127.0.0.1\private$\orders";
+    let (bridge, list) = (QueueCommandFixture::start(), format!("{ONE},{ONE}"));
+    let port = bridge.process.address.port().to_string();
+    for arguments in [
+        &["send", "--port", &port, "--to", &list][..],
+        &["send", "--port", &port, "--to", ONE, "--response-queue", &list],
+        &["send", "--port", &port, "--to", ONE, "--admin-queue", &list],
+        &["queue", "move", "system$;deadletter", r"outgoing:DIRECT=OS:a.invalid\q,DIRECT=OS:b.invalid\q"],
+    ] {
+        let (code, _, errors) = bridge.run(arguments);
+        assert!(code != 0 && errors.contains(" list"), "{arguments:?}: {errors}");
+    }
+    assert_eq!(bridge.depth(ORDERS), 0);
+    assert!(!bridge.ok(&["queue", "list"]).contains(','));
+}

@@ -205,3 +205,26 @@ async fn replies_are_routed_in_both_directions() {
     assert_eq!(question.response_queue().unwrap().to_string(), r"DIRECT=OS:bridge01\private$\requests");
     bridge.bridge.stop().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_delivery_that_names_a_list_of_queues_is_not_sent() {
+    let mut machine = FakeQueueManager::new("lists");
+    machine.switch_on().await;
+    let (one, list) = (machine.queue("a"), format!("{},{}", machine.queue("a"), machine.queue("b")));
+    for destination in ["{reply_to}", &one] {
+        let before = machine.inbox.messages().len();
+        let transparent = route(destination, "", "[security]\nmode = \"transparent\"");
+        let setup = Setup::new("", &[("back", transparent)]);
+        setup.know(&[&machine]);
+        let bridge = setup.start().await;
+        let with_list =
+            |name| IncomingMessage { reply_to: Some(one.clone()), ..with_headers([(name, Value::Text(list.clone()))]) };
+        setup.system.put("out", IncomingMessage { reply_to: Some(list.clone()), ..incoming("x") });
+        setup.system.put("out", with_list("msmq-response-queue"));
+        setup.system.put("out", with_list("msmq-admin-queue"));
+        setup.system.put("out", IncomingMessage { reply_to: Some(one.clone()), ..incoming("good") });
+        assert_eq!(body(&machine.wait_for(before + 1).await[before]), "good");
+        until("three are refused", || bridge.report().return_routes[0].rejected_messages == 3).await;
+        bridge.bridge.stop().await.unwrap();
+    }
+}

@@ -3,6 +3,7 @@
 mod amqp10;
 mod azure;
 mod bodies;
+mod destinations;
 mod errors;
 mod files;
 mod options;

@@ -148,6 +148,14 @@ impl FormatName {
         parse::list(text)
     }
 
+    /// Returns whether `text` is a format name followed by a comma, which no queue name may contain (MS-MQMQ 2.1.1).
+    ///
+    /// Ask this before sending to a parsed name. `FromStr` reads the rest of such a list as part of a direct name's
+    /// queue, because every name in a packet or a store must stay readable.
+    pub fn is_list(text: &str) -> bool {
+        text.split_once(',').is_some_and(|(first, _)| parse::format_name(first.trim_ascii()).is_ok())
+    }
+
     /// Parses a direct name in its packet form, without `DIRECT=`.
     ///
     /// # Errors
@@ -184,7 +192,10 @@ impl FromStr for FormatName {
     type Err = FormatNameError;
 
     fn from_str(text: &str) -> Result<Self, FormatNameError> {
-        parse::format_name(text).map_err(|why| FormatNameError { text: text.to_owned(), why })
+        parse::format_name(text).map_err(|why| {
+            let why = if Self::is_list(text) { parse::ONE_WANTED } else { why };
+            FormatNameError { text: text.to_owned(), why }
+        })
     }
 }
 

@@ -12,6 +12,8 @@ type ParseProblem = &'static str;
 /// The maximum length of a sub-queue name (MS-MQMQ 2.1.1).
 const MAX_SUB_QUEUE_CHARACTERS: usize = 32;
 
+pub(super) const ONE_WANTED: ParseProblem = "it is a list of several queues, and one queue is expected";
+
 pub(super) fn list(text: &str) -> Result<Vec<FormatName>, FormatNameError> {
     let mut names = Vec::new();
     for element in text.split(',') {

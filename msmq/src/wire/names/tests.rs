@@ -123,3 +123,11 @@ fn a_read_only_queue_cannot_be_listed_with_others() {
     assert_eq!(FormatName::parse_list(journal).unwrap().len(), 1);
     assert_eq!(FormatName::parse_list(&format!(r"DIRECT=OS:a\q,{journal}")).unwrap_err().text, journal);
 }
+
+#[test]
+fn a_list_is_recognized_and_a_direct_name_with_a_comma_stays_readable() {
+    let (direct, public) = (r"DIRECT=OS:a\q,DIRECT=OS:b\q", "PUBLIC=aac490a4-e621-46ea-9520-85bb0466ddec , DL=x");
+    assert_eq!([direct, public, r"DIRECT=OS:a\q", "a,b"].map(FormatName::is_list), [true, true, false, false]);
+    assert_eq!(direct.parse::<FormatName>().unwrap().to_string(), direct);
+    assert!(public.parse::<FormatName>().unwrap_err().why.contains("a list"));
+}

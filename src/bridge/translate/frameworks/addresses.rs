@@ -6,6 +6,7 @@ use super::dialect::{Dialect, keys};
 use super::{FrameworkHeaders, body_fields};
 use crate::bridge::routes::replies::endpoints::{BrokerNaming, Endpoints, MsmqEndpoint};
 use crate::config::Framework;
+use crate::config::queue_name::check_destination;
 use crate::mqqb::wire::{FormatName, MessageId};
 
 /// The header with the queue that a message failed in, where a retry is sent.
@@ -216,10 +217,12 @@ fn parse_uri(address: &str) -> Result<Uri<'_>, Untranslated<'_>> {
     }
 }
 
-/// Returns the queue that the frameworks open for `queue@machine`.
+/// Returns the queue that the frameworks open for `queue@machine`, unless no queue can have that name.
 pub(super) fn format_name(address: &str) -> Option<FormatName> {
     let (queue, machine) = address.split_once('@')?;
-    direct_name(queue, machine).parse().ok()
+    let name = direct_name(queue, machine);
+    check_destination(&name).ok()?;
+    name.parse().ok()
 }
 
 fn direct_name(queue: &str, machine: &str) -> String {
@@ -231,4 +234,15 @@ fn direct_name(queue: &str, machine: &str) -> String {
 fn shortened(name: &str) -> &str {
     const LONGEST: usize = 255;
     name.char_indices().nth(LONGEST).and_then(|(end, _)| name.get(..end)).unwrap_or(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::format_name;
+
+    #[test]
+    fn a_list_of_addresses_is_not_a_response_queue() {
+        assert_eq!(format_name("a@win01").unwrap().to_string(), r"DIRECT=OS:win01\private$\a");
+        assert_eq!(["a@win01,b@win02", "a,b@win01"].map(format_name), [None, None]);
+    }
 }
