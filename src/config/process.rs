@@ -281,6 +281,7 @@ fn read_queue_manager(section: &Section<'_>) -> QueueManagerConfig {
         ping.clear();
     }
     let timeout = |key, default| section.time(key, ONE_SECOND..=ONE_HOUR).map_or(default, |time| time.value);
+    let (retry_interval, retry_interval_max) = read_retry_intervals(section);
     let config = QueueManagerConfig {
         name: name.map(|name| name.value).unwrap_or_default(),
         accept_as,
@@ -299,10 +300,8 @@ fn read_queue_manager(section: &Section<'_>) -> QueueManagerConfig {
         handshake_timeout: timeout("handshake_timeout", Duration::from_mins(1)),
         slow_sender_timeout: timeout("slow_sender_timeout", Duration::from_mins(1)),
         idle_timeout: timeout("idle_timeout", Duration::from_mins(5)),
-        retry_interval: section
-            .time("retry_interval", Duration::from_millis(100)..=ONE_HOUR)
-            .map_or(Duration::from_secs(5), |time| time.value),
-        retry_interval_max: timeout("retry_interval_max", Duration::from_mins(1)),
+        retry_interval,
+        retry_interval_max,
         ping_first: section.flag("ping_first").is_some_and(|flag| flag.value),
         connect_timeout: timeout("connect_timeout", Duration::from_secs(5)),
         insecure_nacks: section.flag("insecure_nacks").is_some_and(|flag| flag.value),
@@ -310,6 +309,20 @@ fn read_queue_manager(section: &Section<'_>) -> QueueManagerConfig {
     };
     section.finish();
     config
+}
+
+/// Reads the first and the longest delay. The default of either gives way to the other's value.
+fn read_retry_intervals(section: &Section<'_>) -> (Duration, Duration) {
+    const FIRST: Duration = Duration::from_secs(5);
+    const LONGEST: Duration = Duration::from_mins(1);
+    let first = section.time("retry_interval", Duration::from_millis(100)..=ONE_HOUR).map(|time| time.value);
+    let longest = section.time("retry_interval_max", ONE_SECOND..=ONE_HOUR).map(|time| time.value);
+    let first = first.unwrap_or_else(|| FIRST.min(longest.unwrap_or(LONGEST)));
+    if longest.is_some_and(|longest| longest < first) {
+        let text = "is shorter than retry_interval, so every delay is retry_interval; raise it or remove it";
+        section.key_warning("retry_interval_max", text.to_owned());
+    }
+    (first, longest.unwrap_or(LONGEST).max(first))
 }
 
 /// Validates a machine's name or IP address.

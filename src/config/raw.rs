@@ -371,7 +371,9 @@ impl<'a> Section<'a> {
         let text = self.string(key, value, "a time such as \"4d\" or \"infinite\"")?;
         self.parsed(key, &text, |text| match text {
             "infinite" => Ok(None),
-            _ => values::parse_time(text).map(Some),
+            // MSMQ counts whole seconds, and rounding down could leave a message no time at all.
+            _ => values::parse_time(text)
+                .map(|time| Some(Duration::from_secs(time.as_secs().saturating_add((time.subsec_nanos() > 0).into())))),
         })
     }
 

@@ -282,3 +282,28 @@ route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
     config.queue_manager.ping_first = true;
     assert!(Summary(&config).to_string().contains("\n  pings other machines before it connects to them\n"));
 }
+
+#[test]
+fn a_retry_interval_is_never_cut_to_the_maximum() {
+    for (lines, seconds, warnings) in [
+        ("", (5, 60), 0),
+        ("retry_interval = '5m'", (300, 300), 0),
+        ("retry_interval = '5m'\nretry_interval_max = '20m'", (300, 1200), 0),
+        ("retry_interval = '5m'\nretry_interval_max = '1m'", (300, 300), 1),
+        ("retry_interval_max = '2s'", (2, 2), 0),
+    ] {
+        let config = ConfigFiles::new(&main_with(lines)).with("routes/orders.toml", ROUTE).load().unwrap();
+        let manager = &config.queue_manager;
+        assert_eq!((manager.retry_interval.as_secs(), manager.retry_interval_max.as_secs()), seconds, "{lines}");
+        assert_eq!(config.warnings.len(), warnings, "{lines}");
+    }
+}
+
+#[test]
+fn time_limits_of_messages_are_rounded_up_to_seconds() {
+    let route = "[from]\nconnector = 'rabbit'\nqueue = 'q'\n[to]\nqueue = 'DIRECT=OS:win01\\q'\n\
+                 time_to_reach_queue = '500ms'\ntime_to_be_received = '1500ms'\n";
+    let config = ConfigFiles::new(MAIN).with("routes/r.toml", route).load().unwrap();
+    let to = &config.return_routes[0].to;
+    assert_eq!([to.time_to_reach_queue, to.time_to_be_received], [1, 2].map(|limit| Some(Duration::from_secs(limit))));
+}
