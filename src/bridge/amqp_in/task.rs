@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use connector_api::{Connector, Inlet, InletOptions};
+use connector_api::{Connector, Delivery, Inlet, InletError, InletOptions};
 use tokio::sync::{OnceCell, mpsc};
 
 use self::preparation::Packet;
@@ -28,10 +28,10 @@ use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
-use crate::bridge::services::Services;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::route_state::RouteState;
+use crate::bridge::services::{Services, fairness};
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Stop;
@@ -155,7 +155,9 @@ impl ConsumerTask {
                         biased;
                         Some(completion) = completions.recv() => Some(self.on_completion(completion)),
                         event = &mut interruption, if !consumer.is_draining() => Some(event),
-                        event = self.receive(inlet.as_mut()), if consumer.wants_delivery() => Some(event),
+                        received = inlet.receive(), if consumer.wants_delivery() => {
+                            Some(self.on_received(received, inlet.marks_redeliveries()).await)
+                        }
                         _ = wakeups.changed(), if consumer.waits_for_ledger() => None,
                         () = self.services.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => None,
                     }
@@ -205,10 +207,13 @@ impl ConsumerTask {
         }
     }
 
-    async fn receive(&self, inlet: &mut dyn Inlet) -> Event<Packet> {
-        match inlet.receive().await {
+    /// Not cancel safe.
+    async fn on_received(&self, received: Result<Delivery, InletError>, marks_redeliveries: bool) -> Event<Packet> {
+        match received {
             Ok(delivery) => {
-                let identity = self.fingerprinter.identify(&delivery.message, inlet.marks_redeliveries());
+                // An inlet with a backlog never suspends, which would starve the sender of a new outgoing queue.
+                fairness::charge(delivery.message.body.len()).await;
+                let identity = self.fingerprinter.identify(&delivery.message, marks_redeliveries);
                 Event::Delivered(delivery, identity)
             }
             Err(error) => Event::ChannelLost(error.to_string()),

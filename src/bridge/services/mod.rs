@@ -3,6 +3,7 @@
 pub(super) mod backoff;
 pub(super) mod cpu_pool;
 pub(super) mod destination_cache;
+pub(super) mod fairness;
 pub(super) mod live;
 pub(crate) mod pulled;
 pub(super) mod queue_names;

@@ -12,6 +12,7 @@ use crate::bridge::amqp_out::reading::DecodedMessage;
 use crate::bridge::amqp_out::refusal_exchange::DivertedMessage;
 use crate::bridge::amqp_out::set_aside::UndeliverableMessage;
 use crate::bridge::routes::pace::ConfirmPace;
+use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tap;
 use crate::config::{FailureDestination, Unroutable};
@@ -34,10 +35,11 @@ impl<'a> ForwarderDriver<'a> {
                 }
             }
             Action::Read { rewind, limit, bytes } => {
-                // Reads from memory never suspend, so yield to other tasks here.
-                tokio::task::coop::consume_budget().await;
                 let messages = self.cursors.read(rewind, limit, bytes).await;
+                let size = messages.iter().flatten().map(|message| message.size).sum();
                 self.handle(Event::Read(messages.map_err(|error| error.to_string())));
+                // Reads from memory never suspend, so yield to other tasks here.
+                fairness::charge(size).await;
             }
             Action::Scan { rewind } => match self.cursors.scan(rewind).await {
                 Ok(messages) => self.handle(Event::Scanned { messages, is_end: self.cursors.expiry.is_at_end() }),
