@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::boot_slot::{Boot, BootSlot};
 use crate::cluster::{Peers, name};
 use crate::process::{Watchdog, freeze, run, signal};
 use crate::scratch::private_dir;
@@ -126,17 +127,29 @@ impl PrivateBroker {
         lines.extend(peers.configuration());
         write(&home.join("rabbitmq.conf"), &(lines.join("\n") + "\n"))?;
         let watchdog = Watchdog::over(home)?;
-        let node = Mutex::new(Node { beam: None, port_mapper: None, watchdog });
+        let node = Mutex::new(Node { beam: None, port_mapper: None, next_boot: Boot::First, watchdog });
         Ok(Self { node, ports, peers: peers.clone(), certificates, scratch, programs })
     }
 
-    /// Starts the node and waits until it accepts connections. Does nothing if it is already running.
+    /// Starts the node and waits until it accepts connections. Does nothing if it is already running. If too many
+    /// other nodes are booting on this machine, it waits for them first.
     pub fn start(&self) -> Result<(), TestkitError> {
         let mut node = self.node();
         if node.beam.is_some() {
             return Ok(());
         }
-        self.start_port_mapper(&mut node)?;
+        let slot = BootSlot::claim(node.next_boot)?;
+        self.boot(&mut node, &slot)
+    }
+
+    /// Starts a new node in a slot that it shares with the other nodes of its cluster.
+    pub(crate) fn start_in(&self, slot: &BootSlot) -> Result<(), TestkitError> {
+        self.boot(&mut self.node(), slot)
+    }
+
+    fn boot(&self, node: &mut Node, _slot: &BootSlot) -> Result<(), TestkitError> {
+        node.next_boot = Boot::Restart;
+        self.start_port_mapper(node)?;
         self.rename_old_logs()?;
         let console = self.file("log/console.out")?;
         let mut server = Command::new(self.script(SERVER));
@@ -144,6 +157,8 @@ impl PrivateBroker {
         // With input allowed, the script `exec`s the Erlang VM, so the child process is the node itself.
         server
             .env("RABBITMQ_ALLOW_INPUT", "1")
+            // By default each scheduler is bound to a core, and waits for it even while another one is free.
+            .env("RABBITMQ_SCHEDULER_BIND_TYPE", "u")
             .env(
                 "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
                 format!("-noinput -start_epmd false -kernel inet_dist_use_interface {{127,0,0,1}} {LONG_HANDSHAKE}"),
@@ -151,7 +166,7 @@ impl PrivateBroker {
             .stdout(duplicate(&console)?)
             .stderr(console);
         let beam = node.spawn(&mut server)?;
-        let waited = self.await_service(&mut node, beam);
+        let waited = self.await_service(node, beam);
         if waited.is_err() {
             node.kill_beam()?;
         }
@@ -170,8 +185,11 @@ impl PrivateBroker {
 
     /// Crashes the node and starts it again on the same data and ports.
     pub fn restart(&self) -> Result<(), TestkitError> {
-        self.kill()?;
-        self.start()
+        let mut node = self.node();
+        // Claim the slot first, so that the wait for it does not lengthen the outage.
+        let slot = BootSlot::claim(Boot::Restart)?;
+        node.kill_beam()?;
+        self.boot(&mut node, &slot)
     }
 
     /// Freezes the node (SIGSTOP): the kernel still accepts its connections, but nothing answers.
@@ -353,6 +371,7 @@ impl PrivateBroker {
 struct Node {
     beam: Option<Child>,
     port_mapper: Option<Child>,
+    next_boot: Boot,
     watchdog: Watchdog,
 }
 

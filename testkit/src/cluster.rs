@@ -1,5 +1,6 @@
 use std::thread;
 
+use crate::boot_slot::{Boot, BootSlot};
 use crate::broker::port;
 use crate::{BrokerOptions, PortBlock, PrivateBroker, Release, TestkitError};
 
@@ -24,8 +25,10 @@ impl PrivateCluster {
         let cluster = Self { nodes: nodes.collect::<Result<Vec<_>, _>>()?, names: peers.names };
         // All nodes use the first node's port mapper.
         cluster.nodes.iter().take(1).try_for_each(PrivateBroker::map_ports)?;
+        // The nodes share one slot, because each may wait for the others.
+        let slot = BootSlot::claim(Boot::First)?;
         thread::scope(|scope| {
-            let starting: Vec<_> = cluster.nodes.iter().map(|node| scope.spawn(|| node.start())).collect();
+            let starting: Vec<_> = cluster.nodes.iter().map(|node| scope.spawn(|| node.start_in(&slot))).collect();
             starting
                 .into_iter()
                 .try_for_each(|start| start.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))

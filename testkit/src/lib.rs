@@ -5,6 +5,7 @@
 //! outlive the process that started it, even if that process is killed.
 #![allow(clippy::disallowed_methods, reason = "real servers run in real time")]
 
+mod boot_slot;
 mod broker;
 mod browser;
 mod certificates;

@@ -1,4 +1,4 @@
-//! The checks that run beside the tests: Clippy, rustdoc, Ruff, mypy, the GitHub workflows and the build for Windows.
+//! The checks that run after the tests: Clippy, rustdoc, Ruff, mypy, the GitHub workflows and the build for Windows.
 
 use std::process::{Command, Stdio};
 
@@ -17,13 +17,13 @@ const PYTHON_SCRIPTS: [&str; 3] = ["tests/e2e/replies", PROTON_BROKER, SCAPY_SER
 
 pub(super) fn run() -> Report {
     let mut report = Report::default();
-    let clippy =
+    let mut clippy =
         cargo_command(&["clippy", "--workspace", "--all-targets", "--keep-going", "--quiet", "--", "-Dwarnings"]);
-    check(&mut report, "clippy", &clippy);
+    check(&mut report, "clippy", &mut clippy);
     let mut rustdoc = cargo_command(&["doc", "--workspace", "--no-deps", "--quiet"]);
     check(&mut report, "rustdoc", rustdoc.env("RUSTDOCFLAGS", "-D warnings"));
     let name = "documentation tests";
-    match run_at_low_priority(name, &cargo_command(&["test", "--workspace", "--doc", "--quiet"])) {
+    match run_quietly(name, &mut cargo_command(&["test", "--workspace", "--doc", "--quiet"])) {
         Ok(text) => report.merge(output::parse_documentation_tests(&text)),
         Err(error) => report.check(name, Err(error)),
     }
@@ -59,27 +59,20 @@ pub(super) fn run() -> Report {
         build
             .args(["--features", "remote", "--target", WINDOWS])
             .env("CARGO_ENCODED_RUSTFLAGS", format!("--sysroot={}", sysroot.display()));
-        check(&mut report, "msmq for Windows", &build);
+        check(&mut report, "msmq for Windows", &mut build);
     }
     report
 }
 
-fn check(report: &mut Report, name: &str, command: &Command) {
-    report.check(name, run_at_low_priority(name, command).map(drop));
+fn check(report: &mut Report, name: &str, command: &mut Command) {
+    report.check(name, run_quietly(name, command).map(drop));
 }
 
-/// Runs a command under `nice`, so that it does not delay the tests. Returns its output, and prints it on failure.
-fn run_at_low_priority(name: &str, command: &Command) -> Result<String, TaskError> {
-    let mut nice = Command::new("nice");
-    nice.arg(command.get_program()).args(command.get_args()).current_dir(root()).stdin(Stdio::null());
-    for (variable, value) in command.get_envs() {
-        match value {
-            Some(value) => nice.env(variable, value),
-            None => nice.env_remove(variable),
-        };
-    }
+/// Runs a command and returns its output, which it prints only on failure.
+fn run_quietly(name: &str, command: &mut Command) -> Result<String, TaskError> {
     let started = clock();
-    let output = nice.output().map_err(|source| spawn_error(&nice, source))?;
+    let output = command.current_dir(root()).stdin(Stdio::null()).output();
+    let output = output.map_err(|source| spawn_error(command, source))?;
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     let seconds = started.elapsed().as_secs_f64();
     if output.status.success() {

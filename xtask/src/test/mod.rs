@@ -1,4 +1,4 @@
-//! `cargo xtask test`: starts the shared servers, then runs the test binaries in parallel, and the lints beside them.
+//! `cargo xtask test`: starts the shared servers, then runs the test binaries in parallel, and then the lints.
 
 mod build;
 mod lints;
@@ -7,12 +7,10 @@ mod plan;
 mod runner;
 mod servers;
 
-use std::thread;
-
 use self::build::Build;
 use self::runner::Runner;
 use self::servers::Servers;
-use crate::command::{TaskError, cargo, headline, joined};
+use crate::command::{TaskError, cargo, headline};
 use crate::report::{Report, with_report};
 use crate::{disk_space, python};
 
@@ -26,12 +24,12 @@ fn run_everything(report: &mut Report) -> Result<(), TaskError> {
     headline("starting the servers that the tests share");
     let servers = Servers::start(report)?;
     runner.use_servers(&servers);
-    headline("tests, lints and API documentation");
-    thread::scope(|scope| {
-        let lints = scope.spawn(lints::run);
-        report.merge(runner.run(plan::full(&build.tests)));
-        report.merge(joined(lints));
-    });
+    headline("tests");
+    report.merge(runner.run(plan::full(&build.tests)));
+    drop(servers);
+    // Not beside the tests: even at a low priority, the compiler takes processor time and disk bandwidth from them.
+    headline("lints and API documentation");
+    report.merge(lints::run());
     Ok(())
 }
 

@@ -20,6 +20,8 @@ const BROKER_FAULTS: [&str; 8] = [
     "crash_recovery::",
 ];
 
+const CORES_PER_HEAVY_JOB: usize = 2;
+
 /// One run of a test binary.
 pub(super) struct Job<'a> {
     pub(super) binary: &'a TestBinary,
@@ -30,11 +32,37 @@ pub(super) struct Job<'a> {
     pub(super) except: Vec<&'static str>,
     /// Whether the shared broker is RabbitMQ 4 with quorum queues, instead of the packaged RabbitMQ 3.
     pub(super) on_rabbitmq4: bool,
+    /// Whether its tests keep the cores busy with brokers and clusters of their own.
+    pub(super) is_heavy: bool,
+}
+
+/// Hands out jobs in their order, but only as many heavy ones at once as the machine can carry.
+pub(super) struct Schedule<'a> {
+    waiting: Vec<Job<'a>>,
+    free_heavy_slots: usize,
+}
+
+impl<'a> Schedule<'a> {
+    pub(super) fn new(jobs: Vec<Job<'a>>, cores: usize) -> Self {
+        Self { waiting: jobs, free_heavy_slots: (cores / CORES_PER_HEAVY_JOB).max(1) }
+    }
+
+    /// Returns the next job for a worker that has `finished` its last one. After `None` the worker may end: the heavy
+    /// jobs that are left go to the workers that run one now.
+    pub(super) fn next(&mut self, finished: Option<&Job<'_>>) -> Option<Job<'a>> {
+        self.free_heavy_slots += usize::from(finished.is_some_and(|job| job.is_heavy));
+        let index = self.waiting.iter().position(|job| !job.is_heavy || self.free_heavy_slots > 0)?;
+        let job = self.waiting.remove(index);
+        self.free_heavy_slots -= usize::from(job.is_heavy);
+        Some(job)
+    }
 }
 
 pub(super) fn full(binaries: &[TestBinary]) -> Vec<Job<'_>> {
     let mut jobs: Vec<_> = binaries.iter().flat_map(jobs_of).collect();
-    jobs.sort_by_key(|job| SLOWEST.iter().position(|name| *name == job.binary.name).unwrap_or(SLOWEST.len()));
+    let rank = |job: &Job<'_>| SLOWEST.iter().position(|name| *name == job.binary.name).unwrap_or(SLOWEST.len());
+    // Heavy jobs may have to run one after the other, so they start first.
+    jobs.sort_by_key(|job| (!job.is_heavy, rank(job)));
     jobs
 }
 
@@ -54,6 +82,7 @@ fn jobs_of(binary: &TestBinary) -> Vec<Job<'_>> {
         only,
         except: except.to_vec(),
         on_rabbitmq4: false,
+        is_heavy: false,
     };
     match binary.name.as_str() {
         "rabbitmq" => vec![
@@ -63,9 +92,9 @@ fn jobs_of(binary: &TestBinary) -> Vec<Job<'_>> {
         ],
         "e2e" => vec![
             job("", &[], &BROKER_FAULTS),
-            job("-faults", &BROKER_FAULTS, &[]),
+            Job { is_heavy: true, ..job("-faults", &BROKER_FAULTS, &[]) },
             // The cluster consists of RabbitMQ 4 nodes in every run.
-            Job { on_rabbitmq4: true, ..job("-faults-on-4", &BROKER_FAULTS, &["chaos::cluster"]) },
+            Job { on_rabbitmq4: true, is_heavy: true, ..job("-faults-on-4", &BROKER_FAULTS, &["chaos::cluster"]) },
         ],
         "bridge" => vec![job("", &[], &["to_msmq::"]), job("-to-msmq", &["to_msmq::"], &[])],
         _ => vec![job("", &[], &[])],
@@ -104,6 +133,19 @@ mod tests {
                 assert!(own.iter().any(runs), "{}: {test}", binary.name);
             }
         }
+    }
+
+    #[test]
+    fn heavy_jobs_run_one_after_the_other_on_two_cores() {
+        let binaries = binaries(&["store", "e2e"]);
+        let mut schedule = Schedule::new(full(&binaries), 2);
+        let running = [(); 3].map(|()| schedule.next(None).unwrap());
+        assert_eq!(running.each_ref().map(|job| job.name.as_str()), ["e2e-faults", "e2e", "store"]);
+        assert!(schedule.next(Some(&running[1])).is_none());
+        assert_eq!(schedule.next(Some(&running[0])).unwrap().name, "e2e-faults-on-4");
+
+        let mut schedule = Schedule::new(full(&binaries), 4);
+        assert!((0..2).all(|_| schedule.next(None).unwrap().is_heavy));
     }
 
     #[test]

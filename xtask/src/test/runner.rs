@@ -11,7 +11,7 @@ use std::thread;
 use testkit::{Release, SKIP_FILE_VARIABLE, SharedBroker, SharedDomain};
 
 use super::output;
-use super::plan::Job;
+use super::plan::{Job, Schedule};
 use super::servers::{MissingTool, Servers};
 use crate::command::{TaskError, clock, command_line, file_error, joined, read, spawn_error, target};
 use crate::report::Report;
@@ -20,11 +20,14 @@ use crate::report::Report;
 const PARALLEL_JOBS: usize = 3;
 /// For the same reason, each job runs at least this many tests at once.
 const MIN_TEST_THREADS: usize = 5;
+/// The minimum for a heavy job, in which one test can run three brokers and three bridges.
+const MIN_HEAVY_TEST_THREADS: usize = 3;
 /// In an unattended run, a job that hangs is killed with its child processes after this time.
 const JOB_TIMEOUT_SECONDS: &str = "1800";
 
 pub(super) struct Runner {
     logs: PathBuf,
+    cores: usize,
     environment: Vec<(&'static str, OsString)>,
     missing_tools: Vec<MissingTool>,
     /// The URI of the shared RabbitMQ 4; `None` if no servers are in use.
@@ -35,12 +38,8 @@ impl Runner {
     pub(super) fn new() -> Result<Self, TaskError> {
         let logs = target().join("test-logs");
         fs::create_dir_all(&logs).map_err(file_error(&logs))?;
-        let mut runner = Self { logs, environment: Vec::new(), missing_tools: Vec::new(), rabbitmq4: None };
-        if std::env::var_os("RUST_TEST_THREADS").is_none() {
-            let threads = thread::available_parallelism().map_or(1, usize::from).max(MIN_TEST_THREADS);
-            runner.set_variable("RUST_TEST_THREADS", threads.to_string());
-        }
-        Ok(runner)
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        Ok(Self { logs, cores, environment: Vec::new(), missing_tools: Vec::new(), rabbitmq4: None })
     }
 
     pub(super) fn set_variable(&mut self, name: &'static str, value: impl AsRef<OsStr>) {
@@ -64,9 +63,16 @@ impl Runner {
 
     /// Starts the jobs in the given order, and prints one line for each as it ends.
     pub(super) fn run(&self, jobs: Vec<Job<'_>>) -> Report {
-        let queue = Mutex::new(jobs.into_iter());
-        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
-        let work = || std::iter::from_fn(next).map(|job| self.run_job(&job)).collect::<Vec<_>>();
+        let schedule = Mutex::new(Schedule::new(jobs, self.cores));
+        let work = || {
+            let (mut reports, mut finished) = (Vec::new(), None);
+            loop {
+                let next = schedule.lock().unwrap_or_else(PoisonError::into_inner).next(finished.as_ref());
+                let Some(job) = next else { return reports };
+                reports.push(self.run_job(&job));
+                finished = Some(job);
+            }
+        };
         let mut total = Report::default();
         thread::scope(|scope| {
             let workers: Vec<_> = (0..PARALLEL_JOBS).map(|_| scope.spawn(work)).collect();
@@ -142,6 +148,10 @@ impl Runner {
             timeout
         };
         command.args(job.only).args(job.except.iter().flat_map(|filter| ["--skip", filter]));
+        if std::env::var_os("RUST_TEST_THREADS").is_none() {
+            let threads = self.cores.max(if job.is_heavy { MIN_HEAVY_TEST_THREADS } else { MIN_TEST_THREADS });
+            command.env("RUST_TEST_THREADS", threads.to_string());
+        }
         let release = if job.on_rabbitmq4 { Release::Newest } else { Release::Packaged };
         command.envs(self.environment.iter().cloned()).env(Release::VARIABLE, release.word());
         command.current_dir(&job.binary.directory).stdin(Stdio::null());
