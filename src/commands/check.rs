@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::directory::domain::check_domain_with;
-use super::output::said_as_json;
+use super::output::{said_as_json, write_escaped};
 use crate::config::{AmqpTarget, Config, DirectoryConfig, Problem, Problems, Settings, Severity};
 use crate::daemon::configuration::read;
 use crate::daemon::configuration::references;
@@ -167,7 +167,7 @@ async fn check_online(
             Ok((missing, unchecked)) => {
                 let _ = writeln!(context.out, "connector {name}: connected and logged in");
                 if let Some(reason) = unchecked {
-                    let _ = writeln!(context.out, "connector {name}: the addresses were not checked: {reason}");
+                    let _ = write_escaped!(context.out, "connector {name}: the addresses were not checked: {reason}");
                 }
                 missing
             }

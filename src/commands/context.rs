@@ -5,6 +5,8 @@ use std::process::ExitCode;
 
 use jiff::Timestamp;
 
+use super::output::write_escaped;
+
 /// The exit code of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -37,9 +39,9 @@ pub struct CommandContext<'a> {
     pub now: Timestamp,
 }
 
-/// Prints an error message and returns `Exit::Failed`.
+/// Prints an error message as one line, and returns `Exit::Failed`.
 pub(super) fn report_failure(context: &mut CommandContext<'_>, why: &dyn std::fmt::Display) -> Exit {
     // A closed pipe is ignored: there is nowhere else to report the error.
-    let _ = writeln!(context.err, "mqbridge: {why}");
+    let _ = write_escaped!(context.err, "mqbridge: {why}");
     Exit::Failed
 }

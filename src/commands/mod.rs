@@ -44,6 +44,7 @@ use self::init::InitArgs;
 use self::invocation::Action;
 use self::key::KeyArgs;
 use self::man::ManualArgs;
+use self::output::TextOnly;
 use self::queue::QueueArgs;
 use self::reload::ReloadArgs;
 use self::route::RouteArgs;
@@ -225,6 +226,8 @@ impl Invocation {
         shielded: &io::Result<()>,
         context: &mut CommandContext<'_>,
     ) -> Exit {
+        let (out, err) = (&mut TextOnly(context.out), &mut TextOnly(context.err));
+        let context = &mut CommandContext { out, err, environment: context.environment, now: context.now };
         let command = match self.action {
             Action::Released(command) => command,
             Action::Receive(args) => return wait_for(async |world| receive::run(&args, world).await, context),

@@ -1,13 +1,56 @@
 //! Command output, as text or as JSON.
 
 use std::fmt::Write as _;
-use std::io::Write;
+use std::io::{self, Write};
 
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::context::{CommandContext, Exit};
-use crate::config::problem::breaks_lines;
+use crate::config::problem::{Escaped, breaks_lines};
+
+/// Like `writeln!`, but the result is exactly one line, without control characters. Use it for every line with a name,
+/// label or reason: those come from other machines.
+macro_rules! write_escaped {
+    ($out:expr, $($format:tt)+) => {
+        writeln!($out, "{}", $crate::config::problem::Escaped(&format!($($format)+)))
+    };
+}
+pub(super) use write_escaped;
+
+/// Returns the line that [`write_escaped`] would write.
+pub(super) fn escaped_line(text: &str) -> String {
+    format!("{}\n", Escaped(text))
+}
+
+/// An output stream of a command. Escapes whatever a terminal would interpret, except line feeds and tabs, which only
+/// the writer of a line can tell from layout. The escapes are those of JSON, so that `--json` keeps its values.
+///
+/// Each write must consist of whole characters.
+pub(super) struct TextOnly<'a>(pub(super) &'a mut dyn Write);
+
+impl Write for TextOnly<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write_all(with_json_escapes(&String::from_utf8_lossy(bytes)).as_bytes())?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+fn with_json_escapes(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if breaks_lines(character) && !matches!(character, '\n' | '\t') {
+            let _ = write!(escaped, "\\u{:04x}", u32::from(character));
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
 
 /// The result of a command, as text and as the object that `--json` prints.
 pub struct CommandOutput {
@@ -31,22 +74,14 @@ impl CommandOutput {
 }
 
 /// Prints a value as indented JSON.
-pub fn print_json(value: &impl Serialize, out: &mut dyn Write) -> std::io::Result<()> {
+pub fn print_json(value: &impl Serialize, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "{}", serde_json::to_string_pretty(value).unwrap_or_default())
 }
 
 /// Formats a value as one line of JSON, for commands that print a stream of objects.
 pub(super) fn json_line(value: &impl Serialize) -> String {
-    let mut line = String::new();
     // JSON allows some control characters in strings, which a terminal would interpret.
-    for character in serde_json::to_string(value).unwrap_or_default().chars() {
-        if breaks_lines(character) {
-            let _ = write!(line, "\\u{:04x}", u32::from(character));
-        } else {
-            line.push(character);
-        }
-    }
-    line + "\n"
+    with_json_escapes(&serde_json::to_string(value).unwrap_or_default()) + "\n"
 }
 
 /// Runs a command that prints lines, and prints one JSON object instead: the fields of `more` (which the command may

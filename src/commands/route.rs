@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
-use super::output::CommandOutput;
+use super::output::{CommandOutput, write_escaped};
 use super::send::{Delivery, label, number};
 use crate::admin::socket::ask_status;
 use crate::admin::stored_names;
@@ -291,7 +291,7 @@ fn in_words(elements: &[NameExplanation], notes: &[String]) -> String {
         text.push_str(&element_in_words(element));
     }
     for note in notes {
-        let _ = writeln!(text, "note: {note}");
+        let _ = write_escaped!(text, "note: {note}");
     }
     text
 }
@@ -304,9 +304,9 @@ fn element_in_words(element: &NameExplanation) -> String {
         Verdict::Refused if matches!(element.example, Some(ExampleOutcome::Held { .. })) => "undecided",
         Verdict::Refused => "refused",
     };
-    let _ = writeln!(text, "{}: {verdict}", element.format_name);
+    let _ = write_escaped!(text, "{}: {verdict}", element.format_name);
     if element.verdict != Verdict::Refused {
-        let _ = writeln!(text, "  {}", element.because);
+        let _ = write_escaped!(text, "  {}", element.because);
     }
     if let Some(route) = &element.route {
         let place = match route.exchange.as_str() {
@@ -314,13 +314,13 @@ fn element_in_words(element: &NameExplanation) -> String {
             "" => "the default exchange, routing key".to_owned(),
             exchange => format!("exchange \"{exchange}\", routing key"),
         };
-        let _ = writeln!(text, "route {}: {}", route.name, route.queue);
+        let _ = write_escaped!(text, "route {}: {}", route.name, route.queue);
         if !route.format_names.is_empty() {
-            let _ = writeln!(text, "  also named {}", route.format_names.join(", "));
+            let _ = write_escaped!(text, "  also named {}", route.format_names.join(", "));
         }
-        let _ = writeln!(text, "  to {}, {place} \"{}\", {}", route.connector, route.routing_key, route.mode);
+        let _ = write_escaped!(text, "  to {}, {place} \"{}\", {}", route.connector, route.routing_key, route.mode);
         for line in &route.placeholders {
-            let _ = writeln!(text, "    {}: {}", line.what, line.is);
+            let _ = write_escaped!(text, "    {}: {}", line.what, line.is);
         }
     }
     lines(&mut text, "accepts", &element.admits);
@@ -331,20 +331,21 @@ fn element_in_words(element: &NameExplanation) -> String {
     lines(&mut text, "when it can't be forwarded", &element.failures);
     if let Some(way) = &element.way {
         for route in &way.routes {
-            let _ = writeln!(text, "route {}: queue \"{}\" of {}", route.name, route.queue, route.connector);
-            let _ = writeln!(text, "  {}\n  {}", route.because, route.protection);
+            let _ = write_escaped!(text, "route {}: queue \"{}\" of {}", route.name, route.queue, route.connector);
+            let _ = write_escaped!(text, "  {}", route.because);
+            let _ = write_escaped!(text, "  {}", route.protection);
             if let Some(body) = &route.body {
-                let _ = writeln!(text, "  {body}");
+                let _ = write_escaped!(text, "  {body}");
             }
-            let _ = writeln!(text, "  waits in {}", route.outgoing_queue);
+            let _ = write_escaped!(text, "  waits in {}", route.outgoing_queue);
         }
-        let _ = writeln!(text, "found: {}", way.found_by);
+        let _ = write_escaped!(text, "found: {}", way.found_by);
         if !way.addresses.is_empty() {
-            let _ = writeln!(text, "  at {}", way.addresses.join(", "));
+            let _ = write_escaped!(text, "  at {}", way.addresses.join(", "));
         }
     }
     for note in &element.notes {
-        let _ = writeln!(text, "note: {note}");
+        let _ = write_escaped!(text, "note: {note}");
     }
     text
 }
@@ -353,26 +354,33 @@ fn lines(text: &mut String, head: &str, lines: &[ExplanationRow]) {
     if lines.is_empty() {
         return;
     }
-    let _ = writeln!(text, "{head}");
+    let _ = write_escaped!(text, "{head}");
     for ExplanationRow { what, is, class, outcome } in lines {
         let otherwise = match (class, outcome) {
             (Some(class), Some(outcome)) => format!("; otherwise {class} ({outcome})"),
             _ => String::new(),
         };
-        let _ = writeln!(text, "  {what}: {is}{otherwise}");
+        let _ = write_escaped!(text, "  {what}: {is}{otherwise}");
     }
 }
 
 fn outcome_in_words(text: &mut String, outcome: &ExampleOutcome, is_address: bool) {
     let mut say = |what: &dyn Display| {
-        let _ = writeln!(text, "{what}");
+        let _ = write_escaped!(text, "{what}");
     };
     match outcome {
         ExampleOutcome::Refused { class, outcome, why } => {
-            say(&format_args!("such a message is refused: {class} ({outcome})\n  {why}"));
+            say(&format_args!("such a message is refused: {class} ({outcome})"));
+            say(&format_args!("  {why}"));
         }
-        ExampleOutcome::SetAside { why } => say(&format_args!("such a message is accepted and set aside\n  {why}")),
-        ExampleOutcome::Held { why } => say(&format_args!("such a message stays with its sender for now\n  {why}")),
+        ExampleOutcome::SetAside { why } => {
+            say(&"such a message is accepted and set aside");
+            say(&format_args!("  {why}"));
+        }
+        ExampleOutcome::Held { why } => {
+            say(&"such a message stays with its sender for now");
+            say(&format_args!("  {why}"));
+        }
         ExampleOutcome::Published { exchange, routing_key, properties, headers } => {
             if is_address {
                 say(&format_args!("such a message is sent to address \"{routing_key}\""));

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::configuration::{ConfigArgs, control_socket};
 use super::context::{CommandContext, Exit, report_failure};
-use super::output::print_json;
+use super::output::{print_json, write_escaped};
 use crate::admin::socket::{ControlError, Request, ask};
 use crate::bridge::{
     DirectoryStatus, FullStatus, KeyCacheStatus, PrivateKeyStatus, Problem, PullStatus, QueueStatus, StatusReport,
@@ -57,13 +57,6 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
 async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
     let answer = ask(socket, Request::Status).await?;
     serde_json::from_value(answer).map_err(|_| ControlError::Unknown { socket: socket.display().to_string() })
-}
-
-/// Like `writeln!`, but escapes control characters: names and reasons come from other machines.
-macro_rules! write_escaped {
-    ($out:expr, $($format:tt)+) => {
-        writeln!($out, "{}", Escaped(&format!($($format)+)))
-    };
 }
 
 /// Formats the problems. Empty if there are none, so that the output for a healthy bridge begins with its name.

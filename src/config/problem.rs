@@ -147,7 +147,7 @@ impl fmt::Display for Escaped<'_> {
 /// untrusted text forge or hide lines.
 pub(crate) fn breaks_lines(character: char) -> bool {
     character.is_control()
-        || matches!(character, '\u{2028}' | '\u{2029}' | '\u{200E}' | '\u{200F}' | '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}')
+        || matches!(character, '\u{2028}' | '\u{2029}' | '\u{061C}' | '\u{200E}' | '\u{200F}' | '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Returns a hint for `DOMAIN\name` or `private$\test` in double quotes, where TOML reads the backslash as an escape.

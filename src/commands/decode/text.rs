@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::dump::bytes_of;
+use crate::commands::output::write_escaped;
 
 /// Maximum number of hex digits shown for a byte string.
 const SHOWN_DIGITS: usize = 64;
@@ -84,7 +85,7 @@ impl TextRenderer {
     }
 
     fn line(&mut self, depth: usize, text: &str) {
-        let _ = writeln!(self.0, "{:indent$}{text}", "", indent = depth * 2);
+        let _ = write_escaped!(self.0, "{:indent$}{text}", "", indent = depth * 2);
     }
 }
 
@@ -119,22 +120,9 @@ fn number_in_words(key: &str, number: u64) -> String {
 fn string(key: &str, text: &str) -> String {
     match key {
         "label" | "header" | "body" | "format_name" | "name" | "why" | "reading" | "certificate" | "preview"
-        | "shown" | "unread" | "pulled_from" => safe(text.chars()),
+        | "shown" | "unread" | "pulled_from" => text.to_owned(),
         _ => digits(text),
     }
-}
-
-/// Escapes control characters, because application text can contain line breaks and terminal escape sequences.
-fn safe(characters: impl Iterator<Item = char>) -> String {
-    let mut safe = String::new();
-    for character in characters {
-        if character.is_control() {
-            safe.extend(character.escape_debug());
-        } else {
-            safe.push(character);
-        }
-    }
-    safe
 }
 
 /// Truncates a long string of hex digits.
@@ -181,7 +169,7 @@ fn readable(hex: &str) -> Option<String> {
     let is_plain = |character: char| !character.is_control() || matches!(character, '\r' | '\n' | '\t');
     let plain = |text: &String| text.chars().all(is_plain);
     let text = String::from_utf8(bytes.clone()).ok().filter(plain).or_else(|| utf16(&bytes).filter(plain))?;
-    let mut shown = safe(text.chars().take(SHOWN_CHARACTERS));
+    let mut shown: String = text.chars().take(SHOWN_CHARACTERS).collect();
     if text.chars().nth(SHOWN_CHARACTERS).is_some() {
         shown.push('…');
     }

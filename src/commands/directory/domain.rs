@@ -9,7 +9,7 @@ use serde_json::json;
 use super::view::{DirectoryQueueView, DirectoryView, MachineView, render};
 use crate::commands::configuration::show;
 use crate::commands::context::{CommandContext, Exit, report_failure};
-use crate::commands::output::CommandOutput;
+use crate::commands::output::{CommandOutput, write_escaped};
 use crate::config::admissibility::unverifiable;
 use crate::config::problem::{Escaped, Quoted};
 use crate::config::{Authenticate, Config, LdapConfig, Privacy, Problem, Problems, Route, Senders, Settings, Severity};
@@ -115,7 +115,7 @@ pub(crate) async fn check_domain_with(
             let _ = match outcome {
                 Ok(()) => writeln!(context.out, "directory server {server}: connected and logged in"),
                 Err(why) => {
-                    let written = writeln!(context.err, "mqbridge: warning: directory server {why}");
+                    let written = write_escaped!(context.err, "mqbridge: warning: directory server {why}");
                     found.push(warning("directory.uris", format!("directory server {why}")));
                     written
                 }
@@ -246,7 +246,7 @@ async fn survey(
             let _ = write!(context.out, "{}", survey_line(&ldap.base_dn, &survey));
             let warning = survey.warning(&ldap.base_dn);
             if let Some(warning) = &warning {
-                let _ = writeln!(context.err, "warning: {warning}");
+                let _ = write_escaped!(context.err, "warning: {warning}");
             }
             if !survey.is_registered {
                 let _ = writeln!(

@@ -15,7 +15,7 @@ use super::registration::{
 use crate::commands::configuration::{ConfigArgs, load_without_directory};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::init::adopt;
-use crate::commands::output::said_as_json;
+use crate::commands::output::{said_as_json, write_escaped};
 use crate::config::{Config, DirectoryConfig, Settings};
 use crate::directory::ldap::Registrar;
 use crate::directory::published::read_public_keys;
@@ -216,7 +216,7 @@ async fn register(
             .apply(change)
             .await
             .map_err(|reason| RegistrationError::NotChanged { what: subject(change).to_owned(), reason })?;
-        let _ = writeln!(context.out, "{}", told(change));
+        let _ = write_escaped!(context.out, "{}", told(change));
     }
     if changes.is_empty() {
         let _ = writeln!(context.out, "nothing to change in the directory");
@@ -234,7 +234,7 @@ async fn register(
     // One file may have the keys of all providers.
     left.dedup();
     for next in &left {
-        let _ = writeln!(context.out, "NEXT: {next}");
+        let _ = write_escaped!(context.out, "NEXT: {next}");
     }
     // Warn of findings that registration can't fix, as `verify` does. A GUID mismatch was already reported when
     // adoption failed.
@@ -267,7 +267,7 @@ fn follow(
         }
         Ok(false) => Ok(true),
         Err(why) => {
-            let _ = writeln!(context.err, "mqbridge: {why}");
+            let _ = write_escaped!(context.err, "mqbridge: {why}");
             Ok(false)
         }
     }

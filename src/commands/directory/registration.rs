@@ -10,6 +10,7 @@ use crate::admin::socket::{ControlError, ask_process};
 use crate::bridge::PrivateKeyStatus;
 use crate::commands::context::CommandContext;
 use crate::commands::files;
+use crate::commands::output::write_escaped;
 use crate::commands::version::VERSION;
 use crate::config::{Config, DirectoryConfig, PasswordSource, ReturnRoute};
 use crate::directory::PublicKeys;
@@ -53,7 +54,7 @@ pub struct LoginArgs {
 /// Prints each note as a warning.
 pub(super) fn warn(notes: &[String], context: &mut CommandContext<'_>) {
     for note in notes {
-        let _ = writeln!(context.err, "warning: {note}");
+        let _ = write_escaped!(context.err, "warning: {note}");
     }
 }
 

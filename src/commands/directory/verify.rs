@@ -10,7 +10,7 @@ use super::registration::{
 };
 use crate::commands::configuration::{ConfigArgs, load_without_directory};
 use crate::commands::context::{CommandContext, Exit};
-use crate::commands::output::print_json;
+use crate::commands::output::{print_json, write_escaped};
 use crate::config::{Settings, admissibility};
 use crate::directory::registration::{Finding, report, signing};
 
@@ -78,14 +78,14 @@ async fn verify(
         let _ = print_json(&shown, context.out);
         return Ok(exit);
     }
-    let _ = writeln!(context.out, "Windows senders, according to {}:", registrar.server());
+    let _ = write_escaped!(context.out, "Windows senders, according to {}:", registrar.server());
     for finding in &findings {
         let mark = if finding.is_good { "ok " } else { "NO " };
-        let _ = writeln!(context.out, "{mark} {}", finding.text);
+        let _ = write_escaped!(context.out, "{mark} {}", finding.text);
     }
     // A registered key does not mean that the routes accept its ciphers.
     for note in admissibility::notes(settings) {
-        let _ = writeln!(context.out, "note: {note}");
+        let _ = write_escaped!(context.out, "note: {note}");
     }
     Ok(exit)
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use crate::commands::output::{escaped_line, write_escaped};
 use crate::directory::file::Snapshot;
 use crate::directory::{Machine, PublicKeys, Queue, User, digest};
 use crate::security::AccessList;
@@ -120,22 +121,22 @@ fn shown_keys(keys: &PublicKeys) -> Vec<PublicKeyView> {
 pub(super) fn render(shown: &DirectoryView) -> String {
     let mut text = String::new();
     let list = |name: &str, items: &[String]| {
-        if items.is_empty() { String::new() } else { format!("  {name} {}\n", items.join(", ")) }
+        if items.is_empty() { String::new() } else { escaped_line(&format!("  {name} {}", items.join(", "))) }
     };
     for user in &shown.users {
-        let _ = writeln!(text, "user {} {}", user.name, user.sid);
+        let _ = write_escaped!(text, "user {} {}", user.name, user.sid);
         text += &list("groups", &user.groups);
         text += &list("certificates", &user.certificates);
     }
     for machine in &shown.machines {
-        let _ = writeln!(text, "machine {} {}", machine.name, machine.guid);
+        let _ = write_escaped!(text, "machine {} {}", machine.name, machine.guid);
         text += &list("addresses", &machine.addresses);
         let keys: Vec<_> = machine.keys.iter().map(|key| format!("{} {} bits", key.provider, key.bits)).collect();
         text += &list("keys", &keys);
         text += &list("certificates", &machine.certificates);
     }
     for queue in &shown.queues {
-        let _ = writeln!(text, "queue {}", queue.path);
+        let _ = write_escaped!(text, "queue {}", queue.path);
         text += &list("guid", queue.guid.as_slice());
         text += &list("private_id", queue.private_id.map(|id| id.to_string()).as_slice());
         match &queue.access {

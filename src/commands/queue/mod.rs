@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use self::import_error::ImportFileError;
 use super::configuration::{ConfigArgs, JsonArgs, control_socket};
 use super::context::{CommandContext, Exit, report_failure};
-use super::output::CommandOutput;
+use super::output::{CommandOutput, escaped_line, write_escaped};
 use super::progress::Progress;
 use crate::admin::queues::{PeekedMessage, record};
 use crate::admin::socket::{ControlClient, ControlError, Request, ResponseLine, ask};
@@ -233,7 +233,7 @@ async fn peek(socket: &Path, args: PeekArgs, context: &mut CommandContext<'_>) -
     if left > 0 {
         // Write to standard error, so that programs can parse standard output.
         let (what, queue) = (counted(left, "message"), &args.queue);
-        let _ = writeln!(context.err, "mqbridge: {what} more in {queue}; use --limit to show more");
+        let _ = write_escaped!(context.err, "mqbridge: {what} more in {queue}; use --limit to show more");
     }
     Ok(Exit::Done)
 }
@@ -252,7 +252,11 @@ async fn shift(socket: &Path, args: MoveArgs, context: &mut CommandContext<'_>) 
     };
     let tally: OperationCounts = long(socket, &request, Progress::begin(total)).await?;
     let done = if args.dry_run { "would be moved" } else { "moved" };
-    let text = format!("{}, {} bytes, {done} from {from} to {to}\n", counted(tally.messages, "message"), tally.bytes);
+    let text = escaped_line(&format!(
+        "{}, {} bytes, {done} from {from} to {to}",
+        counted(tally.messages, "message"),
+        tally.bytes
+    ));
     let json = json!({ "from": from, "to": to, "dry_run": args.dry_run, "moved": tally });
     CommandOutput::new(text, json).print(args.json, context.out);
     Ok(report(&tally, context))
@@ -263,7 +267,8 @@ async fn purge(socket: &Path, args: PurgeArgs, context: &mut CommandContext<'_>)
     let total = if yes { Progress::total(socket, &queue).await } else { confirmed(socket, &queue, context).await? };
     let request = Request::QueuePurge { queue: queue.clone() };
     let tally: OperationCounts = long(socket, &request, Progress::begin(total)).await?;
-    let text = format!("{}, {} bytes, removed from {queue}\n", counted(tally.messages, "message"), tally.bytes);
+    let text =
+        escaped_line(&format!("{}, {} bytes, removed from {queue}", counted(tally.messages, "message"), tally.bytes));
     CommandOutput::new(text, json!({ "queue": queue, "removed": tally })).print(json, context.out);
     Ok(report(&tally, context))
 }
@@ -276,7 +281,7 @@ async fn confirmed(socket: &Path, queue: &str, context: &mut CommandContext<'_>)
     let found = queues(socket).await?.into_iter().find(|found| found.name.eq_ignore_ascii_case(queue));
     let total = found.map(|found| found.messages);
     let what = total.map_or_else(|| "all messages".to_owned(), |total| counted(total, "message"));
-    let _ = write!(context.err, "permanently remove {what} from {queue}? [y/N] ");
+    let _ = write!(context.err, "permanently remove {what} from {}? [y/N] ", escaped_line(queue).trim_end());
     let _ = context.err.flush();
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).map_err(|error| error.to_string())?;
@@ -314,7 +319,11 @@ async fn export(socket: &Path, args: QueueFileArgs, context: &mut CommandContext
     progress.end();
     let Some(writer) = writer else { return Err(in_words(&conversation.unknown())) };
     let (count, bytes) = writer.finish().map_err(failed)?;
-    let text = format!("{}, {bytes} bytes, copied from {queue} to {}\n", counted(count, "message"), file.display());
+    let text = escaped_line(&format!(
+        "{}, {bytes} bytes, copied from {queue} to {}",
+        counted(count, "message"),
+        file.display()
+    ));
     let shown = json!({ "queue": queue, "file": file, "messages": count, "bytes": bytes, "unreadable": unreadable });
     CommandOutput::new(text, shown).print(json, context.out);
     let tally = OperationCounts { unreadable, ..OperationCounts::default() };
@@ -375,7 +384,7 @@ async fn import(socket: &Path, args: QueueFileArgs, context: &mut CommandContext
         None => "packets from a broker count as not authenticated".to_owned(),
     };
     let (from, exported_at) = export.unzip();
-    let text = format!("{}, {bytes} bytes, imported into {queue}; {origin}\n", counted(count, "message"));
+    let text = escaped_line(&format!("{}, {bytes} bytes, imported into {queue}; {origin}", counted(count, "message")));
     let told = json!({
         "queue": queue,
         "file": file,
@@ -417,7 +426,7 @@ fn report(tally: &OperationCounts, context: &mut CommandContext<'_>) -> Exit {
     let OperationCounts { unfit, unfit_reason, unreadable, stopped, .. } = tally;
     if *unfit > 0 {
         let why = unfit_reason.as_deref().unwrap_or_default();
-        let _ = writeln!(context.err, "{} skipped; the first because {why}", counted(*unfit, "message"));
+        let _ = write_escaped!(context.err, "{} skipped; the first because {why}", counted(*unfit, "message"));
     }
     if *unreadable > 0 {
         let _ = writeln!(
@@ -428,7 +437,7 @@ fn report(tally: &OperationCounts, context: &mut CommandContext<'_>) -> Exit {
     }
     match stopped {
         Some(why) => {
-            let _ = writeln!(context.err, "mqbridge: stopped before the end: {why}");
+            let _ = write_escaped!(context.err, "mqbridge: stopped before the end: {why}");
             Exit::Failed
         }
         None => Exit::Done,

@@ -57,7 +57,7 @@ impl RemotePeekArgs {
         };
         match self.peek(&config, context).await {
             Ok(()) => Exit::Done,
-            Err(why) => report_failure(context, &Escaped(&why)),
+            Err(why) => report_failure(context, &why),
         }
     }
 

@@ -4,18 +4,21 @@ use std::fmt::Write;
 
 use crate::admin::queues::PeekedMessage;
 use crate::bridge::{BodyForm, PeekRow, QueueStatus, ReadableBody};
+use crate::commands::output::write_escaped;
 use crate::config::problem::Escaped;
 use crate::telemetry::text::span;
 
 /// Formats the table of `queue list`.
 pub(super) fn list(queues: &[QueueStatus]) -> String {
-    let width = queues.iter().map(|queue| queue.name.chars().count()).max().unwrap_or(0).clamp(30, 80);
+    // Senders choose the names of outgoing queues. Escape them first, so that the columns stay aligned.
+    let names: Vec<_> = queues.iter().map(|queue| Escaped(&queue.name).to_string()).collect();
+    let width = names.iter().map(|name| name.chars().count()).max().unwrap_or(0).clamp(30, 80);
     let mut out = String::new();
     // Writing to a string does not fail.
     let _ = writeln!(out, "{:<width$}  {:<11}  {:>10}  {:>14}  oldest", "queue", "kind", "messages", "bytes");
-    for queue in queues {
+    for (name, queue) in names.iter().zip(queues) {
         let oldest = queue.oldest_age_s.map_or_else(|| "-".to_owned(), span);
-        let QueueStatus { name, kind, messages, bytes, .. } = queue;
+        let QueueStatus { kind, messages, bytes, .. } = queue;
         let _ = writeln!(out, "{name:<width$}  {kind:<11}  {messages:>10}  {bytes:>14}  {oldest}");
     }
     out
@@ -27,7 +30,7 @@ impl PeekedMessage {
         let mut out = row(&self.row);
         if let Some(origin) = &self.pulled_from {
             let arrived = self.arrived_at.as_deref().unwrap_or("-");
-            let _ = writeln!(out, "    pulled from {}, where it arrived at {arrived}", Escaped(origin));
+            let _ = write_escaped!(out, "    pulled from {origin}, where it arrived at {arrived}");
         }
         if let Some(why) = self.unreadable.as_ref().filter(|why| self.row.reason.as_ref() != Some(why)) {
             let _ = writeln!(out, "    {}", Escaped(why));
@@ -72,12 +75,12 @@ fn row(row: &PeekRow) -> String {
     let mut out = String::new();
     let label = row.label.as_deref().unwrap_or_default();
     let (id, delivery, sent) = (shown(&row.message_id), shown(&row.delivery), shown(&row.sent_at));
-    let _ = writeln!(out, "{id:<48}  {sent:<20}  {delivery:<13}  {:>9} bytes  {label:?}", row.bytes);
+    let _ = write_escaped!(out, "{id:<48}  {sent:<20}  {delivery:<13}  {:>9} bytes  {label:?}", row.bytes);
     if row.class.is_some() || row.reason.is_some() {
-        let from = row.origin.as_ref().map(|origin| format!(" from {}", Escaped(origin))).unwrap_or_default();
-        let reason = row.reason.as_ref().map(|reason| format!(": {}", Escaped(reason))).unwrap_or_default();
+        let from = row.origin.as_ref().map(|origin| format!(" from {origin}")).unwrap_or_default();
+        let reason = row.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
         let at = row.set_aside_at.as_ref().map(|at| format!(" at {at}")).unwrap_or_default();
-        let _ = writeln!(out, "    {}{from}{at}{reason}", shown(&row.class));
+        let _ = write_escaped!(out, "    {}{from}{at}{reason}", shown(&row.class));
     }
     out
 }

@@ -18,6 +18,7 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::files;
 use super::output::CommandOutput;
 use crate::bridge::Credentials;
+use crate::config::problem::Escaped;
 use crate::config::{ParseQuantityError, parse_time};
 use crate::mqqb::wire::{FormatName, Guid, MessageClass, MessageId, Sid};
 use crate::net::Clock;
@@ -265,7 +266,8 @@ pub async fn run(args: SendArgs, context: &mut CommandContext<'_>) -> Exit {
         count => format!("{count} messages from {} on", sent.first),
     };
     if waits && !have_arrived {
-        return report_failure(context, &silence(sent.taken_by, &what, &request.to));
+        let _ = writeln!(context.err, "mqbridge: {}", silence(sent.taken_by, &what, &request.to));
+        return Exit::Failed;
     }
     let class = if is_transactional { MessageClass::ACK_RECEIVE } else { MessageClass::ACK_REACH_QUEUE };
     let json = json!({
@@ -282,7 +284,7 @@ pub async fn run(args: SendArgs, context: &mut CommandContext<'_>) -> Exit {
         (false, false) => format!(
             "Acknowledged means stored or refused. To find out which, add --wait-final, or ask the bridge:\n  \
              mqbridge route explain '{}'\n",
-            request.to
+            Escaped(&request.to.to_text())
         ),
     };
     let text = format!("sent {what}: acknowledged{in_order} by queue manager {}\n{meaning}", sent.taken_by);
@@ -298,6 +300,7 @@ fn readers_of_stdin(args: &SendArgs) -> usize {
 
 /// Returns the error message for a requested arrival acknowledgment that did not come.
 fn silence(taken_by: Guid, what: &str, to: &FormatName) -> String {
+    let to = Escaped(&to.to_text()).to_string();
     format!(
         "queue manager {taken_by} has received {what}, but does not confirm the arrival in the queue.\nIf it is \
          a bridge, it has refused the message. The reason is in its log (message_refused), or run there:\n  \

@@ -10,6 +10,7 @@ use super::{StoreCommandError, StoreCommandResult, locate};
 use crate::commands::configuration::JsonArgs;
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::CommandOutput;
+use crate::config::problem::Escaped;
 use crate::daemon::STORE_FILE;
 use crate::store::StoreError;
 use crate::store::recovery::{QueueReport, Report, StoreFile};
@@ -66,7 +67,7 @@ fn describe(path: &Path, report: &Report) -> CommandOutput {
         );
     }
     let mut lines = vec![format!("{} is damaged:", path.display())];
-    lines.extend(report.damage.iter().map(|damage| format!("  {}", printable(damage))));
+    lines.extend(report.damage.iter().map(|damage| format!("  {}", Escaped(damage))));
     let affected: Vec<_> = report
         .queues
         .iter()
@@ -88,15 +89,10 @@ fn describe(path: &Path, report: &Report) -> CommandOutput {
 }
 
 fn queue_line(queue: &QueueReport, is_exact: bool) -> String {
-    format!("  {}: {}", printable(&queue.name), counts(queue.messages, queue.lost, queue.may_repeat, is_exact))
+    format!("  {}: {}", Escaped(&queue.name), counts(queue.messages, queue.lost, queue.may_repeat, is_exact))
 }
 
 fn counts(intact: impl Display, lost: u64, may_repeat: u64, is_exact: bool) -> String {
     let lost = if is_exact { lost.to_string() } else { "an unknown number".to_owned() };
     format!("{intact} intact, {lost} lost, {may_repeat} may repeat")
-}
-
-/// Replaces control characters, because senders choose the names of outgoing queues.
-fn printable(text: &str) -> String {
-    text.replace(char::is_control, "\u{FFFD}")
 }

@@ -3,6 +3,7 @@
 
 mod commands;
 mod conservation;
+mod control_characters;
 mod expiry;
 mod explain;
 mod journal;

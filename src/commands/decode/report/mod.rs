@@ -12,7 +12,7 @@ use serde_json::json;
 use self::questions::{NOT_EXAMINED, QUESTIONS};
 use super::inspection::DecodeOptions;
 use super::packets::{Content, DecodedRange};
-use crate::commands::output::CommandOutput;
+use crate::commands::output::{CommandOutput, write_escaped};
 use crate::telemetry::text::counted;
 
 /// Maximum number of distinct answers listed for one question, since a capture can have any number.
@@ -104,6 +104,6 @@ fn section(text: &mut String, heading: &str, answers: &[SpecAnswer]) {
     }
     for SpecAnswer { from, reading, packets } in answers {
         let from = from.map_or_else(String::new, |from| format!("{from}: "));
-        let _ = writeln!(text, "    {from}{reading} ({})", counted(*packets, "packet"));
+        let _ = write_escaped!(text, "    {from}{reading} ({})", counted(*packets, "packet"));
     }
 }

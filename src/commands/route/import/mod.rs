@@ -132,7 +132,7 @@ pub(super) fn run(args: &ImportArgs, kind: RouteKind, context: &mut CommandConte
     }
     CommandOutput::new(text, json).print(args.json, context.out);
     for SkippedQueue { queue, why } in &left_out {
-        report_failure(context, &Escaped(&format!("{queue} is left out: {why}")));
+        report_failure(context, &format!("{queue} is left out: {why}"));
     }
     if left_out.is_empty() { Exit::Done } else { Exit::Failed }
 }
