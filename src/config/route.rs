@@ -21,7 +21,7 @@ use super::return_route::{self, ReturnRoute};
 use super::routing_key::RoutingKeyTemplate;
 use super::senders::{self, Senders};
 use super::settings::{ReturnOptions, RouteOptions};
-use super::strength::{CipherChoice, Hash, Signature};
+use super::strength::{CipherChoice, Hash, Signature, read_key_forms};
 use super::topology;
 
 /// A route from an MSMQ queue of this machine to a broker.
@@ -374,6 +374,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         draft.private_id = read_private_id(&from, draft.queue.as_ref());
         draft.guid = read_guid(&from, draft.queue.as_ref());
         let pull = draft.pull_source().cloned();
+        let key_forms = read_key_forms(&from);
         let from = read_from_msmq(&from, &draft, surroundings);
         let transactional_order = to.flag("transactional_order").is_none_or(|flag| flag.value);
         let translate_addresses = super::framework::read_translation(&to, "unpack");
@@ -384,8 +385,15 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         let is_for_replies = to.as_ref().is_some_and(|to| to.routing_key.is_reply_to());
         let (refused, unroutable, drop_unroutable) =
             read_on_failure(&root.section("on_failure"), is_confirmed, is_for_replies);
-        let options =
-            RouteOptions { drop_unroutable, transactional_order, translate_addresses, body, pull, declare: false };
+        let options = RouteOptions {
+            drop_unroutable,
+            transactional_order,
+            translate_addresses,
+            body,
+            key_forms,
+            pull,
+            declare: false,
+        };
         let reseal = read_reseal(&security, mode, surroundings);
         let mut route =
             from.zip(to).map(|(from, to)| Route { name, from, to, mode, reseal, refused, unroutable, required });

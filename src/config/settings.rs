@@ -9,6 +9,7 @@ use super::connector_options::ConnectorOptions;
 use super::machines::PullSource;
 use super::replies::ReplyOptions;
 use super::{Acknowledge, BodyReading, BodyWriting, Config, ForeignComputers, Problem, Problems, Route, Severity};
+use crate::security::KnownKeyForms;
 
 /// A valid configuration: a [`Config`], to which it dereferences, and its [`Options`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +42,8 @@ pub(crate) struct RouteOptions {
     /// `to.translate_addresses`: endpoint addresses in a framework's headers are rewritten for the broker.
     pub(crate) translate_addresses: bool,
     pub(crate) body: BodyReading,
+    /// `from.key_salt` and `from.rc2_effective_bits`.
+    pub(crate) key_forms: KnownKeyForms,
     /// `from.machine`: the route pulls from a queue on Windows.
     pub(crate) pull: Option<PullSource>,
 }
@@ -185,6 +188,7 @@ impl Default for RouteOptions {
             declare: false,
             translate_addresses: false,
             body: BodyReading::default(),
+            key_forms: KnownKeyForms::default(),
             pull: None,
         }
     }
@@ -193,9 +197,19 @@ impl Default for RouteOptions {
 impl RouteOptions {
     /// Returns the keys that differ from the default.
     fn changed_keys(&self) -> Vec<&'static str> {
-        let Self { drop_unroutable, transactional_order, declare: _, translate_addresses, ref body, ref pull } = *self;
+        let Self {
+            drop_unroutable,
+            transactional_order,
+            declare: _,
+            translate_addresses,
+            ref body,
+            key_forms,
+            ref pull,
+        } = *self;
         let own = [
             ("on_failure.unroutable", drop_unroutable),
+            ("from.key_salt", key_forms.of_40_bits.is_some()),
+            ("from.rc2_effective_bits", key_forms.of_128_bits.is_some()),
             ("to.transactional_order", !transactional_order),
             ("to.translate_addresses", translate_addresses),
         ];

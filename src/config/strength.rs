@@ -1,6 +1,7 @@
 //! The hashes, signature versions and ciphers that a route can require.
 
-use crate::security::Cipher;
+use super::raw::Section;
+use crate::security::{Cipher, KeyForm, KnownKeyForms};
 
 /// `from.min_hash`: a signature's hash algorithm, ordered from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,4 +76,18 @@ pub(crate) fn ciphers_line(choices: impl Iterator<Item = CipherChoice>) -> Strin
     let words: Vec<_> =
         choices.map(|choice| format!("\"{}\"", choice.cipher().map_or("rsa512", Cipher::name))).collect();
     format!("from.ciphers = [{}]", words.join(", "))
+}
+
+/// Reads `from.key_salt` and `from.rc2_effective_bits`.
+pub(super) fn read_key_forms(from: &Section<'_>) -> KnownKeyForms {
+    let salt = from.choice("key_salt", &[("zero", KeyForm::ZeroSalt), ("none", KeyForm::AsTransported)]);
+    let bits = from.integer("rc2_effective_bits", 0..=u64::MAX).and_then(|bits| match bits.value {
+        40 => Some(KeyForm::Effective40),
+        128 => Some(KeyForm::AsTransported),
+        other => {
+            from.error("rc2_effective_bits", bits.line, format!("{other} is not 40 or 128"));
+            None
+        }
+    });
+    KnownKeyForms { of_40_bits: salt.map(|salt| salt.value), of_128_bits: bits }
 }

@@ -261,8 +261,9 @@ impl RecoveredSignature {
         reading.ciphertext = at == 2;
         reading.digest_info = signed.digest_info;
         reading.big_endian = signed.big_endian;
-        if at == 1 {
-            body.take_alternative();
+        // A signature of the ciphertext fits either plaintext.
+        if !reading.ciphertext {
+            body.choose(at == 1);
         }
         let place = signed.place;
         Ok(Authenticity::Proven(Box::new(VerifiedSignature { certificate, version, hash, reading, place })))

@@ -38,6 +38,15 @@ pub enum KeyForm {
     Effective40,
 }
 
+/// The forms that senders are known to use. They decide only where the message itself does not.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KnownKeyForms {
+    /// For 40-bit keys of RC2 and RC4.
+    pub(crate) of_40_bits: Option<KeyForm>,
+    /// For 128-bit keys of RC2.
+    pub(crate) of_128_bits: Option<KeyForm>,
+}
+
 impl Cipher {
     /// Every cipher.
     pub const ALL: [Self; 5] = [Self::Aes128, Self::Aes192, Self::Aes256, Self::Rc2, Self::Rc4];

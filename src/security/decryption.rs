@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use super::key_cache::KeyId;
 use super::simple_blob::SimpleBlob;
-use super::{Cipher, KeyForm, Keyring, Provider};
+use super::{Cipher, KeyForm, Keyring, KnownKeyForms, Provider};
 use crate::mqqb::wire::{Guid, UserMessage};
 
 /// A plaintext body: either never encrypted or successfully decrypted. Only [`ClearBody::of`] and [`EncryptedBody::open`]
@@ -20,7 +20,13 @@ pub struct ClearBody {
     plaintext: Bytes,
     sealed_with: Option<EncryptionParameters>,
     alternative: Option<(Bytes, KeyForm)>,
+    /// Whether `alternative` may as well be the right plaintext.
+    is_ambiguous: bool,
 }
+
+/// By how many bytes one valid padding must be longer than another to decide between two key forms. A wrong form gives
+/// a valid padding of three bytes once in 16 million times.
+const DECISIVE_PADDING: u8 = 2;
 
 /// The parameters with which a body was encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +84,12 @@ impl ClearBody {
     /// Returns the body of an unencrypted message, or `None` if it is encrypted.
     pub fn of(message: &UserMessage) -> Option<Self> {
         let plaintext = message.properties.body.clone();
-        (!message.is_encrypted()).then_some(Self { plaintext, sealed_with: None, alternative: None })
+        (!message.is_encrypted()).then_some(Self {
+            plaintext,
+            sealed_with: None,
+            alternative: None,
+            is_ambiguous: false,
+        })
     }
 
     /// Returns the body of `message`, decrypting it if necessary without a key cache. May block for milliseconds.
@@ -105,15 +116,41 @@ impl ClearBody {
         self.sealed_with
     }
 
-    /// Returns the second candidate plaintext, if the use of a 40-bit key is ambiguous and the padding does not decide
-    /// it.
+    /// Returns whether [`plaintext`](Self::plaintext) is only one of two possible plaintexts, and must not be used.
+    ///
+    /// RC2 and RC4 keys have two [forms](KeyForm), and a message does not name its own. The padding of RC2 nearly always
+    /// decides, and so does a verified signature of the plaintext. Nothing else does for RC4 with a 40-bit key.
+    pub const fn is_ambiguous(&self) -> bool {
+        self.is_ambiguous
+    }
+
+    /// Returns the possible plaintexts of an encrypted body, each with the form of the key.
+    pub(crate) fn readings(&self) -> impl Iterator<Item = (&Bytes, KeyForm)> {
+        let first = self.sealed_with.map(|sealed_with| (&self.plaintext, sealed_with.form));
+        first.into_iter().chain(self.alternative.as_ref().map(|(plaintext, form)| (plaintext, *form)))
+    }
+
+    /// Decides an ambiguous body by the forms that its sender is known to use. Call it after verifying the signature.
+    ///
+    /// # Errors
+    /// The parameters of a body that stays ambiguous.
+    pub(crate) fn resolve(&mut self, known: KnownKeyForms) -> Result<(), EncryptionParameters> {
+        let Some(sealed_with) = self.sealed_with.filter(|_| self.is_ambiguous) else { return Ok(()) };
+        let form = if sealed_with.provider == Provider::Base { known.of_40_bits } else { known.of_128_bits };
+        self.choose(form.ok_or(sealed_with)? != sealed_with.form);
+        Ok(())
+    }
+
+    /// Returns the second candidate plaintext, if both key forms give a valid padding.
     pub(super) fn alternative(&self) -> Option<&Bytes> {
         self.alternative.as_ref().map(|(plaintext, _)| plaintext)
     }
 
-    /// Switches to the alternative plaintext, after the signature has matched it.
-    pub(super) fn take_alternative(&mut self) {
-        if let (Some((plaintext, form)), Some(sealed_with)) = (self.alternative.take(), &mut self.sealed_with) {
+    /// Keeps only the first plaintext, or only the alternative.
+    pub(super) fn choose(&mut self, is_alternative: bool) {
+        self.is_ambiguous = false;
+        let alternative = self.alternative.take().filter(|_| is_alternative);
+        if let (Some((plaintext, form)), Some(sealed_with)) = (alternative, &mut self.sealed_with) {
             self.plaintext = plaintext;
             sealed_with.form = form;
         }
@@ -222,11 +259,13 @@ impl EncryptedBody {
         // Two key forms may both give valid padding, one by chance. Prefer the longer padding, which is less likely to
         // be chance.
         found.sort_by_key(|(decrypted, _)| std::cmp::Reverse(decrypted.padding()));
+        let is_ambiguous = !self.body.is_empty()
+            && matches!(&found[..], [(first, _), (second, _)] if first.padding() - second.padding() < DECISIVE_PADDING);
         let mut found = found.into_iter().map(|(decrypted, form)| (Bytes::from(decrypted.into_plaintext()), form));
         let (plaintext, form) = found.next()?;
         let sealed_with =
             EncryptionParameters { provider: self.provider(), cipher: self.cipher(), key_bits: key.key_bits, form };
-        Some(ClearBody { plaintext, sealed_with: Some(sealed_with), alternative: found.next() })
+        Some(ClearBody { plaintext, sealed_with: Some(sealed_with), alternative: found.next(), is_ambiguous })
     }
 }
 

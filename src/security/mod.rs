@@ -40,6 +40,7 @@ pub use authenticity::{
     VerifiedSignature,
 };
 pub use certificate::{Certificate, CertificateError, UserCertificate};
+pub(crate) use cipher::KnownKeyForms;
 pub use cipher::{Cipher, KeyForm};
 pub use decryption::{
     CipherPolicy, ClearBody, DecryptError, EncryptedBody, EncryptionParameters, ProvenKey, UnwrappedKeys,

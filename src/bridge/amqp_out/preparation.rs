@@ -13,6 +13,7 @@ use crate::bridge::encryption::reencryptor::{ReencryptError, ReencryptionKey, Re
 use crate::bridge::requests::Requests;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::{BodyHandling, RouteEntry};
+use crate::bridge::security_checks::diagnosis::ambiguous_body;
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
 use crate::bridge::translate::frameworks::UNPARSED;
@@ -24,7 +25,7 @@ use crate::config::{BodyPolicy, FailureDestination};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
 use crate::net::Clock;
-use crate::security::{Authenticity, DecryptError};
+use crate::security::Authenticity;
 use crate::store::{Position, StoredMessage};
 
 /// The context for preparing the messages of one burst.
@@ -96,14 +97,9 @@ impl<'a> PublishPreparer<'a> {
         let message = packet.message();
         let contents = match self.open(position, message).await {
             Ok(contents) => contents,
-            // Decryption succeeded on arrival, so the key has been removed since.
+            // The message was admitted, so a key or a setting has been removed since.
             Err(why) => {
-                return Err(undeliverable(
-                    Some(packet),
-                    MessageClass::NACK_BAD_ENCRYPTION,
-                    why.to_string(),
-                    &config.refused,
-                ));
+                return Err(undeliverable(Some(packet), MessageClass::NACK_BAD_ENCRYPTION, why, &config.refused));
             }
         };
         let conversion = self.convert(&contents, message.properties.body_type).await;
@@ -211,8 +207,8 @@ impl<'a> PublishPreparer<'a> {
         }
     }
 
-    /// Returns the body, decrypted unless the route is transparent.
-    async fn open(&self, position: Position, message: &UserMessage) -> Result<ForwardedBody, DecryptError> {
+    /// Returns the body, decrypted unless the route is transparent, or the reason why it can't be.
+    async fn open(&self, position: Position, message: &UserMessage) -> Result<ForwardedBody, String> {
         let BodyHandling::NonTransparent { opener, ciphers, .. } = &self.route.handling else {
             return Ok(ForwardedBody::AsItCame);
         };
@@ -221,11 +217,16 @@ impl<'a> PublishPreparer<'a> {
         {
             return Ok(ForwardedBody::Clear(body));
         }
-        let mut body = opener.open(message, ciphers, DecryptionRequester::Route).await?;
+        let mut body =
+            opener.open(message, ciphers, DecryptionRequester::Route).await.map_err(|why| why.to_string())?;
         if message.is_encrypted() && message.is_signed() {
             // Already verified on arrival. Verifying again selects the right plaintext where two are possible.
             let _ = Authenticity::of(message, &mut body, &self.route.signatures);
         }
+        body.resolve(self.route.options.key_forms).map_err(|sealed_with| {
+            let advice = ambiguous_body(sealed_with.cipher, sealed_with.provider, &self.route.config.name);
+            format!("{}; {}", advice.cause, advice.remedy)
+        })?;
         Ok(ForwardedBody::Clear(body))
     }
 }

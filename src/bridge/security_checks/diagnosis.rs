@@ -3,7 +3,7 @@
 use crate::bridge::routes::rejection::Rejection;
 use crate::config::{CipherChoice, Route, SecurityMode, ciphers_line};
 use crate::mqqb::wire::UserMessage;
-use crate::security::{BadSignature, DecryptError, WrongOwner};
+use crate::security::{BadSignature, Cipher, DecryptError, Provider, WrongOwner};
 use crate::telemetry::RefusalAdvice;
 
 /// The explanation of a refusal for the operator.
@@ -34,6 +34,26 @@ pub(crate) fn shortened(mut text: String) -> String {
     text
 }
 
+/// Explains why a body has two possible plaintexts, and names the key that selects one.
+pub(crate) fn ambiguous_body(cipher: Cipher, provider: Provider, route: &str) -> RefusalAdvice {
+    let (bits, unknown, remedy) = if provider == Provider::Base {
+        let remedy = format!(
+            "set from.key_salt = \"zero\" in route {route} if its senders use the default of CryptoAPI, or \"none\" if \
+             they use no salt"
+        );
+        (40, "whether the key has salt", remedy)
+    } else {
+        let remedy = format!("set from.rc2_effective_bits = 128 in route {route}, or 40 if its senders use only 40");
+        (128, "how many of them are effective", remedy)
+    };
+    RefusalAdvice {
+        cause: format!(
+            "the body has two possible plaintexts: its {cipher} key has {bits} bits, and nothing shows {unknown}"
+        ),
+        remedy: format!("{remedy}; \"mqbridge decode --key FILE --body\" shows both plaintexts of a captured message"),
+    }
+}
+
 fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option<RefusalAdvice> {
     let allow = |choice| {
         let line = ciphers_line(route.from.ciphers.iter().copied().chain([choice]));
@@ -43,6 +63,12 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
         format!("change the sender's setting, or set from.{key} = \"{value}\" in route {}", route.name)
     };
     let remedy = match rejection {
+        Rejection::Unopened(DecryptError::Cipher(cipher))
+            if route.from.ciphers.contains(&CipherChoice::of(*cipher)) =>
+        {
+            let provider = Provider::of_privacy_level(message.properties.privacy_level)?;
+            return Some(ambiguous_body(*cipher, provider, &route.name));
+        }
         Rejection::Unopened(DecryptError::Cipher(cipher)) => allow(CipherChoice::of(*cipher)),
         Rejection::Unopened(DecryptError::ShortKey { found, .. })
         | Rejection::BadSignature(BadSignature::ShortKey { found, .. })

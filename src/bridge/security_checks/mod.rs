@@ -18,8 +18,8 @@ use crate::directory::{CertificateDigest, Directory, Machine, PrivacyLevel, Queu
 use crate::mqqb::wire::{SecurityHeader, SenderId, UserMessage};
 use crate::net::Clock;
 use crate::security::{
-    AccessDenied, AccessList, Authenticity, Certificate, ClaimedSender, ClearBody, DecryptError, DirectoryAnswer,
-    EncryptedBody, Groups, RecoveredSignature, SignatureClaim, WrongOwner,
+    AccessDenied, AccessList, Authenticity, Certificate, Cipher, ClaimedSender, ClearBody, DecryptError,
+    DirectoryAnswer, EncryptedBody, Groups, Provider, RecoveredSignature, SignatureClaim, WrongOwner,
 };
 use crate::telemetry::{Counters, GENUINE, OPENED, UNOPENED, UNREAD};
 
@@ -170,6 +170,15 @@ impl SecurityChecker {
             (None, BodyHandling::Transparent) => (None, None),
             (None, BodyHandling::NonTransparent { opener, ciphers, .. }) => {
                 let sealed = EncryptedBody::of(message, ciphers).map_err(Rejection::Unopened)?;
+                // The header shows that nothing can decide this body, so spare the RSA operation and the sender's
+                // allowance of failed attempts.
+                if (sealed.cipher(), sealed.provider()) == (Cipher::Rc4, Provider::Base)
+                    && signature.is_none()
+                    && route.options.key_forms.of_40_bits.is_none()
+                    && !message.properties.body.is_empty()
+                {
+                    return Err(ambiguous(Cipher::Rc4));
+                }
                 let attempt = tokio::select! {
                     biased;
                     attempt = opener.attempt(requester) => attempt,
@@ -189,14 +198,17 @@ impl SecurityChecker {
                 }
             }
         };
-        // A hash mismatch also counts as a failed decryption attempt.
-        let (authenticity, body) = match (signature, body) {
+        // A hash mismatch or an ambiguous body also counts as a failed decryption attempt.
+        let (authenticity, mut body) = match (signature, body) {
             (Some(signature), Some(body)) => {
                 let (authenticity, body) = self.verify(message, signature, body).await?;
                 (authenticity, Some(body))
             }
             (_, body) => (Authenticity::Unsigned, body),
         };
+        if let Some(body) = &mut body {
+            body.resolve(route.options.key_forms).map_err(|sealed_with| ambiguous(sealed_with.cipher))?;
+        }
         attempt.map(DecryptionAttempt::mark_harmless).unwrap_or_default();
         let owner = claimant.owner(&authenticity);
         if let Some(proof) = authenticity.proof() {
@@ -404,6 +416,12 @@ fn is_short(message: &UserMessage, certificate: &Certificate) -> bool {
     certificate.key().bits() <= SHORT_KEY
         && message.properties.body.len() <= SHORT_BODY
         && message.properties.extension.len() + lists <= SHORT_REST
+}
+
+/// The result for a body with two possible plaintexts. [`diagnosis`] tells it from an excluded cipher, because the route
+/// allows this one. The sender gets the same acknowledgment as for any other body that is not decrypted.
+fn ambiguous(cipher: Cipher) -> NotAdmitted {
+    Rejection::Unopened(DecryptError::Cipher(cipher)).into()
 }
 
 /// The result for a verification task that panicked. The sender keeps the message, so that a bug does not lose it.

@@ -7,8 +7,8 @@ use super::json::bytes as described_bytes;
 use crate::bridge::ReadableBody;
 use crate::mqqb::wire::UserMessage;
 use crate::security::{
-    Authenticity, Cipher, CipherPolicy, ClearBody, DecryptError, HashAlgorithm, Keyring, SignaturePolicy,
-    SignatureVersion,
+    Authenticity, Cipher, CipherPolicy, ClearBody, DecryptError, HashAlgorithm, KeyForm, Keyring, Provider,
+    SignaturePolicy, SignatureVersion,
 };
 
 /// Options for displaying decoded packets.
@@ -24,6 +24,10 @@ pub struct DecodeOptions {
 pub(super) const ANY_SIGNATURE: SignaturePolicy =
     SignaturePolicy { min_hash: HashAlgorithm::Md5, min_key_bits: 0, min_version: SignatureVersion::V1 };
 
+/// Why a decrypted body is not shown as the body.
+pub(in crate::commands) const AMBIGUOUS: &str =
+    "the key has two forms that give different plaintexts, and the message does not show which one the sender used";
+
 impl DecodeOptions {
     /// Adds the signature and decryption results to `shown`, and removes the body unless it was requested.
     pub(super) fn look_into(&self, message: &UserMessage, shown: &mut Value) {
@@ -32,6 +36,12 @@ impl DecodeOptions {
         let Some(fields) = shown.as_object_mut() else { return };
         if let Some(signature) = signature {
             fields.insert("signature_check".to_owned(), signature);
+        }
+        if let Some(Ok(body)) = body.take_if(|body| body.as_ref().is_ok_and(ClearBody::is_ambiguous)) {
+            fields.insert("not_opened".to_owned(), json!({ "why": AMBIGUOUS }));
+            if self.bodies {
+                fields.insert("possible_bodies".to_owned(), possible_bodies(&body));
+            }
         }
         if let (Some(Ok(body)), true) = (&body, message.is_encrypted())
             && self.bodies
@@ -65,6 +75,20 @@ impl DecodeOptions {
         let policy = CipherPolicy { ciphers: Cipher::ALL.to_vec(), min_key_bits: 0 };
         Some(ClearBody::open(message, keys, &policy, &mut rand::rng()))
     }
+}
+
+/// Lists the plaintexts of an ambiguous body, each with the line of a route that selects it.
+fn possible_bodies(body: &ClearBody) -> Value {
+    let has_40_bits = body.sealed_with().is_some_and(|sealed_with| sealed_with.provider == Provider::Base);
+    let setting = |form| match form {
+        KeyForm::ZeroSalt => "from.key_salt = \"zero\"",
+        KeyForm::AsTransported if has_40_bits => "from.key_salt = \"none\"",
+        KeyForm::AsTransported => "from.rc2_effective_bits = 128",
+        KeyForm::Effective40 => "from.rc2_effective_bits = 40",
+    };
+    body.readings()
+        .map(|(plaintext, form)| json!({ "setting": setting(form), "body": described_bytes(plaintext) }))
+        .collect()
 }
 
 /// Verifies the signature. Returns `None` for an unsigned message. If two plaintexts are possible, `body` becomes the

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::commands::decode::inspection::{DecodeOptions, check_signature};
+use crate::commands::decode::inspection::{AMBIGUOUS, DecodeOptions, check_signature};
 use crate::commands::printed_body::PrintedBody;
 use crate::config::problem::Escaped;
 use crate::mqqb::wire::{DeliveryMode, MessageClass, MessageId, SenderId};
@@ -50,6 +50,9 @@ impl PrintedMessage {
         let mut opened = looking.open(message);
         let signature_check = check_signature(message, &mut opened);
         let (body, why) = match opened {
+            Some(Ok(clear)) if clear.is_ambiguous() => {
+                (PrintedBody::ciphertext(&properties.body), Some(AMBIGUOUS.to_owned()))
+            }
             Some(Ok(clear)) => (PrintedBody::clear(clear.plaintext(), properties.body_type), None),
             Some(Err(why)) => (PrintedBody::ciphertext(&properties.body), Some(why.to_string())),
             None => (PrintedBody::ciphertext(&properties.body), Some("use --key to give the private key".to_owned())),

@@ -106,9 +106,10 @@ pub(in crate::config) fn adapt(route: &mut Route, root: &Section<'_>) {
     (source.accepts, source.privacy, source.in_directory) = (Accepts::Both, Privacy::Optional, false);
     // `rsa512` also admits signatures with short keys.
     let from = root.section("from");
-    if from.has("ciphers") && !source.ciphers.contains(&CipherChoice::Rsa512) {
+    let ciphers = (!source.ciphers.contains(&CipherChoice::Rsa512)).then_some("ciphers");
+    for key in ciphers.into_iter().chain(["key_salt", "rc2_effective_bits"]).filter(|key| from.has(key)) {
         let text = "has no effect on a pulling route, because Windows decrypts a body before it queues it";
-        from.key_warning("ciphers", text.to_owned());
+        from.key_warning(key, text.to_owned());
     }
     if route.mode == SecurityMode::Transparent {
         let text = "a pulling route can't be transparent, because Windows decrypts a body before it queues it; remove \

@@ -38,15 +38,15 @@ fn the_output_of_id_gives_the_key_of_the_ciphers_provider() {
             send(
                 receiver.address(),
                 ORDERS,
-                &["--body", "secret", "--encrypt", &format!("{cipher},{}", path("id.txt"))],
+                &["--body", "a secret", "--encrypt", &format!("{cipher},{}", path("id.txt"))],
             );
         }
         let (host, encrypt) = (receiver.address().to_string(), format!("{cipher},-"));
-        let piped = ["send", "--host", &host, "--to", ORDERS, "--body", "secret", "--encrypt", &encrypt];
+        let piped = ["send", "--host", &host, "--to", ORDERS, "--body", "a secret", "--encrypt", &encrypt];
         assert_eq!(run(&piped, json.as_bytes()).code, Some(0));
         let objects = receiver.interrupt().objects();
         assert_eq!(objects.len(), saved.len() + 1);
-        assert!(objects.iter().all(|object| object["body"] == "secret"), "{objects:#?}");
+        assert!(objects.iter().all(|object| object["body"] == "a secret"), "{objects:#?}");
     }
 }
 

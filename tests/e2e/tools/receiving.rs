@@ -161,7 +161,7 @@ fn names_by_guid_are_reached_at_an_explicit_address() {
     let receiver = StreamingCommand::receive(&["--json", "--id", MACHINE, "--key", &key]);
     let names = [format!("PUBLIC={MACHINE}"), format!(r"PRIVATE={MACHINE}\0000001a"), ORDERS.to_owned()];
     for (name, cipher) in names.iter().zip(["rc2", "rc4", "aes128"]) {
-        send(receiver.address(), name, &["--body", "secret", "--encrypt", &format!("{cipher},{key}")]);
+        send(receiver.address(), name, &["--body", "a secret", "--encrypt", &format!("{cipher},{key}")]);
     }
     let host = receiver.address().to_string();
     let stranger = run(&["send", "--host", &host, "--to", r"PRIVATE=09090909-0909-4909-8909-090909090909\1"], b"");
@@ -174,7 +174,7 @@ fn names_by_guid_are_reached_at_an_explicit_address() {
     for (object, name) in ended.objects().iter().zip(&names) {
         assert!(object["queue"].as_str().unwrap().eq_ignore_ascii_case(name), "{object}");
     }
-    assert_eq!(column(&ended.objects(), "body"), json!(["secret", "secret", "secret"]));
+    assert_eq!(column(&ended.objects(), "body"), json!(["a secret", "a secret", "a secret"]));
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn each_provider_has_its_own_key_and_status_shows_which_without_showing_any() {
     done(&setup, &["key", "new", "base.pem"]);
     let route = setup.path().join("routes/orders.toml");
     let text = std::fs::read_to_string(&route).unwrap();
-    std::fs::write(&route, text.replace("[to]", "ciphers = [\"aes256\", \"rc4\"]\n[to]")).unwrap();
+    std::fs::write(&route, text.replace("[to]", "ciphers = [\"aes256\", \"rc4\"]\nkey_salt = \"none\"\n[to]")).unwrap();
     done(&setup, &["init"]);
     let (own, base) = (key(&state(&setup, "qm.pem")), key(&setup.path().join("base.pem")));
     let bridge = setup.start();

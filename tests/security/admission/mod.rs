@@ -5,6 +5,7 @@ mod bad_input;
 mod dotnet;
 mod fixture;
 mod key_cache;
+mod key_forms;
 mod log;
 mod padding_oracle;
 mod send_command;

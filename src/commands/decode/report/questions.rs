@@ -5,8 +5,8 @@ use crate::mqqb::wire::{
     FinalAckBody, OrderAckBody, Packet, QueueField, SecurityHeader, SenderId, SessionHeader, UserKind, UserMessage,
 };
 use crate::security::{
-    Authenticity, BadSignature, ClearBody, EncryptionParameters, FormatNameLists, KeyForm, SignatureLayout,
-    SignatureVersion, VerifiedSignature,
+    Authenticity, BadSignature, ClearBody, FormatNameLists, KeyForm, SignatureLayout, SignatureVersion,
+    VerifiedSignature,
 };
 
 /// How a question is answered. The answer is `None` for a packet to which the question does not apply.
@@ -80,7 +80,7 @@ pub(super) fn answers(packet: &Packet, looking: &DecodeOptions) -> Vec<(usize, S
         AnswerRule::Signature(ask) => ask(message?, signature.as_ref()?.as_ref().ok()?.proof()?),
         AnswerRule::Verified if message?.is_signed() => signature.as_ref().map_or(Some(closed.to_owned()), verified),
         AnswerRule::Opened if message?.is_encrypted() => {
-            Some(body.as_ref().and_then(ClearBody::sealed_with).map_or(closed.to_owned(), opened))
+            Some(body.as_ref().and_then(opened).unwrap_or_else(|| closed.to_owned()))
         }
         AnswerRule::Verified | AnswerRule::Opened => None,
     };
@@ -236,13 +236,15 @@ fn key_length(message: &UserMessage, header: &SecurityHeader) -> Option<String> 
     message.is_encrypted().then(|| format!("{} bytes", header.encryption_key.data.len()))
 }
 
-fn opened(sealed: EncryptionParameters) -> String {
+fn opened(body: &ClearBody) -> Option<String> {
+    let sealed = body.sealed_with()?;
     let form = match sealed.form {
+        _ if body.is_ambiguous() => "in an unknown form",
         KeyForm::AsTransported => "as transported",
         KeyForm::ZeroSalt => "with zero salt",
         KeyForm::Effective40 => "with 40 effective bits",
     };
-    format!("{}, {} provider, RSA of {} bits, key {form}", sealed.cipher, sealed.provider, sealed.key_bits)
+    Some(format!("{}, {} provider, RSA of {} bits, key {form}", sealed.cipher, sealed.provider, sealed.key_bits))
 }
 
 const fn has_data_flag(header: &SecurityHeader) -> bool {
