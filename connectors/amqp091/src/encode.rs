@@ -8,8 +8,9 @@ use lapin::types::{AMQPValue, DecimalValue, FieldTable, ShortString};
 /// The length of a short string is encoded in one byte.
 const SHORT_STRING_MAX: usize = 0xFF;
 
-/// RabbitMQ's maximum expiration in milliseconds (49 days). It closes the channel on a larger value.
-const EXPIRATION_MAX: u64 = 0xFFFF_FFFF;
+/// RabbitMQ's maximum expiration in milliseconds: ten years (`rabbit_misc:check_expiry`). It closes the channel on a
+/// larger value. A longer limit is omitted, because a shorter one would discard the message before its time.
+const EXPIRATION_MAX: u64 = 315_360_000_000;
 
 /// The header that replaces `correlation-id` when the value is too long for a short string.
 const CORRELATION_ID: &str = "msmq-correlation-id";
@@ -259,14 +260,15 @@ mod tests {
     }
 
     #[test]
-    fn an_expiration_is_omitted_only_when_it_exceeds_32_bits() {
+    fn an_expiration_is_omitted_only_when_it_exceeds_ten_years() {
         let encode = |expiration| {
             let encoded = Publish::encode(Message { expiration, ..message(Headers::new()) }, FRAME_MAX).unwrap();
             encoded.properties.expiration().as_ref().map(ToString::to_string)
         };
         assert_eq!(encode(Some(0)).as_deref(), Some("0"));
-        assert_eq!(encode(Some(0xFFFF_FFFF)).as_deref(), Some("4294967295"));
-        assert_eq!(encode(Some(0x1_0000_0000)), None);
+        assert_eq!(encode(Some(60 * 86_400_000)).as_deref(), Some("5184000000"));
+        assert_eq!(encode(Some(3650 * 86_400_000)).as_deref(), Some("315360000000"));
+        assert_eq!(encode(Some(3650 * 86_400_000 + 1)), None);
         assert_eq!(encode(None), None);
     }
 

@@ -177,6 +177,7 @@ const RABBITMQ: Dialect = Dialect {
         // RabbitMQ counts `ttl` from the arrival in a queue and removes it from dead letters. It neither reads nor
         // changes `absolute-expiry-time` (mc_amqp.erl).
         expiry: ExpiryRules {
+            expires_by_ttl_alone: true,
             keeps_past_expiry: true,
             dead_letter_annotation: Some("x-opt-deaths"),
             ..ExpiryRules::STANDARD

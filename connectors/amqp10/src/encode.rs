@@ -32,7 +32,7 @@ pub(crate) fn sections(message: &Message, to: &str, form: MessageForm) -> Result
     out.section(Section::Header).compound(code::LIST32, 3, |out| {
         out.value(&Value::Bool(message.durable));
         out.fixed(code::UBYTE, &[message.priority]);
-        match message.expiration.map(expiry::ttl) {
+        match message.expiration.and_then(|limit| rules.expiry.ttl(limit)) {
             Some(ttl) => out.fixed(code::UINT, &ttl.to_be_bytes()),
             None => out.null(),
         }

@@ -181,6 +181,7 @@ async fn a_header_table_over_the_frame_limit_is_refused_before_it_is_sent() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_too_long_for_a_property_does_not_break_the_channel() {
+    const TEN_YEARS: u64 = 3650 * 86_400_000;
     let peer = BrokerClient::shared().await;
     let address = peer.queue(&[]).await;
     let connector = connector(&[peer.uri()]);
@@ -190,8 +191,8 @@ async fn what_is_too_long_for_a_property_does_not_break_the_channel() {
     let burst = vec![
         Message { correlation_id: Some(long.clone()), reply_to: Some(long.clone()), ..numbered(&address, 0) },
         numbered(&far, 1),
-        Message { expiration: Some(u64::MAX), ..numbered(&address, 2) },
-        Message { expiration: Some(u64::from(u32::MAX)), ..numbered(&address, 3) },
+        Message { expiration: Some(TEN_YEARS + 1), ..numbered(&address, 2) },
+        Message { expiration: Some(TEN_YEARS), ..numbered(&address, 3) },
     ];
     let outcomes = deliver(&mut *outlet, burst).await;
     assert!(matches!(&outcomes[1], Err(DeliveryError::Refused { reason }) if reason.contains("routing key")));
@@ -203,7 +204,7 @@ async fn what_is_too_long_for_a_property_does_not_break_the_channel() {
     assert_eq!((correlation_id, reply_to), (&None, &None));
     assert_eq!(headers["msmq-correlation-id"], ArrivedValue::Text(long.clone()));
     assert_eq!(headers["msmq-reply-to"], ArrivedValue::Text(long));
-    assert_eq!((arrived[1].expiration, arrived[2].expiration), (None, Some(u64::from(u32::MAX))));
+    assert_eq!((arrived[1].expiration, arrived[2].expiration), (None, Some(TEN_YEARS)));
     connector.close().await;
 }
 

@@ -11,6 +11,8 @@ const NEVER_BEYOND: u64 = 10 * 366 * 24 * 3_600_000;
 /// How a broker treats the expiry of the messages that it delivers.
 #[derive(Debug)]
 pub(crate) struct ExpiryRules {
+    /// Whether the broker is known to discard a message after `ttl`, whatever `absolute-expiry-time` says.
+    pub(crate) expires_by_ttl_alone: bool,
     /// The `ttl` that means no limit.
     pub(crate) unlimited_ttl: Option<u32>,
     /// Whether `ttl` may be only the lower 32 bits of the remaining time.
@@ -33,24 +35,25 @@ pub(crate) struct ExpiryFields {
     pub(crate) has_dead_letter_annotation: bool,
 }
 
-/// Returns the `ttl` for a limit in milliseconds. Omitting a limit that is too large would remove it on brokers that
-/// ignore `absolute-expiry-time`.
-pub(crate) fn ttl(limit: u64) -> u32 {
-    u32::try_from(limit).unwrap_or(u32::MAX)
-}
-
 pub(crate) fn expiry_time(limit: u64, now: i64) -> i64 {
     now.saturating_add_unsigned(limit).min(LATEST_TIME)
 }
 
 impl ExpiryRules {
     pub(crate) const STANDARD: Self = Self {
+        expires_by_ttl_alone: false,
         unlimited_ttl: None,
         may_wrap_ttl: false,
         keeps_past_expiry: false,
         dead_letter_annotation: None,
         dead_letter_suffix: None,
     };
+
+    /// Returns the `ttl` for a limit in milliseconds. The largest one, 49 days, stands for any longer limit, except
+    /// where it would discard the message before its time.
+    pub(crate) fn ttl(&self, limit: u64) -> Option<u32> {
+        u32::try_from(limit).ok().or((!self.expires_by_ttl_alone).then_some(u32::MAX))
+    }
 
     /// Returns the milliseconds that a message from `source` has left; `None` if it never expires.
     pub(crate) fn time_left(&self, fields: ExpiryFields, source: &str, clock: fn() -> i64) -> Option<u64> {
@@ -120,6 +123,13 @@ mod tests {
                 assert_eq!(left(*kind, "q", fields(ttl, expiry_time)), expected, "{name}: {ttl:?}, {expiry_time:?}");
             }
         }
+    }
+
+    #[test]
+    fn rabbitmq_gets_no_ttl_that_is_shorter_than_the_limit() {
+        let ttl = |limit| [Standard, RabbitMq].map(|kind| kind.dialect().messages.expiry.ttl(limit));
+        assert_eq!(ttl(MAX), [Some(u32::MAX); 2]);
+        assert_eq!(ttl(60 * 86_400_000), [Some(u32::MAX), None]);
     }
 
     #[test]
