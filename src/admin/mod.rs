@@ -7,6 +7,7 @@ pub(crate) mod pin;
 pub mod queues;
 mod read_gate;
 pub mod reload;
+pub(crate) mod replay;
 pub mod socket;
 pub(crate) mod stored_names;
 pub(crate) mod tap;

@@ -23,6 +23,7 @@ use super::pin::{self, PinRequest};
 use super::queues;
 use super::read_gate::BlockingReadGate;
 use super::reload::ReloadReply;
+use super::replay::{self, ReplayOrder};
 use super::stored_names::{self, NamesRequest};
 use super::tap::{self, TapRequest};
 use crate::bridge::{BridgeView, StatusReport, Stopping};
@@ -139,8 +140,10 @@ pub struct SocketError {
 
 /// The maximum length of a request line, in bytes.
 const MAX_REQUEST: u64 = 64 * 1024;
-/// The maximum length of any other line: enough for a record with the largest pulled packet, 6 MiB, in base64.
+/// The maximum length of any other line from a client: enough for a record with the largest pulled packet, 6 MiB, in base64.
 pub(crate) const MAX_LINE: u64 = 9 * 1024 * 1024;
+/// The maximum length of a line from the bridge: enough to export a kept delivery of 512 MiB, the most that RabbitMQ allows.
+const MAX_RESPONSE: u64 = 1 << 30;
 /// How long to wait for a request. Also the interval of progress lines during a reload.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for each further line to be read or written.
@@ -210,6 +213,9 @@ pub(crate) trait RequestHandler {
     /// Handles a [`TapRequest`].
     async fn tap(&self, request: TapRequest, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
+    /// Handles a [`ReplayOrder`].
+    async fn replay(&self, order: ReplayOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
+
     /// Returns the response to a [`NamesRequest`].
     async fn stored_names(&self) -> Value;
 }
@@ -248,6 +254,10 @@ impl RequestHandler for ControlHandler {
 
     async fn tap(&self, request: TapRequest, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
         tap::answer(&self.view, request, self.stopping.subscribe(), lines).await
+    }
+
+    async fn replay(&self, order: ReplayOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+        replay::answer(&self.view, order, lines).await
     }
 
     async fn stored_names(&self) -> Value {
@@ -374,6 +384,7 @@ async fn converse(stream: UnixStream, answers: impl RequestHandler) -> io::Resul
             Err(_) if serde_json::from_slice::<NamesRequest>(&line).is_ok() => {
                 lines.send(&answers.stored_names().await).await?;
             }
+            Err(_) if let Ok(order) = serde_json::from_slice(&line) => answers.replay(order, &mut lines).await?,
             Err(error) => match serde_json::from_slice(&line) {
                 Ok(request) => return answers.tap(request, &mut lines).await,
                 Err(_) => lines.send(&json!({ "error": format!("not a request: {error}") })).await?,
@@ -454,7 +465,7 @@ impl ControlClient {
     /// Reads the next line of the response.
     pub(crate) async fn next(&mut self) -> Result<ResponseLine, ControlError> {
         let unknown = || ControlError::Unknown { socket: self.socket.clone() };
-        let line = self.lines.receive_more().await.map_err(|source| self.no_answer(source))?;
+        let line = self.lines.receive(MAX_RESPONSE, LINE_TIMEOUT).await.map_err(|source| self.no_answer(source))?;
         // A line without its line feed is a truncated response, even if it parses.
         let line = line
             .filter(|line| line.ends_with(b"\n"))
@@ -498,6 +509,10 @@ mod tests {
         }
 
         async fn tap(&self, _: TapRequest, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+            self.answer(Request::Status, lines).await
+        }
+
+        async fn replay(&self, _: ReplayOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
             self.answer(Request::Status, lines).await
         }
 

@@ -44,8 +44,8 @@ pub use msmq_in::ingress::Ingress;
 pub(crate) use pulling::probe::{ProbeError, QueueProbe};
 pub use queue_admin::{
     BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, MoveRequest,
-    OperationCounts, Peek, PeekRow, Purge, QueueAdmin, QueueError, Record, RecordReason, SetAsideMessage,
-    SetAsideQueue,
+    OperationCounts, Peek, PeekRow, Purge, QueueAdmin, QueueError, Record, RecordReason, Replay, ReplayCounts,
+    ReplayRequest, SetAsideMessage, SetAsideQueue,
 };
 pub(crate) use queue_admin::{PeekedMessage, ReadableBody};
 pub use queues::outgoing::OutgoingQueues;
@@ -62,9 +62,11 @@ pub use routes::{
 pub use runtime::reload::{ChangedNames, ReloadChanges, ReloadInput, ReloadPlan, Reloader};
 pub use runtime::supervisor::Stopping;
 pub use runtime::{Bridge, BridgeParts, KeySlots, StartError};
+pub use services::balance::RouteBalance;
 pub use services::live::Reloadable;
 pub(crate) use services::pulled::PulledPacket;
 pub use services::route_state::{RouteState, RouteStates};
+pub(crate) use status::balances::Discards;
 pub(crate) use status::problems::{FullStatus, Problem};
 pub(crate) use status::pulls::PullStatus;
 pub(crate) use status::refusals::{RecentRefusal, explain_refusal};

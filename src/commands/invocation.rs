@@ -10,6 +10,7 @@ use super::config_file::{self, DefaultFile};
 use super::key_pair::KeyPairArgs;
 use super::new::NewArgs;
 use super::queue::remote::RemotePeekArgs;
+use super::queue::replay::ReplayArgs;
 use super::receive::ReceiveArgs;
 use super::route::PullImportArgs;
 use super::store::StoreArgs;
@@ -38,6 +39,7 @@ pub(super) enum Action {
     PullImport(PullImportArgs),
     Receive(ReceiveArgs),
     RemotePeek(RemotePeekArgs),
+    Replay(ReplayArgs),
     Store(StoreArgs),
     Tap(TapArgs),
 }
@@ -47,7 +49,7 @@ impl Invocation {
     pub fn definition() -> clap::Command {
         let released = Cli::command().mut_subcommands(|command| match command.get_name() {
             KEY => KeyPairArgs::augment(command),
-            QUEUE => RemotePeekArgs::augment(command),
+            QUEUE => ReplayArgs::augment(RemotePeekArgs::augment(command)),
             ROUTE => PullImportArgs::augment(command),
             _ => command,
         });
@@ -74,6 +76,7 @@ impl Invocation {
         let action = match matches.subcommand() {
             Some((KEY, matches)) if let Some(args) = KeyPairArgs::of(matches) => Ok(Action::KeyPair(args)),
             Some((QUEUE, matches)) if let Some(args) = RemotePeekArgs::of(matches) => Ok(Action::RemotePeek(args)),
+            Some((QUEUE, matches)) if let Some(args) = ReplayArgs::of(matches) => Ok(Action::Replay(args)),
             Some((ROUTE, matches)) if let Some(args) = PullImportArgs::of(matches) => Ok(Action::PullImport(args)),
             Some((NEW, matches)) => NewArgs::from_arg_matches(matches).map(Action::New),
             Some((RECEIVE, matches)) => ReceiveArgs::from_arg_matches(matches).map(Action::Receive),

@@ -235,6 +235,7 @@ impl Invocation {
             Action::New(args) => return new::run(&args, context),
             Action::PullImport(args) => return args.run(context),
             Action::RemotePeek(args) => return wait_for(async |world| args.run(world).await, context),
+            Action::Replay(args) => return wait_for(async |world| args.run(world).await, context),
             Action::Tap(args) => return wait_for(async |world| tap::run(&args, world).await, context),
             Action::Store(args) => return wait_for(async |world| store::run(args, world).await, context),
         };

@@ -10,7 +10,8 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::output::{print_json, write_escaped};
 use crate::admin::socket::{ControlError, Request, ask};
 use crate::bridge::{
-    DirectoryStatus, FullStatus, KeyCacheStatus, PrivateKeyStatus, Problem, PullStatus, QueueStatus, StatusReport,
+    DirectoryStatus, FullStatus, KeyCacheStatus, PrivateKeyStatus, Problem, PullStatus, QueueStatus, RouteBalance,
+    StatusReport,
 };
 use crate::config::problem::Escaped;
 use crate::directory::cached::CacheCounts;
@@ -44,9 +45,10 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
                 (true, true) => print_json(&report.key_cache, out),
                 (true, false) => print_json(&status, out),
                 (false, true) => out.write_all(render_keys(&report.key_cache).as_bytes()),
-                (false, false) => {
-                    out.write_all((render_problems(&status.problems) + &render_with(report, &status.pulls)).as_bytes())
-                }
+                (false, false) => out.write_all(
+                    (render_problems(&status.problems) + &render_with(report, &status.pulls, &status.balances))
+                        .as_bytes(),
+                ),
             };
             Exit::Done
         }
@@ -68,10 +70,13 @@ fn render_problems(problems: &[Problem]) -> String {
 }
 
 fn write_problems(problems: &[Problem], out: &mut String) -> std::fmt::Result {
-    for Problem { text, remedy, .. } in problems {
+    for Problem { text, remedy, replay, .. } in problems {
         write_escaped!(out, "problem: {text}")?;
         if let Some(remedy) = remedy {
             write_escaped!(out, "  -> {remedy}")?;
+        }
+        for command in replay {
+            write_escaped!(out, "     {command}")?;
         }
     }
     if problems.is_empty() { Ok(()) } else { writeln!(out) }
@@ -79,13 +84,13 @@ fn write_problems(problems: &[Problem], out: &mut String) -> std::fmt::Result {
 
 /// Formats the status report for a terminal.
 pub fn render(report: &StatusReport) -> String {
-    render_with(report, &[])
+    render_with(report, &[], &[])
 }
 
-fn render_with(report: &StatusReport, pulls: &[PullStatus]) -> String {
+fn render_with(report: &StatusReport, pulls: &[PullStatus], balances: &[RouteBalance]) -> String {
     let mut out = String::new();
     // Writing to a string can't fail.
-    let _ = write(report, pulls, &mut out);
+    let _ = write(report, pulls, balances, &mut out);
     out
 }
 
@@ -138,7 +143,7 @@ fn write_directory(status: &DirectoryStatus, out: &mut String) -> std::fmt::Resu
     Ok(())
 }
 
-fn write(report: &StatusReport, pulls: &[PullStatus], out: &mut String) -> std::fmt::Result {
+fn write(report: &StatusReport, pulls: &[PullStatus], balances: &[RouteBalance], out: &mut String) -> std::fmt::Result {
     let manager = &report.queue_manager;
     write_escaped!(
         out,
@@ -160,6 +165,7 @@ fn write(report: &StatusReport, pulls: &[PullStatus], out: &mut String) -> std::
         write_directory(directory, out)?;
     }
     write_routes(report, out)?;
+    write_balances(balances, out)?;
     write_pulls(pulls, out)?;
     writeln!(out, "\nconnectors")?;
     for connector in &report.connectors {
@@ -254,6 +260,22 @@ fn write_routes(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     if report.final_acks_owed > 0 {
         let owed = counted(report.final_acks_owed, "acknowledgment");
         write_escaped!(out, "  {owed} of transactional messages not yet delivered to the senders")?;
+    }
+    Ok(())
+}
+
+fn write_balances(balances: &[RouteBalance], out: &mut String) -> std::fmt::Result {
+    let mut balances = balances.iter().filter(|balance| !balance.route.is_empty() || balance.accepted > 0).peekable();
+    if balances.peek().is_some() {
+        writeln!(out, "\nbalance (since the start)")?;
+    }
+    for RouteBalance { route, accepted, delivered, waiting, kept, discarded } in balances {
+        let route = if route.is_empty() { "(no route)" } else { route };
+        write_escaped!(
+            out,
+            "  {route:<20} {accepted} accepted = {delivered} delivered + {waiting} waiting + {kept} kept + {discarded} \
+             discarded"
+        )?;
     }
     Ok(())
 }

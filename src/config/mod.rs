@@ -232,7 +232,8 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
         named_files: context.named_files.take(),
         warnings: problems.warnings().cloned().collect(),
     };
-    Ok(Settings { config, options: Options { addresses, connectors: connectors.options, ..options } })
+    let refused_quota = process.refused_quota;
+    Ok(Settings { config, options: Options { addresses, connectors: connectors.options, refused_quota, ..options } })
 }
 
 /// Returns the control socket's path from a main file, ignoring unrelated errors. Returns `None` if the key that sets

@@ -224,6 +224,7 @@ impl FromStr for LogLevel {
 pub(super) struct ProcessSections {
     pub(super) queue_manager: QueueManagerConfig,
     pub(super) store: StoreConfig,
+    pub(super) refused_quota: Option<u64>,
     pub(super) keys: KeysConfig,
     pub(super) key_cache: KeyCacheConfig,
     pub(super) directory: Option<DirectoryConfig>,
@@ -249,8 +250,10 @@ pub(super) fn read(root: &Section<'_>) -> ProcessSections {
     let queue_manager = read_queue_manager(&manager);
     let admin = read_admin(&root.section("admin"), &queue_manager);
     let (directory, secret_line) = directory::read(&root.section("directory"));
+    let (store, refused_quota) = read_store(&root.section("store"));
     ProcessSections {
-        store: read_store(&root.section("store")),
+        store,
+        refused_quota,
         keys: read_keys(&root.section("keys")),
         key_cache: read_key_cache(&root.section("key_cache")),
         directory,
@@ -369,12 +372,19 @@ fn socket_address(text: &str, example: &str) -> Result<SocketAddr, String> {
     }
 }
 
-fn read_store(section: &Section<'_>) -> StoreConfig {
+/// Also returns `refused_quota`, if it is set.
+fn read_store(section: &Section<'_>) -> (StoreConfig, Option<u64>) {
     let quota = section.size("quota", 1 << 20..=1 << 50).map_or(10 << 30, |size| size.value);
     let gibibyte = |key| section.size(key, 1 << 20..=1 << 50).map_or(1 << 30, |size| size.value);
     let (journal_quota, dead_letter_quota) = (gibibyte("journal_quota"), gibibyte("dead_letter_quota"));
+    let refused_quota = section.size("refused_quota", 0..=1 << 50);
+    // Anyone who reaches the port can fill this queue.
+    if let Some(size) = refused_quota.as_ref().filter(|size| size.value > quota / 2) {
+        let text = "refused messages could take the store from the routes; set at most half of [store] quota";
+        section.error("refused_quota", size.line, text.to_owned());
+    }
     section.finish();
-    StoreConfig { quota, journal_quota, dead_letter_quota }
+    (StoreConfig { quota, journal_quota, dead_letter_quota }, refused_quota.map(|size| size.value))
 }
 
 fn read_keys(section: &Section<'_>) -> KeysConfig {

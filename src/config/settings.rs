@@ -27,6 +27,8 @@ pub struct Options {
     /// `[addresses]`.
     pub(crate) addresses: Addresses,
     pub(crate) foreign: ForeignComputers,
+    /// `[store] refused_quota`, if it is set.
+    pub(crate) refused_quota: Option<u64>,
 }
 
 /// Options of a route from MSMQ.
@@ -90,8 +92,12 @@ impl Settings {
         let of_routes = from_msmq.chain(to_msmq).map(|(route, keys)| (config.route_file(route), keys));
         let main_file = config.source_files.first().cloned().unwrap_or_default();
         let has_foreign = options.foreign.iter().next().is_some();
-        let of_process =
-            (main_file, selected(&[("addresses", !options.addresses.is_empty()), ("foreign_computers", has_foreign)]));
+        let keys = [
+            ("addresses", !options.addresses.is_empty()),
+            ("foreign_computers", has_foreign),
+            ("store.refused_quota", options.refused_quota.is_some()),
+        ];
+        let of_process = (main_file, selected(&keys));
         let problem = |file: &Path, key: String| Problem {
             severity: Severity::Error,
             file: file.to_owned(),
@@ -144,6 +150,11 @@ impl Options {
                 .to_owned(),
         };
         from_msmq.chain(to_msmq).map(warning).collect()
+    }
+
+    /// Returns the size limit of each queue for refused messages. 0 means that none are kept.
+    pub(crate) fn refused_quota(&self, store_quota: u64) -> u64 {
+        self.refused_quota.unwrap_or((store_quota / 10).min(1 << 30))
     }
 
     pub(crate) fn connector(&self, name: &str) -> ConnectorOptions {

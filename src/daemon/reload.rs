@@ -161,8 +161,11 @@ impl ReloadTask {
         let changes = self.refit.carry_out(plan).await?;
         let level = next.config.log.level;
         let names_before = self.in_force.config.queue_manager.accept_as.clone();
-        let waiting = self.in_force.take_over(next);
+        let mut waiting = self.in_force.take_over(next);
+        let refused_quota = self.options.refused_quota;
+        waiting.extend((options.refused_quota != refused_quota).then_some("store.refused_quota"));
         self.options = options;
+        self.options.refused_quota = refused_quota;
         self.log.change_level(level);
         for key in &waiting {
             tracing::warn!(

@@ -4,10 +4,12 @@
 //! collected and inserted at the end in key order, so that redb packs its pages and touches each only once.
 
 mod deliveries;
+mod refusals;
 mod relocation;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use redb::{ReadableTable, Table, WriteTransaction};
@@ -19,12 +21,13 @@ use super::deferred::reservations::IdReservations;
 use super::depth::QueueLedger;
 use super::engine_errors::DatabaseFailure;
 use super::history::DuplicateHistory;
+use super::quota::StoreQuota;
 use super::request_queue::{DeferredRow, Request};
 use super::schema::{self, MessageKey, Row, RowHeader, cut};
 use super::sequences::Sequences;
 use super::{
-    BrokerMessageKey, DeliveryRecord, DeliveryUpdate, Enqueued, NewMessage, Note, OverflowAction, Position, QueueId,
-    Refusal, RowKey, SetAside, Shared, StoreError, Stream, Transferred,
+    BrokerMessageKey, DeliveryRecord, DeliveryUpdate, Enqueued, LetterOutcome, NewMessage, Note, Position, QueueId,
+    Requeued, RowKey, SetAside, Shared, StoreError, Stream, Transferred,
 };
 use crate::mqqb::sequence::OrderCheck;
 
@@ -32,6 +35,8 @@ use crate::mqqb::sequence::OrderCheck;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum QuotaMode {
     WithinQuotas,
+    /// Like `WithinQuotas`, but never in the reserve for short queues, of which a peer can create many.
+    OutsideReserve,
     Unlimited,
 }
 
@@ -54,8 +59,7 @@ pub(super) struct WriterState {
     pub(super) sequences: Sequences,
     /// Rows in the table `notes`, for the estimate of free space.
     pub(super) notes: u64,
-    /// Maximum total bytes in all queues.
-    pub(super) quota: u64,
+    pub(super) quota: Arc<StoreQuota>,
     /// Free space on the volume; `None` if unknown.
     pub(super) volume: Option<FreeSpace>,
     /// Messages with a lower arrival number may already have been published.
@@ -182,7 +186,9 @@ impl WriterState {
 #[derive(Debug)]
 pub(super) enum RequestOutcome {
     Store(Result<Enqueued, StoreError>),
+    Refused(Result<(Enqueued, LetterOutcome), StoreError>),
     Removed(u64),
+    Requeued(Vec<Requeued>),
     Transferred(Transferred),
     OpenQueue(Result<QueueId, StoreError>),
     Dropped(bool),
@@ -200,11 +206,12 @@ impl Request {
             (
                 Self::Store { done, .. }
                 | Self::StoreDelivery { done, .. }
-                | Self::Refuse { done, .. }
                 | Self::Replace { done, .. }
                 | Self::Restore { done, .. },
                 RequestOutcome::Store(result),
             ) => done(result),
+            (Self::Refuse { done, .. }, RequestOutcome::Refused(result)) => done(result),
+            (Self::Requeue { done, .. }, RequestOutcome::Requeued(results)) => done(Ok(results)),
             (Self::Remove { done, .. }, RequestOutcome::Removed(not_kept)) => done(Ok(not_kept)),
             (Self::Transfer { done, .. }, RequestOutcome::Transferred(transferred)) => done(Ok(transferred)),
             (Self::OpenQueue { done, .. }, RequestOutcome::OpenQueue(result)) => done(result),
@@ -255,6 +262,7 @@ impl Request {
                 done(Err(error));
             }
             Self::Remove { done, .. } => done(Err(error)),
+            Self::Requeue { done, .. } => done(Err(error)),
             Self::Transfer { done, .. } => done(Err(error)),
             Self::OpenQueue { done, .. } => done(Err(error)),
             Self::DropQueues { done, .. } => done(Err(error)),
@@ -318,8 +326,9 @@ pub(super) fn apply(
                 }
                 RequestOutcome::Done
             }
-            Request::Refuse { refusal, has_queue: false, .. } => RequestOutcome::Store(batch.answer_in_stream(refusal)),
-            Request::Refuse { refusal, .. } => RequestOutcome::Store(batch.refuse_in_stream(refusal)),
+            Request::Refuse { refusal, has_queue, letter, .. } => {
+                RequestOutcome::Refused(batch.refuse(refusal, *has_queue, letter.as_ref()))
+            }
             Request::Replace { instead, stream, .. } => {
                 RequestOutcome::Store(in_stream(stream.as_ref(), || batch.replace_within_quotas(instead)))
             }
@@ -333,6 +342,9 @@ pub(super) fn apply(
                 RequestOutcome::Removed(not_kept)
             }
             Request::Transfer { transfer, .. } => RequestOutcome::Transferred(batch.transfer(transfer)?),
+            Request::Requeue { from, items, reason, .. } => {
+                RequestOutcome::Requeued(batch.requeue(*from, items, reason)?)
+            }
             Request::Shift { from, position, to, .. } => RequestOutcome::Shifted(batch.shift(*from, *position, *to)?),
             Request::BeginEpoch { now, .. } => RequestOutcome::Lives(batch.begin_life(*now)?),
             Request::TakeOrdinals { from, count, .. } => {
@@ -365,10 +377,7 @@ pub(super) fn apply(
 }
 
 /// Runs `act` unless an earlier message of the stream failed. If `act` fails, marks the stream as broken.
-fn in_stream(
-    stream: Option<&Stream>,
-    act: impl FnOnce() -> Result<Enqueued, StoreError>,
-) -> Result<Enqueued, StoreError> {
+fn in_stream<T>(stream: Option<&Stream>, act: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
     let Some(stream) = stream else { return act() };
     if stream.is_broken() {
         return Err(StoreError::Interrupted);
@@ -408,64 +417,11 @@ impl<'r> Batch<'_, 'r> {
         let past = MessageHistory { may_be_repeated, reason: None };
         in_stream(message.stream.as_ref(), || match self.store_row(message, QuotaMode::WithinQuotas, past) {
             Err(error @ StoreError::QueueFull { used, quota }) => {
-                let Some(instead) = &message.if_full else { return Err(error) };
-                if let Some(sequence) = &message.sequence {
-                    self.writer_state.sequences.advance(sequence, message.received_at);
-                }
-                Ok(Enqueued::Refused { used, quota, kept: self.replace(instead, QuotaMode::Unlimited) })
+                let instead = message.if_full.as_ref().ok_or(error)?;
+                Ok(Enqueued::Refused { used, quota, kept: self.refuse_for_quota(message, instead)? })
             }
             result => result,
         })
-    }
-
-    /// Records a refused transactional message, which still advances its sequence.
-    fn refuse_in_stream(&mut self, refusal: &'r Refusal) -> Result<Enqueued, StoreError> {
-        in_stream(refusal.stream.as_ref(), || {
-            let (turn, last) = self.writer_state.sequences.turn(&refusal.sequence, refusal.stream.as_ref());
-            if turn != OrderCheck::Now {
-                return Ok(Enqueued::OutOfTurn(turn, last));
-            }
-            // A refusal frees no space for its acknowledgments. If they do not fit, fail, so that the sender keeps the
-            // message.
-            for companion in &refusal.companions {
-                self.has_room(companion)?;
-            }
-            // A refused message with a forged source must not end the real sender's current sequence.
-            if self.writer_state.sequences.is_from_elsewhere(&refusal.sequence) {
-                return Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, last));
-            }
-            self.writer_state.sequences.advance(&refusal.sequence, refusal.received_at);
-            self.store_companions(&refusal.companions, QuotaMode::Unlimited);
-            Ok(Enqueued::Refused { used: 0, quota: 0, kept: false })
-        })
-    }
-
-    /// Stores the acknowledgments for a message to an unknown queue, provided that the last one (the final
-    /// acknowledgment) fits.
-    fn answer_in_stream(&mut self, refusal: &'r Refusal) -> Result<Enqueued, StoreError> {
-        in_stream(refusal.stream.as_ref(), || {
-            refusal.companions.last().map_or(Ok(()), |last| self.has_room(last))?;
-            self.store_companions(&refusal.companions, QuotaMode::Unlimited);
-            Ok(Enqueued::Refused { used: 0, quota: 0, kept: false })
-        })
-    }
-
-    /// Stores the acknowledgments and dead letter for a message that was refused on arrival. Any peer can cause
-    /// unlimited refusals, so whatever exceeds a quota is dropped. If the volume is full, fails so that the sender
-    /// keeps the message.
-    fn replace_within_quotas(&mut self, instead: &'r OverflowAction) -> Result<Enqueued, StoreError> {
-        let letter = instead.dead_letter.as_deref().map(|(letter, _)| letter);
-        // The sender missed the first acknowledgment and has resent the message.
-        let recall = |(id, now)| self.writer_state.history.recall(id, now);
-        if letter.and_then(|letter| Some((letter.duplicate_key?, letter.received_at))).is_some_and(recall) {
-            return Ok(Enqueued::Duplicate);
-        }
-        for message in instead.answers.iter().chain(letter) {
-            if let Err(error @ StoreError::VolumeFull { .. }) = self.has_room(message) {
-                return Err(error);
-            }
-        }
-        Ok(Enqueued::Refused { used: 0, quota: 0, kept: self.replace(instead, QuotaMode::WithinQuotas) })
     }
 
     /// Checks that a message fits within its queue's quota, the store's quota and the volume.
@@ -477,9 +433,7 @@ impl<'r> Batch<'_, 'r> {
         if used.saturating_add(bytes) > message.queue_quota {
             return Err(StoreError::QueueFull { used, quota: message.queue_quota });
         }
-        if in_store.saturating_add(bytes) > *quota {
-            return Err(StoreError::Full { used: in_store, quota: *quota });
-        }
+        quota.check(in_store, used, bytes)?;
         volume.map_or(Ok(()), |volume| volume.has_room(bytes))
     }
 
@@ -517,7 +471,7 @@ impl<'r> Batch<'_, 'r> {
         let length = u32::try_from(message.frame.len())
             .map_err(|_| StoreError::Disk(format!("a frame of {} bytes is too long", message.frame.len())))?;
         let bytes = u64::from(length);
-        let limited = room == QuotaMode::WithinQuotas;
+        let limited = room != QuotaMode::Unlimited;
         if let Some(volume) = volume {
             // An acknowledgment is smaller than the message whose removal it accompanies, so it may use the reserve.
             if limited {
@@ -525,11 +479,13 @@ impl<'r> Batch<'_, 'r> {
             }
             volume.free = volume.free.saturating_sub(2 * bytes);
         }
-        if limited && in_store.saturating_add(bytes) > *quota {
-            return Err(StoreError::Full { used: in_store, quota: *quota });
-        }
-        // A companion message obeys its own queue's quota, but may exceed the store's.
         let used = ledger.bytes_with_another(message.queue, message.counts_too);
+        match room {
+            QuotaMode::WithinQuotas => quota.check(in_store, used, bytes)?,
+            QuotaMode::OutsideReserve => quota.check(in_store, u64::MAX, bytes)?,
+            // A companion message obeys its own queue's quota, but may exceed the store's.
+            QuotaMode::Unlimited => {}
+        }
         if used.saturating_add(bytes) > message.queue_quota {
             return Err(StoreError::QueueFull { used, quota: message.queue_quota });
         }
@@ -553,7 +509,7 @@ impl<'r> Batch<'_, 'r> {
     /// is written (`is_whole`), because earlier messages might otherwise still be only in memory.
     fn write_late(&mut self, row: &'r DeferredRow, is_whole: bool) -> Result<(), DatabaseFailure> {
         let DeferredRow { position, message, may_be_repeated } = row;
-        let body = self.writer_state.ledger.add(message.queue, message.frame.len() as u64);
+        let body = self.writer_state.ledger.add_again(message.queue, message.frame.len() as u64);
         let body = body.ok_or_else(|| {
             DatabaseFailure::new("internal error: the queue of an in-memory message no longer exists")
         })?;

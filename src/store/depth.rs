@@ -41,6 +41,8 @@ pub(super) struct QueueCounts {
     sub_queues: Vec<QueueId>,
     /// Whether the current batch added messages.
     arrived: bool,
+    /// How many of those count as [`Queue::entered`].
+    entered: u64,
 }
 
 impl QueueLedger {
@@ -66,7 +68,7 @@ impl QueueLedger {
         let sub_queues = self.orphans.remove(&name).unwrap_or_default();
         self.highest = self.highest.max(queue.0);
         self.by_name.insert(name, queue);
-        self.accounts.insert(queue.0, QueueCounts { row, sub_queues, arrived: false });
+        self.accounts.insert(queue.0, QueueCounts { row, sub_queues, arrived: false, entered: 0 });
     }
 
     /// Returns the queue with this name, creating it if absent. Returns `None` if all 2³² ids are used.
@@ -168,6 +170,18 @@ impl QueueLedger {
 
     /// Counts a new message in a queue and returns its arrival number, or `None` if the queue does not exist.
     pub(super) fn add(&mut self, queue: QueueId, bytes: u64) -> Option<u64> {
+        self.accounts.get_mut(&queue.0)?.entered += 1;
+        self.add_again(queue, bytes)
+    }
+
+    /// Returns whether two queues are a queue and its sub-queue, or sub-queues of one queue.
+    pub(super) fn are_related(&self, one: QueueId, other: QueueId) -> bool {
+        let parent = |queue| self.name(queue).map(|name| parent_queue_of(name).unwrap_or(name));
+        parent(one) == parent(other)
+    }
+
+    /// Like [`Self::add`], for a message that has entered before: in memory, or in a related queue.
+    pub(super) fn add_again(&mut self, queue: QueueId, bytes: u64) -> Option<u64> {
         let account = self.accounts.get_mut(&queue.0)?;
         let arrival = self.next_arrival;
         self.next_arrival += 1;
@@ -214,8 +228,8 @@ impl QueueLedger {
         }
         for queue in std::mem::take(&mut self.changed) {
             if let Some(account) = self.accounts.get_mut(&queue) {
-                queues.publish(QueueId(queue), &account.row, account.arrived);
-                account.arrived = false;
+                queues.publish(QueueId(queue), &account.row, account.arrived, account.entered);
+                (account.arrived, account.entered) = (false, 0);
             }
         }
     }
@@ -223,7 +237,9 @@ impl QueueLedger {
     /// Publishes all counts after they were loaded from disk. Does not wake readers.
     pub(super) fn publish_all(&self, queues: &Queues) {
         for (queue, account) in &self.accounts {
-            queues.publish(QueueId(*queue), &account.row, false);
+            // These are the messages found at the start, or those of a failed commit that reached the disk.
+            let known = queues.by_id(QueueId(*queue)).map_or(0, |queue| queue.rows());
+            queues.publish(QueueId(*queue), &account.row, false, account.row.messages.saturating_sub(known));
         }
     }
 }
@@ -248,6 +264,8 @@ pub(super) struct Queues(RwLock<QueueIndex>);
 struct QueueIndex {
     by_name: HashMap<String, QueueId>,
     by_id: BTreeMap<u32, Arc<Queue>>,
+    /// By the folded name of their parent queue.
+    sub_queues: HashMap<String, Vec<Arc<Queue>>>,
 }
 
 /// Shared state of one queue: depth, arrival notifications and in-memory head.
@@ -257,6 +275,7 @@ pub(super) struct Queue {
     pub(super) name: String,
     messages: AtomicU64,
     bytes: AtomicU64,
+    entered: AtomicU64,
     /// Byte limit for messages that are moved into this queue.
     limit: AtomicU64,
     /// Notifies readers when messages arrive or the store closes.
@@ -267,8 +286,8 @@ pub(super) struct Queue {
 impl Queue {
     fn new(id: QueueId, name: String) -> Self {
         let limit = AtomicU64::new(u64::MAX);
-        let (messages, bytes) = Default::default();
-        Self { id, name, messages, bytes, limit, arrivals: watch::Sender::new(0), head: Mutex::default() }
+        let (messages, bytes, entered) = Default::default();
+        Self { id, name, messages, bytes, entered, limit, arrivals: watch::Sender::new(0), head: Mutex::default() }
     }
 
     pub(super) fn limit(&self) -> u64 {
@@ -283,6 +302,15 @@ impl Queue {
         let head = self.head();
         let Depth { messages, bytes } = head.depth();
         Depth { messages: messages + self.rows(), bytes: bytes + self.bytes.load(Ordering::Relaxed) }
+    }
+
+    /// See [`Store::entered`](super::Store::entered).
+    pub(super) fn entered(&self) -> u64 {
+        self.entered.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_entered(&self, messages: u64) {
+        self.entered.fetch_add(messages, Ordering::Relaxed);
     }
 
     /// Returns the number of messages on disk.
@@ -319,6 +347,13 @@ impl Queues {
         self.by_id(id).unwrap_or_else(|| Arc::new(Queue::new(id, String::new())))
     }
 
+    pub(super) fn sub_queues(&self, id: QueueId) -> Vec<Arc<Queue>> {
+        self.read(|directory| {
+            let parent = directory.by_id.get(&id.0).filter(|_| !directory.sub_queues.is_empty());
+            parent.and_then(|parent| directory.sub_queues.get(&fold(&parent.name))).cloned().unwrap_or_default()
+        })
+    }
+
     pub(super) fn names(&self) -> Vec<(String, QueueId)> {
         let mut names: Vec<_> =
             self.read(|directory| directory.by_id.values().map(|queue| (queue.name.clone(), queue.id)).collect());
@@ -328,12 +363,7 @@ impl Queues {
 
     /// Returns the total depth of all queues.
     pub(super) fn depth(&self) -> Depth {
-        self.read(|directory| {
-            directory.by_id.values().map(|queue| queue.depth()).fold(Depth::default(), |sum, depth| Depth {
-                messages: sum.messages + depth.messages,
-                bytes: sum.bytes + depth.bytes,
-            })
-        })
+        self.read(|directory| directory.by_id.values().map(|queue| queue.depth()).fold(Depth::default(), Depth::plus))
     }
 
     /// Wakes all readers after the store was reopened or closed.
@@ -343,20 +373,29 @@ impl Queues {
 
     fn withdraw(&self, id: QueueId) {
         let mut directory = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        let QueueIndex { by_name, by_id } = &mut *directory;
+        let QueueIndex { by_name, by_id, sub_queues } = &mut *directory;
         if let Some(queue) = by_id.remove(&id.0) {
-            by_name.remove(&fold(&queue.name));
+            let name = fold(&queue.name);
+            by_name.remove(&name);
+            if let Some(siblings) = parent_queue_of(&name).and_then(|parent| sub_queues.get_mut(parent)) {
+                siblings.retain(|sibling| sibling.id != id);
+            }
         }
     }
 
-    fn publish(&self, id: QueueId, row: &QueueRow, arrived: bool) {
+    fn publish(&self, id: QueueId, row: &QueueRow, arrived: bool, entered: u64) {
         let queue = self.by_id(id).unwrap_or_else(|| {
             let queue = Arc::new(Queue::new(id, row.name.clone()));
             let mut directory = self.0.write().unwrap_or_else(PoisonError::into_inner);
-            directory.by_name.insert(fold(&row.name), id);
+            let name = fold(&row.name);
+            if let Some(parent) = parent_queue_of(&name) {
+                directory.sub_queues.entry(parent.to_owned()).or_default().push(queue.clone());
+            }
+            directory.by_name.insert(name, id);
             directory.by_id.insert(id.0, queue.clone());
             queue
         });
+        queue.count_entered(entered);
         queue.messages.store(row.messages, Ordering::Relaxed);
         queue.bytes.store(row.bytes, Ordering::Relaxed);
         if arrived {

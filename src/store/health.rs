@@ -37,19 +37,14 @@ pub struct VolumeSpace {
 }
 
 /// Commit and failure counters that the writer updates.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct WriteCounters {
-    quota: u64,
     commits: AtomicU64,
     failures: AtomicU64,
     is_failing: AtomicBool,
 }
 
 impl WriteCounters {
-    pub(super) const fn new(quota: u64) -> Self {
-        Self { quota, commits: AtomicU64::new(0), failures: AtomicU64::new(0), is_failing: AtomicBool::new(false) }
-    }
-
     pub(super) fn committed(&self) {
         self.commits.fetch_add(1, Ordering::Relaxed);
         self.is_failing.store(false, Ordering::Relaxed);
@@ -78,7 +73,7 @@ impl Store {
         let shared = &self.writer.shared;
         StoreCondition {
             used: shared.queues.depth().bytes,
-            quota: shared.record.quota,
+            quota: self.quota(),
             file: shared.place.allocated(),
             volume: shared.place.space(),
             commits: self.commits(),

@@ -10,8 +10,8 @@
 //! * [`Reader`]: reads a queue in order, without waiting for the writer.
 //! * `deferred`: in-memory queue heads, whose messages are written late or never.
 //! * `latest`: the most recent messages of a queue.
-//! * `transfer`: moves between queues. `registry`: creates, finds and drops queues.
-//! * `health`: usage, free space and write failures.
+//! * `transfer`, `requeue`: moves between queues. `registry`: creates, finds and drops queues.
+//! * `health`: usage, free space and write failures. `quota`: the limit that all queues share.
 //! * `depth`: message and byte counts. `history`: duplicate detection.
 //! * `watermark`: a checkpoint of the id counters. `recovery`: verify, backup and salvage.
 //! * `database`: opens the file, or a test backend.
@@ -34,11 +34,13 @@ mod latest;
 mod liveness;
 mod notes;
 mod queue_names;
+mod quota;
 mod reader;
 pub(crate) mod recovery;
 mod registry;
 mod request_queue;
 mod requests;
+mod requeue;
 mod schema;
 mod sequences;
 mod spare;
@@ -66,6 +68,7 @@ use self::engine_errors::{AFTER_DAMAGE, DatabaseFailure, catch_engine_panic};
 use self::health::WriteCounters;
 use self::liveness::WriterHeartbeat;
 use self::queue_names::QueueNames;
+use self::quota::StoreQuota;
 use self::reader::ReadFailure;
 use self::request_queue::{CloseRequest, CompletionCallback, Request, RequestQueue};
 use self::watermark::Provenance;
@@ -84,6 +87,7 @@ pub use self::notes::{Note, NoteCategory, NoteEntry};
 pub use self::reader::Reader;
 pub use self::registry::queues_in;
 pub(crate) use self::requests::{CorrelationKey, RequestRecord, Requester};
+pub(crate) use self::requeue::{Change, Requeue, Requeued};
 pub use self::sequences::{InSequence, ReturnAddress, SequenceKey, SequenceState};
 pub use self::stream::Stream;
 pub use self::transfer::{
@@ -229,6 +233,19 @@ pub struct Refusal {
     pub companions: Vec<NewMessage>,
 }
 
+/// The copy of a refused message that is to be kept, with the reason.
+pub(crate) type Letter = Box<(NewMessage, SetAside)>;
+
+/// What became of the copy of a refused message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LetterOutcome {
+    Stored,
+    /// The message was stored before.
+    Duplicate,
+    /// No copy was offered, or its queue is full.
+    NotStored,
+}
+
 /// Duplicate-detection data for a message from a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerMessageKey {
@@ -285,6 +302,12 @@ pub struct Depth {
     pub messages: u64,
     /// Total bytes of their frames.
     pub bytes: u64,
+}
+
+impl Depth {
+    const fn plus(self, other: Self) -> Self {
+        Self { messages: self.messages + other.messages, bytes: self.bytes + other.bytes }
+    }
 }
 
 /// Errors of the store.
@@ -391,12 +414,13 @@ impl Store {
             heads: MemoryHeads::default(),
             engine: RwLock::new(Some(engine)),
             queues: Queues::default(),
+            quota: Arc::clone(&writer_state.quota),
             repeated_below: writer_state.repeated_below,
             provenance,
             suspect: AtomicBool::new(false),
             is_damaged: AtomicBool::new(false),
             closed: AtomicBool::new(false),
-            record: WriteCounters::new(options.quota),
+            record: WriteCounters::default(),
             beat: WriterHeartbeat::default(),
         });
         writer_state.ledger.publish_all(&shared.queues);
@@ -445,7 +469,7 @@ impl Store {
     /// Advances the sequence past a refused transactional message. `done` receives [`Enqueued::Refused`] or
     /// [`Enqueued::OutOfTurn`]. Otherwise like [`Store::submit`], and ordered with submitted messages.
     pub fn refuse(&self, refusal: Refusal, done: impl FnOnce(Result<Enqueued, StoreError>) + Send + 'static) {
-        self.writer.shared.push(Request::Refuse { refusal, has_queue: true, done: Box::new(done) });
+        self.refuse_keeping(refusal, true, None, |outcome| done(outcome.map(|(outcome, _)| outcome)));
     }
 
     /// Like `refuse`, for a message to an unknown queue. Its sequence order is not checked. It still waits until
@@ -455,7 +479,19 @@ impl Store {
         refusal: Refusal,
         done: impl FnOnce(Result<Enqueued, StoreError>) + Send + 'static,
     ) {
-        self.writer.shared.push(Request::Refuse { refusal, has_queue: false, done: Box::new(done) });
+        self.refuse_keeping(refusal, false, None, |outcome| done(outcome.map(|(outcome, _)| outcome)));
+    }
+
+    /// Like `refuse` or, unless `has_queue`, `refuse_without_queue`. Stores `letter` in the same transaction, unless the
+    /// sender will send the message again or has sent it before.
+    pub(crate) fn refuse_keeping(
+        &self,
+        refusal: Refusal,
+        has_queue: bool,
+        letter: Option<Letter>,
+        done: impl FnOnce(Result<(Enqueued, LetterOutcome), StoreError>) + Send + 'static,
+    ) {
+        self.writer.shared.push(Request::Refuse { refusal, has_queue, letter, done: Box::new(done) });
     }
 
     /// Stores the acknowledgments and dead letter for a refused message; `done` receives [`Enqueued::Refused`].
@@ -554,6 +590,25 @@ impl Store {
         self.writer.shared.queues.by_id(queue).map(|queue| queue.depth()).unwrap_or_default()
     }
 
+    /// Returns the total depth of a queue's sub-queues.
+    pub(crate) fn sub_queue_depth(&self, queue: QueueId) -> Depth {
+        let sub_queues = self.writer.shared.queues.sub_queues(queue);
+        sub_queues.iter().map(|queue| queue.depth()).fold(Depth::default(), Depth::plus)
+    }
+
+    /// Returns the name of the sub-queue with the most bytes.
+    pub(crate) fn fullest_sub_queue(&self, queue: QueueId) -> Option<String> {
+        let sub_queues = self.writer.shared.queues.sub_queues(queue);
+        sub_queues.iter().max_by_key(|queue| queue.depth().bytes).map(|queue| queue.name.clone())
+    }
+
+    /// Returns how many messages a queue and its sub-queues held when the store was opened or have received since. Moves
+    /// among them do not count, nor does [`Store::shift`].
+    pub(crate) fn entered(&self, queue: QueueId) -> u64 {
+        let queues = &self.writer.shared.queues;
+        queues.by_id(queue).iter().chain(&queues.sub_queues(queue)).map(|queue| queue.entered()).sum()
+    }
+
     /// Returns the total depth of all queues.
     pub fn total_depth(&self) -> Depth {
         self.writer.shared.queues.depth()
@@ -614,6 +669,7 @@ struct Shared {
     /// The database; `None` while it is being reopened and after closing. Only the writer changes this.
     engine: RwLock<Option<Engine>>,
     queues: Queues,
+    quota: Arc<StoreQuota>,
     /// Messages with a lower arrival number may already have been published.
     repeated_below: u64,
     provenance: Provenance,

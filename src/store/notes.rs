@@ -53,10 +53,27 @@ impl Store {
         outcome
     }
 
+    /// Records that `route` sends to the outgoing queue with this name. A failure is logged by the writer.
+    pub(crate) fn note_route_of(&self, queue: &str, route: &str) {
+        drop(self.note(vec![Note { key: route_key(queue), value: Some(route.into()) }]));
+    }
+
+    /// Returns the route that was last recorded for an outgoing queue.
+    pub(crate) fn route_of(&self, queue: &str) -> Result<Option<String>, StoreError> {
+        self.writer.shared.read(|transaction| {
+            let route = transaction.open_table(schema::NOTES)?.get(route_key(queue).as_slice())?;
+            Ok(route.map(|route| String::from_utf8_lossy(route.value()).into_owned()))
+        })
+    }
+
     /// Returns all committed notes of a category.
     pub fn notes(&self, subject: NoteCategory) -> Result<Vec<NoteEntry>, StoreError> {
         self.writer.shared.read(|transaction| read(transaction, subject))
     }
+}
+
+fn route_key(queue: &str) -> Vec<u8> {
+    [b"o", queue.to_lowercase().as_bytes()].concat()
 }
 
 /// Reads the notes of a category from a store file that is not in use. Does not modify the file.

@@ -9,8 +9,8 @@ use tokio::sync::Notify;
 
 use super::deferred::reservations::IdBlock;
 use super::{
-    DeliveryRecord, DeliveryUpdate, Enqueued, NewMessage, Note, Offer, OverflowAction, Position, QueueId, Refusal,
-    RetentionQueue, SetAside, StoreError, Stream, Transfer, Transferred,
+    DeliveryRecord, DeliveryUpdate, Enqueued, Letter, LetterOutcome, NewMessage, Note, Offer, OverflowAction, Position,
+    QueueId, Reason, Refusal, Requeue, Requeued, RetentionQueue, SetAside, StoreError, Stream, Transfer, Transferred,
 };
 use crate::mqqb::wire::MessageId;
 
@@ -69,7 +69,8 @@ pub(super) enum Request {
         refusal: Refusal,
         /// No sequence state is kept for unknown queues, because a peer can invent any number of names.
         has_queue: bool,
-        done: CompletionCallback<Enqueued>,
+        letter: Option<Letter>,
+        done: CompletionCallback<(Enqueued, LetterOutcome)>,
     },
     /// Stores the acknowledgments and dead letter for a refused message.
     Replace {
@@ -89,6 +90,12 @@ pub(super) enum Request {
     Transfer {
         transfer: Transfer,
         done: CompletionCallback<Transferred>,
+    },
+    Requeue {
+        from: QueueId,
+        items: Vec<Requeue>,
+        reason: Reason,
+        done: CompletionCallback<Vec<Requeued>>,
     },
     /// Stores a message that was queued before.
     Restore {
@@ -156,6 +163,9 @@ impl Request {
             Self::Offer(offer) => offer.message.frame.len(),
             Self::Store { message, .. } | Self::StoreDelivery { message, .. } | Self::Restore { message, .. } => {
                 message.frame.len()
+            }
+            Self::Refuse { letter, .. } | Self::Replace { instead: OverflowAction { dead_letter: letter, .. }, .. } => {
+                letter.as_ref().map_or(0, |letter| letter.0.frame.len())
             }
             _ => 0,
         }

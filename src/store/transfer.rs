@@ -161,7 +161,13 @@ impl Store {
         why: SetAside,
         companions: Vec<NewMessage>,
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        self.move_one(from, to, TransferItem { position, is_repeat: false, companions }, Reason::Set(why))
+        self.move_one(
+            from,
+            to,
+            TransferItem { position, is_repeat: false, companions },
+            Reason::Set(why),
+            self.limit_of(to),
+        )
     }
 
     /// Moves a set-aside message back to a queue for delivery; the reverse of [`Store::set_aside`].
@@ -171,38 +177,30 @@ impl Store {
         position: Position,
         to: QueueId,
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        self.move_one(from, to, TransferItem { position, is_repeat: false, companions: Vec::new() }, Reason::None)
+        self.move_one(
+            from,
+            to,
+            TransferItem { position, is_repeat: false, companions: Vec::new() },
+            Reason::None,
+            self.limit_of(to),
+        )
     }
 
-    /// Moves one message, within the limit of its new queue.
+    fn limit_of(&self, queue: QueueId) -> u64 {
+        self.writer.shared.queues.by_id_or_empty(queue).limit()
+    }
+
+    /// Moves one message, if its new queue stays within `quota`.
     pub(crate) fn move_one(
         &self,
         from: QueueId,
         to: QueueId,
         item: TransferItem,
         reason: Reason,
+        quota: u64,
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        let quota = self.writer.shared.queues.by_id_or_empty(to).limit();
         let moved = self.transfer(Transfer { from, to, items: vec![item], reason, quota, if_full: IfFull::Stop });
         async move { moved.await?.stopped.map_or(Ok(()), Err) }
-    }
-
-    /// Removes a message and stores `successor` in the same transaction. Stores nothing and resolves to `false` if the
-    /// message is gone.
-    pub(crate) fn supersede(
-        &self,
-        from: QueueId,
-        position: Position,
-        successor: NewMessage,
-    ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
-        let (to, items) =
-            (successor.queue, vec![TransferItem { position, is_repeat: false, companions: vec![successor] }]);
-        // With a quota of 0 the original is removed instead of moved, and only its companion is stored.
-        let done = self.transfer(Transfer { from, to, items, reason: Reason::None, quota: 0, if_full: IfFull::Remove });
-        async move {
-            let Transferred { removed, stopped, .. } = done.await?;
-            stopped.map_or(Ok(removed > 0), Err)
-        }
     }
 
     /// Sets the byte limit up to which [`Store::set_aside`] and [`Store::requeue`] may fill a queue. The default is

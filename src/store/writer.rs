@@ -10,8 +10,8 @@
 mod heads;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use mqbridge_backoff::Exponential;
@@ -27,6 +27,7 @@ use super::depth::QueueLedger;
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
 use super::history::DuplicateHistory;
 use super::queue_names::QueueNames;
+use super::quota::StoreQuota;
 use super::request_queue::{CloseRequest, Request, WriterWork};
 use super::schema::{self, QueueRow};
 use super::sequences::Sequences;
@@ -110,7 +111,7 @@ fn prepare_or_refuse(
     let reservations = read_reservations(&transaction.open_table(schema::NOTES)?)?;
     let notes = redb::ReadableTableMetadata::len(&transaction.open_table(schema::NOTES)?)?;
     transaction.commit()?;
-    let quota = options.quota;
+    let quota = Arc::new(StoreQuota::new(options.quota));
     let writer_state = WriterState {
         ledger,
         history,
@@ -516,7 +517,8 @@ fn check_version(transaction: &ReadTransaction) -> Result<(), DatabaseFailure> {
 
 /// Returns whether a request may add data to the file.
 fn may_grow_file(request: &Request) -> bool {
-    is_message(request) || matches!(request, Request::Remove { .. } | Request::Transfer { .. })
+    is_message(request)
+        || matches!(request, Request::Remove { .. } | Request::Transfer { .. } | Request::Requeue { .. })
 }
 
 /// Returns whether a request carries an incoming message. Refusals count too, because they are ordered with stored

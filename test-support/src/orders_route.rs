@@ -1,9 +1,13 @@
 //! A standard route from `private$\orders`: its configuration, its messages, and queue commands for a running bridge.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
-use mqbridge::bridge::{ImportCounts, MoveRequest, OperationCounts, PeekRow, QueueError, Record};
+use mqbridge::bridge::{
+    Bridge, ImportCounts, MoveRequest, OperationCounts, PeekRow, QueueError, Record, ReplayCounts, ReplayRequest,
+};
 use mqbridge::mqqb::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, QueueField, TransactionHeader, TxSequenceId, UserMessage,
     WideText,
@@ -132,6 +136,16 @@ impl RunningBridge {
         Ok(shift.tally().clone())
     }
 
+    /// Replays a whole queue.
+    pub async fn replay(&self, queue: &str) -> ReplayCounts {
+        replay(&self.bridge, ReplayRequest::new(queue)).await.unwrap()
+    }
+
+    /// Waits until a route's balance is accepted, delivered, waiting, kept, discarded.
+    pub async fn wait_for_balance(&self, route: &str, wanted: [u64; 5]) {
+        wait_for_balance(&self.bridge, route, wanted).await;
+    }
+
     pub async fn purge(&self, queue: &str) -> Result<OperationCounts, QueueError> {
         let mut purge = self.bridge.view().internal().begin_purge(queue)?;
         while purge.step().await? {}
@@ -158,6 +172,25 @@ impl RunningBridge {
     /// Returns the reason why the first route is failing.
     pub fn failing(&self) -> Option<String> {
         self.report().routes[0].reason.clone()
+    }
+}
+
+pub async fn replay(bridge: &Bridge, request: ReplayRequest) -> Result<ReplayCounts, QueueError> {
+    let mut replay = bridge.view().internal().begin_replay(request)?;
+    while replay.step().await? {}
+    Ok(replay.counts().clone())
+}
+
+/// Waits until a route's balance is accepted, delivered, waiting, kept, discarded.
+pub async fn wait_for_balance(bridge: &Bridge, route: &str, wanted: [u64; 5]) {
+    let (view, deadline) = (bridge.view(), Instant::now() + crate::wait::TIMEOUT);
+    loop {
+        let balance = view.balances().into_iter().find(|balance| balance.route == route).unwrap();
+        if [balance.accepted, balance.delivered, balance.waiting, balance.kept, balance.discarded] == wanted {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{balance:?} is not {wanted:?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 

@@ -28,7 +28,7 @@ pub use self::history::{EVERY, History, HistoryExcerpt, KEPT, MAX_SERIES, Sample
 pub use self::host::Hosts;
 use super::read_gate::BlockingReadGate;
 use crate::bridge::{
-    BridgeView, Disclosure, FullStatus, Problem, PullStatus, RecentRefusal, SetAsideQueue, StatusReport,
+    BridgeView, Disclosure, FullStatus, Problem, PullStatus, RecentRefusal, RouteBalance, SetAsideQueue, StatusReport,
     explain_refusal,
 };
 use crate::config::{HttpConfig, QueueManagerConfig};
@@ -102,6 +102,7 @@ struct StatusJson {
     status: PageStatus,
     problems: Vec<Problem>,
     pulls: Vec<PullStatus>,
+    balances: Vec<RouteBalance>,
     /// The refusals of the last hour.
     refused_lately: Vec<RecentRefusal>,
     /// The cause of each outcome in `refusals`, for their table.
@@ -115,6 +116,15 @@ pub struct SetAside {
     pub body_preview: bool,
     /// The non-empty sub-queues and dead-letter queues.
     pub queues: Vec<SetAsideQueue>,
+}
+
+/// The full content of `set-aside.json`.
+#[derive(Debug, Serialize)]
+struct SetAsideJson {
+    #[serde(flatten)]
+    set_aside: SetAside,
+    /// The command that replays each queue, by its name.
+    replay: BTreeMap<String, String>,
 }
 
 impl PageOptions {
@@ -158,13 +168,13 @@ impl Page {
     }
 
     fn status(&self) -> StatusJson {
-        let FullStatus { report, problems, pulls } = self.view.concealed_status();
+        let FullStatus { report, problems, pulls, balances } = self.view.concealed_status();
         let outcomes = report.refusals.iter().map(|refusal| &refusal.outcome);
         let refusal_causes =
             outcomes.filter_map(|outcome| Some((outcome.clone(), explain_refusal(outcome)?.0))).collect();
         let uptime_ms = millis(self.clock.now().since_start());
         let status = PageStatus { at: timestamp(self.clock.unix_now()), uptime_ms, report };
-        StatusJson { status, problems, pulls, refused_lately: self.view.recent_refusals(), refusal_causes }
+        StatusJson { status, problems, pulls, balances, refused_lately: self.view.recent_refusals(), refusal_causes }
     }
 
     fn history(&self, since: u64) -> HistoryExcerpt {
@@ -181,8 +191,10 @@ impl Page {
         }
         let disclosure = self.options.disclosure;
         let queues = self.view.internal().set_aside(disclosure);
+        let replay =
+            queues.iter().map(|queue| (queue.name.clone(), self.view.replay_command().of(&queue.name))).collect();
         let set_aside = SetAside { body_preview: disclosure != Disclosure::Nothing, queues };
-        let bytes = Bytes::from(serde_json::to_vec(&set_aside)?);
+        let bytes = Bytes::from(serde_json::to_vec(&SetAsideJson { set_aside, replay })?);
         *kept = Some((now, bytes.clone()));
         Ok(bytes)
     }

@@ -398,9 +398,10 @@ function drawAttention() {
   const drawn = opened.has(section.id) ? problems : problems.slice(0, FIRST_PROBLEMS);
   fill(section.querySelector('ul'), drawn.map((problem) => {
     const text = el('bdi', { dir: 'ltr' }, problem.text);
-    const isLinked = problem.kind === 'set-aside' || problem.kind === 'dead-letters';
+    const isLinked = ['set-aside', 'dead-letters', 'refused-kept'].includes(problem.kind);
     const remedy = problem.remedy ? el('span', { class: 'remedy' }, ` → ${problem.remedy}`) : null;
-    return el('li', null, el('span', null, isLinked ? el('a', { href: '#set-aside' }, text) : text, remedy));
+    const commands = (problem.replay || []).map((command) => el('span', { class: 'sub' }, el('code', null, command)));
+    return el('li', null, el('span', null, isLinked ? el('a', { href: '#set-aside' }, text) : text, remedy, commands));
   }));
   more(section, problems.length, drawn.length);
   section.hidden = problems.length === 0;
@@ -516,15 +517,6 @@ function bodyOf(message) {
   return [el('pre', { class: form, dir: 'auto' }, text + (isCut ? ' …' : '')), el('span', { class: 'sub' }, `${form === 'hex' ? 'hex, ' : ''}${bytes(size)}`)];
 }
 
-// Returns the source and target queues of the commands that replay these messages.
-function replays(queue) {
-  if (queue.kind === 'sub-queue') return [[queue.name, queue.name.split(';')[0]]];
-  const origins = queue.newest.filter((message) => message.message_id && message.origin).map((message) => message.origin);
-  // Do not suggest replaying transactional messages to other machines, since they belong to an ordered sequence.
-  const isReplayable = (origin) => !(queue.name === 'system$;deadxact' && origin.startsWith('outgoing:'));
-  return [...new Set(origins)].filter(isReplayable).slice(0, 3).map((origin) => [queue.name, origin]);
-}
-
 function drawSetAside() {
   const section = byId('set-aside');
   if (!setAside) return;
@@ -532,7 +524,7 @@ function drawSetAside() {
     { head: 'When', cls: 'when', cell: (message) => when(message.at, status.at) },
     { head: 'Reason', cls: 'text reason', cell: (message) => [name(message.reason || '–'), el('span', { class: 'sub' }, message.class || '')] },
     { head: 'From', cls: 'text', cell: (message) => code(message.origin || '–') },
-    { head: 'Message', cls: 'text', cell: (message) => [code(message.message_id || 'unreadable'), el('span', { class: 'sub' }, [message.delivery || '', message.encrypted ? ', encrypted' : ''])] },
+    { head: 'Message', cls: 'text', cell: (message) => [code(message.message_id || (message.origin?.startsWith('route:') ? '–' : 'unreadable')), el('span', { class: 'sub' }, [message.delivery || '', message.encrypted ? ', encrypted' : ''])] },
     { head: 'Sent', cls: 'when', cell: (message) => when(message.sent_at, status.at) },
     { head: 'Size', cls: 'num', cell: (message) => bytes(message.bytes) },
   ];
@@ -550,8 +542,8 @@ function drawSetAside() {
       place.id = id;
     }
     fill(place.querySelector('h3'), code(queue.name), el('span', { class: 'quiet' }, ` ${plural(queue.messages, 'message')}, ${bytes(queue.bytes)}`));
-    const commands = replays(queue).map(([from, to]) => el('code', null, `mqbridge queue move ${quoted(from)} ${quoted(to)}`));
-    fill(place.querySelector('.replay'), commands.length ? ['Once the cause is fixed, replay them: ', commands.map((command, index) => [index ? ' or ' : '', command])] : []);
+    const command = setAside.replay?.[queue.name];
+    fill(place.querySelector('.replay'), command ? ['Once the cause is fixed, replay them: ', el('code', null, command)] : []);
     const shownOnly = queue.newest.length > 0 && queue.newest.length < queue.messages ? `the ${queue.newest.length} newest` : '';
     fill(place.querySelector('.note'), [queue.not_shown, shownOnly].filter(Boolean).join('; '));
     if (queue.newest.length) {

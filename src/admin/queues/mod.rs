@@ -172,7 +172,7 @@ fn cut_off(import: &Import) -> String {
     format!("the end marker is missing; {} messages were imported", import.imported().messages)
 }
 
-fn so_far(error: &QueueError, count: u64, done: &str) -> String {
+pub(super) fn so_far(error: &QueueError, count: u64, done: &str) -> String {
     match count {
         0 => error.to_string(),
         count => format!("{error}; {count} messages were {done} before that"),

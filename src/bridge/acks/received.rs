@@ -13,6 +13,7 @@ use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::queues::system::SystemQueues;
+use crate::bridge::services::balance::Balances;
 use crate::mqqb::sequence::SequenceNumbering;
 use crate::mqqb::wire::UserMessage;
 use crate::net::{Clock, Peer, SettlementHandle};
@@ -26,6 +27,7 @@ pub(crate) struct AckReceiver {
     pub(crate) locator: Locator,
     pub(crate) system_queues: SystemQueues,
     pub(crate) deliveries: Deliveries,
+    pub(crate) balances: Balances,
     /// Tasks that are writing the effects of acknowledgments to the store.
     pub(crate) tasks: Mutex<JoinSet<()>>,
 }

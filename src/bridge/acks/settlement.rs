@@ -1,5 +1,6 @@
 //! Applies order and final acknowledgments to the store (MS-MQQB 3.1.5.6, 3.1.5.7), in batches for each queue.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -8,7 +9,9 @@ use super::received::AckReceiver;
 use crate::bridge::deliveries::ledger::SendOutcome;
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
-use crate::bridge::services::queue_names::PREFIX;
+use crate::bridge::services::balance::Account;
+use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
+use crate::bridge::services::queue_names::{PREFIX, TRANSACTIONAL_DEAD_LETTERS};
 use crate::bridge::services::stored::{read_packet, until_written};
 use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
 use crate::net::{Peer, SettlementHandle};
@@ -41,12 +44,14 @@ impl FinalAckAction {
 }
 
 /// The message that a final acknowledgment is about.
-#[derive(Clone, Copy)]
 struct AckedMessage {
     /// The outgoing queue, or the one for messages that have their order acknowledgment.
     queue: QueueId,
     position: Position,
+    bytes: usize,
     fate: FinalAckAction,
+    /// Present if the message is discarded.
+    discarded: Option<MessageIdentity>,
 }
 
 impl AckReceiver {
@@ -106,6 +111,7 @@ impl AckReceiver {
         if !removed.is_empty() {
             let remove = || self.store.remove(queue.id, removed.clone());
             self.persist(&name, remove(), remove, &mut verdict).await;
+            self.balances.delivered(Account::Queue(queue.id), removed.len());
         }
         for (position, moved) in transfers {
             let sent_queue = sent_queue.unwrap_or(queue.id);
@@ -158,6 +164,11 @@ impl AckReceiver {
             move || finals.into_iter().map(|ack| (receiver.find(&owned_queue, ack.0, ack.1), ack)).collect::<Vec<_>>();
         // If the runtime ends, the dropped verdicts leave the acknowledgments with their sender.
         let Ok(found) = tokio::task::spawn_blocking(find_all).await else { return };
+        // A repeated acknowledgment in the same batch must not dispose of its message twice.
+        let mut seen = HashSet::new();
+        let found =
+            found.into_iter().map(|(subject, ack)| (subject.map(|it| it.filter(|it| seen.insert(it.position))), ack));
+        let found: Vec<_> = found.collect();
         join_all(found.into_iter().map(async |(subject, (body, class, peer, verdict))| match subject {
             Ok(Some(subject)) => self.on_final_ack(queue, subject, (body, class), peer, verdict).await,
             Ok(None) => {
@@ -183,10 +194,11 @@ impl AckReceiver {
             if let Some(stored) = self.store.message(queue, position)? {
                 let message = read_packet(&stored.frame).ok();
                 let message = message.filter(|message| message.id() == body.message && message.transaction().is_some());
-                return Ok(message.map(|message| AckedMessage {
-                    queue,
-                    position,
-                    fate: FinalAckAction::of(&message, class),
+                return Ok(message.map(|message| {
+                    let fate = FinalAckAction::of(&message, class);
+                    let is_discarded = fate == FinalAckAction::Removed && class != MessageClass::ACK_RECEIVE;
+                    let discarded = is_discarded.then(|| MessageIdentity::of(&message));
+                    AckedMessage { queue, position, bytes: stored.frame.len(), fate, discarded }
                 }));
             }
         }
@@ -205,7 +217,7 @@ impl AckReceiver {
         if queue.sequence().finish(position.arrival(), self.clock.now()) {
             self.outgoing.count_sent(queue, 1);
         }
-        if let Err(error) = self.dispose(queue, subject, class).await {
+        if let Err(error) = self.dispose(queue, &subject, class).await {
             tracing::warn!(
                 event = "dead_letter_failed", queue = %queue.name, message_id = %body.message, reason = %error,
                 "cannot move a message after its final acknowledgment; it stays in the store"
@@ -228,6 +240,7 @@ impl AckReceiver {
             _ if class == MessageClass::ACK_RECEIVE => SendOutcome::Delivered,
             _ => SendOutcome::Removed,
         };
+        self.count(queue.id, &subject);
         self.deliveries.removed(queue.id, &[position], outcome);
         if class == MessageClass::ACK_RECEIVE {
             tracing::debug!(
@@ -235,19 +248,33 @@ impl AckReceiver {
                 source_machine = %peer.queue_manager, outcome = fate.word(), "the receiving application read a message sent by this bridge"
             );
         } else {
+            let is_kept = fate == FinalAckAction::DeadLetter;
+            let replay = is_kept.then(|| self.system_queues.replay.of(TRANSACTIONAL_DEAD_LETTERS));
             tracing::warn!(
                 event = "message_not_delivered", queue = %queue.name, message_id = %body.message, class = %class, peer = %peer,
-                source_machine = %peer.queue_manager, outcome = fate.word(),
+                source_machine = %peer.queue_manager, outcome = fate.word(), replay,
                 "the destination has refused or lost a transactional message"
             );
         }
         verdict.stored();
     }
 
+    fn count(&self, queue: QueueId, subject: &AckedMessage) {
+        let account = Account::Queue(queue);
+        match &subject.discarded {
+            Some(message) => {
+                let route = self.balances.sender_of(queue);
+                self.balances.discard(account, route.as_deref(), message, DiscardReason::RefusedByDestination);
+            }
+            None if subject.fate == FinalAckAction::DeadLetter => self.balances.kept(account, 1),
+            None => self.balances.delivered(account, 1),
+        }
+    }
+
     async fn dispose(
         &self,
         queue: &OutgoingQueue,
-        subject: AckedMessage,
+        subject: &AckedMessage,
         class: MessageClass,
     ) -> Result<(), StoreError> {
         match subject.fate {
@@ -260,7 +287,8 @@ impl AckReceiver {
                     reason: format!("the destination reported: {}", class.meaning()),
                     at: self.clock.unix_now(),
                 };
-                self.system_queues.dead_letter(subject.queue, subject.position, true, why, Vec::new()).await
+                let row = (subject.queue, subject.position);
+                self.system_queues.dead_letter(row, subject.bytes, true, why, Vec::new()).await.map(drop)
             }
         }
     }

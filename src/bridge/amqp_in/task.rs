@@ -1,18 +1,21 @@
 //! Runs one route to MSMQ: opens channels, and does the I/O for their [`Consumer`]s.
 
+mod factory;
 mod jose;
 mod preparation;
 mod request;
 mod unblocking;
+mod unsendable;
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use connector_api::{Connector, Delivery, Inlet, InletError, InletOptions};
 use tokio::sync::{OnceCell, mpsc};
 
+pub(crate) use self::factory::ConsumerFactory;
 use self::preparation::Packet;
 use self::unblocking::describe;
 use super::consumer::{Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage};
@@ -23,6 +26,7 @@ use crate::bridge::encryption::protector::MessageProtector;
 use crate::bridge::ids::ordinals::MessageIdAllocator;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::queues::outgoing::OutgoingQueues;
+use crate::bridge::queues::refused::RefusedQueue;
 use crate::bridge::requests::{PendingRequest, Requests};
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
@@ -30,12 +34,13 @@ use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::live::Reloadable;
+use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::services::{Services, fairness};
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Stop;
-use crate::store::{NewMessage, StoreError, Stream};
+use crate::store::{NewMessage, QueueId, StoreError, Stream};
 
 /// How long the broker may take to confirm the end of a channel.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,24 +50,27 @@ const PROMPT_CLOSE: Duration = Duration::from_secs(2);
 const MAX_DRAIN: Duration = Duration::from_secs(15);
 
 pub(crate) struct ConsumerTask {
-    pub(crate) route: Arc<ReturnEntry>,
-    pub(crate) fingerprinter: Fingerprinter,
-    pub(crate) connector: Arc<dyn Connector>,
-    pub(crate) services: Arc<Services>,
-    pub(crate) outgoing: OutgoingQueues,
-    pub(crate) connections: Arc<Connections>,
-    pub(crate) sealer: MessageProtector,
-    pub(crate) opener: BodyDecryptor,
-    pub(crate) ordinals: MessageIdAllocator,
-    pub(crate) deliveries: Deliveries,
-    pub(crate) requests: Requests,
-    pub(crate) admission: Arc<Admission>,
-    pub(crate) acks: FormatName,
-    pub(crate) own_queues: Reloadable<OwnQueues>,
-    pub(crate) shutdown_timeout: Duration,
+    route: Arc<ReturnEntry>,
+    fingerprinter: Fingerprinter,
+    connector: Arc<dyn Connector>,
+    services: Arc<Services>,
+    outgoing: OutgoingQueues,
+    connections: Arc<Connections>,
+    sealer: MessageProtector,
+    opener: BodyDecryptor,
+    ordinals: MessageIdAllocator,
+    deliveries: Deliveries,
+    requests: Requests,
+    admission: Arc<Admission>,
+    acks: FormatName,
+    own_queues: Reloadable<OwnQueues>,
+    shutdown_timeout: Duration,
     /// The destination's queue manager GUID, used until the outgoing queue has had a session.
-    pub(crate) first_machine: OnceCell<Option<Guid>>,
-    pub(crate) has_dropped_correlation_id: AtomicBool,
+    first_machine: OnceCell<Option<Guid>>,
+    has_dropped_correlation_id: AtomicBool,
+    unsendable: RefusedQueue,
+    /// The number of the outgoing queue that the last message went to; 0 before the first.
+    last_queue: AtomicU32,
 }
 
 /// The size of a stored message, or the message and why it was not stored.
@@ -73,6 +81,11 @@ impl ConsumerTask {
     pub(crate) async fn run(self, mut stop: Stop) {
         let (config, source) = (&self.route.config, self.fingerprinter.source());
         self.deliveries.with(|ledger, now| ledger.on_route_started(source, now));
+        if let Destination::Fixed(name) = &config.to.queue
+            && let Some(queue) = self.services.store.find(&format!("{PREFIX}{name}"))
+        {
+            self.note_queue(queue);
+        }
         let (mut backoff, mut last_end) = (Backoff::new(), None);
         loop {
             let inlet = tokio::select! {
@@ -229,8 +242,9 @@ impl ConsumerTask {
     ) {
         self.services.store.ready().await;
         let PreparedMessage { queue, content: Packet { id, priority, kind, .. }, .. } = prepared_message;
+        self.note_queue(queue);
         let message = NewMessage {
-            marks: if self.route.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 },
+            marks: self.marks(),
             queue_quota: self.route.config.to.quota,
             counts_too: self.outgoing.kept_until_final(queue),
             stream: Some(stream.clone()),
@@ -255,6 +269,23 @@ impl ConsumerTask {
         match record {
             Some(record) => self.services.store.submit_delivery(message, record, request.as_ref(), is_retry, done),
             None => done(Err(StoreError::Interrupted)),
+        }
+    }
+
+    fn marks(&self) -> u8 {
+        if self.route.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 }
+    }
+
+    /// Records that the route uses an outgoing queue: for its balance, and so that a replay can follow a change of
+    /// `to.queue`.
+    fn note_queue(&self, queue: QueueId) {
+        if self.last_queue.swap(queue.number(), Ordering::Relaxed) == queue.number() {
+            return;
+        }
+        let config = &self.route.config;
+        self.services.balances.assign(queue, &config.name);
+        if let Destination::Fixed(name) = &config.to.queue {
+            self.services.store.note_route_of(&format!("{PREFIX}{name}"), &config.name);
         }
     }
 

@@ -11,8 +11,10 @@ use crate::bridge::acks::Acknowledger;
 use crate::bridge::queues::dead_letters::DeadLetters;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
+use crate::bridge::services::balance::Account;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::{SessionMessage, StoredPacket};
+use crate::config::Acknowledge;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId};
 use crate::store::{NewMessage, Position, QueueId, Reason, SetAside, StoreError, TransferItem};
 
@@ -68,16 +70,22 @@ impl SetAsideHandler {
         // All are submitted before any is awaited, so that they keep their order and share a sync.
         let mut moves = Vec::with_capacity(undeliverables.len());
         for (undeliverable, sub_queue) in undeliverables {
-            let (to, name, answers) = if let Some(sub_queue) = sub_queue {
+            let (to, quota, name, answers) = if let Some(sub_queue) = sub_queue {
                 // A sub-queue is part of its queue, so no acknowledgment is sent.
                 let name = self.route.sub_queue(sub_queue);
-                (self.services.store.queue_when_made(&name).await, name, Vec::new())
+                (
+                    self.services.store.queue_when_made(&name).await,
+                    self.sub_queue_quota(&undeliverable),
+                    name,
+                    Vec::new(),
+                )
             } else {
                 let (queue, name) = self.dead_letters.of_kind(undeliverable.is_transactional());
-                (Ok(queue), name.to_owned(), self.answers(undeliverable.message.as_ref(), undeliverable.class))
+                let quota = self.dead_letters.quota_for(undeliverable.packet.len());
+                (Ok(queue), quota, name.to_owned(), self.answers(undeliverable.message.as_ref(), undeliverable.class))
             };
             moves.push((
-                to.map(|to| self.submit(&undeliverable, to, answers)),
+                to.map(|to| self.submit(&undeliverable, (to, quota), answers)),
                 undeliverable,
                 name,
                 sub_queue.is_some(),
@@ -89,7 +97,7 @@ impl SetAsideHandler {
                 async { submitted?.await }.await.map_err(|error| self.note_failure(&undeliverable, &name, &error));
             match result {
                 Ok(()) if is_sub_queue => self.note_set_aside(&undeliverable, &name),
-                Ok(()) => self.note_dead_letter(&undeliverable, &name),
+                Ok(()) => self.note_dead_letter(&undeliverable, &name, Some(&self.services.replay.of(&name))),
                 Err(_) => {}
             }
             results.push((
@@ -100,9 +108,18 @@ impl SetAsideHandler {
         results
     }
 
-    /// Counts and logs that a message was dead-lettered to the queue or exchange `name`.
-    pub(crate) fn note_dead_letter(&self, undeliverable: &UndeliverableMessage, name: &str) {
+    /// Returns how far a message may fill a sub-queue. Other routes have checked `from.quota` on arrival.
+    fn sub_queue_quota(&self, undeliverable: &UndeliverableMessage) -> u64 {
+        let from = &self.route.config.from;
+        let quota = from.quota.min(self.services.store.max_queue_bytes()).max(undeliverable.packet.len() as u64);
+        if from.acknowledge == Acknowledge::Confirmed { quota } else { u64::MAX }
+    }
+
+    /// Counts and logs that a message was dead-lettered to the queue or exchange `name`. `replay` is the command for a
+    /// queue.
+    pub(crate) fn note_dead_letter(&self, undeliverable: &UndeliverableMessage, name: &str, replay: Option<&str>) {
         self.note_refusal(undeliverable);
+        self.services.balances.kept(Account::Queue(self.route.queue), 1);
         if undeliverable.class == MessageClass::NACK_RECEIVE_TIMEOUT {
             self.route.counters.expired();
         }
@@ -110,7 +127,7 @@ impl SetAsideHandler {
         tracing::warn!(
             event = "message_dead_lettered", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), class = %undeliverable.class, reason = %undeliverable.reason,
-            "cannot forward a message; it was dead-lettered"
+            replay, "cannot forward a message; it was dead-lettered"
         );
     }
 
@@ -141,14 +158,14 @@ impl SetAsideHandler {
         tracing::warn!(
             event = "message_set_aside", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), class = %undeliverable.class, reason = %undeliverable.reason,
-            "cannot forward a message; it was set aside"
+            replay = %self.services.replay.of(name), "cannot forward a message; it was set aside"
         );
     }
 
     fn submit(
         &self,
         undeliverable: &UndeliverableMessage,
-        to: QueueId,
+        (to, quota): (QueueId, u64),
         answers: Vec<NewMessage>,
     ) -> impl Future<Output = Result<(), StoreError>> + use<> {
         let why = SetAside {
@@ -159,7 +176,7 @@ impl SetAsideHandler {
         };
         let item =
             TransferItem { position: undeliverable.position, is_repeat: undeliverable.is_repeat, companions: answers };
-        self.services.store.move_one(self.route.queue, to, item, Reason::Set(why))
+        self.services.store.move_one(self.route.queue, to, item, Reason::Set(why), quota)
     }
 
     /// Logs a failed move, and returns the reason for the route's state.
@@ -167,7 +184,7 @@ impl SetAsideHandler {
         tracing::warn!(
             event = "dead_letter_failed", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), reason = %error,
-            "cannot forward a message or set it aside; it stays in its queue and blocks the route"
+            replay = %self.services.replay.of(name), "cannot forward a message or set it aside; it stays in its queue and blocks the route"
         );
         format!("cannot forward a message ({}), and cannot move it to {name}: {error}", undeliverable.reason)
     }

@@ -12,6 +12,8 @@ use tokio::sync::{mpsc, watch};
 
 pub(super) use self::fingerprint::{DeliveryIdentity, Fingerprinter};
 use self::ledger::{Action, DeliveryLedger, SendOutcome};
+use crate::bridge::services::Services;
+use crate::bridge::services::balance::{Account, Balances};
 use crate::bridge::services::stored::until_written;
 use crate::mqqb::Moment;
 use crate::net::{Clock, Stop};
@@ -28,6 +30,7 @@ struct Shared {
     ledger: Mutex<DeliveryLedger>,
     store: Store,
     clock: Clock,
+    balances: Balances,
     commits: mpsc::UnboundedSender<Commit>,
     wake: watch::Sender<()>,
 }
@@ -38,17 +41,23 @@ type Commit = (DeliveryUpdate, BoxFuture<'static, Result<(), StoreError>>);
 impl Deliveries {
     /// Loads the ledger. The future runs its timer and completes its commits until `stop`.
     pub(crate) async fn load(
-        store: &Store,
-        clock: Clock,
+        services: &Services,
         mut stop: Stop,
     ) -> Result<(Self, impl Future<Output = ()> + use<>), StoreError> {
+        let (store, clock, balances) = (&services.store, services.clock, services.balances.clone());
         let reader = store.clone();
         let records =
             tokio::task::spawn_blocking(move || reader.deliveries()).await.map_err(|_| StoreError::Closed)??;
         let (commits, started) = mpsc::unbounded_channel();
         let ledger = Mutex::new(DeliveryLedger::recover(records, clock.now()).restored_below(store.restored_below()));
-        let this =
-            Self(Arc::new(Shared { ledger, store: store.clone(), clock, commits, wake: watch::Sender::new(()) }));
+        let this = Self(Arc::new(Shared {
+            ledger,
+            store: store.clone(),
+            clock,
+            balances,
+            commits,
+            wake: watch::Sender::new(()),
+        }));
         Ok((this.clone(), async move {
             tokio::select! {
                 () = this.tick() => {}
@@ -113,6 +122,10 @@ impl Deliveries {
                 );
             };
             if until_written(self.0.clock, attempt, retry, failed).await.is_ok() {
+                // These deliveries were never acknowledged, so the broker still has their messages.
+                for (queue, _) in &update.remove_rows {
+                    self.0.balances.withdrawn(Account::Queue(*queue), 1);
+                }
                 self.with(|ledger, now| ledger.on_committed(&update, now));
             }
         }

@@ -15,8 +15,8 @@ use crate::mqqb::Moment;
 use crate::mqqb::wire::UserMessage;
 use crate::net::Clock;
 use crate::security::{
-    BadJwe, CacheLimits, CipherPolicy, ClearBody, DecryptError, DecryptedJwe, EncryptedBody, KeyCache, KeyCacheStats,
-    Keyring, Lookup, PrivateKeyInfo, ProvenKey, ReceivedJwe, UnwrappedKeys,
+    BadJwe, CacheLimits, CipherPolicy, ClearBody, DecryptError, DecryptedJwe, EncryptedBody, Jwe, JweEncryptError,
+    KeyCache, KeyCacheStats, Keyring, Lookup, PrivateKeyInfo, ProvenKey, Provider, ReceivedJwe, UnwrappedKeys,
 };
 
 /// Decrypts message bodies, with a cached symmetric key or else an RSA operation on the CPU pool. Transparent routes
@@ -192,6 +192,14 @@ impl BodyDecryptor {
         let (opened, took) = opening.await?;
         rsa_time.fetch_add(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
         Some(opened)
+    }
+
+    /// Encrypts bytes as a JWE that [`Self::open_jwe`] decrypts. Returns `Ok(None)` if the bridge has no key.
+    pub(crate) async fn seal_for_self(&self, plaintext: Bytes) -> Result<Option<Bytes>, JweEncryptError> {
+        let key = self.0.keyring.read().unwrap_or_else(PoisonError::into_inner).published(Provider::Aes).cloned();
+        let Some(key) = key else { return Ok(None) };
+        let jwe = self.0.cpu_pool.run(move || Jwe::seal(&plaintext, &key, &mut rand::rng())).await;
+        Ok(Some(Bytes::copy_from_slice(jwe.ok_or(JweEncryptError)??.as_str().as_bytes())))
     }
 
     /// Waits until the sender's rate limit allows a decryption. Routes are never limited.

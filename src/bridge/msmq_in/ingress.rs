@@ -16,6 +16,7 @@ use crate::bridge::acks::order_acks::{DestinationKeys, OrderAcks, in_sequence};
 use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::acks::trace_report::report_queue;
 use crate::bridge::queues::dead_letters::DeadLetters;
+use crate::bridge::queues::refused::RefusedQueue;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::{Admission, RouteCache};
 use crate::bridge::routes::rejection::Rejection;
@@ -35,6 +36,7 @@ pub struct Ingress {
     ack_receiver: Arc<AckReceiver>,
     pub(crate) order_acks: OrderAcks,
     pub(crate) dead_letters: DeadLetters,
+    pub(super) refused: RefusedQueue,
     pub(crate) checker: SecurityChecker,
     pub(crate) unreadable: UnreadablePacketCounts,
     delivery_wait: Arc<DeliveryWait>,
@@ -52,6 +54,7 @@ impl Ingress {
         acknowledger: Acknowledger,
         ack_receiver: Arc<AckReceiver>,
         dead_letters: DeadLetters,
+        refused: RefusedQueue,
         checker: SecurityChecker,
     ) -> Self {
         let unreadable = UnreadablePacketCounts::default();
@@ -63,6 +66,7 @@ impl Ingress {
             acknowledger,
             ack_receiver,
             dead_letters,
+            refused,
             checker,
             unreadable,
             answers_first: DelayedAcks::default(),
@@ -97,8 +101,8 @@ impl SessionHandler for Ingress {
     }
 }
 
-/// Dead-letter reason for a message refused by a full queue.
-pub(super) const QUEUE_WAS_FULL: &str = "its queue was full";
+/// The reason that is kept with a message refused by a full queue.
+const QUEUE_WAS_FULL: &str = "its queue was full";
 
 /// An incoming message with the result of its admission checks.
 pub(crate) struct CheckedMessage {
@@ -132,9 +136,11 @@ impl Ingress {
         destinations.note_machine(&self.acknowledger.return_addresses, peer);
         self.note_acknowledgment(message, peer);
         self.note_requester(message, peer);
-        let outcome = match self.admission.judge_cached(message, frame.bytes().len(), peer.local.ip(), now, routes) {
-            Ok(route) => Ok(route),
-            Err(_) if self.is_for_acks(message, peer) => {
+        let size = frame.bytes().len();
+        let outcome = match self.admission.judge_cached(message, size, peer.local.ip(), now, routes) {
+            Ok(route) => route.check_size(size, &self.services.store).map(|()| route),
+            // Without a route, the bridge itself is the recipient, and has logged it.
+            Err(rejection) if rejection.has_no_queue() && self.is_for_acks(message, peer) => {
                 verdict.rejected();
                 return None;
             }
@@ -187,25 +193,26 @@ impl Ingress {
             stream: Some(stream.clone()),
             if_full: None,
         };
+        let mut keeping = None;
         if route.config.from.on_quota == OnQuota::Refuse {
             let class = MessageClass::NACK_Q_EXCEED_QUOTA;
-            let answers = self.everything(&message, class, peer);
             let (origin, reason) = (route.queue_name.clone(), QUEUE_WAS_FULL.to_owned());
-            let why = SetAside { origin, class: class.0, reason, at: now };
-            let duplicate_key_of = self.duplicate_keys.of(&message, &route.path, marks);
-            let dead_letter = self.dead_letters.letter(&message, frame.bytes(), duplicate_key_of, why);
-            new.if_full = Some(OverflowAction { answers, dead_letter });
+            // Without a place for the copy, a full queue holds the message. The store reports its own failure.
+            if let Ok((dead_letter, place)) =
+                self.copy_if_full(&message, &new, SetAside { origin, class: class.0, reason, at: now })
+            {
+                new.if_full = Some(OverflowAction { answers: self.everything(&message, class, peer), dead_letter });
+                keeping = Some(place);
+            }
         }
-        let is_to_be_kept = new.if_full.as_ref().is_some_and(|instead| instead.dead_letter.is_some());
         let writing = route.write_policy();
         // Another bridge may already have published the first messages of a session.
         let is_early = self.offered.fetch_add(1, Ordering::Relaxed) < u64::from(SESSION_WINDOW);
         let may_be_repeated = writing == WritePolicy::Never && is_early;
         let (id, reply) = (message.id(), self.reply(Some(&route), &message, peer, sequence, verdict));
-        let (stream, counters, clock) = (stream.clone(), Arc::clone(&self.services.counters), self.services.clock);
+        let (stream, services) = (stream.clone(), Arc::clone(&self.services));
         let decrypted = decrypted.filter(|_| writing != WritePolicy::AtOnce);
-        let details =
-            Some(OfferDetails { route, message, decrypted, size, peer, stream, is_to_be_kept, counters, clock });
+        let details = Some(OfferDetails { route, message, decrypted, size, peer, stream, keeping, services });
         self.services.store.offer(Offer {
             message: new,
             id,

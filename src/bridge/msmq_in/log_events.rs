@@ -6,10 +6,6 @@ use crate::net::Peer;
 use crate::store::InSequence;
 use crate::telemetry::{Counters, GAP, STALE};
 
-use crate::bridge::routes::rejection::Rejection;
-use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
-use crate::bridge::tap;
-
 /// The log fields of an incoming message: its ID, destination and sender.
 pub(crate) struct MessageLogFields {
     pub(crate) peer: Peer,
@@ -35,25 +31,6 @@ impl MessageLogFields {
             event = "message_stored", route = %route, queue = %self.destination, peer = %self.peer,
             source_machine = %self.id.source, message_id = %self.id,
             "message queued"
-        );
-    }
-
-    /// Logs and counts a refusal. `route` is empty if there is no route.
-    pub(super) fn refused(
-        &self,
-        counters: &Counters,
-        route: &str,
-        rejection: &Rejection,
-        diagnosis: &RefusalDiagnosis,
-    ) {
-        let terms = rejection.terms();
-        counters.rejected_with(route, terms.reason, terms.class, diagnosis.advice.clone());
-        counters.taps.offer(route, || tap::refused(self.id, &self.destination, rejection.to_string()));
-        tracing::warn!(
-            event = "message_refused", route = (!route.is_empty()).then_some(route), queue = %self.destination, peer = %self.peer,
-            source_machine = %self.id.source, message_id = %self.id, sender_id = self.sender.as_deref(), class = %terms.class,
-            outcome = terms.reason, reason = %diagnosis.reason,
-            "message refused"
         );
     }
 

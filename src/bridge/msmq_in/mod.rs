@@ -6,6 +6,7 @@ pub(super) mod log_events;
 mod outcome;
 pub(super) mod ports;
 pub(super) mod refusal;
+mod refusal_report;
 pub(super) mod session;
 pub(super) mod unreadable;
 

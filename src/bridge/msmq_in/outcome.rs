@@ -2,21 +2,20 @@
 
 use std::sync::Arc;
 
-use super::ingress::QUEUE_WAS_FULL;
 use super::log_events::MessageLogFields;
-use super::refusal::note_dead_letter;
+use super::refusal_report::{Keeping, RefusalReport};
 use crate::bridge::acks::delayed_acks::DelayedAckSlot;
 use crate::bridge::acks::order_acks::OrderAcks;
 use crate::bridge::encryption::decrypted::DecryptedBodyGuard;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
-use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
+use crate::bridge::services::Services;
 use crate::mqqb::sequence::{IncomingSequence, OrderCheck};
-use crate::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
-use crate::net::{Clock, Peer, SettlementHandle};
+use crate::mqqb::wire::{DeliveryMode, Guid, UserMessage};
+use crate::net::{Peer, SettlementHandle};
 use crate::security::ClearBody;
-use crate::store::{Enqueued, InSequence, OfferCallback, Position, StoreError, Stream};
-use crate::telemetry::{Counters, Kind};
+use crate::store::{Enqueued, InSequence, LetterOutcome, OfferCallback, Position, StoreError, Stream};
+use crate::telemetry::Kind;
 
 /// A message that was offered to the store.
 pub(super) struct OfferedMessage {
@@ -37,10 +36,9 @@ pub(super) struct OfferDetails {
     pub(super) size: usize,
     pub(super) peer: Peer,
     pub(super) stream: Stream,
-    /// Whether the message is dead-lettered if its queue refuses it.
-    pub(super) is_to_be_kept: bool,
-    pub(super) counters: Arc<Counters>,
-    pub(super) clock: Clock,
+    /// Where the message goes if its queue refuses it; `None` if a full queue holds it.
+    pub(super) keeping: Option<Keeping>,
+    pub(super) services: Arc<Services>,
 }
 
 /// The pending acknowledgment of a message to its sender.
@@ -80,7 +78,7 @@ impl PendingAck {
 
 impl OfferCallback for OfferedMessage {
     fn taken(&mut self, position: Position) {
-        let Some(OfferDetails { route, message, decrypted, size, peer, stream, clock, .. }) = self.details.take()
+        let Some(OfferDetails { route, message, decrypted, size, peer, stream, services, .. }) = self.details.take()
         else {
             return;
         };
@@ -91,7 +89,7 @@ impl OfferCallback for OfferedMessage {
             DeliveryMode::Transactional(_) => Kind::Transactional,
         };
         route.counters.received(kind, size);
-        route.counters.latency.stored(position.arrival(), clock.now());
+        route.counters.latency.stored(position.arrival(), services.clock.now());
         if tracing::enabled!(tracing::Level::DEBUG) {
             MessageLogFields::of(&message, peer).stored(&route.config.name);
         }
@@ -129,7 +127,10 @@ impl OfferCallback for OfferedMessage {
 impl OfferDetails {
     /// Counts and logs why the message is not in its queue.
     fn not_taken(&self, outcome: &Result<Enqueued, StoreError>, sequence: Option<&InSequence>) {
-        let Self { route, message, peer, counters, .. } = self;
+        let Self { route, message, peer, services, .. } = self;
+        if let Ok(Enqueued::Refused { .. }) | Err(StoreError::QueueFull { .. } | StoreError::Full { .. }) = outcome {
+            route.last_overflow.note(self.size, services.clock.now());
+        }
         let (id, peer) = (message.id(), *peer);
         match *outcome {
             Ok(Enqueued::Stored(_)) => {}
@@ -147,7 +148,7 @@ impl OfferDetails {
                 }
                 if let Some(sequence) = sequence {
                     MessageLogFields::of(message, peer).out_of_turn(
-                        counters,
+                        &services.counters,
                         Some(&route.config.name),
                         sequence,
                         turn,
@@ -157,15 +158,14 @@ impl OfferDetails {
             }
             Ok(Enqueued::Refused { used, quota, kept }) => {
                 let rejection = Rejection::QueueFull(StoreError::QueueFull { used, quota }.to_string());
-                let traces = MessageLogFields { peer, id, destination: route.queue_name.clone(), sender: None };
-                traces.refused(
-                    counters,
-                    &route.config.name,
-                    &rejection,
-                    &RefusalDiagnosis::of(&rejection, message, None),
-                );
-                if self.is_to_be_kept {
-                    note_dead_letter(Some(route), id, MessageClass::NACK_Q_EXCEED_QUOTA, QUEUE_WAS_FULL, kept);
+                let mut report = RefusalReport::new(message, peer, Some(Arc::clone(route)), rejection);
+                report.fields.destination.clone_from(&route.queue_name);
+                if let Some(keeping) = self.keeping {
+                    report.refused(
+                        services,
+                        keeping,
+                        if kept { LetterOutcome::Stored } else { LetterOutcome::NotStored },
+                    );
                 }
             }
             // The first message that failed has already logged the cause.
@@ -175,9 +175,13 @@ impl OfferDetails {
                 if matches!(error, StoreError::VolumeFull { .. } | StoreError::Disk(_)) {
                     route.pace.prefer_broker();
                 }
+                let reason = match route.lack_of_space(services) {
+                    Some(lack) => format!("{error}; {lack}"),
+                    None => error.to_string(),
+                };
                 tracing::warn!(
                     event = "message_held", route = %route.config.name, queue = %route.queue_name, peer = %peer,
-                    source_machine = %id.source, message_id = %id, reason = %error,
+                    source_machine = %id.source, message_id = %id, reason = %reason,
                     "cannot store a message; its session is closed and the sender keeps the message"
                 );
             }

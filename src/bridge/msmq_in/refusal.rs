@@ -1,21 +1,25 @@
-//! Refusal of incoming messages: negative acknowledgments and dead letters.
+//! Refusal of incoming messages: the negative acknowledgments, and the copy that is kept.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::ingress::{CheckedMessage, Ingress};
 use super::log_events::MessageLogFields;
+use super::refusal_report::{Keeping, RefusalReport};
 use crate::bridge::peers::order_queue::order_queue;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
-use crate::bridge::security_checks::diagnosis::{RefusalDiagnosis, shortened};
-use crate::bridge::services::queue_names::DEAD_LETTERS;
+use crate::bridge::security_checks::diagnosis::shortened;
+use crate::bridge::services::queue_names::{DEAD_LETTERS, REFUSED};
 use crate::mqqb::sequence::OrderCheck;
-use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
+use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
 use crate::net::{ReceivedMessage, SettlementHandle};
-use crate::store::{Enqueued, InSequence, OverflowAction, Refusal, SetAside, Stream};
+use crate::store::{
+    Enqueued, InSequence, Letter, LetterOutcome, NewMessage, OverflowAction, Refusal, SetAside, StoreError, Stream,
+};
 
 impl Ingress {
-    /// Refuses a message, notifies its sender, and dead-letters it if the sender requested that. A refused
+    /// Refuses a message, notifies its sender, and keeps a copy. A refused
     /// transactional message consumes its sequence number, in order with stored messages, unless it is addressed to
     /// another machine: then it stays with its sender.
     pub(crate) fn refuse_message(&self, checked: CheckedMessage, rejection: Rejection, stream: &Stream) {
@@ -27,10 +31,22 @@ impl Ingress {
         if checked.sequence.is_some() && rejection.is_for_others() {
             return self.leave_with_sender(&checked.arrival, &rejection, checked.verdict);
         }
-        let route = self.route_of(&checked);
-        match checked.sequence.filter(|_| rejection.takes_its_turn()) {
-            Some(sequence) => self.refuse_in_sequence(checked, &sequence, route, rejection, stream),
-            None => self.refuse(checked, route, &rejection, stream),
+        let (ReceivedMessage { message, peer, .. }, route) = (&checked.arrival, self.route_of(&checked));
+        let report = RefusalReport::new(message, *peer, route, rejection);
+        let copy = match self.copy_of(&checked, &report) {
+            Ok(copy) => copy,
+            Err(error) => {
+                stream.break_off();
+                report.held(&error);
+                return checked.verdict.hold(error.to_string());
+            }
+        };
+        match checked.sequence.filter(|_| report.rejection.takes_its_turn()) {
+            Some(sequence) => self.refuse_in_sequence(checked, &sequence, report, copy, stream),
+            None => {
+                let answers = self.companions(message, report.rejection.terms().class, *peer);
+                self.refuse(checked, answers, report, copy, stream);
+            }
         }
     }
 
@@ -64,36 +80,81 @@ impl Ingress {
         verdict.rejected();
     }
 
+    /// Builds the copy of a refused message: a dead letter if its sender requested that, or else a row of the queue for
+    /// refused messages, which also takes the dead letters that do not fit.
+    fn copy_of(
+        &self,
+        checked: &CheckedMessage,
+        report: &RefusalReport,
+    ) -> Result<(Option<Letter>, Keeping), StoreError> {
+        let CheckedMessage { arrival: ReceivedMessage { message, frame, peer }, now, .. } = checked;
+        let letter = |row: NewMessage, origin: String| {
+            let (class, reason) = (report.rejection.terms().class.0, shortened(report.diagnosis.reason.clone()));
+            let row = NewMessage { duplicate_key: Some(duplicate_key(message, peer.address.ip())), ..row };
+            Box::new((row, SetAside { origin: shortened(origin), class, reason, at: *now }))
+        };
+        let queue = || report.route.as_ref().map(|route| route.queue_name.clone());
+        let destination = || report.fields.destination.clone();
+        // A local name records that the host was accepted, which may have depended on the address that the sender called.
+        let local_name = || match (&report.rejection, message.destination()) {
+            (Rejection::UnknownQueue { .. }, Some(FormatName::Direct(name))) => {
+                Some(self.admission.routes().path_of(&name))
+            }
+            _ => None,
+        };
+        let priority = if message.transaction().is_some() { 0 } else { message.base.priority() };
+        let refused = self.refused.row(frame.bytes(), priority, *now)?;
+        let refused = refused.map(|row| letter(row, queue().or_else(local_name).unwrap_or_else(destination)));
+        let otherwise = self.refused.discard_reason();
+        Ok(
+            match self.dead_letters.row(message, frame.bytes(), *now).filter(|_| report.rejection.leaves_dead_letter())
+            {
+                Some(row) => {
+                    let if_full = Some(OverflowAction { answers: Vec::new(), dead_letter: refused });
+                    let dead_letter = letter(NewMessage { if_full, ..row }, queue().unwrap_or_else(destination));
+                    (Some(dead_letter), Keeping { queue: DEAD_LETTERS, otherwise })
+                }
+                None => (refused, Keeping { queue: REFUSED, otherwise }),
+            },
+        )
+    }
+
     /// Refuses a message outside any sequence. The session acknowledges it only after its negative acknowledgment and
-    /// dead letter are on disk.
-    fn refuse(&self, checked: CheckedMessage, route: Option<Arc<RouteEntry>>, rejection: &Rejection, stream: &Stream) {
-        let CheckedMessage { arrival: ReceivedMessage { message, frame, peer }, verdict, now, .. } = checked;
-        let traces = MessageLogFields::of(&message, peer);
-        let diagnosis = RefusalDiagnosis::of(rejection, &message, route.as_ref().map(|route| &route.config));
-        traces.refused(&self.services.counters, name_of(route.as_ref()), rejection, &diagnosis);
-        let class = rejection.terms().class;
-        let answers = self.companions(&message, class, peer);
-        let dead_letter = rejection.leaves_dead_letter().then(|| {
-            let queue = route.as_ref().map(|route| route.queue_name.clone());
-            let origin = shortened(queue.unwrap_or_else(|| traces.destination.clone()));
-            let why = SetAside { origin, class: class.0, reason: shortened(diagnosis.reason.clone()), at: now };
-            self.dead_letters.letter(&message, frame.bytes(), dead_letter_key(&message), why)
-        });
-        let dead_letter = dead_letter.flatten();
-        if answers.is_empty() && dead_letter.is_none() {
+    /// its copy are on disk.
+    fn refuse(
+        &self,
+        checked: CheckedMessage,
+        answers: Vec<NewMessage>,
+        report: RefusalReport,
+        (letter, keeping): (Option<Letter>, Keeping),
+        stream: &Stream,
+    ) {
+        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, verdict, .. } = checked;
+        if answers.is_empty() && letter.is_none() {
+            report.refused(&self.services, keeping, LetterOutcome::NotStored);
             return verdict.rejected();
         }
-        let letter = dead_letter.is_some().then_some((traces.id, class, diagnosis.reason));
-        let instead = OverflowAction { answers, dead_letter };
-        let reply = self.reply(route.as_ref(), &message, peer, None, verdict);
-        self.services.store.replace(instead, Some(stream.clone()), move |outcome| match outcome {
-            Ok(outcome) => {
-                if let (Some((id, class, reason)), Enqueued::Refused { kept, .. }) = (letter, outcome) {
-                    note_dead_letter(route.as_deref(), id, class, &reason, kept);
+        let (services, reply) =
+            (Arc::clone(&self.services), self.reply(report.route.as_ref(), &message, peer, None, verdict));
+        let instead = OverflowAction { answers, dead_letter: letter };
+        self.services.store.replace(instead, Some(stream.clone()), move |outcome| {
+            match outcome {
+                Ok(Enqueued::Refused { quota, kept, .. }) => {
+                    // A quota in the outcome is that of the dead letters.
+                    let keeping = if quota > 0 { Keeping { queue: REFUSED, ..keeping } } else { keeping };
+                    report.refused(
+                        &services,
+                        keeping,
+                        if kept { LetterOutcome::Stored } else { LetterOutcome::NotStored },
+                    );
                 }
-                reply.done(SettlementHandle::rejected);
+                Ok(_) => report.refused(&services, keeping, LetterOutcome::Duplicate),
+                Err(error) => {
+                    report.held(&error);
+                    return reply.verdict.hold(error.to_string());
+                }
             }
-            Err(error) => reply.verdict.hold(error.to_string()),
+            reply.done(SettlementHandle::rejected);
         });
     }
 
@@ -101,91 +162,72 @@ impl Ingress {
         &self,
         checked: CheckedMessage,
         sequence: &InSequence,
-        route: Option<Arc<RouteEntry>>,
-        rejection: Rejection,
+        report: RefusalReport,
+        (letter, keeping): (Option<Letter>, Keeping),
         stream: &Stream,
     ) {
-        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, verdict, now, .. } = checked;
-        let (sequence, traces) = (*sequence, MessageLogFields::of(&message, peer));
-        let diagnosis = RefusalDiagnosis::of(&rejection, &message, route.as_ref().map(|route| &route.config));
-        let queue = order_queue(sequence.key.source, self.admission.addressed_computer(&message));
+        let (ReceivedMessage { message, peer, .. }, sequence) = (&checked.arrival, *sequence);
+        let queue = order_queue(sequence.key.source, self.admission.addressed_computer(message));
         self.acknowledger.outgoing.note_requester(&queue, peer.address.ip());
-        let answers = self.acknowledger.all_at_once(&message, rejection.terms().class, peer.local.ip(), sequence.from);
-        // If the sender cannot be notified, it keeps the message, so the sequence must not advance.
-        let Some(companions) = answers else {
-            traces.refused(&self.services.counters, name_of(route.as_ref()), &rejection, &diagnosis);
-            return verdict.rejected();
+        let class = report.rejection.terms().class;
+        // If the sender cannot be notified, the sequence must not advance. The copy is kept nevertheless, because the
+        // order acknowledgment of a later message may cover this one.
+        let Some(companions) = self.acknowledger.all_at_once(message, class, peer.local.ip(), sequence.from) else {
+            return self.refuse(checked, Vec::new(), report, (letter, keeping), stream);
         };
-        let (counters, stream) = (Arc::clone(&self.services.counters), stream.clone());
-        let refusal = Refusal { sequence, received_at: now, stream: Some(stream.clone()), companions };
-        let reply = self.reply(route.as_ref(), &message, peer, Some(sequence), verdict);
-        if rejection.has_no_queue() {
-            traces.refused(&counters, name_of(route.as_ref()), &rejection, &diagnosis);
-            return self.services.store.refuse_without_queue(refusal, move |outcome| match outcome {
-                Ok(_) => reply.done(SettlementHandle::rejected),
-                Err(error) => reply.verdict.hold(error.to_string()),
-            });
-        }
-        self.services.store.refuse(refusal, move |outcome| {
-            let route = name_of(route.as_ref());
-            match outcome {
-                // A refused message cannot advance another sender's sequence. Log the refusal rather than a gap.
-                Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, last)) if stream.has_seen(&sequence) => {
-                    traces.refused(&counters, route, &rejection, &diagnosis);
-                    reply.up_to(last, SettlementHandle::rejected);
+        let (services, stream) = (Arc::clone(&self.services), stream.clone());
+        let refusal = Refusal { sequence, received_at: checked.now, stream: Some(stream.clone()), companions };
+        let reply = self.reply(report.route.as_ref(), message, *peer, Some(sequence), checked.verdict);
+        let has_queue = !report.rejection.has_no_queue();
+        self.services.store.refuse_keeping(refusal, has_queue, letter, move |outcome| match outcome {
+            // A refused message cannot advance another sender's sequence. Log the refusal rather than a gap.
+            Ok((Enqueued::OutOfTurn(OrderCheck::NotYet, last), letter)) if stream.has_seen(&sequence) => {
+                report.refused(&services, keeping, letter);
+                reply.up_to(last, SettlementHandle::rejected);
+            }
+            Ok((Enqueued::OutOfTurn(turn, last), _)) => {
+                report.fields.out_of_turn(&services.counters, report.route_name(), &sequence, turn, last);
+                reply.up_to(last, SettlementHandle::rejected);
+            }
+            Ok((_, letter)) => {
+                if let Some(last) = stream.began_late(&sequence) {
+                    report.fields.resumed(report.route_name().unwrap_or_default(), &sequence, last);
                 }
-                Ok(Enqueued::OutOfTurn(turn, last)) => {
-                    traces.out_of_turn(&counters, (!route.is_empty()).then_some(route), &sequence, turn, last);
-                    reply.up_to(last, SettlementHandle::rejected);
-                }
-                Ok(_) => {
-                    if let Some(last) = stream.began_late(&sequence) {
-                        traces.resumed(route, &sequence, last);
-                    }
-                    traces.refused(&counters, route, &rejection, &diagnosis);
-                    reply.done(SettlementHandle::rejected);
-                }
-                Err(error) => reply.verdict.hold(error.to_string()),
+                report.refused(&services, keeping, letter);
+                reply.done(SettlementHandle::rejected);
+            }
+            Err(error) => {
+                report.held(&error);
+                reply.verdict.hold(error.to_string());
             }
         });
     }
+
+    /// Builds the copy that is kept if a route with `on_quota = "refuse"` has no room for this message.
+    pub(super) fn copy_if_full(
+        &self,
+        message: &UserMessage,
+        new: &NewMessage,
+        why: SetAside,
+    ) -> Result<(Option<Letter>, Keeping), StoreError> {
+        let has_room =
+            |row: &NewMessage| self.services.store.depth(row.queue).bytes + row.frame.len() as u64 <= row.queue_quota;
+        let (row, queue) = match self.dead_letters.row(message, &new.frame, why.at).filter(has_room) {
+            Some(row) => (Some(row), DEAD_LETTERS),
+            None => (self.refused.row(&new.frame, new.priority, why.at)?, REFUSED),
+        };
+        // With the message's own key, a sender that missed the acknowledgment cannot get it into its queue as well.
+        let letter =
+            row.map(|row| Box::new((NewMessage { duplicate_key: new.duplicate_key, marks: new.marks, ..row }, why)));
+        Ok((letter, Keeping { queue, otherwise: self.refused.discard_reason() }))
+    }
 }
 
-fn name_of(route: Option<&Arc<RouteEntry>>) -> &str {
-    route.map_or("", |route| route.config.name.as_str())
-}
-
-/// Returns the duplicate key for a refused message's dead letter. It differs from every key of an accepted message, so
-/// that a forged, refused message cannot turn the real one into a duplicate.
-fn dead_letter_key(message: &UserMessage) -> MessageId {
+/// Returns the duplicate key for the copy of a refused message. It differs from every key of an accepted message, so
+/// that a forged, refused message cannot turn the real one into a duplicate. Nothing about the sender is verified, so
+/// the key includes its address.
+fn duplicate_key(message: &UserMessage, sender: IpAddr) -> MessageId {
     let MessageId { source, ordinal } = message.id();
     let destination = message.destination().map(|name| name.to_string().to_lowercase()).unwrap_or_default();
-    MessageId { source: Guid::derived(source, &format!("refused {destination}")), ordinal }
-}
-
-/// Logs and counts the result of dead-lettering a refused message at its sender's request.
-pub(crate) fn note_dead_letter(
-    route: Option<&RouteEntry>,
-    id: MessageId,
-    class: MessageClass,
-    reason: &str,
-    is_kept: bool,
-) {
-    let route_name = route.map(|route| route.config.name.as_str());
-    if is_kept {
-        if let Some(route) = route {
-            route.counters.dead_lettered();
-        }
-        tracing::warn!(
-            event = "message_dead_lettered", route = route_name, queue = DEAD_LETTERS, source_machine = %id.source,
-            message_id = %id, class = %class, reason = %reason,
-            "refused message moved to the dead-letter queue, as the sender requested"
-        );
-    } else {
-        tracing::warn!(
-            event = "dead_letter_failed", route = route_name, queue = DEAD_LETTERS, source_machine = %id.source,
-            message_id = %id, reason = "the space for refused messages is full",
-            "cannot dead-letter a refused message as the sender requested; the message is lost"
-        );
-    }
+    MessageId { source: Guid::derived(source, &format!("refused {destination} {}", sender.to_canonical())), ordinal }
 }

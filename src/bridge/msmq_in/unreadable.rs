@@ -13,6 +13,7 @@ use super::ingress::Ingress;
 use super::log_events::MessageLogFields;
 use crate::bridge::acks::order_acks::{DestinationKeys, in_sequence};
 use crate::bridge::routes::RouteEntry;
+use crate::bridge::services::balance::Account;
 use crate::bridge::services::queue_names::UNREADABLE;
 use crate::mqqb::sequence::OrderCheck;
 use crate::mqqb::wire::{BaseHeader, Guid, MessageClass, MessageId, UndecodableMessage, UserMessage};
@@ -118,7 +119,7 @@ impl UnreadablePacket {
                     sequence: None,
                     foreign: None,
                     marks: 0,
-                    queue_quota: ingress.dead_letters.quota,
+                    queue_quota: ingress.dead_letters.quota_for(self.packet.frame().bytes().len()),
                     counts_too: None,
                     stream: Some(stream.clone()),
                     companions: Vec::new(),
@@ -134,6 +135,10 @@ impl UnreadablePacket {
             return false;
         }
         if let Ok(Enqueued::Stored(_)) = stored {
+            let account =
+                self.route.as_ref().map_or(Account::Route(String::new()), |route| Account::Queue(route.queue));
+            ingress.services.balances.accepted(account.clone());
+            ingress.services.balances.kept(account, 1);
             self.note_kept();
         }
         self.acknowledge(ingress, stream, now);

@@ -18,6 +18,7 @@ use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::queues::outgoing::{OpenedQueues, OutgoingQueues};
 use crate::bridge::queues::system::SystemQueues;
+use crate::bridge::services::balance::Balances;
 use crate::net::{Clock, Stop};
 use crate::store::Store;
 use crate::telemetry::Counters;
@@ -29,6 +30,7 @@ pub(crate) struct SenderContext {
     pub(crate) store: Store,
     pub(crate) clock: Clock,
     pub(crate) counters: Arc<Counters>,
+    pub(crate) balances: Balances,
     pub(crate) system_queues: SystemQueues,
     pub(crate) epochs: EpochWatch,
     pub(crate) deliveries: Deliveries,

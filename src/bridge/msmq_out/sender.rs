@@ -17,6 +17,7 @@ use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::locator::{AddressTable, known_machine};
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::queues::removals::Removals;
+use crate::bridge::services::balance::Account;
 use crate::bridge::services::reader_lock::asked_for;
 use crate::mqqb::wire::UserKind;
 use crate::net::{SendRequest, SessionChoice, SessionHandle, Stop, Unreachable};
@@ -272,7 +273,7 @@ impl OutgoingSender {
             Ok(packet) => packet,
             Err(malformed) => {
                 self.transmitter.cancel(token);
-                let invalid = Undeliverable::invalid(stored.position, Some(message), malformed.to_string());
+                let invalid = Undeliverable::invalid(&stored, Some(message), malformed.to_string());
                 return self.context.give_up(&self.queue, invalid).await;
             }
         };
@@ -315,6 +316,7 @@ impl OutgoingSender {
 
     fn on_removed(&mut self, positions: &[Position]) {
         self.transmitter.on_removed(positions.len());
+        self.context.balances.delivered(Account::Queue(self.queue.id), positions.len());
         self.context.deliveries.removed(self.queue.id, positions, SendOutcome::Delivered);
     }
 

@@ -30,6 +30,10 @@ const RESTORED_EXPIRIES: u32 = 3;
 const MAX_STAMP_LEAD: u64 = 5;
 const STAMP_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The reason of a dead letter that the destination may have received.
+pub(crate) const IN_DOUBT: &str =
+    "in doubt: it comes from a restored store, and the destination no longer acknowledges its sequence";
+
 /// The state that a transmitter shares with others, borrowed for one poll.
 pub(crate) struct PollContext<'a> {
     pub(crate) ledger: &'a mut DeliveryLedger,
@@ -70,6 +74,8 @@ pub(crate) struct Transmission {
 #[derive(Debug)]
 pub(crate) struct Undeliverable {
     pub(crate) position: Position,
+    /// The size of its packet.
+    pub(crate) bytes: usize,
     pub(crate) class: MessageClass,
     pub(crate) reason: String,
     pub(crate) message: Option<Box<UserMessage>>,
@@ -144,6 +150,7 @@ impl Undeliverable {
     pub(super) fn if_expired(stored: &StoredMessage, message: &UserMessage, unix_now: u64) -> Option<Self> {
         (unix_now > deadline(message)?).then(|| Self {
             position: stored.position,
+            bytes: stored.frame.len(),
             class: MessageClass::NACK_REACH_QUEUE_TIMEOUT,
             reason: "it expired before it reached its queue".to_owned(),
             message: Some(Box::new(message.clone())),
@@ -153,15 +160,21 @@ impl Undeliverable {
         })
     }
 
-    pub(super) fn invalid(position: Position, message: Option<UserMessage>, reason: String) -> Self {
+    pub(super) fn invalid(stored: &StoredMessage, message: Option<UserMessage>, reason: String) -> Self {
         let (class, message) = (MessageClass::NACK_DELETED, message.map(Box::new));
-        Self { position, class, reason, message, keep: true, is_in_doubt: false }
+        Self {
+            position: stored.position,
+            bytes: stored.frame.len(),
+            class,
+            reason,
+            message,
+            keep: true,
+            is_in_doubt: false,
+        }
     }
 
-    fn in_doubt(position: Position, message: UserMessage) -> Self {
-        let reason =
-            "in doubt: it comes from a restored store, and the destination no longer acknowledges its sequence";
-        Self { is_in_doubt: true, ..Self::invalid(position, Some(message), reason.to_owned()) }
+    fn in_doubt(stored: &StoredMessage, message: UserMessage) -> Self {
+        Self { is_in_doubt: true, ..Self::invalid(stored, Some(message), IN_DOUBT.to_owned()) }
     }
 }
 
@@ -214,7 +227,7 @@ impl Transmitter {
             let message = match read_packet(&stored.frame) {
                 Ok(message) => message,
                 Err(error) => {
-                    let invalid = Undeliverable::invalid(stored.position, None, error.to_string());
+                    let invalid = Undeliverable::invalid(&stored, None, error.to_string());
                     return Some(Action::GiveUp(vec![invalid]));
                 }
             };
@@ -222,7 +235,7 @@ impl Transmitter {
                 SendDecision::Skip => {}
                 SendDecision::Send(place) => return Some(self.send(stored, message, place, context)),
                 SendDecision::GiveUp(undeliverable) => return Some(Action::GiveUp(vec![undeliverable])),
-                SendDecision::InDoubt => return Some(self.give_up_in_doubt(stored.position, message, context)),
+                SendDecision::InDoubt => return Some(self.give_up_in_doubt(&stored, message, context)),
                 decision @ (SendDecision::Wait | SendDecision::Connect) => {
                     self.pending.push_front(stored);
                     return matches!(decision, SendDecision::Connect).then_some(Action::Connect);
@@ -398,15 +411,20 @@ impl Transmitter {
     }
 
     /// Adds the pending rows that are in doubt too, so that they share a commit.
-    fn give_up_in_doubt(&mut self, position: Position, message: UserMessage, context: &mut PollContext<'_>) -> Action {
-        let mut rows = vec![Undeliverable::in_doubt(position, message)];
+    fn give_up_in_doubt(
+        &mut self,
+        first: &StoredMessage,
+        message: UserMessage,
+        context: &mut PollContext<'_>,
+    ) -> Action {
+        let mut rows = vec![Undeliverable::in_doubt(first, message)];
         while let Some(next) = self.pending.front()
             && let Ok(message) = read_packet(&next.frame)
             && message.transaction().is_some()
             && context.sequence.is_in_doubt(next.position.arrival())
             && context.ledger.clearance((self.queue, next.position), message.id()) == SendPermission::Send
         {
-            rows.push(Undeliverable::in_doubt(next.position, message));
+            rows.push(Undeliverable::in_doubt(next, message));
             self.pending.pop_front();
         }
         Action::GiveUp(rows)

@@ -9,6 +9,8 @@ use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
 use crate::bridge::deliveries::ledger::{SendOutcome, SendPermission};
 use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
+use crate::bridge::services::balance::Account;
+use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored::{deadline, read_packet};
 use crate::mqqb::wire::MessageClass;
@@ -56,7 +58,7 @@ impl OutgoingSender {
 impl SenderContext {
     /// Dead-letters or drops an undeliverable message, and sends a negative acknowledgment if one was requested.
     pub(super) async fn give_up(&self, queue: &OutgoingQueue, undeliverable: Undeliverable) {
-        let Undeliverable { position, class, reason, message, keep, is_in_doubt } = undeliverable;
+        let Undeliverable { position, bytes, class, reason, message, keep, is_in_doubt } = undeliverable;
         // A message in doubt gets no negative acknowledgment, which would claim that it did not arrive.
         let acknowledger = (!is_in_doubt).then_some(&self.acknowledger);
         let companion = message
@@ -74,12 +76,28 @@ impl SenderContext {
                 reason: reason.clone(),
                 at: self.clock.unix_now(),
             };
-            self.system_queues.dead_letter(queue.id, position, is_transactional, why, companions).await
+            self.system_queues
+                .dead_letter((queue.id, position), bytes, is_transactional, why, companions)
+                .await
+                .map(Some)
         } else {
-            self.store.remove_with(queue.id, vec![position], companions).await
+            self.store.remove_with(queue.id, vec![position], companions).await.map(|()| None)
         };
         match result {
-            Ok(()) => {
+            Ok(kept_in) => {
+                let replay = kept_in.map(|name| self.system_queues.replay.of(name));
+                if keep {
+                    self.balances.kept(Account::Queue(queue.id), 1);
+                } else {
+                    let identity = message.as_deref().map(MessageIdentity::of).unwrap_or_default();
+                    let route = self.balances.sender_of(queue.id);
+                    self.balances.discard(
+                        Account::Queue(queue.id),
+                        route.as_deref(),
+                        &identity,
+                        DiscardReason::Expired,
+                    );
+                }
                 self.deliveries.removed(
                     queue.id,
                     &[position],
@@ -90,7 +108,7 @@ impl SenderContext {
                 }
                 if is_in_doubt {
                     return tracing::warn!(
-                        event = "message_in_doubt", queue = %origin, message_id = %id,
+                        event = "message_in_doubt", queue = %origin, message_id = %id, replay,
                         "a transactional message from a restored store may have arrived already, and is moved to \
                          system$;deadxact; check the destination before you replay it"
                     );
@@ -101,7 +119,8 @@ impl SenderContext {
                 }
                 tracing::warn!(
                     event = "message_not_sent", queue = %origin, message_id = %id, class = %class, reason = %reason,
-                    outcome = if keep { "dead-letter" } else { "dropped" }, "a message could not be sent and was removed from its outgoing queue"
+                    outcome = if keep { "dead-letter" } else { "dropped" }, replay,
+                    "a message could not be sent and was removed from its outgoing queue"
                 );
             }
             // `dead_letter` has logged it.

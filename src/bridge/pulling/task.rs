@@ -159,6 +159,7 @@ impl<'a> PullDriver<'a> {
         } else {
             let Depth { messages, bytes } = services.store.depth(route.queue);
             let most = MAX_WAITING.max(route.config.to.max_in_flight.into());
+            let bytes = bytes + services.store.sub_queue_depth(route.queue).bytes;
             (bytes >= route.config.from.quota || messages >= most).then_some(Obstacle::Quota)
         }
     }

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::move_checks::MoveRefusal;
 use super::naming::{QueueKind, ResolvedQueue};
 use super::{QueueAdmin, QueueError, QueueSnapshot, STEP, decode};
 use crate::bridge::services::stored_packet::StoredPacket;
@@ -163,13 +162,13 @@ impl Import {
         let mut stored = Vec::with_capacity(records.len());
         for record in records {
             let size = record.frame.len() as u64;
-            match self.fitting(&record) {
-                Ok(packet) => {
+            match self.fitting(&record).await {
+                Ok((packet, marks)) => {
                     let is_new = packet.as_ref().is_none_or(|packet| self.known.note(packet.message().id()));
-                    let Record { priority, received_at, marks, reason, frame } = record;
+                    let Record { priority, received_at, reason, frame, .. } = record;
                     let reason = self.reason(reason, &frame, packet.as_ref());
                     let message = NewMessage {
-                        marks: marks & 0xF,
+                        marks,
                         queue_quota: self.quota,
                         stream: Some(self.stream.clone()),
                         ..NewMessage::plain(self.queue.id, priority, frame, received_at)
@@ -179,7 +178,7 @@ impl Import {
                 }
                 Err(why) => {
                     self.imported.unfit += 1;
-                    self.imported.unfit_reason.get_or_insert_with(|| why.to_string());
+                    self.imported.unfit_reason.get_or_insert(why);
                 }
             }
         }
@@ -198,11 +197,18 @@ impl Import {
         failed.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Decodes a record and checks that it may be put into the queue that the operator chose.
-    fn fitting(&self, record: &Record) -> Result<Option<StoredPacket>, MoveRefusal> {
+    /// Decodes a record and checks that it may be put into the queue that the operator chose. Also returns its marks.
+    async fn fitting(&self, record: &Record) -> Result<(Option<StoredPacket>, u8), String> {
         let packet = StoredPacket::read(&record.frame).ok();
-        self.queues.fits(None, &record.frame, packet.as_ref(), None, &self.queue, &[])?;
-        Ok(packet)
+        self.queues
+            .fits(None, &record.frame, packet.as_ref(), None, &self.queue, &[])
+            .map_err(|why| why.to_string())?;
+        let class = record.reason.as_ref().map(|why| why.class);
+        let marks = self
+            .queues
+            .marks_in(&self.queue, packet.as_ref().and_then(StoredPacket::session), record.marks & 0xF, class)
+            .await?;
+        Ok((packet, marks))
     }
 
     /// Returns the set-aside reason to store: sub-queues and dead-letter queues always have one, other queues never.

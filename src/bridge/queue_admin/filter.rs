@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::message_id;
+use super::{identity, message_id};
 use crate::config::parse_time;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
 use crate::store::StoredMessage;
@@ -99,11 +99,8 @@ impl Condition {
     pub(super) fn holds(&self, stored: &StoredMessage, message: Option<&UserMessage>, now: u64) -> bool {
         let why = stored.reason.as_ref();
         match self {
-            Self::MessageId(id) => message_id(stored, message).is_some_and(|own| own.to_string() == *id),
-            Self::Label(wanted) => {
-                let label = message.and_then(|message| message.properties.label.as_ref());
-                label.map_or_else(String::new, ToString::to_string).to_lowercase() == *wanted
-            }
+            Self::MessageId(id) => identity(stored, message).id.is_some_and(|own| own == *id),
+            Self::Label(wanted) => identity(stored, message).label.unwrap_or_default().to_lowercase() == *wanted,
             Self::Class(class) => {
                 let own = || message.map(|message| message.properties.class);
                 why.map(|why| MessageClass(why.class)).or_else(own) == Some(*class)

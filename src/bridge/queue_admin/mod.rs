@@ -1,9 +1,10 @@
-//! Operator access to the queues in the store (peek, move, purge, export, import): route queues, sub-queues, journals,
-//! dead-letter queues and outgoing queues.
+//! Operator access to the queues in the store (peek, move, replay, purge, export, import): route queues, sub-queues,
+//! journals, dead-letter queues and outgoing queues.
 //!
 //! Operations run in steps of one store transaction each. A step that removes messages from a route queue or an
 //! outgoing queue holds that queue's reader lock, so that messages in flight are settled first.
 
+mod accounting;
 mod export_import;
 mod filter;
 mod move_checks;
@@ -13,6 +14,8 @@ mod peeked;
 mod preview;
 mod purging;
 mod readable;
+mod readmission;
+mod replay;
 mod set_aside;
 
 use std::sync::Arc;
@@ -20,10 +23,17 @@ use std::time::Duration;
 
 use self::naming::ResolvedQueue;
 use crate::bridge::acks::Acknowledger;
+use crate::bridge::amqp_in::task::ConsumerFactory;
 use crate::bridge::deliveries::Deliveries;
 use crate::bridge::queues::outgoing::OutgoingQueues;
+use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::admission::Admission;
+use crate::bridge::security_checks::SecurityChecker;
+use crate::bridge::services::Services;
 use crate::bridge::services::cpu_pool::CpuPool;
+use crate::bridge::services::discard::MessageIdentity;
+use crate::bridge::services::kept_delivery::KeptDelivery;
+use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
@@ -39,6 +49,7 @@ pub(crate) use self::peeked::PeekedMessage;
 pub use self::preview::{BodyForm, BodyPreview};
 pub use self::purging::Purge;
 pub(crate) use self::readable::ReadableBody;
+pub use self::replay::{Replay, ReplayCounts, ReplayRequest};
 pub use self::set_aside::{Disclosure, SetAsideMessage, SetAsideQueue};
 
 pub(super) use self::naming::QueueKind;
@@ -52,6 +63,11 @@ pub struct QueueAdmin {
     pub(super) acknowledger: Acknowledger,
     pub(super) deliveries: Deliveries,
     pub(super) dead_letter_quota: u64,
+    pub(super) refused_quota: u64,
+    pub(super) services: Arc<Services>,
+    pub(super) checker: SecurityChecker,
+    pub(super) consumers: ConsumerFactory,
+    pub(super) active_routes: Reloadable<ActiveRoutes>,
     pub(super) clock: Clock,
     pub(super) cpu_pool: CpuPool,
     /// Ends running operations when the bridge stops.
@@ -147,9 +163,27 @@ impl QueueAdmin {
         tokio::time::timeout(LOCK_TIMEOUT, taken).await.map_err(|_| busy(queue.name.clone()))
     }
 
+    /// Waits as long as `rate` allows for this many messages, or until the bridge stops.
+    async fn pace(&self, moved: u64, rate: Option<u32>) {
+        let Some(rate) = rate.filter(|_| moved > 0) else { return };
+        let mut stop = self.stop.clone();
+        tokio::select! {
+        () = self.clock.sleep(Duration::from_secs(moved) / rate.max(1)) => {}
+        () = stop.requested() => {}
+        }
+    }
+
     fn check_not_stopping(&self) -> Result<(), QueueError> {
         if self.stop.is_requested() { Err(QueueError::Stopping) } else { Ok(()) }
     }
+}
+
+/// Returns how many messages the next step may move, after `done` have been moved.
+fn step_size(done: u64, limit: Option<u64>, rate: Option<u32>) -> usize {
+    let left = limit.map_or(u64::MAX, |limit| limit.saturating_sub(done));
+    // Ten steps a second, so that the rate is even.
+    let by_rate = rate.map_or(STEP, |rate| (rate as usize).div_ceil(10));
+    STEP.min(by_rate).min(usize::try_from(left).unwrap_or(usize::MAX))
 }
 
 /// An ordered snapshot of the messages in a queue.
@@ -238,7 +272,11 @@ impl Peek {
                 };
                 Some(self.cpu_pool.run(read).await.ok_or(QueueError::Stopping)?)
             }
-            None => None,
+            None => match KeptDelivery::from_frame(&stored.frame) {
+                Ok(kept) if kept.is_encrypted => Some(ReadableBody::unread("it is encrypted")),
+                Ok(kept) => self.cpu_pool.run(move || ReadableBody::or_raw(&kept.message.body, 0)).await,
+                Err(_) => None,
+            },
         };
         Ok(Some(PeekedMessage { readable_body, ..PeekedMessage::of(&stored) }))
     }
@@ -254,9 +292,10 @@ fn row(stored: &StoredMessage) -> PeekRow {
     let message = message.as_ref();
     let why = stored.reason.as_ref();
     let own_class = message.map(|message| message.properties.class).filter(|class| *class != MessageClass::NORMAL);
+    let MessageIdentity { id, label } = identity(stored, message);
     PeekRow {
-        message_id: message_id(stored, message).map(|id| id.to_string()),
-        label: message.and_then(|message| message.properties.label.as_ref()).map(ToString::to_string),
+        message_id: id,
+        label,
         class: why.map(|why| MessageClass(why.class)).or(own_class).map(|class| class.to_string()),
         reason: why.map(|why| why.reason.clone()),
         origin: why.map(|why| why.origin.clone()),
@@ -291,6 +330,11 @@ fn decode_beginning(stored: &StoredMessage) -> Option<UserMessage> {
     decode(stored).map(|packet| packet.message().clone()).or_else(beginning)
 }
 
+/// Returns the id and label of `message`, or else what an unreadable packet or a kept delivery has.
+fn identity(stored: &StoredMessage, message: Option<&UserMessage>) -> MessageIdentity {
+    message.map_or_else(|| MessageIdentity::of_frame(&stored.frame), MessageIdentity::of)
+}
+
 /// Returns the id of `message`, or else of an unreadable pulled packet.
 fn message_id(stored: &StoredMessage, message: Option<&UserMessage>) -> Option<MessageId> {
     message.map(UserMessage::id).or_else(|| pulled_id(&stored.frame))
@@ -298,7 +342,7 @@ fn message_id(stored: &StoredMessage, message: Option<&UserMessage>) -> Option<M
 
 /// Returns up to `limit` bytes of the packet, as it was received, if it cannot be decoded.
 fn unreadable_packet(stored: &StoredMessage, limit: usize) -> Option<BodyPreview> {
-    decode(stored).is_none().then(|| {
+    (decode(stored).is_none() && !KeptDelivery::is_frame(&stored.frame)).then(|| {
         let pulled = PulledPacket::from_frame(&stored.frame);
         preview::preview(pulled.as_ref().map_or(&stored.frame, |pulled| &pulled.packet), 0, limit)
     })

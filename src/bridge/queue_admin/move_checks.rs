@@ -6,8 +6,9 @@ use bytes::Bytes;
 
 use super::naming::{QueueKind, ResolvedQueue, destination};
 use super::{Condition, QueueAdmin, QueueError};
+use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::pulled::PulledPacket;
-use crate::bridge::services::queue_names::{TRANSACTIONAL_DEAD_LETTERS, UNREADABLE};
+use crate::bridge::services::queue_names::{PREFIX, REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE};
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::config::machines::PULL_PREFIX;
 use crate::config::{Privacy, SecurityMode};
@@ -34,6 +35,10 @@ pub(super) enum MoveRefusal {
     Transactional,
     #[error("it is not transactional, and {TRANSACTIONAL_DEAD_LETTERS} is only for transactional messages")]
     NotTransactional,
+    #[error("it is a delivery from a broker, which belongs in {UNSENDABLE}; mqbridge queue replay sends it")]
+    Delivery,
+    #[error("it is an MSMQ message, and {UNSENDABLE} is only for deliveries from a broker")]
+    NotDelivery,
     #[error("it is for a queue of another machine")]
     OtherMachine,
     #[error("it is for {queue}")]
@@ -108,6 +113,12 @@ impl QueueAdmin {
         to: &ResolvedQueue,
         conditions: &[Condition],
     ) -> Result<(), MoveRefusal> {
+        match (KeptDelivery::is_frame(frame), to.name == UNSENDABLE) {
+            (true, true) => return Ok(()),
+            (true, false) => return Err(MoveRefusal::Delivery),
+            (false, true) => return Err(MoveRefusal::NotDelivery),
+            (false, false) => {}
+        }
         if PulledPacket::is_frame(frame) {
             match to.kind {
                 QueueKind::Outgoing | QueueKind::Sent => return Err(MoveRefusal::Pulled),
@@ -137,6 +148,7 @@ impl QueueAdmin {
             }
         }
         match to.kind {
+            QueueKind::DeadLetter if to.name == REFUSED => Ok(()),
             QueueKind::DeadLetter => match (is_transactional, to.name == TRANSACTIONAL_DEAD_LETTERS) {
                 (true, false) => Err(MoveRefusal::Transactional),
                 (false, true) => Err(MoveRefusal::NotTransactional),
@@ -146,8 +158,16 @@ impl QueueAdmin {
                 // An admitted message may use a name that the bridge, or a foreign computer, had only when the message
                 // arrived.
                 let was_admitted = from.is_some_and(|from| from.kind != QueueKind::DeadLetter);
-                if !was_admitted && !self.is_for_us(message) {
+                // A dead letter that arrived from MSMQ goes by today's names, which may not be those that refused it.
+                let arrived = reason.filter(|why| !why.origin.starts_with(PREFIX));
+                let route = arrived.and_then(|_| self.admission.find(&message.destination()?, CALLED).ok());
+                if !was_admitted && route.is_none() && !self.is_for_us(message) {
                     return Err(MoveRefusal::OtherMachine);
+                }
+                let is_unrouted =
+                    |why: &SetAside| self.admission.routes().of_path(&why.origin.to_lowercase()).is_none();
+                if arrived.is_some_and(is_unrouted) && route.is_some_and(|route| route.path() == to.whole()) {
+                    return Ok(());
                 }
                 if from.is_none()
                     && let Some(queue) = self.queue_of(message).filter(|queue| queue != to.whole())
@@ -176,7 +196,7 @@ impl QueueAdmin {
     }
 
     /// Checks that the route of `to` can forward a pulled message.
-    fn check_pulled(&self, to: &ResolvedQueue) -> Result<(), MoveRefusal> {
+    pub(super) fn check_pulled(&self, to: &ResolvedQueue) -> Result<(), MoveRefusal> {
         match self.route(to).filter(|_| to.kind == QueueKind::Route).as_ref().map(|route| &route.config) {
             Some(route) if route.mode == SecurityMode::Transparent => {
                 Err(MoveRefusal::PulledToTransparent { route: route.name.clone() })

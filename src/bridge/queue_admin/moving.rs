@@ -2,15 +2,17 @@
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::Duration;
 
 use super::naming::{QueueKind, ResolvedQueue};
-use super::{Condition, OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode, decode_beginning};
+use super::{
+    Condition, OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode, decode_beginning, step_size,
+};
 use crate::bridge::deliveries::ledger::SendOutcome;
+use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::services::stored_packet::{SessionMessage, StoredPacket};
 use crate::mqqb::wire::MessageClass;
-use crate::store::{IfFull, NewMessage, Reason, SetAside, StoredMessage, Transfer, TransferItem};
+use crate::store::{Change, IfFull, NewMessage, Reason, Requeue, SetAside, StoredMessage, Transfer, TransferItem};
 
 /// A request to move messages between queues.
 #[derive(Clone, Debug, Default)]
@@ -73,6 +75,7 @@ impl QueueAdmin {
         let quota = match queue.kind {
             QueueKind::Route | QueueKind::SubQueue => self.route(queue).map(|route| route.config.from.quota),
             QueueKind::Journal => self.route(queue).and_then(|route| route.config.from.journal),
+            QueueKind::DeadLetter if [REFUSED, UNSENDABLE].contains(&queue.name.as_str()) => Some(self.refused_quota),
             QueueKind::DeadLetter => Some(self.dead_letter_quota),
             QueueKind::Outgoing | QueueKind::Sent | QueueKind::NoRoute => None,
         };
@@ -89,38 +92,29 @@ impl Move {
     /// Moves the next batch, and returns whether there may be more.
     pub async fn step(&mut self) -> Result<bool, QueueError> {
         self.queues.check_not_stopping()?;
-        let left = self.order.limit.map_or(u64::MAX, |limit| limit.saturating_sub(self.tally.messages));
-        // Ten steps a second, so that the rate is even.
-        let by_rate = self.order.rate.map_or(STEP, |rate| (rate as usize).div_ceil(10));
-        let most = STEP.min(by_rate).min(usize::try_from(left).unwrap_or(usize::MAX));
+        let most = step_size(self.tally.messages, self.order.limit, self.order.rate);
         if most == 0 {
             return Ok(false);
         }
-        let moved = if self.order.dry_run {
-            let Some(candidates) = self.candidates(most)? else { return Ok(false) };
-            self.count(&candidates)
-        } else {
-            let mut reader_lock = self.queues.reader_lock(&self.from).await?;
-            let Some(candidates) = self.candidates(most)? else { return Ok(false) };
-            if (self.from.kind, self.to.kind) == (QueueKind::DeadLetter, QueueKind::Outgoing) {
-                self.replay(candidates).await?
-            } else {
-                self.transfer(candidates, reader_lock.as_mut()).await?
-            }
-        };
-        if let Some(rate) = self.order.rate.filter(|_| !self.order.dry_run && moved > 0) {
-            let pause = Duration::from_secs(moved) / rate.max(1);
-            let mut stop = self.queues.stop.clone();
-            tokio::select! {
-                () = self.queues.clock.sleep(pause) => {}
-                () = stop.requested() => {}
-            }
+        if self.order.dry_run {
+            let Some(candidates) = self.candidates(most).await? else { return Ok(false) };
+            self.count(&candidates);
+            return Ok(true);
         }
+        let mut reader_lock = self.queues.reader_lock(&self.from).await?;
+        let Some(candidates) = self.candidates(most).await? else { return Ok(false) };
+        let moved = if self.from.kind == QueueKind::DeadLetter && self.to.kind != QueueKind::DeadLetter {
+            self.requeue(candidates).await?
+        } else {
+            self.transfer(candidates, reader_lock.as_mut()).await?
+        };
+        drop(reader_lock);
+        self.queues.pace(moved, self.order.rate).await;
         Ok(self.tally.stopped.is_none())
     }
 
     /// Returns up to `most` matching messages from one read of the queue; `None` at the end.
-    fn candidates(&mut self, most: usize) -> Result<Option<Vec<MoveCandidate>>, QueueError> {
+    async fn candidates(&mut self, most: usize) -> Result<Option<Vec<MoveCandidate>>, QueueError> {
         if self.read.is_empty() {
             self.read = self.messages.next(STEP)?.into();
             self.tally.unreadable = self.messages.unreadable;
@@ -131,7 +125,7 @@ impl Move {
         let now = self.queues.clock.unix_now();
         let mut candidates = Vec::new();
         while candidates.len() < most
-            && let Some(stored) = self.read.pop_front()
+            && let Some(mut stored) = self.read.pop_front()
         {
             let packet = decode(&stored);
             let conditions = &self.order.conditions;
@@ -141,23 +135,32 @@ impl Move {
                 continue;
             }
             let reason = stored.reason.as_ref();
-            match self.queues.fits(reason, &stored.frame, packet.as_ref(), Some(&self.from), &self.to, conditions) {
-                Ok(()) => {
-                    candidates.push(MoveCandidate { stored, message: packet.and_then(StoredPacket::into_session) });
+            let fits = self.queues.fits(reason, &stored.frame, packet.as_ref(), Some(&self.from), &self.to, conditions);
+            let message = packet.and_then(StoredPacket::into_session);
+            let marks = match fits {
+                Ok(()) if self.from.kind == QueueKind::DeadLetter => {
+                    self.queues.marks_in(&self.to, message.as_ref(), stored.marks, reason.map(|why| why.class)).await
+                }
+                Ok(()) => Ok(stored.marks),
+                Err(why) => Err(why.to_string()),
+            };
+            match marks {
+                Ok(marks) => {
+                    stored.marks = marks;
+                    candidates.push(MoveCandidate { stored, message });
                 }
                 Err(why) => {
                     self.tally.unfit += 1;
-                    self.tally.unfit_reason.get_or_insert_with(|| why.to_string());
+                    self.tally.unfit_reason.get_or_insert(why);
                 }
             }
         }
         Ok(Some(candidates))
     }
 
-    fn count(&mut self, candidates: &[MoveCandidate]) -> u64 {
+    fn count(&mut self, candidates: &[MoveCandidate]) {
         self.tally.messages += candidates.len() as u64;
         self.tally.bytes += candidates.iter().map(|candidate| candidate.stored.frame.len() as u64).sum::<u64>();
-        candidates.len() as u64
     }
 
     async fn transfer(
@@ -178,15 +181,7 @@ impl Move {
             from: self.from.id,
             to: self.to.id,
             items: items.collect(),
-            reason: match self.to.kind {
-                QueueKind::Route | QueueKind::Outgoing => Reason::None,
-                _ => Reason::KeepOr(SetAside {
-                    origin: self.from.whole().to_owned(),
-                    class: MessageClass::NORMAL.0,
-                    reason: "moved by an operator".to_owned(),
-                    at: self.queues.clock.unix_now(),
-                }),
-            },
+            reason: self.reason(),
             quota: self.quota,
             if_full: IfFull::Stop,
         };
@@ -197,6 +192,7 @@ impl Move {
             }
         }
         self.queues.deliveries.removed(self.from.id, &done.moved, SendOutcome::Removed);
+        self.queues.count_moved(&self.from, &self.to, done.moved.len());
         self.tally.messages += done.moved.len() as u64;
         let moved = |position| done.moved.binary_search(position).is_ok();
         self.tally.bytes += sizes.iter().filter(|(position, _)| moved(position)).map(|(_, size)| size).sum::<u64>();
@@ -204,26 +200,47 @@ impl Move {
         Ok(done.moved.len() as u64)
     }
 
-    /// Sends dead letters to their destination again.
-    async fn replay(&mut self, candidates: Vec<MoveCandidate>) -> Result<u64, QueueError> {
-        let QueueAdmin { outgoing, store, .. } = &self.queues;
-        let mut moves = Vec::new();
+    fn reason(&self) -> Reason {
+        match self.to.kind {
+            QueueKind::Route | QueueKind::Outgoing => Reason::None,
+            _ => Reason::KeepOr(SetAside {
+                origin: self.from.whole().to_owned(),
+                class: MessageClass::NORMAL.0,
+                reason: "moved by an operator".to_owned(),
+                at: self.queues.clock.unix_now(),
+            }),
+        }
+    }
+
+    /// Returns dead letters to a route, or sends them to their destination again.
+    async fn requeue(&mut self, candidates: Vec<MoveCandidate>) -> Result<u64, QueueError> {
+        let (to, quota) = (self.to.id, self.quota);
+        let (mut items, mut originals) = (Vec::new(), Vec::new());
         for MoveCandidate { stored, message } in candidates {
-            // Only readable messages that were not pulled fit into an outgoing queue.
-            let Some(message) = message else { continue };
-            match outgoing.replayed(self.to.id, &stored, message.into()) {
-                Ok(row) => moves.push((stored.frame.len() as u64, store.supersede(self.from.id, stored.position, row))),
+            let item = match message.filter(|_| self.to.kind == QueueKind::Outgoing) {
+                Some(message) => self.queues.outgoing.replayed((to, quota), &stored, message.into(), false),
+                None => Ok(Requeue { position: stored.position, to, quota, change: Change::Marks(stored.marks) }),
+            };
+            match item {
+                Ok(item) => items.push(item),
                 Err(why) => {
                     self.tally.stopped = Some(format!("{}: {why}", self.to.name));
                     break;
                 }
             }
+            originals.push(stored);
         }
         let before = self.tally.messages;
-        for (bytes, moved) in moves {
-            if moved.await? {
-                self.tally.messages += 1;
-                self.tally.bytes += bytes;
+        let results = self.queues.store.requeue_all(self.from.id, items, self.reason()).await?;
+        for (stored, result) in originals.iter().zip(results) {
+            match result {
+                Ok(true) => {
+                    self.queues.count_requeued(&self.from, to, stored);
+                    self.tally.messages += 1;
+                    self.tally.bytes += stored.frame.len() as u64;
+                }
+                Ok(false) => {}
+                Err(error) => self.tally.stopped = Some(format!("{}: {error}", self.to.name)),
             }
         }
         Ok(self.tally.messages - before)

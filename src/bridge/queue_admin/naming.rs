@@ -10,13 +10,16 @@ use crate::bridge::queues::outgoing::QueuePurpose;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::queue_names::{
-    DEAD_LETTERS, FINAL_PREFIX, JOURNAL, PREFIX, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE,
+    DEAD_LETTERS, FINAL_PREFIX, JOURNAL, PREFIX, REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE,
 };
 use crate::config::check_sub_queue;
 use crate::config::machines::PULL_PREFIX;
 use crate::config::queue_name::check_destination;
 use crate::mqqb::wire::{DirectName, FormatName, FormatNameError, Protocol, QueuePath};
 use crate::store::QueueId;
+
+/// The system queues that MSMQ does not have. They are created on first use.
+const OWN_QUEUES: [&str; 3] = [REFUSED, UNREADABLE, UNSENDABLE];
 
 /// The purpose of a queue in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +30,7 @@ pub(in crate::bridge) enum QueueKind {
     SubQueue,
     /// Copies of forwarded or sent messages.
     Journal,
-    /// Undeliverable messages and unreadable packets.
+    /// Undeliverable and refused messages, and unreadable packets.
     DeadLetter,
     /// Messages waiting to be sent to another machine.
     Outgoing,
@@ -47,7 +50,9 @@ impl QueueKind {
             return Self::Sent;
         }
         match name.split_once(';') {
-            _ if [DEAD_LETTERS, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE].contains(&name) => Self::DeadLetter,
+            _ if [DEAD_LETTERS, TRANSACTIONAL_DEAD_LETTERS].contains(&name) || OWN_QUEUES.contains(&name) => {
+                Self::DeadLetter
+            }
             Some((_, suffix)) if suffix == JOURNAL => Self::Journal,
             Some(_) => Self::SubQueue,
             None if route_of(name, admission).is_some() => Self::Route,
@@ -97,8 +102,7 @@ impl QueueAdmin {
         let name = self.canonical(text)?;
         match self.store.find(&name) {
             Some(id) => Ok(ResolvedQueue { kind: QueueKind::of(&name, &self.admission), name, id }),
-            // This queue is created on first use.
-            None if name == UNREADABLE => {
+            None if OWN_QUEUES.contains(&name.as_str()) => {
                 Ok(ResolvedQueue { kind: QueueKind::DeadLetter, id: self.store.queue(&name)?, name })
             }
             None => Err(self.unknown(text, &name)),
@@ -163,9 +167,9 @@ impl QueueAdmin {
                 Some((first, rest)) if !first.eq_ignore_ascii_case("private$") => (first, rest),
                 _ => (".", text),
             };
-            // This is not a valid MSMQ queue name, so no sender can address it.
-            if machine == "." && path.eq_ignore_ascii_case(UNREADABLE) {
-                return Ok(UNREADABLE.to_owned());
+            // These are not valid MSMQ queue names, so no sender can address them.
+            if let Some(own) = OWN_QUEUES.iter().find(|own| machine == "." && path.eq_ignore_ascii_case(own)) {
+                return Ok((*own).to_owned());
             }
             let queue: QueuePath = path.parse().map_err(|_| {
                 QueueError::Senseless(format!("{text:?} is not a valid queue name; see mqbridge queue list"))
@@ -234,7 +238,7 @@ impl QueueAdmin {
             if messages > 0 && waits {
                 tracing::warn!(
                     event = "queue_without_route", queue = %name, count = messages,
-                    "a queue holds messages but has no route; they stay until a route for it is configured"
+                    replay = %self.services.replay.of(&name), "a queue holds messages but has no route; they stay until a route for it is configured"
                 );
             }
         }

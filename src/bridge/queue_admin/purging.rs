@@ -42,8 +42,9 @@ impl Purge {
         }
         let waited = matches!(self.queue.kind, QueueKind::Route | QueueKind::SubQueue | QueueKind::NoRoute);
         let (mut positions, mut companions, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for stored in messages {
-            let message = decode(&stored).and_then(StoredPacket::into_session);
+        let mut purged = Vec::new();
+        for stored in &messages {
+            let message = decode(stored).and_then(StoredPacket::into_session);
             let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
             if self.queue.kind == QueueKind::Outgoing && is_transactional {
                 self.tally.unfit += 1;
@@ -57,6 +58,7 @@ impl Purge {
             }
             bytes += stored.frame.len() as u64;
             positions.push(stored.position);
+            purged.push(stored);
         }
         let count = positions.len() as u64;
         self.queues.store.remove_with(self.queue.id, positions.clone(), companions).await?;
@@ -66,6 +68,9 @@ impl Purge {
             }
         }
         self.queues.deliveries.removed(self.queue.id, &positions, SendOutcome::Removed);
+        for stored in purged {
+            self.queues.count_purged(&self.queue, stored);
+        }
         self.tally.messages += count;
         self.tally.bytes += bytes;
         Ok(true)

@@ -4,9 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::naming::QueueKind;
 use super::preview::{BodyPreview, preview};
-use super::{QueueAdmin, QueueError, decode, decode_beginning, delivery, message_id, time, unreadable_packet};
+use super::{QueueAdmin, QueueError, decode, decode_beginning, delivery, identity, time, unreadable_packet};
 use crate::bridge::routes::RouteTable;
 use crate::bridge::routes::redaction::{conceal_body, conceal_stored};
+use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::store::{SetAside, StoredMessage};
@@ -122,8 +123,10 @@ fn row(stored: &StoredMessage, disclosure: Disclosure, routes: &RouteTable) -> S
     let why = stored.reason.as_ref();
     let own_class = message.map(|message| message.properties.class).filter(|class| *class != MessageClass::NORMAL);
     let encrypted = decode(stored).is_some_and(|packet| packet.was_encrypted());
+    // The publisher chooses the id of a delivery, so it counts as content.
+    let is_delivery = KeptDelivery::is_frame(&stored.frame);
     let mut row = SetAsideMessage {
-        message_id: message_id(stored, message).map(|id| id.to_string()),
+        message_id: identity(stored, message).id.filter(|_| !is_delivery || disclosure != Disclosure::Nothing),
         class: why.map(|why| MessageClass(why.class)).or(own_class).map(|class| class.to_string()),
         reason: why.map(|why| reason(why, message, encrypted, disclosure, routes)),
         origin: why.map(|why| why.origin.clone()),

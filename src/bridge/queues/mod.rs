@@ -2,5 +2,6 @@
 
 pub(super) mod dead_letters;
 pub(super) mod outgoing;
+pub(super) mod refused;
 pub(super) mod removals;
 pub(super) mod system;

@@ -4,11 +4,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use super::dead_letters::DeadLetters;
+use crate::bridge::services::Services;
 use crate::bridge::services::queue_names::SYSTEM_JOURNAL;
+use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::services::stored::until_written;
 use crate::mqqb::Moment;
 use crate::net::Clock;
-use crate::store::{NewMessage, Position, QueueId, RetentionQueue, SetAside, Store, StoreError};
+use crate::store::{
+    NewMessage, Position, QueueId, Reason, RetentionQueue, RowKey, SetAside, Store, StoreError, TransferItem,
+};
 
 /// The system queues for outgoing messages: the journal for delivered ones, and the dead-letter queues for
 /// undeliverable ones (`SystemJournalQueue`, `SystemDeadletterQueue`, `SystemTransactionalDeadletterQueue`). Cheap to
@@ -19,20 +23,17 @@ pub(crate) struct SystemQueues {
     clock: Clock,
     journal: RetentionQueue,
     dead_letters: DeadLetters,
+    pub(crate) replay: ReplayCommand,
     /// When the last warning about a full queue was logged.
     last_warning: Arc<Mutex<Option<Moment>>>,
 }
 
 impl SystemQueues {
     /// Opens the system journal, creating it if necessary, with a quota in bytes.
-    pub(crate) fn open(
-        store: &Store,
-        clock: Clock,
-        dead_letters: DeadLetters,
-        journal_quota: u64,
-    ) -> Result<Self, StoreError> {
+    pub(crate) fn open(services: &Services, dead_letters: DeadLetters, journal_quota: u64) -> Result<Self, StoreError> {
+        let (store, clock, replay) = (services.store.clone(), services.clock, services.replay.clone());
         let journal = RetentionQueue { queue: store.queue(SYSTEM_JOURNAL)?, quota: journal_quota };
-        Ok(Self { store: store.clone(), clock, journal, dead_letters, last_warning: Arc::default() })
+        Ok(Self { store, clock, journal, dead_letters, replay, last_warning: Arc::default() })
     }
 
     /// Moves a delivered message to the journal, or removes it if the journal is full. Retries until it succeeds or the
@@ -43,36 +44,50 @@ impl SystemQueues {
             tracing::debug!(event = "removal_failed", position = %position, reason = %error, "cannot move a delivered message to the journal; retrying");
         };
         if until_written(self.clock, remove(), remove, failed).await? > 0 {
-            self.warn_queue_full(SYSTEM_JOURNAL, "sent messages are not journaled");
+            self.warn_queue_full(SYSTEM_JOURNAL, "sent messages are not journaled", None);
         }
         Ok(())
     }
 
     /// Moves an undeliverable message to its dead-letter queue. If that is full, the message stays where it is.
+    /// Returns the name of the dead-letter queue.
     pub(crate) async fn dead_letter(
         &self,
-        from: QueueId,
-        position: Position,
+        (from, position): RowKey,
+        bytes: usize,
         is_transactional: bool,
         why: SetAside,
         companions: Vec<NewMessage>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<&'static str, StoreError> {
         let (queue, name) = self.dead_letters.of_kind(is_transactional);
-        let moved = self.store.set_aside_with(from, position, queue, why, companions).await;
+        let item = TransferItem { position, is_repeat: false, companions };
+
+        let quota = self.dead_letters.quota_for(bytes);
+        let moved = self.store.move_one(from, queue, item, Reason::Set(why), quota).await.map(|()| name);
         if let Err(StoreError::QueueFull { .. }) = &moved {
-            self.warn_queue_full(name, "undeliverable messages stay in their current queue");
+            self.warn_queue_full(
+                name,
+                "undeliverable messages stay in their current queue",
+                Some(&self.replay.of(name)),
+            );
         }
         moved
     }
 
     /// Warns that a queue is full, at most once a minute.
-    fn warn_queue_full(&self, queue: &str, outcome: &str) {
+    fn warn_queue_full(&self, queue: &str, outcome: &str, replay: Option<&str>) {
         const EVERY: Duration = Duration::from_mins(1);
         let now = self.clock.now();
         let mut last_warning = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
         if last_warning.is_none_or(|before| now.saturating_since(before) >= EVERY) {
             *last_warning = Some(now);
-            tracing::warn!(event = "keepsakes_full", queue, outcome, "a system journal or dead-letter queue is full");
+            tracing::warn!(
+                event = "keepsakes_full",
+                queue,
+                outcome,
+                replay,
+                "a system journal or dead-letter queue is full"
+            );
         }
     }
 }

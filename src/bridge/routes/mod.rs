@@ -11,6 +11,7 @@ pub(super) mod registered;
 pub(super) mod rejection;
 pub(super) mod replies;
 pub(super) mod return_entry;
+pub(super) mod space;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use self::pace::ConfirmPace;
 use self::registered::{DirectoryRefresh, QueueIdRecords, QueueObject};
 use self::rejection::AccessListSource;
 use self::replies::{OwnQueues, ReplyAddresses};
+use self::space::LastOverflow;
 use crate::bridge::encryption::decrypted::DecryptedBodies;
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
@@ -85,6 +87,8 @@ pub struct RouteEntry {
     pub(super) can_publish: watch::Sender<bool>,
     /// Bodies that admission has decrypted for the forwarder.
     pub(super) decrypted: DecryptedBodies,
+    /// The last message that a quota had no room for.
+    pub(super) last_overflow: LastOverflow,
     /// The queue GUIDs and numbers learned from directories.
     pub(super) records: QueueIdRecords,
 }
@@ -142,6 +146,7 @@ impl RouteEntry {
             pace: ConfirmPace::new(),
             can_publish: watch::Sender::new(false),
             decrypted: DecryptedBodies::default(),
+            last_overflow: LastOverflow::default(),
             records: records.clone(),
             computer,
             queue_name,

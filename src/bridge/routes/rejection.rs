@@ -140,7 +140,7 @@ pub enum Rejection {
     /// The queue forbids encryption, and the body is encrypted.
     #[error("the body is encrypted, but from.privacy, or mSMQPrivacyLevel in the directory, forbids encryption")]
     NotPrivate,
-    /// The queue is full, and its route has `on_quota = "refuse"`.
+    /// The queue is full and its route has `on_quota = "refuse"`, or the message alone exceeds the quota.
     #[error("{0}")]
     QueueFull(String),
 }
@@ -207,8 +207,8 @@ impl Rejection {
         matches!(self, Self::OtherHost { .. } | Self::OtherQueueManager { .. })
     }
 
-    /// Returns whether the refused message is dead-lettered here if its sender requested that. Nothing is kept from a
-    /// sender that was denied access.
+    /// Returns whether the refused message is dead-lettered here if its sender requested that. A sender that was
+    /// denied access gets no dead letters.
     pub const fn leaves_dead_letter(&self) -> bool {
         !matches!(self, Self::AccessDenied { .. })
     }

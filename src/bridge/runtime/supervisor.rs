@@ -7,24 +7,18 @@ use std::time::Duration;
 use connector_api::{Connector, QueueDeclaration};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join, join_all};
-use tokio::sync::{OnceCell, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::bridge::acks::Acknowledger;
-use crate::bridge::amqp_in::task::ConsumerTask;
+use crate::bridge::amqp_in::task::ConsumerFactory;
 use crate::bridge::amqp_out::forwarder::{Forwarder, ForwarderShutdown};
 use crate::bridge::amqp_out::pulled::PulledAdmission;
 use crate::bridge::amqp_out::set_aside::SetAsideHandler;
-use crate::bridge::deliveries::{Deliveries, Fingerprinter};
-use crate::bridge::encryption::decryptor::BodyDecryptor;
-use crate::bridge::encryption::protector::MessageProtector;
-use crate::bridge::ids::ordinals::MessageIdAllocator;
-use crate::bridge::peers::connections::Connections;
 use crate::bridge::pulling::login::QueueOpener;
 use crate::bridge::pulling::task::Puller;
 use crate::bridge::queue_admin::QueueAdmin;
 use crate::bridge::queues::dead_letters::DeadLetters;
-use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::requests::Requests;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::active_routes::ActiveRoutes;
@@ -35,7 +29,6 @@ use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::status::reconnects::Reconnects;
 use crate::config::Acknowledge;
-use crate::mqqb::wire::FormatName;
 use crate::net::{Stop, StopSwitch};
 use crate::telemetry::Counters;
 
@@ -53,21 +46,13 @@ struct Inner {
 /// The dependencies of the route tasks.
 pub(crate) struct RouteDependencies {
     pub(crate) services: Arc<Services>,
-    pub(crate) opener: BodyDecryptor,
-    pub(crate) sealer: MessageProtector,
     pub(crate) checker: SecurityChecker,
     pub(crate) dead_letters: DeadLetters,
-    pub(crate) connections: Arc<Connections>,
     pub(crate) reconnects: Reconnects,
     pub(crate) internal: QueueAdmin,
     pub(crate) acknowledger: Acknowledger,
-    pub(crate) outgoing: OutgoingQueues,
-    pub(crate) ordinals: MessageIdAllocator,
-    pub(crate) deliveries: Deliveries,
     pub(crate) requests: Requests,
-    /// The queue that receives acknowledgments for messages sent by this bridge.
-    pub(crate) acks: FormatName,
-    pub(crate) own_queues: Reloadable<OwnQueues>,
+    pub(crate) consumers: ConsumerFactory,
     pub(crate) queue_opener: QueueOpener,
     /// The delay before a pulling route tries again.
     pub(crate) retry_interval: Duration,
@@ -127,7 +112,7 @@ impl RouteSupervisor {
 
     /// Returns the lookup of local MSMQ queues that is used when translating messages from a broker.
     pub(crate) fn own_queues(&self) -> &Reloadable<OwnQueues> {
-        &self.0.dependencies.own_queues
+        &self.0.dependencies.consumers.own_queues
     }
 
     pub(crate) fn counters(&self) -> &Arc<Counters> {
@@ -193,7 +178,7 @@ impl RouteSupervisor {
         let work: BoxFuture<'static, bool> = match &route {
             Route::Out(entry) => self.forward(entry, connector, stop.clone()),
             Route::In(entry) => {
-                let intake = self.intake(entry, connector).run(stop.clone());
+                let intake = self.0.dependencies.consumers.task(entry, connector).run(stop.clone());
                 Box::pin(async move {
                     intake.await;
                     true
@@ -272,30 +257,6 @@ impl RouteSupervisor {
             requests: requests.clone(),
             set_aside_handler,
             pulled: PulledAdmission { checker: checker.clone(), max_message: acknowledger.admission.max_message() },
-        }
-    }
-
-    fn intake(&self, entry: &Arc<ReturnEntry>, connector: Arc<dyn Connector>) -> ConsumerTask {
-        let RouteDependencies { services, opener, outgoing, ordinals, deliveries, acks, own_queues, .. } =
-            &self.0.dependencies;
-        ConsumerTask {
-            route: Arc::clone(entry),
-            connector,
-            services: Arc::clone(services),
-            outgoing: outgoing.clone(),
-            connections: Arc::clone(&self.0.dependencies.connections),
-            sealer: self.0.dependencies.sealer.clone(),
-            opener: opener.clone(),
-            ordinals: ordinals.clone(),
-            deliveries: deliveries.clone(),
-            requests: self.0.dependencies.requests.clone(),
-            admission: Arc::clone(&self.0.dependencies.acknowledger.admission),
-            acks: acks.clone(),
-            own_queues: own_queues.clone(),
-            fingerprinter: Fingerprinter::new(&entry.config),
-            shutdown_timeout: self.0.dependencies.shutdown_timeout,
-            first_machine: OnceCell::new(),
-            has_dropped_correlation_id: false.into(),
         }
     }
 

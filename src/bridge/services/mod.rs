@@ -1,20 +1,26 @@
 //! Services that every layer of the bridge uses.
 
 pub(super) mod backoff;
+pub(super) mod balance;
 pub(super) mod cpu_pool;
 pub(super) mod destination_cache;
+pub(super) mod discard;
 pub(super) mod fairness;
+pub(super) mod kept_delivery;
 pub(super) mod live;
 pub(crate) mod pulled;
 pub(super) mod queue_names;
 pub(super) mod reader_lock;
+pub(super) mod replay_command;
 pub(super) mod route_state;
 pub(super) mod stored;
 pub(super) mod stored_packet;
 
 use std::sync::Arc;
 
+use self::balance::Balances;
 use self::cpu_pool::CpuPool;
+use self::replay_command::ReplayCommand;
 use self::route_state::RouteStates;
 use crate::net::Clock;
 use crate::store::Store;
@@ -29,4 +35,6 @@ pub(crate) struct Services {
     pub(crate) counters: Arc<Counters>,
     pub(crate) states: RouteStates,
     pub(crate) cpu_pool: CpuPool,
+    pub(crate) balances: Balances,
+    pub(crate) replay: ReplayCommand,
 }

@@ -72,6 +72,14 @@ impl StoredPacket {
         }
     }
 
+    /// Like [`Self::into_session`], by reference.
+    pub(crate) const fn session(&self) -> Option<&SessionMessage> {
+        match self {
+            Self::Session(message) => Some(message),
+            Self::Pulled(_) => None,
+        }
+    }
+
     /// Returns the message unless it was pulled.
     pub(crate) fn into_session(self) -> Option<SessionMessage> {
         match self {

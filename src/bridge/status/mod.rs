@@ -1,5 +1,6 @@
 //! Status, health and statistics of a running bridge.
 
+pub(super) mod balances;
 pub(super) mod heartbeat;
 pub(super) mod problems;
 pub(super) mod pulls;

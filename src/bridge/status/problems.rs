@@ -13,16 +13,22 @@ use serde::{Deserialize, Serialize};
 use super::BridgeView;
 use super::pulls::PullStatus;
 use super::refusals::{RecentRefusal, explain_refusal};
-use super::report::StatusReport;
+use super::report::{QueueStatus, StatusReport};
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::stall::Stall;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
+use crate::bridge::services::balance::RouteBalance;
+use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
+use crate::bridge::services::replay_command::ReplayCommand;
 use crate::config::problem::Escaped;
 use crate::telemetry::text::{counted, span};
 
 /// A stall counts as a problem after this long, which covers the first three resends of transactional messages. The
 /// alert `MqbridgeDestinationStalled` has the same threshold.
 const STALL_THRESHOLD: Duration = Duration::from_mins(5);
+
+/// The most replay commands that one problem shows. `mqbridge queue list` has all queues.
+const MAX_COMMANDS: usize = 10;
 
 /// A problem that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,9 +42,12 @@ pub(crate) struct Problem {
     pub(crate) text: String,
     /// What to do, unless `text` already states it.
     pub(crate) remedy: Option<String>,
+    /// The commands that replay the kept messages which the problem is about, one for each queue.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) replay: Vec<String>,
 }
 
-/// The answer to a status request: the released report, the problems and the pulled queues.
+/// The answer to a status request: the released report, the problems, the pulled queues and the balances.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(from = "ReceivedStatus")]
 pub(crate) struct FullStatus {
@@ -46,6 +55,7 @@ pub(crate) struct FullStatus {
     pub(crate) report: StatusReport,
     pub(crate) problems: Vec<Problem>,
     pub(crate) pulls: Vec<PullStatus>,
+    pub(crate) balances: Vec<RouteBalance>,
 }
 
 #[derive(Deserialize)]
@@ -56,13 +66,15 @@ struct ReceivedStatus {
     problems: Option<Vec<Problem>>,
     #[serde(default)]
     pulls: Vec<PullStatus>,
+    #[serde(default)]
+    balances: Vec<RouteBalance>,
 }
 
 impl From<ReceivedStatus> for FullStatus {
     /// An older bridge sends no problems, so derive them from its report, which lacks only stalls and recent refusals.
-    fn from(ReceivedStatus { report, problems, pulls }: ReceivedStatus) -> Self {
+    fn from(ReceivedStatus { report, problems, pulls, balances }: ReceivedStatus) -> Self {
         let problems = problems.unwrap_or_else(|| find(&report, &HashMap::new(), &[]));
-        Self { report, problems, pulls }
+        Self { report, problems, pulls, balances }
     }
 }
 
@@ -84,8 +96,13 @@ impl BridgeView {
                 "stop the bridge, check the disk, and run mqbridge store verify, then mqbridge store salvage",
             )
         });
-        let problems = damage.into_iter().chain(find(&report, &stalls, &self.recent_refusals())).collect();
-        FullStatus { report, problems, pulls: self.pulls() }
+        let problems = damage.into_iter().chain(find(&report, &stalls, &self.recent_refusals()));
+        let problems = problems.map(|problem| problem.with_replay(&report, self.replay_command())).collect();
+        FullStatus { report, problems, pulls: self.pulls(), balances: self.balances() }
+    }
+
+    pub(crate) fn replay_command(&self) -> &ReplayCommand {
+        &self.internal.services.replay
     }
 
     /// Returns the kinds of refusal that occurred in the last hour, latest first.
@@ -99,11 +116,21 @@ impl Problem {
     fn new(kind: &str, subject: Option<&str>, text: &str) -> Self {
         // Escape control characters: names and reasons come from other machines.
         let text = Escaped(text).to_string();
-        Self { kind: kind.to_owned(), subject: subject.map(str::to_owned), text, remedy: None }
+        Self { kind: kind.to_owned(), subject: subject.map(str::to_owned), text, remedy: None, replay: Vec::new() }
     }
 
     fn with_remedy(self, remedy: &str) -> Self {
         Self { remedy: Some(remedy.to_owned()), ..self }
+    }
+
+    /// Adds the commands for the queues that hold the messages which the problem is about.
+    fn with_replay(self, report: &StatusReport, command: &ReplayCommand) -> Self {
+        let is_concerned = |queue: &&QueueStatus| match self.kind.as_str() {
+            "no-route" => self.subject.as_ref() == Some(&queue.name),
+            kind => kept_as(queue) == Some(kind),
+        };
+        let queues = report.queues.iter().filter(|queue| queue.messages > 0).filter(is_concerned);
+        Self { replay: queues.take(MAX_COMMANDS).map(|queue| command.of(&queue.name)).collect(), ..self }
     }
 }
 
@@ -189,20 +216,34 @@ fn refusal(refusal: &RecentRefusal) -> Problem {
     Problem::new("refused", route, &text).with_remedy(remedy)
 }
 
-/// Reports set-aside messages and dead letters.
+/// Returns the kind of problem that the messages in a queue are, if they are kept for an operator.
+fn kept_as(queue: &QueueStatus) -> Option<&'static str> {
+    match queue.name.as_str() {
+        REFUSED | UNSENDABLE => Some("refused-kept"),
+        _ if queue.kind == QueueKind::SubQueue.word() => Some("set-aside"),
+        _ if queue.kind == QueueKind::DeadLetter.word() => Some("dead-letters"),
+        _ => None,
+    }
+}
+
+/// Reports set-aside messages, dead letters and the refused messages that are kept.
 fn kept_messages(report: &StatusReport) -> impl Iterator<Item = Problem> {
-    let total = |kind: QueueKind| {
-        let queues = report.queues.iter().filter(|queue| queue.kind == kind.word());
+    let total = |kind: &str| {
+        let queues = report.queues.iter().filter(|queue| kept_as(queue) == Some(kind));
         Some(queues.fold(0, |sum, queue| queue.messages.saturating_add(sum))).filter(|total| *total > 0)
     };
-    let set_aside = total(QueueKind::SubQueue).map(|total| {
+    let refused = total("refused-kept").map(|total| {
+        Problem::new("refused-kept", None, &format!("{} kept", counted(total, "refused message")))
+            .with_remedy("remove the cause, then replay the messages; or purge them")
+    });
+    let set_aside = total("set-aside").map(|total| {
         Problem::new("set-aside", None, &format!("{} set aside", counted(total, "message")))
             .with_remedy("remove the cause, then replay the messages")
     });
-    let dead = total(QueueKind::DeadLetter).map(|total| {
+    let dead = total("dead-letters").map(|total| {
         Problem::new("dead-letters", None, &counted(total, "dead letter")).with_remedy("replay or purge the messages")
     });
-    set_aside.into_iter().chain(dead)
+    refused.into_iter().chain(set_aside).chain(dead)
 }
 
 fn with_reason(text: String, reason: Option<&str>) -> String {

@@ -3,6 +3,7 @@
 use super::snapshot::BridgeSnapshot;
 use crate::bridge::routes::RouteTable;
 use crate::bridge::routes::redaction::{addresses_by_content, conceal, conceal_body};
+use crate::bridge::routes::space::FULL_OF_SET_ASIDE;
 use crate::bridge::services::route_state::RouteState;
 
 impl BridgeSnapshot {
@@ -19,7 +20,9 @@ impl BridgeSnapshot {
             }
             let connectors = self.connectors.iter_mut().filter(|figures| figures.name == route.to.connector);
             reasons.extend(connectors.filter_map(|figures| figures.status.reason.as_mut()));
-            for reason in reasons {
+            // That reason ends in a command, whose quotes enclose no content.
+            let is_ours = |reason: &str| reason.strip_prefix(&prefix).unwrap_or(reason).starts_with(FULL_OF_SET_ASIDE);
+            for reason in reasons.into_iter().filter(|reason| !is_ours(reason)) {
                 *reason = conceal(reason, Some(route));
             }
         }

@@ -32,7 +32,7 @@ const EXPLANATIONS: [(&str, &str, &str); 20] = [
     ("unopened", "the body can't be decrypted", "compare the keys: mqbridge status --keys"),
     ("not-encrypted", "the route accepts only encrypted messages", "encrypt the messages, or change from.privacy"),
     ("privacy", "the route accepts no encrypted messages", "send without encryption, or change from.privacy"),
-    ("queue-full", "the queue has reached from.quota", "find out why the queue does not drain, or raise the quota"),
+    ("queue-full", "the queue has no room within from.quota", "find out why the queue does not drain, or raise the quota"),
     ("unsendable", "not convertible to an MSMQ message", "see delivery_refused in the log"),
 ];
 

@@ -11,6 +11,7 @@ use super::report::{ConnectorStatus, DirectoryStatus, QueueManagerStatus, QueueS
 use crate::bridge::encryption::decryptor::DecryptionStats;
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
+use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::rejection::RefusalCode;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
@@ -275,9 +276,20 @@ impl BridgeView {
                 set_aside: messages_of(below.map(|(_, queue)| *queue), QueueKind::SubQueue),
                 ..self.route(active_routes, (&config.name, &config.to.connector), status, &route.counters)
             };
-            with_pull_state(stats, route)
+            with_pull_state(self.with_space(stats, route), route)
         });
         figures.collect()
+    }
+
+    /// Makes a route that a quota blocks count as failing and not ready.
+    fn with_space(&self, mut stats: RouteStats, route: &RouteEntry) -> RouteStats {
+        let Some(reason) = route.lack_of_space(&self.internal.services) else { return stats };
+        stats.not_ready.push(format!("route {}: {reason}", stats.name));
+        stats.is_ready = false;
+        if stats.state.reason().is_none() {
+            stats.state = RouteState::Failing { reason, since: self.clock.unix_now() };
+        }
+        stats
     }
 
     fn return_routes(&self, active_routes: &ActiveRoutes) -> Vec<RouteStats> {

@@ -4,12 +4,14 @@ mod export_file;
 mod import_error;
 mod packet_file;
 pub(super) mod remote;
+pub(super) mod replay;
 mod table;
 
 use std::io::{self, BufRead, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -405,7 +407,7 @@ async fn import(socket: &Path, args: QueueFileArgs, context: &mut CommandContext
 }
 
 /// Sends a long-running request, shows its progress and returns its final result.
-async fn long<T: DeserializeOwned>(socket: &Path, request: &Request, progress: Progress) -> Result<T, String> {
+async fn long<T: DeserializeOwned>(socket: &Path, request: &impl Serialize, progress: Progress) -> Result<T, String> {
     let mut conversation = ControlClient::begin(socket, request).await.map_err(|error| in_words(&error))?;
     let end = loop {
         match conversation.next().await {

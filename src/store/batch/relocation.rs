@@ -1,13 +1,15 @@
 //! Moves message rows between queues. Frame slices are not copied.
 
+use std::collections::BTreeMap;
+
 use redb::ReadableTable;
 
 use super::{Batch, MessageHistory, QuotaMode, in_stream};
 use crate::store::engine_errors::DatabaseFailure;
 use crate::store::schema::{self, Row, RowHeader};
 use crate::store::{
-    Enqueued, IfFull, NewMessage, OverflowAction, Position, QueueId, Reason, RetentionQueue, SetAside, StoreError,
-    Transfer, TransferItem, Transferred,
+    Change, Enqueued, IfFull, NewMessage, Position, QueueId, Reason, Requeue, Requeued, RetentionQueue, SetAside,
+    StoreError, Transfer, TransferItem, Transferred,
 };
 
 /// Result of moving one row.
@@ -24,7 +26,7 @@ impl<'r> Batch<'_, 'r> {
         let Transfer { from, to, items, reason, quota, if_full } = transfer;
         let mut transferred = Transferred::default();
         for TransferItem { position, is_repeat, companions } in items {
-            match self.relocate((*from, *position), *to, reason, *quota, *is_repeat)? {
+            match self.relocate((*from, *position), *to, reason, *quota, |head| head.may_be_repeated |= *is_repeat)? {
                 MoveResult::Moved => transferred.moved.push(*position),
                 MoveResult::Gone => continue,
                 MoveResult::Failed(StoreError::QueueFull { .. }) if *if_full == IfFull::Remove => {
@@ -53,7 +55,9 @@ impl<'r> Batch<'_, 'r> {
         let mut left = Vec::new();
         for position in positions {
             if let MoveResult::Failed(_) =
-                self.relocate((queue, position), keep.queue, &Reason::None, keep.quota, true)?
+                self.relocate((queue, position), keep.queue, &Reason::None, keep.quota, |head| {
+                    head.may_be_repeated = true
+                })?
             {
                 left.push(position);
             }
@@ -72,12 +76,48 @@ impl<'r> Batch<'_, 'r> {
         in_stream(message.stream.as_ref(), || self.store_row(message, QuotaMode::WithinQuotas, past))
     }
 
-    /// Stores the acknowledgments and dead letter for a refused message. Returns whether the dead letter was stored.
-    pub(super) fn replace(&mut self, instead: &'r OverflowAction, room: QuotaMode) -> bool {
-        self.store_companions(&instead.answers, room);
-        let Some((letter, why)) = instead.dead_letter.as_deref() else { return false };
-        let past = MessageHistory { may_be_repeated: false, reason: Some(why) };
-        self.store_row(letter, QuotaMode::WithinQuotas, past).is_ok()
+    /// See [`Store::requeue_all`](crate::store::Store::requeue_all).
+    pub(super) fn requeue(
+        &mut self,
+        from: QueueId,
+        items: &'r [Requeue],
+        reason: &Reason,
+    ) -> Result<Vec<Requeued>, DatabaseFailure> {
+        let (mut results, mut full) = (Vec::with_capacity(items.len()), BTreeMap::<_, StoreError>::new());
+        for Requeue { position, to, quota, change } in items {
+            let moved = match (full.get(to), change) {
+                (Some(error), _) => MoveResult::Failed(error.clone()),
+                (None, Change::Marks(marks)) => {
+                    self.relocate((from, *position), *to, reason, *quota, |head| head.marks = *marks)?
+                }
+                (None, Change::Replace(successor)) => self.supersede((from, *position), successor)?,
+            };
+            if let MoveResult::Failed(error @ StoreError::QueueFull { .. }) = &moved {
+                full.insert(*to, error.clone());
+            }
+            results.push(match moved {
+                MoveResult::Moved => Ok(true),
+                MoveResult::Gone => Ok(false),
+                MoveResult::Failed(error) => Err(error),
+            });
+        }
+        Ok(results)
+    }
+
+    /// Removes a message, provided that it exists and that its successor can be stored.
+    fn supersede(
+        &mut self,
+        (from, position): (QueueId, Position),
+        successor: &'r NewMessage,
+    ) -> Result<MoveResult, DatabaseFailure> {
+        if self.messages.get(&schema::message_key(from, position))?.is_none() {
+            return Ok(MoveResult::Gone);
+        }
+        if let Err(error) = self.store(successor, QuotaMode::Unlimited) {
+            return Ok(MoveResult::Failed(error));
+        }
+        self.remove(from, &[position])?;
+        Ok(MoveResult::Moved)
     }
 
     /// Moves a message to the same position of another queue.
@@ -97,7 +137,7 @@ impl<'r> Batch<'_, 'r> {
             Err(why) => return Ok(Err(StoreError::Unreadable { position, reason: why.to_owned() })),
         };
         let bytes = u64::from(row.head.length);
-        if self.writer_state.ledger.add(to, bytes).is_none() {
+        if self.writer_state.ledger.add_again(to, bytes).is_none() {
             return Ok(Err(StoreError::NoSuchQueue(to)));
         }
         self.writer_state.ledger.subtract(from, bytes);
@@ -116,7 +156,7 @@ impl<'r> Batch<'_, 'r> {
         to: QueueId,
         reason: &Reason,
         quota: u64,
-        is_repeat: bool,
+        change: impl FnOnce(&mut RowHeader),
     ) -> Result<MoveResult, DatabaseFailure> {
         let no_such_queue = || MoveResult::Failed(StoreError::NoSuchQueue(to));
         if self.writer_state.ledger.account(to).is_none() {
@@ -143,18 +183,22 @@ impl<'r> Batch<'_, 'r> {
         // Subtract first, so that a move between a queue and its sub-queue is not counted twice against the quota.
         self.writer_state.ledger.subtract(from, bytes);
         let used = self.writer_state.ledger.bytes_with_sub_queues(to);
+        let are_related = self.writer_state.ledger.are_related(from, to);
+        // Messages that pass through short queues must not accumulate in one that then fills the store.
+        let quota = if are_related { quota } else { self.writer_state.quota.limit_move(quota) };
         if used.saturating_add(bytes) > quota {
             self.writer_state.ledger.put_back(from, bytes);
             return Ok(MoveResult::Failed(StoreError::QueueFull { used, quota }));
         }
-        let Some(arrival) = self.writer_state.ledger.add(to, bytes) else {
+        let ledger = &mut self.writer_state.ledger;
+        let Some(arrival) = (if are_related { ledger.add_again(to, bytes) } else { ledger.add(to, bytes) }) else {
             self.writer_state.ledger.put_back(from, bytes);
             return Ok(no_such_queue());
         };
         self.messages.remove(&key)?;
-        let may_be_repeated =
-            is_repeat || row.head.may_be_repeated || position.arrival < self.writer_state.repeated_below;
-        let head = RowHeader { may_be_repeated, ..row.head };
+        let may_be_repeated = row.head.may_be_repeated || position.arrival < self.writer_state.repeated_below;
+        let mut head = RowHeader { may_be_repeated, ..row.head };
+        change(&mut head);
         let moved = Position { inverse_priority: position.inverse_priority, arrival };
         self.put(schema::message_key(to, moved), head, why.as_ref(), row.inline);
         Ok(MoveResult::Moved)

@@ -127,6 +127,7 @@ impl MemoryHeads {
 
     /// Puts a message into a queue's head and wakes its readers.
     pub(super) fn insert(&self, queue: &Arc<Queue>, position: Position, offer: Box<Offer>) {
+        queue.count_entered(1);
         let mut head = queue.head();
         head.bytes += offer.message.frame.len() as u64;
         head.writing = Some(offer.writing);

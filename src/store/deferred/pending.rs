@@ -202,7 +202,7 @@ impl WriterState {
         let bytes = message.frame.len() as u64;
         let in_queue = self.ledger.bytes_with_another(message.queue, message.counts_too);
         in_queue.saturating_add(head.bytes + bytes) <= message.queue_quota
-            && self.bytes_in_quota().saturating_add(bytes) <= self.quota
+            && self.quota.check(self.bytes_in_quota(), in_queue + head.bytes, bytes).is_ok()
     }
 
     /// Executes a request classified as [`ExecutionPath::Memory`].

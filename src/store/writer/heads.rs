@@ -191,6 +191,9 @@ impl Writer<'_> {
             Request::DropQueues { queues, .. } => queues.iter().copied().filter_map(all).collect(),
             Request::Remove { queue, positions, keep: Some(_), .. } => Vec::from_iter(these(*queue, positions.clone())),
             Request::Shift { from, position, .. } => Vec::from_iter(these(*from, vec![*position])),
+            Request::Requeue { from, items, .. } => {
+                Vec::from_iter(these(*from, items.iter().map(|item| item.position).collect()))
+            }
             Request::Transfer { transfer, .. } => {
                 Vec::from_iter(these(transfer.from, transfer.items.iter().map(|item| item.position).collect()))
             }

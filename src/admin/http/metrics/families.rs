@@ -1,7 +1,7 @@
 //! The metric families of `/metrics`, with their help texts.
 
 use super::text::PrometheusWriter;
-use crate::bridge::{BridgeSnapshot, PullStatus, RefusalCode, RouteStats};
+use crate::bridge::{BridgeSnapshot, Discards, PullStatus, RefusalCode, RouteBalance, RouteStats};
 use crate::telemetry::pull::PullState;
 use crate::telemetry::{Latency, Metric, OutwardCounter, RouteCounter};
 use crate::version::{COMMIT, RELEASE};
@@ -12,10 +12,12 @@ pub(super) fn write(
     dropped: &[(String, u64)],
     stalled: &[(String, u64)],
     pulls: &[PullStatus],
+    (balances, discards): (&[RouteBalance], &[Discards]),
 ) -> String {
     let mut text = PrometheusWriter::default();
     process(&mut text, figures);
     routes(&mut text, figures);
+    balance(&mut text, balances, discards);
     messages_in(&mut text, figures);
     pulling(&mut text, pulls);
     messages_on(&mut text, &figures.routes, dropped);
@@ -74,6 +76,22 @@ fn routes(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     let help = "1 while the route's connector is connected and not blocked, and the route is not failing.";
     text.family("mqbridge_route_ready", help)
         .by("route", all_routes(figures).map(|route| (&route.name, u8::from(route.is_ready))));
+}
+
+fn balance(text: &mut PrometheusWriter, balances: &[RouteBalance], discards: &[Discards]) {
+    let help = "The balance of a route since the start: accepted is the sum of the other parts.";
+    let mut parts = text.family("mqbridge_balance_messages", help);
+    for RouteBalance { route, accepted, delivered, waiting, kept, discarded } in balances {
+        let counts = [accepted, delivered, waiting, kept, discarded];
+        for (part, count) in ["accepted", "delivered", "waiting", "kept", "discarded"].into_iter().zip(counts) {
+            parts.sample(&[("route", route), ("part", part)], count);
+        }
+    }
+    let help = "Acknowledged messages that were discarded. The route label is empty if they had no route.";
+    let mut discarded = text.family("mqbridge_discarded_messages_total", help);
+    for Discards { route, reason, messages } in discards {
+        discarded.sample(&[("route", route), ("reason", reason)], messages);
+    }
 }
 
 fn messages_in(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {

@@ -31,7 +31,8 @@ async fn metrics(
 ) -> (StatusCode, [(HeaderName, &'static str); 1], String) {
     let write = move || {
         let figures = view.figures();
-        families::write(&figures, &view.dropped(), &view.stalled_seconds(&figures.queues), &view.pulls())
+        let stalled = view.stalled_seconds(&figures.queues);
+        families::write(&figures, &view.dropped(), &stalled, &view.pulls(), (&view.balances(), &view.discards()))
     };
     if let Ok(text) = turn.read(write).await {
         return (StatusCode::OK, [(CONTENT_TYPE, PrometheusWriter::MEDIA_TYPE)], text);

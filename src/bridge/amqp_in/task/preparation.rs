@@ -11,7 +11,7 @@ use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::queues::outgoing::queue::OutgoingQueueGuard;
 use crate::bridge::queues::outgoing::{OutgoingQueueError, QueuePurpose};
 use crate::bridge::requests::PendingRequest;
-use crate::bridge::routes::rejection::RefusalCode;
+
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
 use crate::bridge::translate::{
@@ -33,24 +33,23 @@ pub(super) struct Packet {
     _in_use: Option<OutgoingQueueGuard>,
 }
 
-/// A delivery translated to an MSMQ message, with its encoded packet and outgoing queue.
+/// A delivery translated to an MSMQ message, with its encoded packet.
 pub(super) struct PreparedPacket {
-    message: UserMessage,
-    packet: Bytes,
-    destination: FormatName,
-    queue: QueueId,
+    pub(super) message: UserMessage,
+    pub(super) packet: Bytes,
+    pub(super) destination: FormatName,
     /// Why the body could not be converted to the format that the route requests.
     unwritten: Option<String>,
     /// Whether the body was decrypted from a JWE for this bridge.
     is_opened: bool,
-    request: Result<Option<PendingRequest>, ReplyError>,
+    pub(super) request: Result<Option<PendingRequest>, ReplyError>,
 }
 
 impl ConsumerTask {
     pub(super) async fn prepare(&self, job: Box<TranslationJob>) -> Event<Packet> {
         let (config, incoming) = (&self.route.config, &job.message);
-        match self.translate(&job).await {
-            Ok(PreparedPacket { message, packet, destination, queue, unwritten, is_opened, request }) => {
+        match self.translate_for_queue(&job).await {
+            Ok((PreparedPacket { message, packet, destination, unwritten, is_opened, request }, queue)) => {
                 self.warn_of_lost_correlation(incoming, &message, request.as_ref().err());
                 if let Some(reason) = unwritten {
                     self.route.counters.unread_body();
@@ -86,31 +85,36 @@ impl ConsumerTask {
                 let content = Packet { id, priority, kind, frame: packet, request, _in_use: self.outgoing.hold(queue) };
                 Event::Prepared(PreparedMessage { number: job.number, queue, bytes, content })
             }
-            Err(why) if why.is_waited_for(&config.to.queue) => {
-                self.route.counters.held();
-                self.fail(why.into_reason());
-                Event::Deferred(job)
-            }
-            Err(why) => {
-                let reason = why.into_reason();
-                let RefusalCode { reason: word, class } = RefusalCode::UNSENDABLE;
-                self.services.counters.rejected(&config.name, word, class);
-                tracing::warn!(
-                    event = "delivery_refused", route = %config.name, queue = %config.from.queue,
-                    foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
-                    exchange = exchange(incoming), routing_key = %incoming.address.routing_key, reason = %reason,
-                    "cannot send a message to MSMQ; it becomes a dead letter of its queue, or is dropped if the \
-                     broker keeps none"
-                );
-                self.services.counters.taps.offer(&config.name, || tap::refused_delivery(incoming, &reason));
-                Event::Invalid(job.number, reason)
-            }
+            Err(why) if why.is_waited_for(&config.to.queue) => self.defer(job, why.into_reason()),
+            // Boxed, so that its size does not add to the future of every other message.
+            Err(why) => Box::pin(self.refuse(job, why.into_reason())).await,
         }
     }
 
+    /// Leaves a delivery open, to be prepared again.
+    pub(super) fn defer<P>(&self, job: Box<TranslationJob>, reason: String) -> Event<P> {
+        self.route.counters.held();
+        self.fail(reason);
+        Event::Deferred(job)
+    }
+
+    pub(super) async fn translate_for_queue(
+        &self,
+        job: &TranslationJob,
+    ) -> Result<(PreparedPacket, QueueId), ProtectError> {
+        let prepared = self.translate(&job.message, Some(job.number)).await?;
+        let queue = self.queue_for(&prepared.destination, &prepared.message)?;
+        Ok((prepared, queue))
+    }
+
     /// Builds the final packet before it is stored, so that a body to be encrypted never reaches the disk as plaintext.
-    pub(super) async fn translate(&self, job: &TranslationJob) -> Result<PreparedPacket, ProtectError> {
-        let (config, incoming) = (&self.route.config, &job.message);
+    /// `number` is the ledger's entry; a replayed delivery has none.
+    pub(super) async fn translate(
+        &self,
+        incoming: &IncomingMessage,
+        number: Option<EntryNumber>,
+    ) -> Result<PreparedPacket, ProtectError> {
+        let config = &self.route.config;
         let (now, own_queues) = (self.services.clock.unix_now(), self.own_queues.now());
         let world = TranslationContext {
             fresh: self.ordinals.next().await,
@@ -132,21 +136,38 @@ impl ConsumerTask {
         let Translated { destination, mut message } =
             returned(incoming, &self.route, &world, &own_queues).map_err(unsendable)?;
         // An id with the bridge's own GUID could collide with one that it assigns.
-        if message.id().source == world.fresh.source || !self.keep_id(job.number, message.id(), &destination).await {
+        if message.id().source == world.fresh.source || !self.keep_id(number, &message, &destination).await {
             renumber(&mut message, world.fresh);
         }
         let request = self.track_request(incoming, &destination, &mut message, world.fresh);
         let message = self.sealer.seal(message, &destination, config.protection).await?;
         let packet = encode(&message).map_err(unsendable)?;
-        let no_queue = |why| match why {
-            OutgoingQueueError::Never(reason) => ProtectError::Lacking(reason),
-            OutgoingQueueError::NotNow(reason) => ProtectError::Later(reason),
-        };
-        let queue = self.outgoing.queue(&destination, QueuePurpose::Messages).map_err(no_queue)?;
+        self.check_size(packet.len())?;
+        // Only a replay may stop before it asks for the queue, which makes the same check.
+        if number.is_none() {
+            self.outgoing.check_destination(&destination, QueuePurpose::Messages).map_err(no_queue)?;
+        }
+        Ok(PreparedPacket { message, packet, destination, unwritten, is_opened: opened.is_some(), request })
+    }
+
+    /// Refuses a packet that would not fit even into an empty queue, and would therefore block the route for ever.
+    fn check_size(&self, size: usize) -> Result<(), ProtectError> {
+        let quotas = [("to.quota", self.route.config.to.quota), ("[store] quota", self.services.store.quota())];
+        match quotas.into_iter().find(|(_, quota)| size as u64 > *quota) {
+            Some((key, quota)) => Err(ProtectError::Refused(format!(
+                "it can never fit into its outgoing queue, because {key} is {quota} bytes"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the outgoing queue for a message, and creates what it lacks.
+    pub(super) fn queue_for(&self, destination: &FormatName, message: &UserMessage) -> Result<QueueId, ProtectError> {
+        let queue = self.outgoing.queue(destination, QueuePurpose::Messages).map_err(no_queue)?;
         if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
             self.outgoing.keep_until_final(queue).map_err(no_queue)?;
         }
-        Ok(PreparedPacket { message, packet, destination, queue, unwritten, is_opened: opened.is_some(), request })
+        Ok(queue)
     }
 
     fn arrived(&self, incoming: &IncomingMessage, is_opened: bool) -> DeliveryEncryption {
@@ -174,17 +195,19 @@ impl ConsumerTask {
     }
 
     /// Whether a message may keep the MSMQ id in its `message-id`.
-    async fn keep_id(&self, number: EntryNumber, id: MessageId, destination: &FormatName) -> bool {
+    async fn keep_id(&self, number: Option<EntryNumber>, message: &UserMessage, destination: &FormatName) -> bool {
         if !self.route.options.keep_message_id {
             return false;
         }
+        // Without the ledger, a new id is the safe choice, unless it would invalidate a signature.
+        let Some(number) = number else { return message.is_signed() };
         let machine = match (self.outgoing.machine_of(destination), &self.route.config.to.queue) {
             (None, Destination::Fixed(_)) => {
                 *self.first_machine.get_or_init(|| self.connections.identify(destination)).await
             }
             (machine, _) => machine,
         };
-        self.deliveries.with(|ledger, _| ledger.keep_id(number, id, machine.unwrap_or_default()))
+        self.deliveries.with(|ledger, _| ledger.keep_id(number, message.id(), machine.unwrap_or_default()))
     }
 }
 
@@ -200,7 +223,9 @@ fn renumber(message: &mut UserMessage, id: MessageId) {
     (user.source_queue_manager, user.message_id) = (id.source, id.ordinal);
 }
 
-/// Returns the exchange that a delivery was published to; `None` for the default exchange.
-fn exchange(incoming: &IncomingMessage) -> Option<&str> {
-    Some(incoming.address.exchange.as_str()).filter(|exchange| !exchange.is_empty())
+fn no_queue(why: OutgoingQueueError) -> ProtectError {
+    match why {
+        OutgoingQueueError::Never(reason) => ProtectError::Lacking(reason),
+        OutgoingQueueError::NotNow(reason) => ProtectError::Later(reason),
+    }
 }

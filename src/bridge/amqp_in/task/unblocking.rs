@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::ConsumerTask;
 use crate::bridge::amqp_in::consumer::{BlockReason, DroppedDeliveries};
-use crate::bridge::encryption::protector::ProtectError;
+
 use crate::bridge::services::backoff::Backoff;
-use crate::store::{QueueId, StoreCondition, StoreError, VolumeSpace};
+use crate::store::{QueueId, StoreError, VolumeSpace};
 
 /// The longest wait for space: unread messages may keep a queue half full forever. Equal to RabbitMQ's consumer
 /// timeout.
@@ -43,15 +43,17 @@ impl ConsumerTask {
                 if let Err(lack) = self.sealer.check(&config.to.queue, config.protection).await {
                     return Some(lack.into_reason());
                 }
-                let outcome = self.translate(job).await;
-                outcome.err().filter(|why| why.is_waited_for(&config.to.queue)).map(ProtectError::into_reason)
+                match self.translate_for_queue(job).await.err()? {
+                    why if why.is_waited_for(&config.to.queue) => Some(why.into_reason()),
+                    _ => self.why_not_kept(&job.message).await,
+                }
             }
             BlockReason::NoSpace(queue, bytes) => {
-                if let Err(error) = self.has_room(*queue, *bytes) {
-                    return Some(describe(&error));
-                }
-                // Only a write shows whether the disk works.
-                self.services.store.take_ordinals(1).await.err().map(|error| describe(&error))
+                let room = async {
+                    self.check_quota(*queue, *bytes)?;
+                    self.check_store(*queue, *bytes).await
+                };
+                room.await.err().map(|error| describe(&error))
             }
         }
     }
@@ -64,17 +66,16 @@ impl ConsumerTask {
         if used + bytes.min(quota / 2) > quota { Err(StoreError::QueueFull { used, quota }) } else { Ok(()) }
     }
 
-    fn has_room(&self, queue: QueueId, bytes: u64) -> Result<(), StoreError> {
-        self.check_quota(queue, bytes)?;
-        let StoreCondition { used, quota, volume, .. } = self.services.store.condition();
-        if used + bytes.min(quota / 2) > quota {
-            return Err(StoreError::Full { used, quota });
-        }
-        match volume {
+    /// Checks that the store and its volume have room for a queue, and that the disk works.
+    pub(super) async fn check_store(&self, queue: QueueId, bytes: u64) -> Result<(), StoreError> {
+        let store = &self.services.store;
+        store.check_quota(queue, bytes.min(store.quota() / 2))?;
+        match store.condition().volume {
             Some(VolumeSpace { free, reserve, .. }) if free.saturating_sub(2 * bytes) < reserve => {
                 Err(StoreError::VolumeFull { free, reserve })
             }
-            _ => Ok(()),
+            // Only a write shows whether the disk works.
+            _ => store.take_ordinals(1).await.map(drop),
         }
     }
 }

@@ -12,6 +12,8 @@ use crate::bridge::amqp_out::reading::DecodedMessage;
 use crate::bridge::amqp_out::refusal_exchange::DivertedMessage;
 use crate::bridge::amqp_out::set_aside::UndeliverableMessage;
 use crate::bridge::routes::pace::ConfirmPace;
+use crate::bridge::services::balance::Account;
+use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tap;
@@ -174,7 +176,7 @@ impl<'a> ForwarderDriver<'a> {
                 Ok(()) => {
                     confirmed.push(position);
                     answers.extend(set_aside_handler.answers(undeliverable.message.as_ref(), undeliverable.class));
-                    set_aside_handler.note_dead_letter(&undeliverable, &format!("exchange:{exchange}"));
+                    set_aside_handler.note_dead_letter(&undeliverable, &format!("exchange:{exchange}"), None);
                     self.handle(Event::Finished(position, SetAsideOutcome::Diverted));
                 }
                 Err(DeliveryError::Retry { reason }) => {
@@ -208,6 +210,7 @@ impl<'a> ForwarderDriver<'a> {
             answers.extend(self.set_aside_handler.answers(ticket.asks.as_ref(), MessageClass::ACK_RECEIVE));
         }
         route.counters.confirmed(tickets.len() as u64);
+        self.services.balances.delivered(Account::Queue(route.queue), tickets.len());
         let ages = tickets.iter().map(|ticket| (ticket.position.arrival(), Duration::from_secs(age(ticket))));
         route.counters.latency.confirmed(ages, now);
 
@@ -235,6 +238,8 @@ impl<'a> ForwarderDriver<'a> {
         let mut answers = Vec::new();
         for ticket in tickets {
             self.route.counters.dropped();
+            let (account, message) = (Account::Queue(self.route.queue), MessageIdentity::of_frame(&ticket.packet));
+            self.services.balances.discard(account, Some(&self.route.config.name), &message, DiscardReason::Unroutable);
             tracing::debug!(
                 event = "unroutable_dropped", route = %self.route.config.name, queue = %self.route.queue_name,
                 source_machine = %ticket.id.source, message_id = %ticket.id, "an unroutable message was dropped"

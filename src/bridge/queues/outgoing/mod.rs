@@ -23,6 +23,7 @@ use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::order_queue::is_order_queue;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::Services;
+use crate::bridge::services::balance::Balances;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::config::check_sendable;
@@ -49,6 +50,7 @@ struct OutgoingTable {
     store: Store,
     clock: Clock,
     counters: Arc<Counters>,
+    balances: Balances,
     epochs: EpochWatch,
     queues: Mutex<QueueIndex>,
     requesters: AckRequesters,
@@ -102,6 +104,7 @@ impl OutgoingQueues {
             store: services.store.clone(),
             clock: services.clock,
             counters: Arc::clone(&services.counters),
+            balances: services.balances.clone(),
             epochs,
             queues: Mutex::default(),
             requesters: AckRequesters::new(),
@@ -136,15 +139,7 @@ impl OutgoingQueues {
             queue.note_use(self.0.clock.now());
             return Ok(queue.id);
         }
-        // The order queue of a foreign computer has a suffix, which no other destination may have.
-        if !matches!(purpose, QueuePurpose::OrderAcknowledgments | QueuePurpose::Refusals) {
-            check_sendable(name).map_err(OutgoingQueueError::Never)?;
-        }
-        // Sending to ourselves would make messages loop.
-        if self.0.admission.is_ours(name, NO_CALLED_ADDRESS) {
-            let why = format!("{name} is a queue of this machine; the destination must be on another machine");
-            return Err(OutgoingQueueError::Never(why));
-        }
+        self.check_destination(name, purpose)?;
         let requester = self.place(name, purpose)?;
         // Go through the store's writer, because a queue of this name may be in the middle of being dropped.
         let id = self.0.store.open_queue(&format!("{PREFIX}{name}"));
@@ -157,6 +152,20 @@ impl OutgoingQueues {
         }
         self.enter(name.clone(), id, None, requester);
         Ok(id)
+    }
+
+    /// Checks that messages can be sent to a destination.
+    pub(crate) fn check_destination(&self, name: &FormatName, purpose: QueuePurpose) -> Result<(), OutgoingQueueError> {
+        // The order queue of a foreign computer has a suffix, which no other destination may have.
+        if !matches!(purpose, QueuePurpose::OrderAcknowledgments | QueuePurpose::Refusals) {
+            check_sendable(name).map_err(OutgoingQueueError::Never)?;
+        }
+        // Sending to ourselves would make messages loop.
+        if self.0.admission.is_ours(name, NO_CALLED_ADDRESS) {
+            let why = format!("{name} is a queue of this machine; the destination must be on another machine");
+            return Err(OutgoingQueueError::Never(why));
+        }
+        Ok(())
     }
 
     /// Checks the limits for a new queue, and returns the peer that it counts against, if any. A peer may not hold more
@@ -238,7 +247,11 @@ impl OutgoingQueues {
         }
         let ids = std::iter::once(queue.id).chain(queue.sent_queue.get().copied()).collect();
         let (outgoing, unused, now) = (self.clone(), Arc::clone(queue), self.0.clock.now());
+        let entered = self.0.balances.entered(queue.id);
         let dropped = self.0.store.drop_queues(ids, Box::new(move || outgoing.forget_idle(&unused, now))).await;
+        if dropped == Ok(true) {
+            self.0.balances.close(queue.id, entered);
+        }
         if let Err(error) = &dropped {
             tracing::debug!(event = "outgoing_queue_not_dropped", queue = %queue.name, reason = %error, "cannot drop an idle outgoing queue");
         }

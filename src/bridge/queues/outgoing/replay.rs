@@ -1,33 +1,37 @@
-//! Puts dead letters back into an outgoing queue.
+//! Puts kept messages back into an outgoing queue.
 
 use super::{OutgoingQueueError, OutgoingQueues};
 use crate::bridge::services::stored::deadline;
 use crate::mqqb::wire::{TransactionHeader, UserMessage};
-use crate::store::{NewMessage, QueueId, StoredMessage};
+use crate::store::{Change, NewMessage, QueueId, Requeue, StoredMessage};
 
 impl OutgoingQueues {
-    /// Builds the row that resends a dead letter. An expired message gets a new sent time. A transactional one gets a
-    /// new sequence number, which is derived from the row's position.
+    /// Builds the move that resends a stored message; `is_changed` if `message` differs from its frame. An expired
+    /// message gets a new sent time. A transactional one gets a new sequence number, which is derived from the row's
+    /// position.
     pub(crate) fn replayed(
         &self,
-        queue: QueueId,
+        (queue, quota): (QueueId, u64),
         stored: &StoredMessage,
         mut message: UserMessage,
-    ) -> Result<NewMessage, OutgoingQueueError> {
+        is_changed: bool,
+    ) -> Result<Requeue, OutgoingQueueError> {
         if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
             self.keep_until_final(queue)?;
         }
         let now = self.0.clock.unix_now();
-        let (frame, received_at) = if deadline(&message).is_some_and(|deadline| now > deadline) {
+        let is_expired = deadline(&message).is_some_and(|deadline| now > deadline);
+        if is_expired {
             // No signature covers the sent time.
             message.user.sent_time = u32::try_from(now).unwrap_or(u32::MAX);
-            (message.to_packet().map_err(|malformed| OutgoingQueueError::Never(malformed.to_string()))?, now)
+        }
+        let change = if is_expired || is_changed {
+            let frame = message.to_packet().map_err(|malformed| OutgoingQueueError::Never(malformed.to_string()))?;
+            let row = NewMessage::plain(queue, message.base.priority(), frame, now);
+            Change::Replace(Box::new(NewMessage { marks: stored.marks, queue_quota: quota, ..row }))
         } else {
-            (stored.frame.clone(), stored.received_at)
+            Change::Marks(stored.marks)
         };
-        Ok(NewMessage {
-            marks: stored.marks,
-            ..NewMessage::plain(queue, stored.position.priority(), frame, received_at)
-        })
+        Ok(Requeue { position: stored.position, to: queue, quota, change })
     }
 }

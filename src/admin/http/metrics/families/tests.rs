@@ -149,6 +149,12 @@ mqbridge_route_info{route="in",direction="from-msmq",queue="private$\\in",connec
 mqbridge_route_info{route="back",direction="to-msmq",queue="back-queue",connector="back-connector",required="false"} 1
 mqbridge_route_ready{route="in"} 0
 mqbridge_route_ready{route="back"} 1
+mqbridge_balance_messages{route="in",part="accepted"} 701
+mqbridge_balance_messages{route="in",part="delivered"} 702
+mqbridge_balance_messages{route="in",part="waiting"} 703
+mqbridge_balance_messages{route="in",part="kept"} 704
+mqbridge_balance_messages{route="in",part="discarded"} 705
+mqbridge_discarded_messages_total{route="in",reason="purged"} 706
 mqbridge_received_messages_total{route="in",kind="express"} 201
 mqbridge_received_messages_total{route="in",kind="recoverable"} 202
 mqbridge_received_messages_total{route="in",kind="transactional"} 203
@@ -271,7 +277,12 @@ fn every_value_is_exported_under_its_metric_name() {
         repeated_messages: 603,
         last_age_s: 604,
     };
-    let text = write(&figures(), &[("in".to_owned(), 299)], &[("outgoing:*".to_owned(), 423)], &[pull]);
+    let route = || "in".to_owned();
+    let balance =
+        RouteBalance { route: route(), accepted: 701, delivered: 702, waiting: 703, kept: 704, discarded: 705 };
+    let discards = Discards { route: route(), reason: "purged", messages: 706 };
+    let text =
+        write(&figures(), &[(route(), 299)], &[("outgoing:*".to_owned(), 423)], &[pull], (&[balance], &[discards]));
     let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let (build, rest) = samples.split_first().unwrap();
     assert_eq!(*build, format!("mqbridge_build_info{{version=\"{RELEASE}\",commit=\"{COMMIT}\"}} 1"));

@@ -1,0 +1,69 @@
+//! Creates the tasks of the routes to MSMQ.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use connector_api::Connector;
+use tokio::sync::OnceCell;
+
+use super::ConsumerTask;
+use crate::bridge::deliveries::{Deliveries, Fingerprinter};
+use crate::bridge::encryption::decryptor::BodyDecryptor;
+use crate::bridge::encryption::protector::MessageProtector;
+use crate::bridge::ids::ordinals::MessageIdAllocator;
+use crate::bridge::peers::connections::Connections;
+use crate::bridge::queues::outgoing::OutgoingQueues;
+use crate::bridge::queues::refused::RefusedQueue;
+use crate::bridge::requests::Requests;
+use crate::bridge::routes::admission::Admission;
+use crate::bridge::routes::replies::OwnQueues;
+use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::bridge::services::Services;
+use crate::bridge::services::live::Reloadable;
+use crate::mqqb::wire::FormatName;
+
+/// What the routes to MSMQ share. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct ConsumerFactory {
+    pub(crate) services: Arc<Services>,
+    pub(crate) outgoing: OutgoingQueues,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) sealer: MessageProtector,
+    pub(crate) opener: BodyDecryptor,
+    pub(crate) ordinals: MessageIdAllocator,
+    pub(crate) deliveries: Deliveries,
+    pub(crate) requests: Requests,
+    pub(crate) admission: Arc<Admission>,
+    /// The queue that receives acknowledgments for messages sent by this bridge.
+    pub(crate) acks: FormatName,
+    pub(crate) own_queues: Reloadable<OwnQueues>,
+    pub(crate) unsendable: RefusedQueue,
+    pub(crate) shutdown_timeout: Duration,
+}
+
+impl ConsumerFactory {
+    pub(crate) fn task(&self, route: &Arc<ReturnEntry>, connector: Arc<dyn Connector>) -> ConsumerTask {
+        let shared = self.clone();
+        ConsumerTask {
+            route: Arc::clone(route),
+            fingerprinter: Fingerprinter::new(&route.config),
+            connector,
+            services: shared.services,
+            outgoing: shared.outgoing,
+            connections: shared.connections,
+            sealer: shared.sealer,
+            opener: shared.opener,
+            ordinals: shared.ordinals,
+            deliveries: shared.deliveries,
+            requests: shared.requests,
+            admission: shared.admission,
+            acks: shared.acks,
+            own_queues: shared.own_queues,
+            shutdown_timeout: shared.shutdown_timeout,
+            first_machine: OnceCell::new(),
+            has_dropped_correlation_id: false.into(),
+            unsendable: shared.unsendable,
+            last_queue: 0.into(),
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Keeps a delivery that cannot become an MSMQ message, and translates it again for a replay.
+//!
+//! The delivery is still rejected, for the sites that collect dead letters in the broker. But the bridge cannot know
+//! whether the broker keeps it, so its own copy is on disk first.
+
+use connector_api::IncomingMessage;
+
+use super::ConsumerTask;
+use super::preparation::PreparedPacket;
+use super::unblocking::describe;
+use crate::bridge::amqp_in::consumer::{Event, TranslationJob};
+use crate::bridge::encryption::protector::ProtectError;
+use crate::bridge::routes::rejection::RefusalCode;
+use crate::bridge::security_checks::diagnosis::shortened;
+use crate::bridge::services::balance::Account;
+use crate::bridge::services::discard::DiscardReason;
+use crate::bridge::services::kept_delivery::{KeptDelivery, identity_of};
+use crate::bridge::services::queue_names::{ROUTE_PREFIX, UNSENDABLE};
+use crate::bridge::tap;
+use crate::config::Protection;
+use crate::mqqb::wire::FormatName;
+use crate::store::{BrokerMessageKey, Change, Enqueued, NewMessage, Position, Requeue, SetAside, StoreError};
+
+/// What became of the copy of a delivery.
+#[derive(Clone, Copy)]
+enum CopyOutcome {
+    Stored,
+    /// The broker did not receive the first rejection, and has delivered the message again.
+    Duplicate,
+    NotStored(DiscardReason),
+}
+
+impl ConsumerTask {
+    /// Keeps a delivery, so that it can be rejected. If the store cannot take it now, the delivery waits.
+    pub(super) async fn refuse<P>(&self, job: Box<TranslationJob>, reason: String) -> Event<P> {
+        match self.keep(&job.message, &reason).await {
+            Ok(copy) => {
+                self.report(&job.message, &reason, copy);
+                Event::Invalid(job.number, reason)
+            }
+            Err(why) => self.defer(job, format!("cannot keep a delivery that must be rejected: {why}")),
+        }
+    }
+
+    /// Returns why the store cannot take the copy of a delivery now.
+    pub(super) async fn why_not_kept(&self, incoming: &IncomingMessage) -> Option<String> {
+        let bytes = incoming.body.len();
+        let room = match self.unsendable.with_room_for(bytes) {
+            Ok(Some(queue)) => self.check_store(queue, bytes as u64).await,
+            other => other.map(drop),
+        };
+        room.err().map(|error| format!("cannot keep a delivery that must be rejected: {}", describe(&error)))
+    }
+
+    async fn keep(&self, incoming: &IncomingMessage, reason: &str) -> Result<CopyOutcome, String> {
+        let (config, now) = (&self.route.config, self.services.clock.unix_now());
+        let no_room = CopyOutcome::NotStored(self.unsendable.discard_reason());
+        if self.unsendable.with_room_for(incoming.body.len()).map_err(|error| describe(&error))?.is_none() {
+            return Ok(no_room);
+        }
+        let mut message = incoming.clone();
+        // A body that the route encrypts never reaches the disk as plaintext.
+        let is_encrypted = matches!(config.protection, Protection::Own { encrypt: Some(_), .. });
+        if is_encrypted {
+            match self.opener.seal_for_self(message.body).await.map_err(|error| error.to_string())? {
+                Some(jwe) => message.body = jwe,
+                None => return Ok(CopyOutcome::NotStored(DiscardReason::KeepingOff)),
+            }
+        }
+        let (connector, queue) = (config.from.connector.clone(), config.from.queue.clone());
+        let frame = KeptDelivery { connector, queue, is_encrypted, message }.into_frame();
+        let frame = frame.map_err(|error| error.to_string())?;
+        let Some(row) = self.unsendable.row(&frame, 0, now).map_err(|error| describe(&error))? else {
+            return Ok(no_room);
+        };
+        // Without an id, an equal delivery may be another message.
+        let identity = self.fingerprinter.identify(incoming, true);
+        let key = BrokerMessageKey { key: identity.fingerprint, may_be_repeated: incoming.redelivered };
+        let row = NewMessage { foreign: identity.has_id.then_some(key), ..row };
+        let (origin, class) = (format!("{ROUTE_PREFIX}{}", config.name), RefusalCode::UNSENDABLE.class.0);
+        let why = SetAside { origin, class, reason: shortened(reason.to_owned()), at: now };
+        match self.services.store.restore(row, Some(why)).await {
+            Ok(Enqueued::Stored(_)) => Ok(CopyOutcome::Stored),
+            Ok(_) => Ok(CopyOutcome::Duplicate),
+            Err(StoreError::QueueFull { .. }) => Ok(no_room),
+            Err(error) => Err(describe(&error)),
+        }
+    }
+
+    fn report(&self, incoming: &IncomingMessage, reason: &str, copy: CopyOutcome) {
+        let (config, services) = (&self.route.config, &self.services);
+        let account = || Account::Route(config.name.clone());
+        if !matches!(copy, CopyOutcome::Duplicate) {
+            services.balances.accepted(account());
+        }
+        if matches!(copy, CopyOutcome::Stored) {
+            services.balances.kept(account(), 1);
+        }
+        let RefusalCode { reason: word, class } = RefusalCode::UNSENDABLE;
+        services.counters.rejected(&config.name, word, class);
+        let kept_in = (!matches!(copy, CopyOutcome::NotStored(_))).then_some(UNSENDABLE);
+        let replay = kept_in.map(|queue| services.replay.of(queue));
+        // Left out for the default exchange.
+        let exchange = Some(incoming.address.exchange.as_str()).filter(|exchange| !exchange.is_empty());
+        tracing::warn!(
+            event = "delivery_refused", route = %config.name, queue = %config.from.queue,
+            foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
+            exchange, routing_key = %incoming.address.routing_key, reason = %reason, kept_in, replay,
+            "cannot send a message to MSMQ; it is rejected, and {}",
+            if kept_in.is_some() { "the bridge keeps a copy" } else { "is lost unless the broker keeps dead letters" }
+        );
+        services.counters.taps.offer(&config.name, || tap::refused_delivery(incoming, reason));
+        if let CopyOutcome::NotStored(why) = copy {
+            services.balances.discard(account(), Some(&config.name), &identity_of(incoming), why);
+        }
+    }
+
+    /// Translates a kept delivery as the route does now. Returns its destination and, unless `is_dry_run`, the move
+    /// that replaces the copy at `position` with the MSMQ message.
+    pub(crate) async fn replayed(
+        &self,
+        kept: KeptDelivery,
+        position: Position,
+        is_dry_run: bool,
+    ) -> Result<(FormatName, Option<Requeue>), ProtectError> {
+        let KeptDelivery { is_encrypted, mut message, .. } = kept;
+        if is_encrypted {
+            let opened = self.opener.open_jwe(&message.body).await.and_then(Result::ok).flatten();
+            let no_key =
+                || ProtectError::Refused("the bridge no longer has the key that its copy is encrypted for".into());
+            message.body = opened.ok_or_else(no_key)?.plaintext;
+        }
+        let PreparedPacket { message, packet, destination, request, .. } = self.translate(&message, None).await?;
+        if is_dry_run {
+            return Ok((destination, None));
+        }
+        let (to, quota) = (self.queue_for(&destination, &message)?, self.route.config.to.quota);
+        self.note_queue(to);
+        if let Ok(Some(mut request)) = request {
+            let written = self.services.store.note(vec![request.commit().note()]).await;
+            written.map_err(|error| ProtectError::Later(describe(&error)))?;
+        }
+        let row = NewMessage {
+            marks: self.marks(),
+            queue_quota: quota,
+            counts_too: self.outgoing.kept_until_final(to),
+            ..NewMessage::plain(to, message.base.priority(), packet, self.services.clock.unix_now())
+        };
+        Ok((destination, Some(Requeue { position, to, quota, change: Change::Replace(Box::new(row)) })))
+    }
+}

@@ -1,0 +1,96 @@
+//! Counts and logs a refused message, once the store has said what became of it.
+
+use std::sync::Arc;
+
+use super::log_events::MessageLogFields;
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::rejection::Rejection;
+use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
+use crate::bridge::services::Services;
+use crate::bridge::services::balance::Account;
+use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
+use crate::bridge::services::queue_names::DEAD_LETTERS;
+use crate::bridge::tap;
+use crate::mqqb::wire::UserMessage;
+use crate::net::Peer;
+use crate::store::{LetterOutcome, StoreError};
+
+/// Where a refused message goes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Keeping {
+    /// The queue that its copy was offered to.
+    pub(super) queue: &'static str,
+    /// Why it is discarded if the copy is not stored.
+    pub(super) otherwise: DiscardReason,
+}
+
+/// The description of a refused message.
+pub(super) struct RefusalReport {
+    pub(super) fields: MessageLogFields,
+    pub(super) route: Option<Arc<RouteEntry>>,
+    pub(super) rejection: Rejection,
+    pub(super) diagnosis: RefusalDiagnosis,
+    identity: MessageIdentity,
+}
+
+impl RefusalReport {
+    pub(super) fn new(message: &UserMessage, peer: Peer, route: Option<Arc<RouteEntry>>, rejection: Rejection) -> Self {
+        let diagnosis = RefusalDiagnosis::of(&rejection, message, route.as_ref().map(|route| &route.config));
+        let (fields, identity) = (MessageLogFields::of(message, peer), MessageIdentity::of(message));
+        Self { fields, route, rejection, diagnosis, identity }
+    }
+
+    pub(super) fn route_name(&self) -> Option<&str> {
+        self.route.as_ref().map(|route| route.config.name.as_str())
+    }
+
+    /// Reports a refusal that the sender is about to get the acknowledgment for.
+    pub(super) fn refused(&self, services: &Services, keeping: Keeping, letter: LetterOutcome) {
+        let Self { fields: MessageLogFields { peer, id, destination, sender }, rejection, diagnosis, .. } = self;
+        let (route, terms) = (self.route_name(), rejection.terms());
+        let account = self.route.as_ref().map_or(Account::Route(String::new()), |route| Account::Queue(route.queue));
+        if letter != LetterOutcome::Duplicate {
+            services.balances.accepted(account.clone());
+        }
+        if letter == LetterOutcome::Stored {
+            services.balances.kept(account.clone(), 1);
+        }
+        let kept_in = (letter != LetterOutcome::NotStored).then_some(keeping.queue);
+        let replay = kept_in.map(|queue| services.replay.of(queue));
+        let counters = &services.counters;
+        counters.rejected_with(route.unwrap_or_default(), terms.reason, terms.class, diagnosis.advice.clone());
+        counters.taps.offer(route.unwrap_or_default(), || tap::refused(*id, destination, rejection.to_string()));
+        tracing::warn!(
+            event = "message_refused", route, queue = %destination, peer = %peer, source_machine = %id.source,
+            message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
+            reason = %diagnosis.reason, kept_in, replay,
+            "message refused{}", if kept_in.is_some() { " and kept" } else { " and not kept" }
+        );
+        match letter {
+            LetterOutcome::NotStored => services.balances.discard(account, route, &self.identity, keeping.otherwise),
+            LetterOutcome::Stored if keeping.queue == DEAD_LETTERS => {
+                self.route.iter().for_each(|route| route.counters.dead_lettered());
+                tracing::warn!(
+                    event = "message_dead_lettered", route, queue = DEAD_LETTERS, source_machine = %id.source,
+                    message_id = %id, class = %terms.class, reason = %diagnosis.reason, replay,
+                    "refused message moved to the dead-letter queue, as the sender requested"
+                );
+            }
+            LetterOutcome::Stored | LetterOutcome::Duplicate => {}
+        }
+    }
+
+    /// Reports that the refusal could not be stored, so that the sender keeps the message.
+    pub(super) fn held(&self, error: &StoreError) {
+        // The first message that failed has already logged the cause.
+        if *error == StoreError::Interrupted {
+            return;
+        }
+        let MessageLogFields { peer, id, destination, .. } = &self.fields;
+        tracing::warn!(
+            event = "message_held", route = self.route_name(), queue = %destination, peer = %peer,
+            source_machine = %id.source, message_id = %id, reason = %error,
+            "cannot store a refused message; its session is closed and the sender keeps the message"
+        );
+    }
+}

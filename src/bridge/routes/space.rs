@@ -1,0 +1,72 @@
+//! Whether the quotas leave a route room for its messages.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use super::RouteEntry;
+use super::rejection::Rejection;
+use crate::bridge::services::Services;
+use crate::config::{Acknowledge, OnQuota};
+use crate::mqqb::Moment;
+use crate::store::Store;
+
+/// How the reason begins if set-aside messages block a route. It has no text from any message.
+pub(crate) const FULL_OF_SET_ASIDE: &str = "set-aside messages fill from.quota";
+
+/// A sender that has not offered its message again for this long no longer has it.
+const RETRY_HORIZON: Duration = Duration::from_mins(15);
+
+/// The size of the last message that did not fit, and when it was offered.
+#[derive(Debug, Default)]
+pub(crate) struct LastOverflow(Mutex<Option<(u64, Moment)>>);
+
+impl LastOverflow {
+    pub(crate) fn note(&self, bytes: usize, now: Moment) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((bytes as u64, now));
+    }
+
+    fn bytes(&self, now: Moment) -> Option<u64> {
+        let last = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        last.filter(|(_, at)| now.saturating_since(*at) < RETRY_HORIZON).map(|(bytes, _)| bytes)
+    }
+}
+
+impl RouteEntry {
+    /// Refuses a message that would not fit even into an empty queue. Its sender would otherwise offer it for ever,
+    /// and never get to its later messages.
+    pub(crate) fn check_size(&self, size: usize, store: &Store) -> Result<(), Rejection> {
+        let from = &self.config.from;
+        let (key, quota) =
+            if from.quota <= store.quota() { ("from.quota", from.quota) } else { ("[store] quota", store.quota()) };
+        // With "confirmed", messages wait in memory.
+        if size as u64 <= quota || from.acknowledge == Acknowledge::Confirmed {
+            return Ok(());
+        }
+        Err(Rejection::QueueFull(format!("the message can never fit into its queue, because {key} is {quota} bytes")))
+    }
+
+    /// Returns why the route has no room for messages, with the remedy. A backlog within `from.quota` is no reason,
+    /// because it clears without an operator.
+    pub(crate) fn lack_of_space(&self, services: &Services) -> Option<String> {
+        let (from, store) = (&self.config.from, &services.store);
+        if from.acknowledge == Acknowledge::Confirmed {
+            return None;
+        }
+        let needed = self.last_overflow.bytes(services.clock.now());
+        let set_aside = store.sub_queue_depth(self.queue).bytes;
+        if set_aside > 0 && set_aside + needed.unwrap_or(1) > from.quota {
+            let fate = if from.on_quota == OnQuota::Refuse { "are refused" } else { "stay on Windows" };
+            let fullest = store.fullest_sub_queue(self.queue).unwrap_or_default();
+            return Some(format!(
+                "{FULL_OF_SET_ASIDE} ({} bytes), so new messages {fate}; raise the quota, or export and purge them, or \
+                 remove their cause and run: {}",
+                from.quota,
+                services.replay.of(&fullest)
+            ));
+        }
+        store.check_quota(self.queue, needed?).is_err().then(|| {
+            "the store has reached [store] quota, so new messages stay on Windows; mqbridge queue list shows what fills it"
+                .to_owned()
+        })
+    }
+}

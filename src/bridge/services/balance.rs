@@ -1,0 +1,201 @@
+//! The balance of each route: accepted = delivered + waiting + kept + discarded.
+//!
+//! The store measures what entered a queue and what is still in it. The stages report here what became of each message
+//! that left. A message that leaves unreported therefore shows as a balance that does not add up.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use serde::{Deserialize, Serialize};
+
+use super::discard::DiscardReason;
+use super::queue_names::{FINAL_PREFIX, PREFIX, ROUTE_PREFIX};
+use crate::store::{QueueId, SetAside, Store};
+
+/// What became of the messages of one route since the bridge started. While messages flow, the figures are read at
+/// slightly different moments. At rest, `accepted` is the sum of the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RouteBalance {
+    /// The route name; empty for the messages that matched no route.
+    pub route: String,
+    /// Messages that the route took over, including refused ones and those that its queues held at the start.
+    pub accepted: u64,
+    /// Messages that the broker confirmed, or that the destination machine acknowledged.
+    pub delivered: u64,
+    /// Messages that wait to be delivered.
+    pub waiting: u64,
+    /// Messages that are set aside, dead letters, or refused and kept.
+    pub kept: u64,
+    /// Messages that were discarded, each with the event `message_discarded`.
+    pub discarded: u64,
+}
+
+/// Where messages are counted.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Account {
+    /// A route's queue with its sub-queues, or an outgoing queue with the one for its sent messages.
+    Queue(QueueId),
+    /// The messages of a route that are in no queue of its own. The name is empty for those that matched no route.
+    Route(String),
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Tally {
+    /// What must be added to the messages that entered the queue to get those that were accepted.
+    correction: i64,
+    delivered: u64,
+    /// Messages in the queues that all routes share, and in exchanges for refused messages.
+    kept: u64,
+    discarded: u64,
+}
+
+/// The accounts of a running bridge. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Balances {
+    store: Store,
+    /// The start of the bridge in Unix seconds. Messages that were kept in a shared queue earlier are in no account.
+    started_at: u64,
+    books: Arc<Mutex<Books>>,
+}
+
+#[derive(Debug, Default)]
+struct Books {
+    tallies: HashMap<Account, Tally>,
+    /// The route that last used each outgoing queue. Stored messages do not name their route.
+    senders: HashMap<QueueId, String>,
+    discards: BTreeMap<(String, DiscardReason), u64>,
+}
+
+impl Balances {
+    pub(crate) fn new(store: Store, started_at: u64) -> Self {
+        Self { store, started_at, books: Arc::default() }
+    }
+
+    /// Records that a route sends through this outgoing queue.
+    pub(crate) fn assign(&self, queue: QueueId, route: &str) {
+        self.books().senders.insert(queue, route.to_owned());
+    }
+
+    /// Returns the route that last sent through an outgoing queue.
+    pub(crate) fn sender_of(&self, queue: QueueId) -> Option<String> {
+        self.books().senders.get(&queue).cloned()
+    }
+
+    /// Returns the account for the name of a queue, or for the origin of a kept message.
+    pub(crate) fn account_of(&self, name: &str) -> Account {
+        if let Some(route) = name.strip_prefix(ROUTE_PREFIX) {
+            return Account::Route(route.to_owned());
+        }
+        let queue = match name.strip_prefix(FINAL_PREFIX) {
+            Some(destination) => self.store.find(&format!("{PREFIX}{destination}")),
+            None => self.store.find(name).filter(|_| !name.starts_with("system$;")),
+        };
+        queue.map_or(Account::Route(String::new()), Account::Queue)
+    }
+
+    /// Counts a message that was accepted without entering a queue of its route. It is then kept or discarded.
+    pub(crate) fn accepted(&self, account: Account) {
+        self.change(account, |tally| tally.correction += 1);
+    }
+
+    pub(crate) fn delivered(&self, account: Account, count: usize) {
+        self.change(account, |tally| tally.delivered += count as u64);
+    }
+
+    /// Counts messages that went to a shared queue or to an exchange for refused messages.
+    pub(crate) fn kept(&self, account: Account, count: usize) {
+        self.change(account, |tally| tally.kept += count as u64);
+    }
+
+    /// Counts messages that are no longer the route's: the broker still has them, or they were moved to another route.
+    pub(crate) fn withdrawn(&self, account: Account, count: usize) {
+        self.change(account, |tally| tally.correction = tally.correction.saturating_sub_unsigned(count as u64));
+    }
+
+    /// Takes a message that has left a shared queue out of the account of its origin, and returns that account.
+    pub(crate) fn released(&self, why: Option<&SetAside>) -> Account {
+        let account = self.account_of(why.map_or("", |why| &why.origin));
+        if why.is_some_and(|why| why.at >= self.started_at) {
+            self.change(account.clone(), |tally| {
+                if tally.kept > 0 {
+                    (tally.kept, tally.correction) = (tally.kept - 1, tally.correction - 1);
+                }
+            });
+        }
+        account
+    }
+
+    pub(super) fn discarded(&self, account: Account, route: &str, reason: DiscardReason) {
+        let mut books = self.books();
+        books.tallies.entry(account).or_default().discarded += 1;
+        *books.discards.entry((route.to_owned(), reason)).or_default() += 1;
+    }
+
+    /// Returns the number of discarded messages by route and reason.
+    pub(crate) fn discards(&self) -> BTreeMap<(String, DiscardReason), u64> {
+        self.books().discards.clone()
+    }
+
+    /// Returns how many messages entered an outgoing queue or a route's queue. Pass it to [`Self::close`].
+    pub(crate) fn entered(&self, queue: QueueId) -> u64 {
+        self.store.entered(queue) + self.sent_queue(queue).map_or(0, |sent| self.store.entered(sent))
+    }
+
+    /// Transfers the account of a dropped outgoing queue to its route.
+    pub(crate) fn close(&self, queue: QueueId, entered: u64) {
+        let mut books = self.books();
+        let closed = books.tallies.remove(&Account::Queue(queue)).unwrap_or_default();
+        if let Some(route) = books.senders.remove(&queue) {
+            let tally = books.tallies.entry(Account::Route(route)).or_default();
+            tally.correction += closed.correction.saturating_add_unsigned(entered);
+            tally.delivered += closed.delivered;
+            tally.kept += closed.kept;
+            tally.discarded += closed.discarded;
+        }
+    }
+
+    /// Returns the outgoing queues that each route has used.
+    pub(crate) fn queues_by_sender(&self) -> HashMap<String, Vec<QueueId>> {
+        let mut queues = HashMap::<_, Vec<_>>::new();
+        for (queue, route) in &self.books().senders {
+            queues.entry(route.clone()).or_default().push(*queue);
+        }
+        queues
+    }
+
+    /// Returns the balance of a route that uses these queues.
+    pub(crate) fn of(&self, route: &str, queues: &[QueueId]) -> RouteBalance {
+        let mut balance = RouteBalance { route: route.to_owned(), ..RouteBalance::default() };
+        let mut correction = 0;
+        for account in queues.iter().copied().map(Account::Queue).chain([Account::Route(route.to_owned())]) {
+            let tally = self.books().tallies.get(&account).copied().unwrap_or_default();
+            correction += tally.correction;
+            balance.delivered += tally.delivered;
+            balance.kept += tally.kept;
+            balance.discarded += tally.discarded;
+        }
+        for &queue in queues {
+            // These have reached their queue on Windows, and only wait for a program to read them.
+            balance.delivered += self.sent_queue(queue).map_or(0, |sent| self.store.depth(sent).messages);
+            balance.waiting += self.store.depth(queue).messages;
+            balance.kept += self.store.sub_queue_depth(queue).messages;
+            balance.accepted += self.entered(queue);
+        }
+        balance.accepted = balance.accepted.saturating_add_signed(correction);
+        balance
+    }
+
+    fn sent_queue(&self, queue: QueueId) -> Option<QueueId> {
+        let name = self.store.queue_name(queue)?;
+        self.store.find(&format!("{FINAL_PREFIX}{}", name.strip_prefix(PREFIX)?))
+    }
+
+    fn change(&self, account: Account, change: impl FnOnce(&mut Tally)) {
+        change(self.books().tallies.entry(account).or_default());
+    }
+
+    fn books(&self) -> MutexGuard<'_, Books> {
+        self.books.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,50 @@
+//! The command line that replays a queue, as the log, `status` and the page print it.
+
+use std::borrow::Cow;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The file that commands use without `--config`.
+const SYSTEM_FILE: &str = "/etc/mqbridge/mqbridge.toml";
+
+/// Formats `mqbridge queue replay` so that it can be pasted into a shell in any folder. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReplayCommand {
+    /// The option `--config` with a leading space, or nothing.
+    config: Arc<str>,
+}
+
+impl ReplayCommand {
+    pub(crate) fn new(config_file: Option<&Path>) -> Self {
+        let file = config_file.and_then(|file| std::path::absolute(file).ok());
+        let file = file.filter(|file| file != Path::new(SYSTEM_FILE));
+        let config = file.map(|file| format!(" --config {}", quoted(&file.to_string_lossy())));
+        Self { config: config.unwrap_or_default().into() }
+    }
+
+    pub(crate) fn of(&self, queue: &str) -> String {
+        format!("mqbridge queue replay {}{}", quoted(queue), self.config)
+    }
+}
+
+/// Quotes a word for a POSIX shell, unless it has no special character.
+fn quoted(word: &str) -> Cow<'_, str> {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);
+    if word.chars().all(is_plain) { word.into() } else { format!("'{}'", word.replace('\'', r"'\''")).into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_names_every_configuration_but_the_default() {
+        let command = |file, queue| ReplayCommand::new(Some(Path::new(file))).of(queue);
+        assert_eq!(command(SYSTEM_FILE, "system$;refused"), "mqbridge queue replay 'system$;refused'");
+        assert_eq!(command("/srv/a.toml", "orders"), "mqbridge queue replay orders --config /srv/a.toml");
+        assert_eq!(
+            command("/srv/my site/a.toml", r"private$\it's;failed"),
+            r"mqbridge queue replay 'private$\it'\''s;failed' --config '/srv/my site/a.toml'"
+        );
+    }
+}
