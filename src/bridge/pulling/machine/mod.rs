@@ -83,6 +83,8 @@ struct Held {
     overdue_at: Moment,
     size: usize,
     outcome: Outcome,
+    /// Its priority, if an earlier reader may have published it.
+    in_doubt: Option<usize>,
 }
 
 /// The store's result for a held message.
@@ -202,15 +204,18 @@ impl PullMachine {
     pub(crate) fn received(&mut self, now: Moment, size: usize, priority: u8) -> bool {
         let (ticket, since) = self.latest;
         let overdue_at = (since + MAX_HOLD).max(now + MIN_HOLD);
-        self.held.push_back(Held { ticket, overdue_at, size, outcome: Outcome::Pending });
+        let priority = usize::from(priority) % PRIORITIES;
+        let in_doubt = (self.in_doubt[priority] > 0).then_some(priority);
+        self.in_doubt[priority] = self.in_doubt[priority].saturating_sub(1);
+        self.held.push_back(Held { ticket, overdue_at, size, outcome: Outcome::Pending, in_doubt });
         self.held_bytes += size;
-        let in_doubt = &mut self.in_doubt[usize::from(priority) % PRIORITIES];
-        std::mem::replace(in_doubt, in_doubt.saturating_sub(1)) > 0
+        in_doubt.is_some()
     }
 
     /// Records that the latest start returned a message after a stop. No route may be left to forward it.
     pub(crate) fn declined(&mut self, now: Moment) {
-        self.held.push_back(Held { ticket: self.latest.0, overdue_at: now, size: 0, outcome: Outcome::Declined });
+        let ticket = self.latest.0;
+        self.held.push_back(Held { ticket, overdue_at: now, size: 0, outcome: Outcome::Declined, in_doubt: None });
     }
 
     pub(crate) fn found_nothing(&mut self) {
@@ -281,6 +286,10 @@ impl PullMachine {
         self.held_bytes -= held.size;
         if self.phase == Phase::Drained {
             self.phase = Phase::Receiving;
+        }
+        // A message that is given back returns, and is then still in doubt.
+        if let Some(priority) = held.in_doubt.filter(|_| held.outcome != Outcome::Safe) {
+            self.in_doubt[priority] += 1;
         }
         match held.outcome {
             Outcome::Safe => Action::Delete(held.ticket),

@@ -142,6 +142,20 @@ fn the_first_messages_of_each_priority_are_in_doubt_until_the_queue_was_empty() 
 }
 
 #[test]
+fn a_message_that_was_given_back_is_still_in_doubt() {
+    let mut machine = open(Settings { prefetch: 1, ..SETTINGS });
+    let [refused] = take(&mut machine);
+    machine.settled(refused, Err("full".to_owned()));
+    assert_eq!(actions(&mut machine, at(0)).last(), Some(&Action::GiveBack(refused)));
+    for is_in_doubt in [true, false] {
+        let (ticket, _) = start(&mut machine, at(9));
+        assert_eq!(machine.received(at(9), 100, 3), is_in_doubt);
+        machine.settled(ticket, Ok(()));
+        assert_eq!(machine.poll(at(9)), Some(Action::Delete(ticket)));
+    }
+}
+
+#[test]
 fn a_message_whose_transfer_was_slow_has_time_to_become_safe() {
     let mut machine = open(Settings { prefetch: 1, ..SETTINGS });
     let (ticket, _) = start(&mut machine, at(0));
