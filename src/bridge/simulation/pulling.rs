@@ -20,6 +20,7 @@ use crate::config::Acknowledge;
 use crate::mqqb::Moment;
 
 const QUEUE: &str = r"private$\orders";
+const WRONG_QUEUE: &str = r"private$\odrers";
 const STEP: Duration = Duration::from_millis(50);
 const STEPS_PER_SECOND: u64 = 20;
 const SEEDS: u64 = 100;
@@ -61,9 +62,17 @@ impl World {
 
     fn send(&mut self, count: usize, priority: u8) {
         for _ in 0..count {
-            let id = self.env.windows.push(QUEUE, packet(priority), self.env.now.since_start());
-            self.env.audit.sent(id, priority);
+            self.send_one(priority, false);
         }
+    }
+
+    fn send_one(&mut self, priority: u8, is_refused: bool) {
+        let id = self.env.windows.push(QUEUE, packet(priority), self.env.now.since_start());
+        self.env.audit.sent(id, priority, is_refused);
+    }
+
+    fn check_accounts(&self) {
+        self.env.audit.check_accounts(|id| self.nodes.iter().find_map(|node| node.store.find(id)));
     }
 
     fn run_with(&mut self, seconds: u64, mut before_step: impl FnMut(&mut Self)) {
@@ -88,27 +97,35 @@ impl World {
         let Self { env, nodes } = self;
         let index = env.random.random_range(0..nodes.len());
         let node = &mut nodes[index];
-        match env.random.random_range(0..10) {
+        match env.random.random_range(0..12) {
             0 => node.fail(Failure::Cut, env),
             1 => node.fail(Failure::Crash, env),
             2 => node.stop(env.now),
             3 => node.freeze(env.now + Duration::from_secs(env.random.random_range(0..90))),
             4 => env.windows.expire_all_locks(),
             5 => node.store.is_full = env.random.random_ratio(1, 3),
+            6 => node.store.purge_set_aside(env),
+            7 => {
+                node.queue = if env.random.random_ratio(1, 4) { WRONG_QUEUE } else { QUEUE };
+                node.stop(env.now);
+            }
             _ => node.store.link = *[Link::Up, Link::Up, Link::Stalled, Link::Down].choose(&mut env.random).unwrap(),
         }
     }
 
-    /// Ends all faults. Every message must then reach the broker and leave Windows.
+    /// Ends all faults. Every message must then leave Windows, and reach the broker unless it is refused.
     fn finish(&mut self) {
+        self.check_accounts();
         for node in &mut self.nodes {
-            (node.store.link, node.store.is_full) = (Link::Up, false);
+            (node.queue, node.store.link, node.store.is_full) = (QUEUE, Link::Up, false);
         }
         let is_done = (0..600).any(|_| {
+            self.nodes.iter_mut().for_each(|node| node.store.purge_set_aside(&mut self.env));
             self.run(1);
             self.env.windows.remaining_count(QUEUE) == 0 && self.nodes.iter().all(|node| node.store.is_empty())
         });
         assert!(is_done, "a route is stuck");
+        self.check_accounts();
         self.env.audit.check_all_arrived();
     }
 }
@@ -121,6 +138,9 @@ fn run_with_faults(seed: u64, bridges: usize) {
     world.run_with(400, |world| {
         if random.random_ratio(1, 100) {
             world.send(random.random_range(0..20), *[3, 3, 3, 7].choose(&mut random).unwrap());
+        }
+        if random.random_ratio(1, 300) {
+            world.send_one(3, true);
         }
         if random.random_ratio(1, steps_per_fault) {
             world.inject_fault();

@@ -96,6 +96,7 @@ impl World {
 
     /// Senders resend what is not acknowledged. They change bridges only if those keep nothing on disk, as in a cluster.
     fn reconnect_senders(&mut self) {
+        self.nodes.iter_mut().for_each(|node| node.held.clear());
         if self.nodes[0].is_diskless() {
             self.sessions.fill_with(|| self.env.random.below(self.nodes.len() as u64) as usize);
         }
@@ -112,7 +113,7 @@ impl World {
         let Self { env, nodes, .. } = self;
         let index = env.random.below(nodes.len() as u64) as usize;
         let node = &mut nodes[index];
-        match env.random.below(12) {
+        match env.random.below(13) {
             0 => node.crash(env.now),
             1 => node.restore(env),
             2 => node.back_up(),
@@ -120,6 +121,7 @@ impl World {
             5 | 6 => node.reload(env.now),
             7 => node.wants_purge = true,
             8 => env.dead_letters_are_full = env.random.one_in(3),
+            9 => node.replay(env.now),
             _ => {
                 env.broker.condition =
                     env.random.pick(&[Healthy, Healthy, NearlyFull, Full, Down, Blocked, Silent, Unbound]);
@@ -137,7 +139,10 @@ impl World {
                     node.step(&mut self.env);
                 }
             }
-            self.env.audit.check_nothing_is_lost(|id| self.nodes.iter().any(|node| node.has(id)));
+            if self.nodes.iter().any(|node| !node.held.is_empty()) {
+                self.reconnect_senders();
+            }
+            self.env.audit.check_accounts(|id| self.nodes.iter().find_map(|node| node.find(id)));
             for node in &self.nodes {
                 node.check_expiry(&self.env);
             }
@@ -153,6 +158,7 @@ impl World {
         (self.env.broker.condition, self.env.dead_letters_are_full) = (Condition::Healthy, false);
         let is_empty = (0..120).any(|_| {
             self.run(1);
+            self.nodes.iter_mut().for_each(|node| node.replay(self.env.now));
             self.nodes.iter().all(|node| node.rows.is_empty())
         });
         assert!(is_empty, "a route is stuck");
@@ -174,12 +180,17 @@ fn run_with_faults(seed: u64, bridges: usize) {
     ];
     let steps_per_fault = random.pick(&[20, 100]);
     let mut world = World::new(seed, bridges, settings, Condition::NearlyFull);
+    let quota = random.pick(&[30, usize::MAX]);
+    world.nodes.iter_mut().for_each(|node| node.quota = quota);
     world.run_with(20, |world| {
         if random.one_in(50) {
             for _ in 0..random.below(20) {
                 let expires = random.one_in(5).then(|| world.env.within(4000));
+                let sender = random.below(SENDERS.into()) as u8;
+                // Only without a transaction, because a replayed message has lost its place in the order.
+                let wrong_name = (sender == 0 && random.one_in(6)).then_some(InjectedFailure::WrongName);
                 let flaw = random.one_in(20).then(|| random.pick(&flaws));
-                world.send(random.below(SENDERS.into()) as u8, expires, flaw);
+                world.send(sender, expires, wrong_name.or(flaw));
             }
         }
         if random.one_in(steps_per_fault) {

@@ -40,6 +40,19 @@ enum Fault {
     Snapshot,
     /// The bridge's clock jumps five days ahead.
     ClockJump,
+    /// The store takes no new message for a while.
+    StoreFull,
+}
+
+/// What a bridge does with a delivery that it cannot send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Unsendable {
+    /// There are no such deliveries.
+    Absent,
+    /// It stores a copy and then rejects the delivery. Beyond this many copies, it counts a discard instead.
+    KeptUpTo(usize),
+    /// It only rejects the delivery, which the audit must notice.
+    Rejected,
 }
 
 /// What publishers put into `message-id`.
@@ -67,6 +80,16 @@ struct Scenario {
     allows_repeats: bool,
     /// Whether Windows answers a message of an obsolete sequence with an order acknowledgment, as MS-MQQB says.
     answers_obsolete: bool,
+    unsendable: Unsendable,
+    /// Without one, the broker drops what is rejected.
+    has_dead_letter_exchange: bool,
+}
+
+impl Scenario {
+    fn is_unsendable(&self, body: u32) -> bool {
+        // Some are adjacent, so that a rejection is in transit while the next copy is written.
+        self.unsendable != Unsendable::Absent && matches!(body % 13, 4 | 5 | 9)
+    }
 }
 
 /// Everything outside the bridges.
@@ -111,7 +134,7 @@ fn simulate(scenario: Scenario) {
             scenario,
             rng: StdRng::seed_from_u64(seed),
             now: Moment::default(),
-            broker: Broker::new(scenario.marks_redeliveries),
+            broker: Broker::new(scenario.marks_redeliveries, scenario.has_dead_letter_exchange),
             windows: Windows::new(scenario.answers_obsolete),
             audit: audit::Audit::default(),
         };
@@ -137,7 +160,7 @@ fn simulate(scenario: Scenario) {
                 bridge.step(&mut world);
             }
             if step % 50 == 0 {
-                audit::check_nothing_is_lost(&world, &bridges);
+                audit::check_accounts(&world, &bridges);
             }
             if unpublished.is_empty() && world.broker.is_empty() && bridges.iter().all(Bridge::owns_nothing) {
                 break;
@@ -158,6 +181,14 @@ const ONE_BRIDGE: Scenario = Scenario {
     distinct_bodies: MESSAGES,
     allows_repeats: false,
     answers_obsolete: true,
+    unsendable: Unsendable::Absent,
+    has_dead_letter_exchange: true,
+};
+const REJECTING: Scenario = Scenario {
+    faults: &[Fault::Crash, Fault::Restart, Fault::Reload, Fault::BrokerCut, Fault::WindowsOff, Fault::StoreFull],
+    unsendable: Unsendable::KeptUpTo(usize::MAX),
+    has_dead_letter_exchange: false,
+    ..ONE_BRIDGE
 };
 const NEVER_DUE: Option<Duration> = Some(Duration::from_mins(25));
 
@@ -227,4 +258,21 @@ fn two_failing_bridges_duplicate_only_in_doubt_messages() {
         ..cluster
     });
     simulate(Scenario { transactional: false, faults: &[Crash, Reload, BrokerCut, SessionCut, DiskLost], ..cluster });
+}
+
+#[test]
+fn a_rejected_delivery_is_kept_without_a_dead_letter_exchange() {
+    simulate(REJECTING);
+    simulate(Scenario { bridges: 2, transactional: false, settle_after: None, allows_repeats: true, ..REJECTING });
+}
+
+#[test]
+fn a_rejected_delivery_is_discarded_only_beyond_the_refused_quota() {
+    simulate(Scenario { unsendable: Unsendable::KeptUpTo(20), ..REJECTING });
+}
+
+#[test]
+#[should_panic(expected = "the balance")]
+fn the_audit_notices_a_rejection_without_a_copy() {
+    simulate(Scenario { unsendable: Unsendable::Rejected, ..REJECTING });
 }

@@ -29,7 +29,7 @@ enum Call {
 
 enum Answer {
     Opened,
-    Busy,
+    NotOpened,
     Message(Ticket, Id),
     Empty,
     Done,
@@ -38,6 +38,8 @@ enum Answer {
 
 pub(super) struct Node {
     pub(super) store: Store,
+    /// The name that the route opens.
+    pub(super) queue: &'static str,
     settings: Settings,
     machine: PullMachine,
     handle: Option<Handle>,
@@ -52,6 +54,7 @@ impl Node {
         let settings = Settings { prefetch, exclusive: true, yields_queue, retry_interval: RETRY_INTERVAL };
         Self {
             store: Store::new(mode),
+            queue: QUEUE,
             settings,
             machine: PullMachine::new(settings, Moment::ZERO),
             handle: None,
@@ -139,8 +142,8 @@ impl Node {
         let (windows, now) = (&mut env.windows, env.now.since_start());
         let Some(handle) = self.handle else {
             assert_eq!(*action, Action::Open);
-            self.handle = windows.open(QUEUE, Access::Receive, Share::Exclusive).ok();
-            return if self.handle.is_some() { Answer::Opened } else { Answer::Busy };
+            self.handle = windows.open(self.queue, Access::Receive, Share::Exclusive).ok();
+            return if self.handle.is_some() { Answer::Opened } else { Answer::NotOpened };
         };
         let (ticket, ack) = match *action {
             Action::Start { ticket, .. } => {
@@ -163,15 +166,18 @@ impl Node {
         };
         let (oldest, id) = self.locks.pop_first().unwrap();
         assert_eq!(ticket, oldest, "receives end in order");
-        let is_safe = env.audit.has_arrived(id) || self.store.has_on_disk(id);
+        let is_safe = env.audit.find(id).or_else(|| self.store.find(id)).is_some();
         assert!(is_safe || ack == Ack::GiveBack, "{id} was deleted before it was safe");
-        windows.end_receive(handle, ticket.request_id(), ack, now).map_or(Answer::Failed, |()| Answer::Done)
+        let is_delete = ack == Ack::Delete;
+        let Ok(()) = windows.end_receive(handle, ticket.request_id(), ack, now) else { return Answer::Failed };
+        env.audit.deleted.extend(is_delete.then_some(id));
+        Answer::Done
     }
 
     fn on_answer(&mut self, answer: &Answer, env: &mut Environment) {
         match *answer {
             Answer::Opened => self.machine.opened(),
-            Answer::Busy => self.machine.not_opened(env.now, RETRY_INTERVAL),
+            Answer::NotOpened => self.machine.not_opened(env.now, RETRY_INTERVAL),
             Answer::Message(..) if self.machine.is_stopping() => self.machine.declined(env.now),
             Answer::Message(ticket, id) => {
                 let is_in_doubt = self.machine.received(env.now, 1000, env.audit.priority(id));

@@ -8,8 +8,12 @@ use rand::RngExt;
 use super::Environment;
 use super::audit::Id;
 use crate::bridge::pulling::machine::Ticket;
+use crate::bridge::simulation::balance::Place;
 use crate::config::Acknowledge;
 use crate::mqqb::Moment;
+
+/// This many set-aside messages fill the route's quota.
+const QUOTA: usize = 8;
 
 /// A bridge's connection to the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +40,8 @@ pub(super) struct Store {
     pub(super) settlements: Vec<(Ticket, Result<(), String>)>,
     mode: Acknowledge,
     rows: VecDeque<Row>,
+    /// Refused messages: in a sub-queue, or behind the exchange of a "confirmed" route.
+    set_aside: BTreeSet<Id>,
     history: BTreeSet<Id>,
     /// The part of the history that a crash loses.
     unwritten_history: BTreeSet<Id>,
@@ -50,6 +56,7 @@ impl Store {
             settlements: Vec::new(),
             mode,
             rows: VecDeque::new(),
+            set_aside: BTreeSet::new(),
             history: BTreeSet::new(),
             unwritten_history: BTreeSet::new(),
             is_stream_broken: false,
@@ -60,8 +67,14 @@ impl Store {
         self.rows.is_empty()
     }
 
-    pub(super) fn has_on_disk(&self, id: Id) -> bool {
-        self.rows.iter().any(|row| row.id == id && row.is_on_disk)
+    /// Returns where a message is, if it would survive a crash.
+    pub(super) fn find(&self, id: Id) -> Option<Place> {
+        let is_waiting = self.rows.iter().any(|row| row.id == id && row.is_on_disk);
+        if is_waiting { Some(Place::Waiting) } else { self.set_aside.contains(&id).then_some(Place::Kept) }
+    }
+
+    pub(super) fn purge_set_aside(&mut self, env: &mut Environment) {
+        env.audit.purged.append(&mut self.set_aside);
     }
 
     pub(super) const fn restart_stream(&mut self) {
@@ -69,7 +82,8 @@ impl Store {
     }
 
     pub(super) fn offer(&mut self, ticket: Ticket, id: Id, is_marked: bool, now: Moment) {
-        self.is_stream_broken |= self.is_full && self.mode != Acknowledge::Confirmed;
+        let is_full = self.is_full || self.set_aside.len() >= QUOTA;
+        self.is_stream_broken |= is_full && self.mode != Acknowledge::Confirmed;
         if self.is_stream_broken {
             self.settlements.push((ticket, Err("full".to_owned())));
         } else if self.history.contains(&id) || self.unwritten_history.contains(&id) {
@@ -130,7 +144,9 @@ impl Store {
     fn forward(&mut self, env: &mut Environment) {
         // The broker confirms in any order.
         for row in std::mem::take(&mut self.rows) {
-            if row.is_published && env.random.random_ratio(1, 3) {
+            let is_refused = env.audit.is_refused(row.id);
+            if (row.is_published || is_refused) && env.random.random_ratio(1, 3) {
+                self.set_aside.extend(is_refused.then_some(row.id));
                 self.unwritten_history.insert(row.id);
                 self.settlements.extend(row.waiters.into_iter().map(|ticket| (ticket, Ok(()))));
             } else {
@@ -138,8 +154,10 @@ impl Store {
             }
         }
         for row in self.rows.iter_mut().filter(|row| !row.is_published).take(env.random.random_range(0..4)) {
-            row.is_published = true;
-            env.audit.arrived(row.id, row.is_marked);
+            if !env.audit.is_refused(row.id) {
+                row.is_published = true;
+                env.audit.arrived(row.id, row.is_marked);
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Records the fate of every simulated message, and checks the invariants that hold across bridges.
 
+use crate::bridge::simulation::balance::{Place, check_balance};
 use crate::mqqb::Moment;
 
 /// An index into [`Audit::messages`].
@@ -21,6 +22,8 @@ pub(super) struct Record {
 pub(super) enum InjectedFailure {
     Unroutable,
     Refused,
+    /// No route has its queue, until an operator corrects the configuration and replays it.
+    WrongName,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +31,8 @@ pub(super) enum Fate {
     Delivered,
     DeadLetter,
     Dropped,
+    /// It was refused, and the refused quota was full.
+    NotKept,
     /// An operator purged the message, or restored a backup from before its arrival.
     Deleted,
 }
@@ -57,9 +62,14 @@ impl Audit {
         self.messages.iter().filter(|message| message.fate == Some(fate)).count()
     }
 
-    pub(super) fn check_nothing_is_lost(&self, is_queued: impl Fn(Id) -> bool) {
-        for (id, message) in self.messages.iter().enumerate() {
-            assert!(message.fate.is_some() || !message.is_acknowledged || is_queued(id), "lost {id}: {message:?}");
-        }
+    /// Asserts the balance. `find` looks for a message in the bridges' stores.
+    pub(super) fn check_accounts(&self, find: impl Fn(Id) -> Option<Place>) {
+        let accepted = (0..self.messages.len()).filter(|id| self.messages[*id].is_acknowledged);
+        check_balance(accepted, |id| match self.messages[id].fate {
+            Some(Fate::Delivered) => Some(Place::Delivered),
+            Some(Fate::DeadLetter) => Some(Place::Kept),
+            Some(Fate::Dropped | Fate::NotKept | Fate::Deleted) => Some(Place::Discarded),
+            None => find(id),
+        });
     }
 }

@@ -1,21 +1,24 @@
 //! One bridge: the real state machine, with models of its store and its channel. Checks the rules that hold within a bridge.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use connector_api::DeliveryError;
 
 use super::Environment;
-use super::audit::{Fate, Id};
+use super::audit::{Fate, Id, InjectedFailure};
 use crate::bridge::amqp_out::machine::{
     Action, BrokerLink, Event, ForwarderMachine, OnExpiry, OnUnroutable, QueuedMessage, SetAsideOutcome, Settings,
 };
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
+use crate::bridge::simulation::balance::Place;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
 const SIZE: usize = 1000;
+/// The most refused messages that are kept.
+const REFUSED_QUOTA: usize = 3;
 const SCAN_BATCH: usize = 50;
 const EXPIRY_DELAY: Duration = Duration::from_secs(2);
 
@@ -24,6 +27,8 @@ pub(super) struct Row {
     pub(super) id: Id,
     survived_crash: bool,
     has_copy: bool,
+    /// A replayed message is on disk on every route, because no sender has it.
+    is_on_disk: bool,
     /// When it was last stored, in flight or being removed.
     busy_at: Moment,
 }
@@ -53,9 +58,14 @@ pub(super) struct Node {
     pub(super) rows: BTreeMap<Position, Row>,
     pub(super) scanned: usize,
     pub(super) wants_purge: bool,
+    /// The most rows that senders may add.
+    pub(super) quota: usize,
+    /// The senders whose session was closed at the quota.
+    pub(super) held: BTreeSet<u8>,
+    refused: BTreeSet<Id>,
     settings: Settings,
     machine: ForwarderMachine<(), Position>,
-    backup: BTreeMap<Position, Row>,
+    backup: (BTreeMap<Position, Row>, BTreeSet<Id>),
     arrivals: u64,
     read_from: u64,
     scan_from: u64,
@@ -77,9 +87,12 @@ impl Node {
             rows: BTreeMap::new(),
             scanned: 0,
             wants_purge: false,
+            quota: usize::MAX,
+            held: BTreeSet::new(),
+            refused: BTreeSet::new(),
             settings,
             machine: ForwarderMachine::new(settings, BrokerLink::Down),
-            backup: BTreeMap::new(),
+            backup: Default::default(),
             arrivals: 0,
             read_from: 0,
             scan_from: 0,
@@ -98,17 +111,47 @@ impl Node {
         self.settings.expiry == OnExpiry::ToExchange
     }
 
-    pub(super) fn has(&self, id: Id) -> bool {
+    fn has(&self, id: Id) -> bool {
         self.rows.values().any(|row| row.id == id)
     }
 
+    pub(super) fn find(&self, id: Id) -> Option<Place> {
+        if self.has(id) { Some(Place::Waiting) } else { self.refused.contains(&id).then_some(Place::Kept) }
+    }
+
     pub(super) fn accept(&mut self, id: Id, env: &mut Environment) {
-        if !self.has(id) {
-            self.arrivals += 1;
-            let row = Row { id, survived_crash: false, has_copy: false, busy_at: env.now };
-            self.rows.insert(Position::of_lowest_priority(self.arrivals), row);
+        let (sender, flaw) = (env.audit.messages[id].sender, env.audit.messages[id].flaw);
+        if self.held.contains(&sender) || self.has(id) {
+            return;
+        }
+        if flaw == Some(InjectedFailure::WrongName) {
+            if self.refused.len() < REFUSED_QUOTA {
+                self.refused.insert(id);
+            } else {
+                env.audit.record(id, Fate::NotKept);
+            }
+            env.audit.messages[id].is_acknowledged = true;
+        } else if self.rows.len() >= self.quota {
+            self.held.insert(sender);
+        } else {
+            self.append(id, !self.is_diskless(), env.now);
             env.audit.messages[id].is_acknowledged = !self.is_diskless();
         }
+    }
+
+    /// Moves as many refused messages to the route as its quota allows.
+    pub(super) fn replay(&mut self, now: Moment) {
+        while self.rows.len() < self.quota
+            && let Some(id) = self.refused.pop_first()
+        {
+            self.append(id, true, now);
+        }
+    }
+
+    fn append(&mut self, id: Id, is_on_disk: bool, now: Moment) {
+        self.arrivals += 1;
+        let row = Row { id, survived_crash: false, has_copy: false, is_on_disk, busy_at: now };
+        self.rows.insert(Position::of_lowest_priority(self.arrivals), row);
     }
 
     /// Drops the connection, losing the confirms in flight.
@@ -131,21 +174,20 @@ impl Node {
         self.restart_route(now);
         self.lock = Some(UnconfirmedPositions::new());
         self.removals.clear();
-        if self.is_diskless() {
-            self.rows.clear();
-        }
+        self.rows.retain(|_, row| row.is_on_disk);
         self.rows.values_mut().for_each(|row| row.survived_crash = true);
     }
 
     pub(super) fn back_up(&mut self) {
-        self.backup = self.rows.clone();
+        self.backup = (self.rows.clone(), self.refused.clone());
     }
 
     pub(super) fn restore(&mut self, env: &mut Environment) {
-        for (position, row) in std::mem::replace(&mut self.rows, self.backup.clone()) {
-            if !self.is_diskless() && !self.rows.contains_key(&position) {
-                env.audit.record(row.id, Fate::Deleted);
-            }
+        let on_disk = self.rows.values().filter(|row| row.is_on_disk).map(|row| row.id);
+        let stored: Vec<_> = on_disk.chain(self.refused.iter().copied()).collect();
+        (self.rows, self.refused) = self.backup.clone();
+        for id in stored.into_iter().filter(|id| self.find(*id).is_none()) {
+            env.audit.record(id, Fate::Deleted);
         }
         self.crash(env.now);
     }

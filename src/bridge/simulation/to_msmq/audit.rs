@@ -2,11 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use super::{Bridge, MESSAGES, QUEUES, World};
+use super::{Bridge, MESSAGES, QUEUES, Unsendable, World};
+use crate::bridge::simulation::balance::{Place, check_balance};
 
 #[derive(Default)]
 pub(super) struct Audit {
     pub(super) published: Vec<u32>,
+    /// Messages that the broker has deleted, because a bridge acknowledged or rejected them.
+    pub(super) settled: [Vec<u32>; QUEUES],
+    /// Messages that a bridge has counted as discarded.
+    pub(super) discarded: [Vec<u32>; QUEUES],
     pub(super) dead_letters: [Vec<u32>; QUEUES],
     /// Messages that any bridge has passed to a session.
     pub(super) sent: [BTreeSet<u32>; QUEUES],
@@ -14,22 +19,37 @@ pub(super) struct Audit {
     pub(super) in_doubt: [BTreeSet<u32>; QUEUES],
 }
 
-/// Asserts that every message is delivered, dead-lettered or still queued.
-pub(super) fn check_nothing_is_lost(world: &World, bridges: &[Bridge]) {
+/// Asserts the balance of each route, and that every other message is still in the broker.
+pub(super) fn check_accounts(world: &World, bridges: &[Bridge]) {
+    let audit = &world.audit;
     for queue in 0..QUEUES {
-        let mut copies = [0_u32; MESSAGES as usize];
-        let finished = world.windows.queues[queue].iter().chain(&world.audit.dead_letters[queue]).copied();
-        let queued = world.broker.bodies(queue).chain(bridges.iter().flat_map(|bridge| bridge.disk.owned(queue)));
-        finished.chain(queued).for_each(|body| copies[body as usize] += 1);
-        for &body in &world.audit.published {
+        let disks = || bridges.iter().map(|bridge| &bridge.disk);
+        let kept = disks().flat_map(|disk| disk.kept(queue)).chain(audit.dead_letters[queue].iter().copied());
+        let found = (world.windows.queues[queue].iter().map(|body| (*body, Place::Delivered)))
+            .chain(disks().flat_map(|disk| disk.owned(queue)).map(|body| (body, Place::Waiting)))
+            .chain(kept.map(|body| (body, Place::Kept)))
+            .chain(audit.discarded[queue].iter().map(|body| (*body, Place::Discarded)));
+        let (mut places, mut copies) = ([None; MESSAGES as usize], [0_u32; MESSAGES as usize]);
+        for (body, place) in found {
+            places[body as usize].get_or_insert(place);
+            copies[body as usize] += 1;
+        }
+        check_balance(audit.settled[queue].iter().copied(), |body| places[body as usize]);
+        // Bodies may repeat, so each published message needs a copy of its own.
+        world.broker.bodies(queue).for_each(|body| copies[body as usize] += 1);
+        for &body in &audit.published {
             assert!(copies[body as usize] > 0, "message {body} of queue {queue} is lost at {:?}", world.now);
             copies[body as usize] -= 1;
         }
     }
+    let is_at_quota = |bridge: &Bridge| world.scenario.unsendable == Unsendable::KeptUpTo(bridge.disk.unsendable.len());
+    for &body in audit.discarded.iter().flatten() {
+        assert!(world.scenario.is_unsendable(body) && bridges.iter().any(is_at_quota), "{body} was discarded");
+    }
 }
 
 pub(super) fn check_outcome(world: &World, bridges: &[Bridge]) {
-    check_nothing_is_lost(world, bridges);
+    check_accounts(world, bridges);
     if world.scenario.distinct_bodies < MESSAGES {
         return;
     }

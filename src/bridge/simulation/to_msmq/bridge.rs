@@ -2,6 +2,7 @@
 
 mod courier;
 mod intake;
+mod refusal;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use rand::RngExt;
 
 use self::courier::Courier;
 use self::intake::Intake;
+use self::refusal::Refusal;
 use super::disk::{Disk, body};
 use super::{Fault, QUEUES, Scenario, World};
 use crate::bridge::deliveries::ledger::{Action, DeliveryLedger, SendOutcome};
@@ -50,6 +52,7 @@ pub(super) struct Bridge {
     epoch: u64,
     process: Option<Process>,
     start_at: Moment,
+    full_until: Moment,
 }
 
 struct Process {
@@ -64,6 +67,7 @@ struct Process {
 
 enum Write {
     Store(intake::Submission),
+    Keep(Refusal),
     Update(DeliveryUpdate),
     Remove(RowKey, SendOutcome, courier::Cause),
 }
@@ -93,6 +97,7 @@ impl Io<'_> {
     fn commit(&mut self, write: &mut Write) {
         match write {
             Write::Store(submission) => submission.commit(self.disk),
+            Write::Keep(refusal) => refusal.commit(self.disk, self.world),
             Write::Update(update) => self.disk.update(update),
             Write::Remove(row, outcome, _) => {
                 let dead_letter = self.disk.rows.remove(row).filter(|_| *outcome == SendOutcome::DeadLetter);
@@ -105,7 +110,8 @@ impl Io<'_> {
 impl Bridge {
     pub(super) fn new(routes: Routes, world: &mut World) -> Self {
         let disk = Disk::new(Guid::from_random(world.rng.random()));
-        Self { routes, backup: disk.clone(), disk, epoch: 1_800_000_000, process: None, start_at: world.now }
+        let (start_at, full_until) = (world.now, world.now);
+        Self { routes, backup: disk.clone(), disk, epoch: 1_800_000_000, process: None, start_at, full_until }
     }
 
     pub(super) fn owns_nothing(&self) -> bool {
@@ -141,11 +147,13 @@ impl Bridge {
                 world.windows.off_until = world.now + Duration::from_secs(world.rng.random_range(1..12));
             }
             Fault::ClockJump => self.epoch += 5 * 86_400,
+            Fault::StoreFull => self.full_until = world.now + Duration::from_millis(world.rng.random_range(100..4000)),
         }
     }
 
     pub(super) fn step(&mut self, world: &mut World) {
         let (now, unix_now) = (world.now, self.epoch + world.now.since_start().as_secs());
+        self.disk.is_full = now < self.full_until;
         if world.rng.random_ratio(1, 100) {
             self.backup = self.disk.clone();
         }
@@ -161,6 +169,7 @@ impl Bridge {
                 Write::Store(submission) => {
                     consumers[submission.prepared_message.queue.0 as usize].on_committed(submission, io);
                 }
+                Write::Keep(refusal) => consumers[refusal.queue].on_kept(refusal, io),
                 Write::Update(update) => io.ledger.on_committed(&update, now),
                 Write::Remove((queue, position), outcome, cause) => {
                     io.ledger.on_removed(queue, &[position], outcome, now);

@@ -13,6 +13,7 @@ pub(super) const PREFETCH: u16 = 12;
 
 pub(super) struct Broker {
     marks_redeliveries: bool,
+    has_dead_letter_exchange: bool,
     /// Messages keep their queue position until they are settled.
     queues: [BTreeMap<u32, IncomingMessage>; QUEUES],
     channels: BTreeMap<u64, Channel>,
@@ -28,8 +29,14 @@ struct Channel {
 }
 
 impl Broker {
-    pub(super) fn new(marks_redeliveries: bool) -> Self {
-        Self { marks_redeliveries, queues: Default::default(), channels: BTreeMap::new(), next_channel: 0 }
+    pub(super) fn new(marks_redeliveries: bool, has_dead_letter_exchange: bool) -> Self {
+        Self {
+            marks_redeliveries,
+            has_dead_letter_exchange,
+            queues: Default::default(),
+            channels: BTreeMap::new(),
+            next_channel: 0,
+        }
     }
 
     pub(super) fn publish(&mut self, place: u32, message: &IncomingMessage) {
@@ -58,6 +65,10 @@ impl Broker {
         self.channels.contains_key(&id)
     }
 
+    pub(super) fn unsettled(&self, id: u64) -> impl Iterator<Item = u32> {
+        self.channels.get(&id).into_iter().flat_map(|channel| channel.open.iter().copied())
+    }
+
     pub(super) fn receive(&mut self, id: u64) -> Option<Delivery> {
         self.channels.get_mut(&id)?.deliveries.pop_front()
     }
@@ -73,8 +84,11 @@ impl Broker {
         for (place, disposition) in channel.settlements.try_iter().take(settlements) {
             if disposition != Disposition::Requeue {
                 assert!(channel.open.remove(&place));
-                let message = self.queues[queue].remove(&place).unwrap();
-                audit.dead_letters[queue].extend((disposition == Disposition::Refuse).then(|| number(&message.body)));
+                let body = number(&self.queues[queue].remove(&place).unwrap().body);
+                audit.settled[queue].push(body);
+                if disposition == Disposition::Refuse && self.has_dead_letter_exchange {
+                    audit.dead_letters[queue].push(body);
+                }
             }
         }
         for (&place, message) in self.queues[queue].iter_mut().take(PREFETCH.into()) {

@@ -25,6 +25,9 @@ pub(super) struct Disk {
     pub(super) epochs: BTreeMap<u64, u32>,
     pub(super) rows: BTreeMap<RowKey, StoredMessage>,
     records: BTreeMap<u64, (DeliveryRecord, RowKey)>,
+    /// The queue and body of each delivery that was kept because it could not be sent.
+    pub(super) unsendable: Vec<(usize, u32)>,
+    pub(super) is_full: bool,
 }
 
 impl Disk {
@@ -37,9 +40,9 @@ impl Disk {
         self.rows.range(key(from)..key(u64::MAX)).map(|(_, row)| row)
     }
 
-    /// Returns `None` if the queue is full.
+    /// Returns `None` if the queue or the store is full.
     pub(super) fn store(&mut self, queue: QueueId, frame: Bytes, marks: u8, record: DeliveryRecord) -> Option<RowKey> {
-        if self.read(queue, 0).count() >= QUOTA {
+        if self.is_full || self.read(queue, 0).count() >= QUOTA {
             return None;
         }
         let position = Position::of_lowest_priority(self.next_arrival);
@@ -60,6 +63,10 @@ impl Disk {
 
     pub(super) fn deliveries(&self) -> Vec<(DeliveryRecord, Option<RowKey>)> {
         self.records.values().map(|(record, row)| (*record, self.rows.get(row).map(|_| *row))).collect()
+    }
+
+    pub(super) fn kept(&self, queue: usize) -> impl Iterator<Item = u32> {
+        self.unsendable.iter().filter(move |(from, _)| *from == queue).map(|(_, body)| *body)
     }
 
     /// The bodies that would be sent after a restart even without a redelivery.

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::{Io, Write};
+use super::{Io, Refusal, Write};
 use crate::bridge::amqp_in::consumer::{Action, Consumer, ConsumerOptions, Event, PreparedMessage, TranslationJob};
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::ledger::{ChannelOptions, DeliveryLedger};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
-use crate::bridge::simulation::to_msmq::World;
 use crate::bridge::simulation::to_msmq::broker::PREFETCH;
 use crate::bridge::simulation::to_msmq::disk::Disk;
+use crate::bridge::simulation::to_msmq::{World, number};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};
 use crate::config::{ReturnOptions, ReturnRoute};
 use crate::mqqb::Moment;
@@ -27,6 +27,9 @@ pub(super) struct Intake {
     channel: u64,
     consumer: Option<Consumer<Box<UserMessage>>>,
     stream: Stream,
+    /// Whether the copy of a delivery is being written. The real task handles no event meanwhile.
+    is_keeping: bool,
+    wants_stop: bool,
 }
 
 pub(super) struct Submission {
@@ -62,7 +65,17 @@ impl Intake {
     ) -> Self {
         let fingerprinter = Fingerprinter::new(&route);
         ledger.on_route_started(fingerprinter.source(), now);
-        Self { queue, route, options, fingerprinter, channel: 0, consumer: None, stream: Stream::new() }
+        Self {
+            queue,
+            route,
+            options,
+            fingerprinter,
+            channel: 0,
+            consumer: None,
+            stream: Stream::new(),
+            is_keeping: false,
+            wants_stop: false,
+        }
     }
 
     pub(super) const fn is_closed(&self) -> bool {
@@ -70,12 +83,26 @@ impl Intake {
     }
 
     pub(super) fn cut(&mut self, world: &mut World) {
+        if self.is_keeping {
+            // The consumer notices the cut only after the write, and its stored messages may be sent until then.
+            world.audit.in_doubt[self.queue.0 as usize].extend(world.broker.unsettled(self.channel));
+        }
         world.broker.cut(self.channel, &mut world.audit);
     }
 
     pub(super) fn stop(&mut self, ledger: &mut DeliveryLedger, now: Moment) {
-        if let Some(consumer) = self.consumer.as_mut().filter(|consumer| !consumer.is_draining()) {
+        if self.is_keeping {
+            self.wants_stop = true;
+        } else if let Some(consumer) = self.consumer.as_mut().filter(|consumer| !consumer.is_draining()) {
             consumer.handle(Event::Stop, ledger, now);
+        }
+    }
+
+    pub(super) fn on_kept(&mut self, refusal: Refusal, io: &mut Io<'_>) {
+        self.is_keeping = false;
+        self.consumer.as_mut().unwrap().handle(refusal.into_event(), io.ledger, io.world.now);
+        if std::mem::take(&mut self.wants_stop) {
+            self.stop(io.ledger, io.world.now);
         }
     }
 
@@ -91,6 +118,9 @@ impl Intake {
     }
 
     pub(super) fn step(&mut self, is_stopping: bool, io: &mut Io<'_>) {
+        if self.is_keeping {
+            return io.world.broker.serve(self.channel, io.world.rng.random_range(0..4), &mut io.world.audit);
+        }
         let now = io.world.now;
         let is_unreachable = io.world.scenario.settle_after.is_none() && now < io.world.windows.off_until;
         if is_stopping {
@@ -109,6 +139,11 @@ impl Intake {
             let action = consumer.poll(io.ledger, now);
             io.run_ledger();
             match action {
+                Some(Action::Prepare(job)) if io.world.scenario.is_unsendable(number(&job.message.body)) => {
+                    io.writes.push_back(Write::Keep(Refusal::new(self.queue.0 as usize, job)));
+                    self.is_keeping = true;
+                    break;
+                }
                 Some(Action::Prepare(job)) => {
                     consumer.handle(Event::Prepared(self.translate(&job, io)), io.ledger, now);
                 }
