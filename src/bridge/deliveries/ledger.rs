@@ -71,6 +71,8 @@ pub(crate) struct DeliveryLedger {
     storing: HashMap<(QueueId, MessageId), EntryNumber>,
     /// Discarded rows that a sender may already have read, and whether their removal is committed.
     discarded: BTreeMap<RowKey, bool>,
+    /// Those of `discarded` that the ledger itself removes, because the broker still has their messages.
+    withdrawn: BTreeSet<RowKey>,
     /// Queues that had no space for the last delivery.
     full_queues: BTreeSet<QueueId>,
     /// Recovered rows that were discarded since the last tick.
@@ -422,6 +424,7 @@ impl DeliveryLedger {
             self.by_row.remove(&row);
             if !entry.is_owned() {
                 self.discarded.insert(row, false);
+                self.withdrawn.insert(row);
                 self.update.remove_rows.push(row);
             }
         }

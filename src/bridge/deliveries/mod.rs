@@ -102,7 +102,14 @@ impl Deliveries {
 
     /// See [`DeliveryLedger::on_removed`].
     pub(crate) fn removed(&self, queue: QueueId, positions: &[Position], outcome: SendOutcome) {
-        self.with(|ledger, now| ledger.on_removed(queue, positions, outcome, now));
+        let withdrawn = self.with(|ledger, now| {
+            ledger.on_removed(queue, positions, outcome, now);
+            positions.iter().filter(|position| ledger.take_withdrawn((queue, **position))).count()
+        });
+        // The caller has counted what became of these messages, so they must not count as withdrawn as well.
+        for _ in 0..withdrawn {
+            self.0.balances.accepted(Account::Queue(queue));
+        }
     }
 
     async fn tick(&self) {

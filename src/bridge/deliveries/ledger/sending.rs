@@ -91,6 +91,12 @@ impl DeliveryLedger {
     /// Forgets a queue's removed rows. Called when its sender holds no rows in memory and is about to read.
     pub(crate) fn on_read(&mut self, queue: QueueId) {
         self.discarded.retain(|row, is_removed| row.0 != queue || !*is_removed);
+        self.withdrawn.retain(|row| self.discarded.contains_key(row));
+    }
+
+    /// Returns whether the ledger has withdrawn a row that something else has removed too. True only once.
+    pub(crate) fn take_withdrawn(&mut self, row: RowKey) -> bool {
+        self.withdrawn.remove(&row)
     }
 
     /// Settles the deliveries of rows whose removal has been committed.
