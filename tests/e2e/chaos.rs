@@ -1,5 +1,6 @@
 //! Kills bridges, brokers and connections under load. No message may be lost or reordered, duplicates must be marked,
-//! and every message must be acknowledged to its sender. `to_msmq` covers the direction from RabbitMQ to MSMQ.
+//! every message must be acknowledged to its sender, and the balance of every route must add up. `to_msmq` covers the
+//! direction from RabbitMQ to MSMQ.
 //!
 //! `cargo xtask chaos` makes the runs longer through the environment:
 //!
@@ -16,6 +17,7 @@
 
 mod arrival_audit;
 mod back_to_back;
+mod balance;
 mod cluster;
 mod host;
 mod one_bridge;

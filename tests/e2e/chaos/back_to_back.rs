@@ -14,6 +14,7 @@ use test_support::process::{BridgeProcess, RETURNING, Setup, mqbridge, return_ro
 use test_support::sender::runtime;
 use testkit::{PortBlock, PrivateBroker, Proxy};
 
+use super::balance::assert_balanced;
 use super::{number, pause};
 use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use crate::duplicates::DuplicateTracker;
@@ -79,6 +80,9 @@ fn two_bridges_deliver_exactly_once_and_in_order_under_faults() {
     let fed = feeders.map(|feeder| feeder.thread.join().unwrap());
     world.wait_until_nothing_is_outstanding();
     let took = began.elapsed();
+    for site in &world.sites {
+        assert_balanced(|| status(site));
+    }
 
     let repeats = [0, 1].map(|from| {
         let received = runtime().block_on(world.receive_all(1 - from, messages));

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use test_support::process::{BridgeProcess, RETURNING, route, until};
 use testkit::PortBlock;
 
+use super::balance::assert_balanced;
 use super::senders::SenderGroup;
 use super::sink::SinkQueue;
 use crate::broker::unique;
@@ -133,6 +134,14 @@ format = "json"
 
     fn status(&self) -> Value {
         serde_json::from_slice(&self.ask(&["status", "--json"])).unwrap()
+    }
+
+    /// Asserts the balance of every route, unless the executable is an older release that has no balances.
+    pub(super) fn assert_balanced(&self) {
+        let is_this_build = self.program.as_os_str() == env!("CARGO_BIN_EXE_mqbridge");
+        if is_this_build || self.status().get("balances").is_some() {
+            assert_balanced(|| self.status());
+        }
     }
 
     pub(super) fn wait_until_forwarded(&self) {

@@ -67,6 +67,7 @@ impl ChaosRun {
         self.senders.wait_for_all_acks(*each);
         for host in hosts {
             host.wait_until_forwarded();
+            host.assert_balanced();
             host.kill();
         }
         let (mut tally, reading) = (ArrivalAudit::default(), Instant::now());

@@ -121,6 +121,7 @@ impl<'a> ChaosRun<'a> {
         if let [host] = &self.world.hosts[..] {
             host.wait_until_queues_are_empty();
         }
+        self.world.hosts.iter().for_each(BridgeHost::assert_balanced);
         self.world.hosts.iter_mut().for_each(BridgeHost::stop);
         let left = eventually("the queue has no consumer", || {
             let queue = self.world.queue.declare();
