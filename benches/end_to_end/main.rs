@@ -26,6 +26,7 @@ mod protocols;
 mod publisher;
 mod pull;
 mod queues;
+mod refusals;
 mod scale;
 mod senders;
 mod slow;
@@ -52,7 +53,7 @@ const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The sections, each with its default queue types.
-const SECTIONS: [(&str, &str); 22] = [
+const SECTIONS: [(&str, &str); 23] = [
     ("there", "quorum,classic"),
     ("instructions", "quorum"),
     ("shovel", "quorum,classic"),
@@ -67,6 +68,7 @@ const SECTIONS: [(&str, &str); 22] = [
     ("pull-idle", "quorum"),
     ("pull-backlog", "quorum"),
     ("flood", "quorum"),
+    ("refusals", "quorum"),
     ("slow", "quorum"),
     ("backlog", "quorum"),
     ("store", "quorum"),
@@ -122,6 +124,7 @@ async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Ta
         "pull-idle" => pull::idle(queue, table).await,
         "pull-backlog" => pull::backlog(queue, messages, table).await,
         "flood" => flood::compare(queue, messages, table).await,
+        "refusals" => refusals::compare(queue, messages, table).await,
         "slow" => slow::compare(queue, messages, table).await,
         "backlog" => backlog::compare(queue, table).await,
         "store" => backup::commands(table).await,
