@@ -327,7 +327,7 @@ tests:
               summary: '3 messages are set aside in private$\orders;failed on bridge01:9180'
               description: >-
                 They could not be forwarded, or an operator put them there. mqbridge queue peek shows the reason of
-                each. Remove the cause, then move them back. If no route has the queue any more, restore the route
+                each. Remove the cause, then run mqbridge queue replay. If no route has the queue any more, restore the route
                 first.
               runbook_url: docs/monitoring.md#mqbridgemessagessetaside
 
@@ -374,8 +374,38 @@ tests:
             exp_annotations:
               summary: '2 dead letters in system$;deadxact on bridge01:9180'
               description: >-
-                mqbridge queue peek shows the reason of each. Move them back to a queue, or export and purge them.
+                mqbridge queue peek shows the reason of each. Run mqbridge queue replay, or export and purge them.
               runbook_url: docs/monitoring.md#mqbridgedeadletters
+
+  - name: 'MqbridgeMessagesDiscarded fires'
+    interval: 1m
+    input_series:
+      - series: 'mqbridge_discarded_messages_total{instance="bridge01:9180", job="mqbridge", route="", reason="quota-full"}'
+        values: '0 0 0 3x5'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MqbridgeMessagesDiscarded
+        exp_alerts:
+          - exp_labels:
+              severity: 'critical'
+              instance: 'bridge01:9180'
+              job: 'mqbridge'
+            exp_annotations:
+              summary: 'bridge01:9180 discards refused messages'
+              description: >-
+                The queue for refused messages has reached [store] refused_quota. message_discarded in the log names each
+                message. Replay or purge that queue, or raise the quota.
+              runbook_url: docs/monitoring.md#mqbridgemessagesdiscarded
+
+  - name: 'MqbridgeMessagesDiscarded is quiet'
+    interval: 1m
+    input_series:
+      - series: 'mqbridge_discarded_messages_total{instance="bridge01:9180", job="mqbridge", route="orders", reason="purged"}'
+        values: '0 0 0 3x5'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MqbridgeMessagesDiscarded
+        exp_alerts: []
 
   - name: 'MqbridgeDeadLetters is quiet'
     interval: 1m

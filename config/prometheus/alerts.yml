@@ -120,19 +120,30 @@ groups:
           summary: '{{ $value }} messages are set aside in {{ $labels.queue }} on {{ $labels.instance }}'
           description: >-
             They could not be forwarded, or an operator put them there. mqbridge queue peek shows the reason of each.
-            Remove the cause, then move them back. If no route has the queue any more, restore the route first.
+            Remove the cause, then run mqbridge queue replay. If no route has the queue any more, restore the route first.
           runbook_url: docs/monitoring.md#mqbridgemessagessetaside
 
       - alert: MqbridgeDeadLetters
-        expr: 'mqbridge_queue_messages{queue=~"system[$];dead(letter|xact)"} > 0'
+        expr: 'mqbridge_queue_messages{queue=~"system[$];(deadletter|deadxact|refused|unsendable)"} > 0'
         for: 1m
         labels:
           severity: warning
         annotations:
           summary: '{{ $value }} dead letters in {{ $labels.queue }} on {{ $labels.instance }}'
           description: >-
-            mqbridge queue peek shows the reason of each. Move them back to a queue, or export and purge them.
+            mqbridge queue peek shows the reason of each. Run mqbridge queue replay, or export and purge them.
           runbook_url: docs/monitoring.md#mqbridgedeadletters
+
+      - alert: MqbridgeMessagesDiscarded
+        expr: 'sum by (instance, job) (increase(mqbridge_discarded_messages_total{reason="quota-full"}[10m])) > 0'
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} discards refused messages'
+          description: >-
+            The queue for refused messages has reached [store] refused_quota. message_discarded in the log names each
+            message. Replay or purge that queue, or raise the quota.
+          runbook_url: docs/monitoring.md#mqbridgemessagesdiscarded
 
       - alert: MqbridgeMessagesRefused
         expr: 'sum by (instance, job, route, reason) (increase(mqbridge_rejected_messages_total{route!=""}[10m])) > 0'

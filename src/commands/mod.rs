@@ -132,11 +132,11 @@ pub enum Command {
                             mqbridge reload --json | jq -r '.problems[].shown'\n  mqbridge reload --log-level debug")]
     Reload(ReloadArgs),
 
-    /// Show, move, export and purge messages in the queues of the running bridge
+    /// Show, replay, move, export and purge messages in the queues of the running bridge
     #[command(
         arg_required_else_help = true,
         after_help = "Examples:\n  mqbridge queue list\n  mqbridge queue peek 'private$\\orders;failed'\n  \
-                      mqbridge queue move 'private$\\orders;failed' 'private$\\orders'"
+                      mqbridge queue replay 'private$\\orders;failed'"
     )]
     Queue(QueueArgs),
 

@@ -22,6 +22,7 @@ mod foreign_computers;
 mod frameworks;
 mod full_disk;
 mod full_queue;
+mod kept_messages;
 mod kubernetes;
 mod machine;
 mod message_format;

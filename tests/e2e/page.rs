@@ -58,10 +58,7 @@ fn the_page_fits_all_screen_sizes() {
                    sending program, or add a route";
     assert!(attention.contains(refused), "{attention}");
     let aside = text(&mut browser, "#set-aside");
-    for command in [
-        r"mqbridge queue move 'private$\audit;failed' 'private$\audit'",
-        r"mqbridge queue move 'system$;deadletter' 'outgoing:DIRECT=OS:shop03\private$\replies'",
-    ] {
+    for command in [r"mqbridge queue replay 'private$\audit;failed'", "mqbridge queue replay 'system$;deadletter'"] {
         assert!(aside.contains(command), "{aside}");
     }
     assert!(text(&mut browser, "#figures").contains(" total"));

@@ -175,6 +175,8 @@ async fn coming_in() {
     treat(&setup, PublishResponse::Refuse);
     send(&running, [message(4), message(5)]).await;
     running.wait_for_depth(FAILED, 2).await;
+    running.replay(FAILED).await;
+    running.wait_for_depth(FAILED, 2).await;
     treat(&setup, PublishResponse::Nack);
     running.shift(FAILED, ORDERS, &[]).await.unwrap();
     capture::wait_for("the route fails", |line| line["event"] == "route_failing").await;

@@ -115,9 +115,6 @@ const better0 = (number) => (number > 0 ? el('span', { class: 'state warn' }, el
 // Formats the current rate, with the total since startup below it.
 const flow = (now, total) => [perSecond(now), el('span', { class: 'sub' }, count(total))];
 
-// Quotes an argument for a POSIX shell.
-const quoted = (word) => `'${word.replaceAll('\'', '\'\\\'\'')}'`;
-
 // ---- tables
 
 const opened = new Set();

@@ -16,7 +16,8 @@ use crate::mqqb::wire::UserMessage;
 use crate::net::Clock;
 use crate::security::{
     BadJwe, CacheLimits, CipherPolicy, ClearBody, DecryptError, DecryptedJwe, EncryptedBody, Jwe, JweEncryptError,
-    KeyCache, KeyCacheStats, Keyring, Lookup, PrivateKeyInfo, ProvenKey, Provider, ReceivedJwe, UnwrappedKeys,
+    KeyCache, KeyCacheStats, Keyring, Lookup, PrivateKeyInfo, ProvenKey, Provider, PublicKey, ReceivedJwe,
+    UnwrappedKeys,
 };
 
 /// Decrypts message bodies, with a cached symmetric key or else an RSA operation on the CPU pool. Transparent routes
@@ -181,20 +182,30 @@ impl BodyDecryptor {
     /// Decrypts a JWE. Returns `Ok(None)` if the text is not a JWE or is for another recipient, and `None` if the
     /// bridge is stopping. Its key is not cached, because each JWE has its own.
     pub(crate) async fn open_jwe(&self, text: &Bytes) -> Option<Result<Option<DecryptedJwe>, BadJwe>> {
+        self.decrypt_jwe(text, PublicKey::MIN_JWE_BITS).await
+    }
+
+    /// Decrypts what [`Self::seal_for_self`] has encrypted. The bridge's key may be shorter than a JWE from others
+    /// requires.
+    pub(crate) async fn open_own(&self, text: &Bytes) -> Option<Bytes> {
+        Some(self.decrypt_jwe(text, PublicKey::MIN_BITS).await?.ok()??.plaintext)
+    }
+
+    async fn decrypt_jwe(&self, text: &Bytes, min_bits: usize) -> Option<Result<Option<DecryptedJwe>, BadJwe>> {
         let Inner { keyring, cpu_pool, clock, rsa_time, .. } = &*self.0;
         let keyring = Arc::clone(&keyring.read().unwrap_or_else(PoisonError::into_inner));
         let (text, clock) = (text.clone(), *clock);
         let opening = cpu_pool.run(move || {
             let Some(jwe) = ReceivedJwe::read(&text) else { return (Ok(None), Duration::ZERO) };
             let began = clock.now();
-            (jwe.open(&keyring, &mut rand::rng()), clock.now() - began)
+            (jwe.open_with_min_bits(&keyring, min_bits, &mut rand::rng()), clock.now() - began)
         });
         let (opened, took) = opening.await?;
         rsa_time.fetch_add(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
         Some(opened)
     }
 
-    /// Encrypts bytes as a JWE that [`Self::open_jwe`] decrypts. Returns `Ok(None)` if the bridge has no key.
+    /// Encrypts bytes as a JWE that [`Self::open_own`] decrypts. Returns `Ok(None)` if the bridge has no key.
     pub(crate) async fn seal_for_self(&self, plaintext: Bytes) -> Result<Option<Bytes>, JweEncryptError> {
         let key = self.0.keyring.read().unwrap_or_else(PoisonError::into_inner).published(Provider::Aes).cloned();
         let Some(key) = key else { return Ok(None) };

@@ -43,7 +43,7 @@ pub(crate) struct Problem {
     /// What to do, unless `text` already states it.
     pub(crate) remedy: Option<String>,
     /// The commands that replay the kept messages which the problem is about, one for each queue.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub(crate) replay: Vec<String>,
 }
 

@@ -75,6 +75,16 @@ impl ReceivedJwe {
         keyring: &Keyring,
         random: &mut R,
     ) -> Result<Option<DecryptedJwe>, BadJwe> {
+        self.open_with_min_bits(keyring, PublicKey::MIN_JWE_BITS, random)
+    }
+
+    /// Like [`Self::open`], with another minimum length for the RSA key.
+    pub(crate) fn open_with_min_bits<R: TryCryptoRng + ?Sized>(
+        &self,
+        keyring: &Keyring,
+        min_bits: usize,
+        random: &mut R,
+    ) -> Result<Option<DecryptedJwe>, BadJwe> {
         let Some(MatchedRecipient { header, private, content_key }) = self.find(keyring, random)? else {
             return Ok(None);
         };
@@ -86,7 +96,7 @@ impl ReceivedJwe {
         }
         let encryption = ContentEncryption::of(&header.enc).ok_or_else(|| other_algorithm(header))?;
         let bits = private.public().bits();
-        if bits < PublicKey::MIN_JWE_BITS {
+        if bits < min_bits {
             return Err(BadJwe::ShortKey(bits));
         }
         let plaintext = encryption.open(&content_key, &self.0.sealed).ok_or(BadJwe::Closed)?;

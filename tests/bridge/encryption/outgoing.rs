@@ -1,7 +1,7 @@
 //! Routes to MSMQ that sign and encrypt.
 
 use bytes::Bytes;
-use mqbridge::bridge::{Credentials, MoveRequest};
+use mqbridge::bridge::{Credentials, MoveRequest, ReplayRequest};
 use mqbridge::mqqb::wire::{SenderId, UserMessage};
 use mqbridge::security::{
     Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Provider, SenderIdentity,
@@ -9,6 +9,7 @@ use mqbridge::security::{
 };
 use test_support::flaky_directory::Outage;
 use test_support::machine::FakeQueueManager;
+use test_support::orders_route::replay;
 use test_support::thread_log;
 use test_support::vectors::{ANY_HASH, any_cipher, key, keyring};
 
@@ -260,6 +261,19 @@ async fn a_reply_to_a_machine_without_a_key_is_refused_without_blocking_others()
     assert_eq!(opened(&setup.machine.wait_for(1).await[0]).plaintext(), "next");
     let refused = eventually("a dead letter", || setup.system.refused("out").pop()).await;
     assert_eq!(refused.body, SECRET);
+    assert!(!contains(&setup.disk(), &SECRET[..12]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_reply_is_kept_encrypted_and_can_be_replayed_once_the_machine_has_a_key() {
+    let mut setup = Setup::start(&route_out("{reply_to}", "encrypt = \"aes256\""), "").await;
+    setup.machine.switch_on().await;
+    setup.put_with(SECRET, |message| message.reply_to = Some(HERE.to_owned()));
+    until("it is rejected", || setup.system.refused("out").len() == 1).await;
+    setup.give_keys(ALL_KEYS);
+    let counts = replay(&setup.bridge, ReplayRequest::new("system$;unsendable")).await.unwrap();
+    assert_eq!(counts.messages, 1, "{counts:?}");
+    assert_eq!(opened(&setup.machine.wait_for(1).await[0]).plaintext(), SECRET);
     assert!(!contains(&setup.disk(), &SECRET[..12]));
 }
 

@@ -101,7 +101,9 @@ async fn refusals_are_counted_by_route_reason_and_class_without_sender_chosen_la
             ("mqbridge_expired_total", 1.0),
         ])
         .await;
-    assert_eq!(after.series().count(), series, "nothing that was sent has made a series");
+    // That queue appears with its first message.
+    let others = after.series().filter(|series| !series.contains("system$;refused"));
+    assert_eq!(others.count(), series, "nothing that was sent has made a series");
     assert!(!after.text.contains("stranger"));
 }
 

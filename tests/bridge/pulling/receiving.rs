@@ -104,6 +104,29 @@ async fn a_route_stops_at_its_quota_but_takes_a_message_that_exceeds_it_alone() 
 }
 
 #[tokio::test]
+async fn set_aside_messages_count_towards_the_quota_and_make_the_route_not_ready() {
+    let windows = windows();
+    for ordinal in 1..=5 {
+        let mut large = message(ordinal);
+        large.properties.set_body(vec![7; 600 << 10].into(), 0);
+        windows.push(ORDERS, large.to_packet().unwrap());
+    }
+    let setup = setup(&windows, "stored", "quota = \"1MiB\"\nprefetch = 1");
+    treat(&setup, PublishResponse::Refuse);
+    let running = setup.start().await;
+    let failed = format!("{LOCAL_QUEUE};failed");
+    running.wait_for_depth(&failed, 2).await;
+    pass(Duration::from_secs(10)).await;
+    assert_eq!(windows.remaining_count(ORDERS), 3);
+    let reasons = running.report().not_ready.join("\n");
+    assert!(reasons.contains("mqbridge queue replay"), "{reasons}");
+    treat(&setup, PublishResponse::Accept);
+    assert_eq!(running.replay(&failed).await.messages, 2);
+    assert_eq!(drained(&windows, &setup, &running).await, [1, 2, 3, 4, 5]);
+    ready(&running).await;
+}
+
+#[tokio::test]
 async fn a_full_store_gives_messages_back_and_keeps_their_order() {
     let windows = windows();
     push(&windows, 1..=40);

@@ -1,6 +1,7 @@
 //! The bridge's internal queues: setting messages aside, and operator commands, none of which may lose a message. The
 //! tests use an in-memory broker.
 
+mod balance;
 mod commands;
 mod conservation;
 mod control_characters;
@@ -8,7 +9,9 @@ mod expiry;
 mod explain;
 mod journal;
 mod moving;
+mod quotas;
 mod refusal_exchange;
+mod refused;
 mod set_aside;
 mod unreadable;
 

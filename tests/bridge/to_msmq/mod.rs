@@ -21,6 +21,7 @@ mod send_command;
 mod time_limits;
 mod transactional;
 mod translation;
+mod unsendable;
 mod windows_ids;
 
 use test_support::machine::FakeQueueManager;

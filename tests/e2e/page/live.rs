@@ -117,19 +117,28 @@ fn the_page_and_the_command_show_the_same_problems() {
     deliver(running.bridge.address, &[message("nowhere", 101)]);
     browser.hurry(10);
     browser.open(&format!("http://{}/", running.http), DESKTOP).unwrap();
-    wait(&mut browser, "document.querySelectorAll('#attention li').length === 2");
+    wait(&mut browser, "document.querySelectorAll('#attention li').length === 3");
     let page = browser.evaluate("[...document.querySelectorAll('#attention li')].map(it => it.innerText).join('\\n')");
 
     let output = mqbridge(&["status", "--config", running.setup.config().to_str().unwrap()]).output().unwrap();
     let output = String::from_utf8(output.stdout).unwrap();
     let command = output.split_once("\n\nbridge01 (").unwrap().0.replace("problem: ", "").replace("\n  -> ", " → ");
+    let command = command.replace("\n     ", "\n");
     // Ignore ages, because the page and the command were queried at different times.
     let without_age = |text: &str| {
         let (before, rest) = text.split_once(", the last ").unwrap();
         before.to_owned() + rest.split_once(" ago").unwrap().1
     };
-    let expected = "1 message refused: no route has the queue → correct the queue name in the sending program, or add a \
-                    route\n1 dead letter → replay or purge the messages";
+    let config = running.setup.config();
+    let replay = |queue: &str| format!("mqbridge queue replay '{queue}' --config {}", config.display());
+    let expected = [
+        "1 message refused: no route has the queue → correct the queue name in the sending program, or add a route",
+        "1 refused message kept → remove the cause, then replay the messages; or purge them",
+        &replay("system$;refused"),
+        "1 dead letter → replay or purge the messages",
+        &replay("system$;deadletter"),
+    ]
+    .join("\n");
     assert_eq!(without_age(page.unwrap().as_str().unwrap()), expected);
     assert_eq!(without_age(&command), expected);
     assert!(!output.contains("onerror"), "the label stays hidden: {output}");

@@ -89,7 +89,7 @@ fn answer(mut stream: TcpStream, scene: &Mutex<StatusScenario>, passed: Duration
             ("application/json", status.to_string())
         }
         "/history.json" => ("application/json", serde_json::to_string(&hour().since(0)).unwrap()),
-        "/set-aside.json" => ("application/json", serde_json::to_string(&set_aside(scene)).unwrap()),
+        "/set-aside.json" => ("application/json", set_aside(scene).to_string()),
         _ => return,
     };
     let head = format!(
@@ -324,15 +324,24 @@ fn problems(scene: StatusScenario, status: &Value) -> Value {
         problem("set-aside", "3 messages set aside", Some("remove the cause, then replay the messages")),
         problem("dead-letters", "2 dead letters", Some("replay or purge the messages")),
     ];
+    problems[3]["replay"] = json!([replay(r"private$\audit;failed")]);
+    problems[4]["replay"] = json!([replay("system$;deadletter")]);
     match scene {
-        StatusScenario::Hostile => problems.push(problem("dead-letters", HOSTILE, Some(HOSTILE))),
+        StatusScenario::Hostile => {
+            problems.push(problem("dead-letters", HOSTILE, Some(HOSTILE)));
+            problems[5]["replay"] = json!([replay(HOSTILE)]);
+        }
         StatusScenario::Crowded => problems.resize(20, problem("connector", "connector rabbit is closed", None)),
         _ => {}
     }
     problems.into()
 }
 
-fn set_aside(scene: StatusScenario) -> SetAside {
+fn replay(queue: &str) -> String {
+    format!("mqbridge queue replay '{queue}'")
+}
+
+fn set_aside(scene: StatusScenario) -> Value {
     let message = |ordinal: u32, class: &str, reason: &str, origin: &str, at: &str| {
         json!({
             "message_id": format!("c778ca24-7c5a-4060-80c0-aeee428d53ae\\{ordinal}"), "class": class, "reason": reason, "origin": origin,
@@ -364,8 +373,11 @@ fn set_aside(scene: StatusScenario) -> SetAside {
         let queue = &mut queues[0];
         (queue["messages"], queue["newest"], queue["not_shown"]) = (json!(4), json!([]), json!("the disk is gone"));
     }
-    SetAside {
+    let set_aside = SetAside {
         body_preview: scene == StatusScenario::Hostile,
         queues: queues.into_iter().map(|queue| serde_json::from_value(queue).unwrap()).collect(),
-    }
+    };
+    let mut served = json!(set_aside);
+    served["replay"] = set_aside.queues.iter().map(|queue| (queue.name.clone(), replay(&queue.name))).collect();
+    served
 }

@@ -23,6 +23,19 @@ fn checked(route: &str) -> String {
 }
 
 #[test]
+fn refused_messages_may_take_at_most_half_of_the_store() {
+    let problems = |size: &str| {
+        let main = format!("{MAIN}[store]\nquota = \"4 GiB\"\nrefused_quota = {size}\n");
+        let files = ConfigFiles::new(&main).with("routes/r.toml", ROUTE);
+        Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).err().map(|problems| problems.to_string())
+    };
+    for size in ["0", "\"0 MiB\"", "\"2 GiB\""] {
+        assert_eq!(problems(size), None, "{size}");
+    }
+    assert!(problems("\"3 GiB\"").unwrap().contains("set at most half of [store] quota"));
+}
+
+#[test]
 fn options_and_their_defaults_are_checked_and_shown() {
     for (route, expected) in [
         (from_msmq("", "[on_failure]\nunroutable = 'drop'"), "unroutable ones: dropped"),

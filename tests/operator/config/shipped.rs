@@ -57,10 +57,11 @@ fn the_files_of_the_first_version_are_still_valid() {
 #[test]
 fn the_defaults_in_the_shipped_files_are_the_defaults() {
     /// Keys that have no default, so their values are examples, and keys that need one of those.
-    const EXAMPLES: [&str; 24] = [
+    const EXAMPLES: [&str; 25] = [
         "machine =",
         "exclusive",
         "prefetch",
+        "refused_quota",
         "key_salt",
         "rc2_effective_bits",
         "private_key_file",

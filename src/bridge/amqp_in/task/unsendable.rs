@@ -125,10 +125,9 @@ impl ConsumerTask {
     ) -> Result<(FormatName, Option<Requeue>), ProtectError> {
         let KeptDelivery { is_encrypted, mut message, .. } = kept;
         if is_encrypted {
-            let opened = self.opener.open_jwe(&message.body).await.and_then(Result::ok).flatten();
             let no_key =
                 || ProtectError::Refused("the bridge no longer has the key that its copy is encrypted for".into());
-            message.body = opened.ok_or_else(no_key)?.plaintext;
+            message.body = self.opener.open_own(&message.body).await.ok_or_else(no_key)?;
         }
         let PreparedPacket { message, packet, destination, request, .. } = self.translate(&message, None).await?;
         if is_dry_run {

@@ -23,6 +23,7 @@ use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX, REFUSED, ROUTE_
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::bridge::translate::{QueueTime, time_left};
 use crate::config::Destination;
+use crate::config::queue_name::check_destination;
 use crate::mqqb::wire::{FormatName, Guid, QueueField, UserMessage};
 use crate::store::{Change, Requeue, StoredMessage};
 
@@ -168,6 +169,7 @@ impl QueueAdmin {
                 return Err("it may have arrived; check the destination, then select it with --where".to_owned());
             }
         }
+        check_destination(&current.to_string())?;
         if is_changed {
             readdress(&mut message, &former, current)?;
         }
