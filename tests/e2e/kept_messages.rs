@@ -9,7 +9,8 @@ use mqbridge::mqqb::wire::{UserHeader, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use serde_json::{Value, json};
 use test_support::process::{
-    BridgeProcess, RETURNING, Setup, TIMEOUT, eventually, mqbridge, program, return_route, route, status, until,
+    BridgeProcess, NO_BROKER, RETURNING, Setup, TIMEOUT, eventually, mqbridge, program, return_route, route, status,
+    until,
 };
 use test_support::sender::{deliver, message, message_to, runtime};
 use testkit::SharedBroker;
@@ -84,6 +85,12 @@ fn paste(line: &str) -> (i32, String) {
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
+fn large(queue: &str, ordinal: u32) -> UserMessage {
+    let mut message = message(queue, ordinal);
+    message.properties.set_body(vec![b'x'; 400_000].into(), 0);
+    message
+}
+
 fn wait_for_balance(setup: &Setup, route: &str, [accepted, delivered, waiting, kept, discarded]: [u64; 5]) {
     let expected = json!({
         "route": route, "accepted": accepted, "delivered": delivered, "waiting": waiting, "kept": kept,
@@ -143,12 +150,7 @@ fn a_body_with_a_forbidden_cipher_is_published_only_once_the_cipher_is_allowed()
 fn a_route_that_is_full_of_set_aside_messages_is_not_ready_and_names_the_remedy() {
     let site = Site::new("quota = \"1 MiB\"", "[on_failure]\nunroutable = \";failed\"");
     site.runtime.block_on(site.application.unbind());
-    let large = |ordinal| -> UserMessage {
-        let mut message = message("orders", ordinal);
-        message.properties.set_body(vec![b'x'; 400_000].into(), 0);
-        message
-    };
-    deliver(site.bridge.address, &[large(1), large(2)]);
+    deliver(site.bridge.address, &[large("orders", 1), large("orders", 2)]);
     site.bridge.wait_for_events("message_set_aside", 2);
     assert_eq!(site.get("/readyz").0, 200);
     let port = site.bridge.address.port().to_string();
@@ -189,6 +191,56 @@ fn a_purge_logs_and_counts_every_message() {
     ] {
         assert!(metrics.contains(sample), "{metrics}");
     }
+}
+
+#[test]
+fn messages_that_a_full_quota_discards_are_a_problem() {
+    let setup =
+        Setup::new(NO_BROKER, "[store]\nrefused_quota = '1 MiB'", &[("orders", &route("orders", "x", "x", "", ""))]);
+    let bridge = setup.start();
+    deliver(bridge.address, &[1, 2, 3].map(|ordinal| large("ordrs", ordinal)));
+    assert_eq!(bridge.wait_for_event("message_discarded")["reason"], "quota-full");
+    let problem = &status(&setup)["problems"][0];
+    assert!(problem["text"].as_str().unwrap().starts_with("1 refused message discarded"), "{problem}");
+
+    let (code, output) = paste(bridge.wait_for_event("message_refused")["replay"].as_str().unwrap());
+    assert_eq!(code, 1, "{output}");
+    let command = output.split_once("yourself: ").and_then(|(_, rest)| rest.split_once(")\n")).expect(&output).0;
+    let command = command.replace("QUEUE", r"'private$\orders'");
+    let (code, output) = paste(&format!("{command} --config {}", setup.config().display()));
+    assert!(code == 0 && output.starts_with("2 messages"), "{output}");
+}
+
+#[test]
+fn status_prints_the_command_for_messages_that_wait_for_a_former_destination() {
+    let (uri, queue, runtime) = (SharedBroker::uri().unwrap(), unique("former"), runtime());
+    let publisher = runtime.block_on(Publisher::connect(&uri));
+    runtime.block_on(async {
+        publisher.declare(&queue, None).await;
+        for body in [b"1", b"2"] {
+            publisher.publish(&queue, BasicProperties::default().with_delivery_mode(2), body).await;
+        }
+    });
+    let to = |name: &str| {
+        return_route(&queue, &format!(r"DIRECT=OS:win01\private$\{name}"), "settle_after = '1s'\nprefetch = 1", "")
+    };
+    let setup = Setup::new(&uri, RETURNING, &[("replies", &to("replys"))]);
+    setup.know("win01", test_support::sender::source(), "127.0.0.1:1".parse().unwrap());
+    let command = || {
+        let problems = status(&setup)["problems"].as_array().unwrap().clone();
+        let failing = problems.into_iter().find(|problem| problem["kind"] == "destination-failing")?;
+        Some(failing["replay"][0].as_str().map(str::to_owned))
+    };
+    let bridge = setup.start();
+    assert_eq!(eventually("the destination fails", command), None);
+    // The second delivery comes once the bridge has the only copy of the first.
+    until("both deliveries", || status(&setup)["return_routes"][0]["received_messages"] == 2);
+    assert!(bridge.stop().success());
+
+    std::fs::write(setup.path().join("routes/replies.toml"), to("replies")).unwrap();
+    let _bridge = setup.start();
+    let (code, output) = paste(&eventually("the command", || command().flatten()));
+    assert!(code == 0 && output.contains(r" to outgoing:DIRECT=OS:win01\private$\replies"), "{output}");
 }
 
 #[test]

@@ -19,9 +19,8 @@ use crate::store::{
 };
 
 impl Ingress {
-    /// Refuses a message, notifies its sender, and keeps a copy. A refused
-    /// transactional message consumes its sequence number, in order with stored messages, unless it is addressed to
-    /// another machine: then it stays with its sender.
+    /// Refuses a message, notifies its sender, and keeps a copy. A refused transactional message consumes its sequence
+    /// number, in order with stored messages, unless it is addressed to another machine: then it stays with its sender.
     pub(crate) fn refuse_message(&self, checked: CheckedMessage, rejection: Rejection, stream: &Stream) {
         if let Some(reason) = checked.undecided.clone() {
             // Later messages must not overtake this one.
@@ -41,12 +40,11 @@ impl Ingress {
                 return checked.verdict.hold(error.to_string());
             }
         };
-        match checked.sequence.filter(|_| report.rejection.takes_its_turn()) {
-            Some(sequence) => self.refuse_in_sequence(checked, &sequence, report, copy, stream),
-            None => {
-                let answers = self.companions(message, report.rejection.terms().class, *peer);
-                self.refuse(checked, answers, report, copy, stream);
-            }
+        if let Some(sequence) = checked.sequence.filter(|_| report.rejection.takes_its_turn()) {
+            self.refuse_in_sequence(checked, &sequence, report, copy, stream);
+        } else {
+            let answers = self.companions(message, report.rejection.terms().class, *peer);
+            self.refuse(checked, answers, report, copy, stream);
         }
     }
 

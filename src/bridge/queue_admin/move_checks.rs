@@ -14,6 +14,7 @@ use crate::config::machines::PULL_PREFIX;
 use crate::config::{Privacy, SecurityMode};
 use crate::mqqb::wire::{FormatName, UserMessage};
 use crate::store::SetAside;
+use crate::telemetry::text::shell_quoted;
 
 /// Placeholder for the local address that the sender connected to, which is not stored. It was checked at admission.
 const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -43,7 +44,7 @@ pub(super) enum MoveRefusal {
     OtherMachine,
     #[error("it is for {queue}")]
     OtherRoute { queue: String },
-    #[error("it comes from {origin}")]
+    #[error("it comes from {origin}; queue move takes it with --where origin={}", shell_quoted(origin))]
     OtherOrigin { origin: String },
     #[error("it is for another queue")]
     OtherDestination,

@@ -58,7 +58,7 @@ pub enum Rejection {
     /// A transactional message was sent to a non-transactional queue.
     #[error(
         "the queue {name} is not transactional, but the message is; send it without a transaction, or set \
-         from.transactional = true"
+         from.transactional = \"both\""
     )]
     NotTransactionalQueue {
         /// The queue's name.

@@ -371,7 +371,7 @@ impl StopSignals {
 fn services(store: Store, config: &Config, clock: Clock, chance: fn() -> f64, opener: &BodyDecryptor) -> Services {
     store.reserve_for_short_queues();
     Services {
-        balances: Balances::new(store.clone(), clock.unix_now()),
+        balances: Balances::new(store.clone(), clock),
         replay: ReplayCommand::new(config.source_files.first().map(PathBuf::as_path)),
         counters: Arc::default(),
         states: RouteStates::default(),

@@ -5,11 +5,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::discard::DiscardReason;
 use super::queue_names::{FINAL_PREFIX, PREFIX, ROUTE_PREFIX};
+use crate::mqqb::Moment;
+use crate::net::Clock;
 use crate::store::{QueueId, SetAside, Store};
 
 /// What became of the messages of one route since the bridge started. While messages flow, the figures are read at
@@ -56,6 +59,7 @@ pub(crate) struct Balances {
     store: Store,
     /// The start of the bridge in Unix seconds. Messages that were kept in a shared queue earlier are in no account.
     started_at: u64,
+    clock: Clock,
     books: Arc<Mutex<Books>>,
 }
 
@@ -65,11 +69,13 @@ struct Books {
     /// The route that last used each outgoing queue. Stored messages do not name their route.
     senders: HashMap<QueueId, String>,
     discards: BTreeMap<(String, DiscardReason), u64>,
+    /// How many messages were discarded for a full quota, and when the last one was.
+    overflow: Option<(u64, Moment)>,
 }
 
 impl Balances {
-    pub(crate) fn new(store: Store, started_at: u64) -> Self {
-        Self { store, started_at, books: Arc::default() }
+    pub(crate) fn new(store: Store, clock: Clock) -> Self {
+        Self { store, started_at: clock.unix_now(), clock, books: Arc::default() }
     }
 
     /// Records that a route sends through this outgoing queue.
@@ -130,6 +136,14 @@ impl Balances {
         let mut books = self.books();
         books.tallies.entry(account).or_default().discarded += 1;
         *books.discards.entry((route.to_owned(), reason)).or_default() += 1;
+        if reason == DiscardReason::QuotaFull {
+            books.overflow = Some((books.overflow.map_or(0, |(count, _)| count) + 1, self.clock.now()));
+        }
+    }
+
+    /// Returns how many messages were discarded for a full quota, and how long ago the last one was.
+    pub(crate) fn overflow(&self) -> Option<(u64, Duration)> {
+        self.books().overflow.map(|(count, at)| (count, self.clock.now().saturating_since(at)))
     }
 
     /// Returns the number of discarded messages by route and reason.

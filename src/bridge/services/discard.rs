@@ -42,7 +42,8 @@ impl DiscardReason {
             Self::RefusedByDestination => "the destination refused it, and to.dead_letter is false",
             Self::KeepingOff => "it was refused, and the configuration allows no copy; see [store] refused_quota",
             Self::QuotaFull => {
-                "it was refused, and [store] refused_quota has no room for it; replay or purge the refused messages"
+                "it was refused, and [store] refused_quota has no room for it; replay or purge the refused messages, \
+                 or raise the quota and restart"
             }
         }
     }

@@ -245,6 +245,21 @@ mod tests {
         assert_eq!(kept.clone().into_frame().unwrap(), [frame.as_bytes(), &kept.message.body].concat());
     }
 
+    /// An imported file may hold anything.
+    #[test]
+    fn a_changed_frame_is_invalid_or_can_be_written_again() {
+        let values = [Value::Float(0.5), Value::Bytes(Bytes::from_static(b"x")), Value::List(vec![Value::Int(1)])];
+        let headers = (0..).zip(values).map(|(number, value)| (format!("h{number}").into(), value)).collect();
+        let frame = delivery(headers).into_frame().unwrap();
+        for (at, byte) in (0..frame.len()).flat_map(|at| b"\0\n\"\\-9e[]{}\xff".map(|byte| (at, byte))) {
+            let mut changed = frame.to_vec();
+            changed[at] = byte;
+            if let Ok(kept) = KeptDelivery::from_frame(&changed.into()) {
+                assert_eq!(KeptDelivery::from_frame(&kept.clone().into_frame().unwrap()).unwrap(), kept);
+            }
+        }
+    }
+
     #[test]
     fn a_frame_that_ends_within_its_header_is_invalid() {
         let frame = delivery(Headers::new()).into_frame().unwrap();

@@ -1,8 +1,9 @@
 //! The command line that replays a queue, as the log, `status` and the page print it.
 
-use std::borrow::Cow;
 use std::path::Path;
 use std::sync::Arc;
+
+use crate::telemetry::text::shell_quoted;
 
 /// The file that commands use without `--config`.
 const SYSTEM_FILE: &str = "/etc/mqbridge/mqbridge.toml";
@@ -18,19 +19,13 @@ impl ReplayCommand {
     pub(crate) fn new(config_file: Option<&Path>) -> Self {
         let file = config_file.and_then(|file| std::path::absolute(file).ok());
         let file = file.filter(|file| file != Path::new(SYSTEM_FILE));
-        let config = file.map(|file| format!(" --config {}", quoted(&file.to_string_lossy())));
+        let config = file.map(|file| format!(" --config {}", shell_quoted(&file.to_string_lossy())));
         Self { config: config.unwrap_or_default().into() }
     }
 
     pub(crate) fn of(&self, queue: &str) -> String {
-        format!("mqbridge queue replay {}{}", quoted(queue), self.config)
+        format!("mqbridge queue replay {}{}", shell_quoted(queue), self.config)
     }
-}
-
-/// Quotes a word for a POSIX shell, unless it has no special character.
-fn quoted(word: &str) -> Cow<'_, str> {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);
-    if word.chars().all(is_plain) { word.into() } else { format!("'{}'", word.replace('\'', r"'\''")).into() }
 }
 
 #[cfg(test)]

@@ -12,14 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use super::BridgeView;
 use super::pulls::PullStatus;
-use super::refusals::{RecentRefusal, explain_refusal};
+use super::refusals::{RECENT, RecentRefusal, explain_refusal};
 use super::report::{QueueStatus, StatusReport};
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::stall::Stall;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::services::balance::RouteBalance;
-use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
+use crate::bridge::services::queue_names::{PREFIX, REFUSED, UNSENDABLE};
 use crate::bridge::services::replay_command::ReplayCommand;
+use crate::config::Destination;
 use crate::config::problem::Escaped;
 use crate::telemetry::text::{counted, span};
 
@@ -96,9 +97,37 @@ impl BridgeView {
                 "stop the bridge, check the disk, and run mqbridge store verify, then mqbridge store salvage",
             )
         });
-        let problems = damage.into_iter().chain(find(&report, &stalls, &self.recent_refusals()));
-        let problems = problems.map(|problem| problem.with_replay(&report, self.replay_command())).collect();
+        let discarded = self.internal.services.balances.overflow().and_then(discarded);
+        let problems = damage.into_iter().chain(discarded).chain(find(&report, &stalls, &self.recent_refusals()));
+        let problems = problems.map(|problem| self.with_replay(problem, &report)).collect();
         FullStatus { report, problems, pulls: self.pulls(), balances: self.balances() }
+    }
+
+    /// Adds the commands for the queues that hold the messages which a problem is about.
+    fn with_replay(&self, problem: Problem, report: &StatusReport) -> Problem {
+        let command = self.replay_command();
+        let destination = problem.subject.as_ref().filter(|_| problem.kind.starts_with("destination-"));
+        if let Some(destination) = destination.filter(|destination| self.is_former_destination(destination)) {
+            let replay = vec![command.of(&format!("{PREFIX}{destination}"))];
+            return Problem { replay, ..problem }
+                .with_remedy("its route now has another to.queue; replay the messages to send them there");
+        }
+        let is_concerned = |queue: &&QueueStatus| queue.messages > 0 && kept_as(queue) == Some(&problem.kind);
+        let queues = report.queues.iter().filter(is_concerned).take(MAX_COMMANDS);
+        Problem { replay: queues.map(|queue| command.of(&queue.name)).collect(), ..problem }
+    }
+
+    /// Returns whether no route sends to a destination any more, and the last one that did now sends to another.
+    fn is_former_destination(&self, destination: &str) -> bool {
+        let active = self.active_routes.now();
+        let mut fixed = active.return_routes.iter().filter_map(|route| match &route.config.to.queue {
+            Destination::Fixed(name) => Some((&route.config.name, name.to_string().to_lowercase())),
+            Destination::ReplyTo => None,
+        });
+        // This only refines a remedy. A store that can't be read is a problem of its own.
+        let former = self.store.route_of(&format!("{PREFIX}{destination}")).ok().flatten();
+        fixed.clone().all(|(_, name)| name != destination.to_lowercase())
+            && fixed.any(|(route, _)| Some(route) == former.as_ref())
     }
 
     pub(crate) fn replay_command(&self) -> &ReplayCommand {
@@ -121,16 +150,6 @@ impl Problem {
 
     fn with_remedy(self, remedy: &str) -> Self {
         Self { remedy: Some(remedy.to_owned()), ..self }
-    }
-
-    /// Adds the commands for the queues that hold the messages which the problem is about.
-    fn with_replay(self, report: &StatusReport, command: &ReplayCommand) -> Self {
-        let is_concerned = |queue: &&QueueStatus| match self.kind.as_str() {
-            "no-route" => self.subject.as_ref() == Some(&queue.name),
-            kind => kept_as(queue) == Some(kind),
-        };
-        let queues = report.queues.iter().filter(|queue| queue.messages > 0).filter(is_concerned);
-        Self { replay: queues.take(MAX_COMMANDS).map(|queue| command.of(&queue.name)).collect(), ..self }
     }
 }
 
@@ -214,6 +233,15 @@ fn refusal(refusal: &RecentRefusal) -> Problem {
     let by = route.map_or_else(String::new, |route| format!(" by route {route}"));
     let text = format!("{} refused{by}, the last {} ago: {cause}", counted(*messages, "message"), span(*ago_s));
     Problem::new("refused", route, &text).with_remedy(remedy)
+}
+
+/// Reports messages that were lost to a full quota, for as long as refusals are reported.
+fn discarded((messages, ago): (u64, Duration)) -> Option<Problem> {
+    let (messages, last) = (counted(messages, "refused message"), span(ago.as_secs()));
+    let text = format!("{messages} discarded, the last {last} ago: [store] refused_quota had no room");
+    let remedy = "replay or purge the refused messages, or raise the quota and restart; message_discarded in the log \
+                  names the messages that must be sent again";
+    (ago < RECENT).then(|| Problem::new("discarded", None, &text).with_remedy(remedy))
 }
 
 /// Returns the kind of problem that the messages in a queue are, if they are kept for an operator.

@@ -9,7 +9,7 @@ use crate::mqqb::Moment;
 use crate::telemetry::{Refusal, RefusalAdvice};
 
 /// How long a refusal counts as a problem. It matches the range of the charts on the status page.
-const RECENT: Duration = Duration::from_hours(1);
+pub(super) const RECENT: Duration = Duration::from_hours(1);
 
 /// Outcome, cause and remedy. docs/troubleshooting.md has more.
 #[rustfmt::skip]
@@ -32,7 +32,7 @@ const EXPLANATIONS: [(&str, &str, &str); 20] = [
     ("unopened", "the body can't be decrypted", "compare the keys: mqbridge status --keys"),
     ("not-encrypted", "the route accepts only encrypted messages", "encrypt the messages, or change from.privacy"),
     ("privacy", "the route accepts no encrypted messages", "send without encryption, or change from.privacy"),
-    ("queue-full", "the queue has no room within from.quota", "find out why the queue does not drain, or raise the quota"),
+    ("queue-full", "the queue has no room within from.quota", "raise the quota if one message exceeds it; otherwise find out why the queue does not drain"),
     ("unsendable", "not convertible to an MSMQ message", "see delivery_refused in the log"),
 ];
 

@@ -101,6 +101,9 @@ impl ReplayArgs {
         for (queue, count) in largest_first(&counts.destinations) {
             let _ = writeln!(out, "  {count} to {}", Escaped(queue));
         }
+        if counts.messages == 0 && counts.skipped.is_empty() && !self.conditions.is_empty() {
+            out.push_str("no message matches --where; mqbridge queue peek shows the values that it compares\n");
+        }
         if !counts.skipped.is_empty() {
             let _ = writeln!(out, "{} not replayed", counted(counts.skipped.values().sum::<u64>(), "message"));
         }

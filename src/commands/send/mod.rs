@@ -23,6 +23,7 @@ use crate::config::{ParseQuantityError, parse_time};
 use crate::mqqb::wire::{FormatName, Guid, MessageClass, MessageId, Sid};
 use crate::net::Clock;
 use crate::security::{Cipher, PublicKey};
+use crate::telemetry::text::shell_quoted;
 
 /// Values of `send --body-as`, named as in `to.body`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -283,8 +284,8 @@ pub async fn run(args: SendArgs, context: &mut CommandContext<'_>) -> Exit {
         // The protocol acknowledges refused messages too.
         (false, false) => format!(
             "Acknowledged means stored or refused. To find out which, add --wait-final, or ask the bridge:\n  \
-             mqbridge route explain '{}'\n",
-            Escaped(&request.to.to_text())
+             mqbridge route explain {}\n",
+            Escaped(&shell_quoted(&request.to.to_text()))
         ),
     };
     let text = format!("sent {what}: acknowledged{in_order} by queue manager {}\n{meaning}", sent.taken_by);
@@ -300,11 +301,11 @@ fn readers_of_stdin(args: &SendArgs) -> usize {
 
 /// Returns the error message for a requested arrival acknowledgment that did not come.
 fn silence(taken_by: Guid, what: &str, to: &FormatName) -> String {
-    let to = Escaped(&to.to_text()).to_string();
+    let to = Escaped(&shell_quoted(&to.to_text())).to_string();
     format!(
         "queue manager {taken_by} has received {what}, but does not confirm the arrival in the queue.\nIf it is \
          a bridge, it has refused the message. The reason is in its log (message_refused), or run there:\n  \
-         mqbridge route explain '{to}'\nIf it is a Windows machine, it may not know where to send the \
+         mqbridge route explain {to}\nIf it is a Windows machine, it may not know where to send the \
          confirmation: check the queue."
     )
 }

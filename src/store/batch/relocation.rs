@@ -54,11 +54,10 @@ impl<'r> Batch<'_, 'r> {
         positions.sort_unstable();
         let mut left = Vec::new();
         for position in positions {
-            if let MoveResult::Failed(_) =
-                self.relocate((queue, position), keep.queue, &Reason::None, keep.quota, |head| {
-                    head.may_be_repeated = true
-                })?
-            {
+            let result = self.relocate((queue, position), keep.queue, &Reason::None, keep.quota, |head| {
+                head.may_be_repeated = true;
+            })?;
+            if let MoveResult::Failed(_) = result {
                 left.push(position);
             }
         }

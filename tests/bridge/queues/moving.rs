@@ -43,7 +43,7 @@ async fn moving_during_forwarding_neither_loses_nor_duplicates_messages() {
         moved
     };
     let both = async { tokio::join!(sending, moving) };
-    let (count, moved) = tokio::time::timeout(super::TIMEOUT, both).await.expect("some were moved");
+    let (count, moved) = tokio::time::timeout(super::TIMEOUT, Box::pin(both)).await.expect("some were moved");
     running.wait_for_depth(ORDERS, 0).await;
     let set_aside = running.ordinals(LATER);
     let mut forwarded = arrived(&setup);
@@ -160,7 +160,8 @@ async fn dead_letters_return_only_to_their_original_queue_unless_overridden() {
     setup.system.disconnect("away");
     let tally = running.shift(r"system$;deadletter", ORDERS, &[]).await.unwrap();
     assert_eq!((tally.messages, tally.unfit), (2, 1));
-    assert_eq!(tally.unfit_reason.as_deref(), Some(r"it comes from private$\invoices"));
+    let reason = r"it comes from private$\invoices; queue move takes it with --where origin='private$\invoices'";
+    assert_eq!(tally.unfit_reason.as_deref(), Some(reason));
     assert_eq!(running.ordinals(ORDERS), [1, 3]);
     let tally = running.shift("SYSTEM$;DEADLETTER", ORDERS, &[r"origin=PRIVATE$\invoices"]).await.unwrap();
     assert_eq!(tally.messages, 1);
@@ -320,7 +321,7 @@ async fn moving_during_sending_neither_loses_nor_duplicates_messages() {
         moved
     };
     let both = async { tokio::join!(putting, moving) };
-    let (count, moved) = tokio::time::timeout(super::TIMEOUT, both).await.expect("some were moved");
+    let (count, moved) = tokio::time::timeout(super::TIMEOUT, Box::pin(both)).await.expect("some were moved");
     running.wait_for_depth(&from, 0).await;
     let text = |body: &[u8]| String::from_utf8_lossy(body).into_owned();
     let dead = running.export(DEAD);

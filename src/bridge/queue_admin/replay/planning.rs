@@ -26,6 +26,7 @@ use crate::config::Destination;
 use crate::config::queue_name::check_destination;
 use crate::mqqb::wire::{FormatName, Guid, QueueField, UserMessage};
 use crate::store::{Change, Requeue, StoredMessage};
+use crate::telemetry::text::shell_quoted;
 
 const EXPIRED: &str = "its time limit has passed; to deliver it anyway, set from.ignore_expiry = true and reload";
 
@@ -81,7 +82,15 @@ impl QueueAdmin {
         } else {
             let (size, called) = (stored.frame.len(), called_address(from, message, origin));
             // Its time to reach the queue stopped running when it arrived here.
-            let route = self.admission.judge(message, size, called, stored.received_at).map_err(reason_of)?;
+            let route = self.admission.judge(message, size, called, stored.received_at);
+            let route = route.map_err(|rejection| match rejection {
+                Rejection::UnknownQueue { .. } => format!(
+                    "{rejection} (to choose a queue yourself: mqbridge queue move {} QUEUE --where origin={})",
+                    shell_quoted(&from.name),
+                    shell_quoted(origin)
+                ),
+                rejection => reason_of(rejection),
+            })?;
             route.check_size(size, &self.store).map_err(reason_of)?;
             let marks = self.readmit(message, &route).await?;
             (route, marks)
