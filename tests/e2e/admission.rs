@@ -70,7 +70,7 @@ struct RefusalCase {
 }
 
 #[test]
-fn each_refusal_is_one_warning_with_class_and_reason_and_leaves_nothing_behind() {
+fn each_refusal_is_one_warning_with_class_and_reason_and_is_kept() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("refusals");
     let orders = route("orders", &exchange, "orders", "", "");
@@ -94,10 +94,10 @@ fn each_refusal_is_one_warning_with_class_and_reason_and_leaves_nothing_behind()
     }
     let status = status(&setup);
     // Exclude the outgoing queues, which hold the acknowledgments of refused transactional messages.
-    let queues = status["queues"].as_array().unwrap().iter();
+    let queues = status["queues"].as_array().unwrap().iter().filter(|queue| queue["messages"] != 0);
     let queues = queues.filter(|queue| !queue["name"].as_str().unwrap().starts_with("outgoing:"));
-    let waiting: u64 = queues.map(|queue| queue["messages"].as_u64().unwrap()).sum();
-    assert_eq!(waiting, 0);
+    let kept: Vec<_> = queues.map(|queue| (queue["name"].as_str(), queue["messages"].as_u64())).collect();
+    assert_eq!(kept, [(Some("system$;refused"), Some(refusals.len() as u64))]);
     assert_eq!(status["routes"][0]["received_messages"], 0);
 }
 

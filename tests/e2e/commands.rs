@@ -29,7 +29,7 @@ fn status_begins_with_the_problems_without_an_http_port() {
     assert!(text.contains("\n\nbridge01 (") && text.contains("\nnot ready: route orders: "), "{text}");
     let report = status(&setup);
     let kinds: Vec<_> = report["problems"].as_array().unwrap().iter().map(|problem| &problem["kind"]).collect();
-    assert_eq!(kinds, ["not-ready", "connector", "refused"]);
+    assert_eq!(kinds, ["not-ready", "connector", "refused", "refused-kept"]);
 }
 
 /// Returns the output of `status` for a mock bridge that sends `answer`.
