@@ -3,6 +3,8 @@
 use std::io;
 use std::time::{Duration, Instant};
 
+use connector_api::memory::MemoryBroker;
+
 /// Much longer than any operation takes, even a shutdown (30 s), so that tests also pass on a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -21,6 +23,16 @@ pub async fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T 
 /// Polls until the condition holds. Panics after the timeout.
 pub async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     eventually(what, || is_so().then_some(())).await;
+}
+
+/// Waits until `count` further deliveries of a queue have been rejected, at once or one by one.
+pub async fn rejections(broker: &MemoryBroker, queue: &str, count: usize) {
+    let mut rejected = 0;
+    until("the rejections", || {
+        rejected += broker.refused(queue).len();
+        rejected == count
+    })
+    .await;
 }
 
 /// Advances this runtime's clock, and lets the tasks that become due run.

@@ -8,9 +8,9 @@ use mqbridge::security::{BadJwe, DecryptedJwe, Jwe, Keyring, PrivateKey, PublicK
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use test_support::vectors::{any_cipher, key, keyring};
+use test_support::wait::rejections;
 
 use super::fixture::{ALL_KEYS, Setup, route_out};
-use super::until;
 
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";
 const SECRET: &str = "CANARY-77ab: nobody but the receiver reads this";
@@ -194,7 +194,7 @@ async fn an_undecryptable_jwe_is_refused_without_blocking_the_route() {
     setup.system.put("out", vector("a short key"));
     setup.put("next");
     assert_eq!(setup.machine.wait_for(1).await[0].properties.body, "next");
-    until("both are dead letters", || setup.system.refused("out").len() == 2).await;
+    rejections(&setup.system, "out", 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

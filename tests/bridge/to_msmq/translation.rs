@@ -5,6 +5,7 @@ use connector_api::{Headers, IncomingMessage, Value};
 use mqbridge::mqqb::wire::{DeliveryMode, FormatName, MessageId};
 use test_support::machine::FakeQueueManager;
 use test_support::setup::{Setup, incoming, inward, route};
+use test_support::wait::rejections;
 
 use super::{body, bridge_to_online_machine, eventually, until};
 
@@ -123,7 +124,7 @@ async fn untranslatable_messages_are_refused_without_blocking_the_route() {
     let message = machine.wait_for(1).await.remove(0);
     assert_eq!(message.properties.correlation_id, [0; 20]);
     assert_eq!(message.response_queue(), None);
-    until("all bad ones are refused", || setup.system.refused("out").len() == count).await;
+    rejections(&setup.system, "out", count).await;
     assert_eq!(bridge.report().return_routes[0].rejected_messages, count as u64);
     assert_eq!(machine.inbox.messages().len(), 1);
     bridge.bridge.stop().await.unwrap();
@@ -174,7 +175,7 @@ async fn each_message_can_name_its_destination() {
     assert_eq!(message.destination(), first.queue("a").parse::<FormatName>().ok());
     assert_eq!(message.response_queue(), None, "a reply needs no reply");
     assert_eq!(second.wait_for(1).await[0].destination(), second.queue("b").parse::<FormatName>().ok());
-    until("three are refused", || setup.system.refused("out").len() == 3).await;
+    rejections(&setup.system, "out", 3).await;
     bridge.bridge.stop().await.unwrap();
 }
 

@@ -6,7 +6,7 @@ use test_support::bridge;
 use test_support::machine::FakeQueueManager;
 use test_support::orders_route::replay;
 use test_support::setup::{RunningBridge, Setup, incoming, route};
-use test_support::wait::until;
+use test_support::wait::{rejections, until};
 
 const UNSENDABLE: &str = "system$;unsendable";
 
@@ -15,16 +15,6 @@ fn labelled(body: &str) -> IncomingMessage {
     message.message_id = Some(format!("id-{body}"));
     message.headers.set("msmq-label", Value::Text(format!("label {body}")));
     message
-}
-
-/// Waits until this many further deliveries have been rejected.
-async fn wait_for_rejections(setup: &Setup, count: usize) {
-    let mut rejected = 0;
-    until("the rejections", || {
-        rejected += setup.system.refused("out").len();
-        rejected == count
-    })
-    .await;
 }
 
 async fn restart(running: RunningBridge, setup: &Setup, route: String) -> RunningBridge {
@@ -42,7 +32,7 @@ async fn a_rejected_delivery_is_kept_and_a_replay_translates_it_again() {
     setup.system.put("out", labelled("1"));
     setup.system.put("out", labelled("2"));
     let running = setup.start().await;
-    wait_for_rejections(&setup, 2).await;
+    rejections(&setup.system, "out", 2).await;
     running.wait_for_balance("back", [2, 0, 0, 2, 0]).await;
     let row = &running.peek(UNSENDABLE)[0];
     assert_eq!((row.message_id.as_deref(), row.label.as_deref()), (Some("id-1"), Some("label 1")));
@@ -72,13 +62,13 @@ async fn a_lost_rejection_leaves_one_copy_of_a_message_with_an_id_and_loses_none
     };
     put(false);
     let running = setup.start().await;
-    wait_for_rejections(&setup, 3).await;
+    rejections(&setup.system, "out", 3).await;
     running.crash().await;
     setup.system.drop_connections("the bridge has crashed");
     // What a broker does if the rejections have not reached it.
     put(true);
     let running = setup.start().await;
-    wait_for_rejections(&setup, 3).await;
+    rejections(&setup.system, "out", 3).await;
     let with_id = running.peek(UNSENDABLE).into_iter().map(|row| row.message_id.is_some());
     assert_eq!(with_id.collect::<Vec<_>>(), [true, false, false, false, false]);
 }
@@ -91,7 +81,7 @@ async fn a_delivery_is_rejected_without_a_copy_only_if_the_quota_is_full() {
     }
     let running = setup.start().await;
     running.wait_for_balance("back", [3, 0, 0, 2, 1]).await;
-    wait_for_rejections(&setup, 3).await;
+    rejections(&setup.system, "out", 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,7 +94,7 @@ async fn a_delivery_stays_in_the_broker_while_its_copy_cannot_be_stored() {
     until("the route fails", || running.report().return_routes[0].state == "failing").await;
     assert_eq!(setup.system.refused("out"), []);
     std::fs::rename(&away, &file).unwrap();
-    wait_for_rejections(&setup, 1).await;
+    rejections(&setup.system, "out", 1).await;
     assert_eq!(running.depth(UNSENDABLE), 1);
 }
 

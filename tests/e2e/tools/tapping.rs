@@ -123,8 +123,9 @@ fn messages_to_msmq_are_shown_as_they_are_sent() {
         assert_eq!(fields(received, &["delivery", "body"]), json!(["transactional", "secret"]));
         assert_eq!(received["signature_check"]["genuine"], true);
     }
-    until("the bridge has the order and final acknowledgments", || {
-        status(&setup)["queues"].as_array().unwrap().iter().all(|queue| queue["messages"] == 0)
+    until("the bridge has the order and final acknowledgments, and keeps only the refused delivery", || {
+        let holds_its_share = |queue: &Value| queue["messages"] == u64::from(queue["name"] == "system$;unsendable");
+        status(&setup)["queues"].as_array().unwrap().iter().all(holds_its_share)
     });
 }
 
