@@ -150,7 +150,7 @@ async fn consume(
 }
 
 /// Returns the tag that operators see in the broker's list of consumers.
-fn consumer_tag(route: &str) -> ShortString {
+pub(crate) fn consumer_tag(route: &str) -> ShortString {
     let mut tag = format!("mqbridge {route}");
     tag.truncate(tag.floor_char_boundary(0xFF));
     ShortString::try_new(tag).unwrap_or_default()
@@ -209,6 +209,19 @@ impl Inlet for AmqpInlet {
             }
         }
         .boxed()
+    }
+
+    fn round_trip(&self) -> Option<BoxFuture<'static, ()>> {
+        let InletState::Open(subscription) = &self.state else { return Some(std::future::pending().boxed()) };
+        let deliveries = Arc::clone(&subscription.deliveries);
+        let answer = async move {
+            deliveries.flush();
+            // Changes nothing, and needs no permission. `receive` reports why it has failed.
+            if deliveries.channel.basic_qos(deliveries.source.prefetch, BasicQosOptions::default()).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        };
+        Some(answer.boxed())
     }
 
     fn close(mut self: Box<Self>) -> BoxFuture<'static, ()> {

@@ -49,6 +49,7 @@ mod route_failures;
 mod runtime;
 mod sanitize;
 mod settings;
+mod stream;
 mod supervised;
 mod supervisor;
 mod tls;
@@ -59,8 +60,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{
-    BrokerConfig, BrokerEntity, Connector, CredentialSource, Inlet, InletOptions, Outlet, OutletOptions,
-    QueueDeclaration, Status,
+    BrokerConfig, BrokerEntity, Connector, CredentialSource, Inlet, InletError, InletOptions, Outlet, OutletOptions,
+    QueueDeclaration, Status, StreamReader,
 };
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join3};
@@ -245,6 +246,16 @@ impl Connector for Amqp091Connector {
             lane.open(&options.route, open).await
         }
         .boxed()
+    }
+
+    /// Reads on the publishing connection, because the consuming one pauses while a route leaves its deliveries unread.
+    fn stream<'a>(&'a self, route: &'a str, name: &'a str) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {
+        self.publishing.start();
+        let open = move |link: Arc<BrokerConnection>, _| async move {
+            self.declarations.declare(route, &link).await?;
+            stream::open(link, route, name).await
+        };
+        self.publishing.open(route, open).boxed()
     }
 
     fn unfit<'a>(&'a self, sources: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {

@@ -64,7 +64,13 @@ impl<'a> Declarer<'a> {
                 arguments.insert("x-dead-letter-strategy".into(), text("at-least-once"));
                 arguments.insert("x-overflow".into(), text("reject-publish"));
             }
-            self.create_queue(&queue.name, arguments).await?;
+            if queue.single_active_consumer {
+                arguments.insert("x-single-active-consumer".into(), AMQPValue::Boolean(true));
+            }
+            match queue.stream_bytes {
+                Some(bytes) => self.create(&queue.name, stream_arguments(bytes)).await?,
+                None => self.create_queue(&queue.name, arguments).await?,
+            }
         }
         drop(turn);
         let Some((exchange, key)) = &queue.binding else { return Ok(None) };
@@ -108,6 +114,10 @@ impl<'a> Declarer<'a> {
             arguments.insert("x-delivery-limit".into(), AMQPValue::LongInt(i32::MAX));
         }
         arguments.insert("x-queue-type".into(), text("quorum"));
+        self.create(name, arguments).await
+    }
+
+    async fn create(&mut self, name: &str, arguments: FieldTable) -> Result<(), DeclareError> {
         let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
         let channel = self.channel().await?;
         let outcome = channel.queue_declare(short(name)?, options, arguments).await.map(drop);
@@ -175,6 +185,15 @@ impl DeclareError {
         let Self::Refused { error, .. } = self else { return false };
         matches!(soft_error(error), Some(AMQPSoftError::ACCESSREFUSED | AMQPSoftError::RESOURCELOCKED))
     }
+}
+
+fn stream_arguments(bytes: u32) -> FieldTable {
+    let mut arguments = FieldTable::default();
+    arguments.insert("x-queue-type".into(), text("stream"));
+    arguments.insert("x-max-length-bytes".into(), AMQPValue::LongLongInt(bytes.into()));
+    // A stream deletes only whole segments, which have 500 MB by default.
+    arguments.insert("x-stream-max-segment-size-bytes".into(), AMQPValue::LongLongInt((bytes / 10).into()));
+    arguments
 }
 
 fn soft_error(error: &lapin::Error) -> Option<&AMQPSoftError> {

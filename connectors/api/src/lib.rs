@@ -25,6 +25,7 @@ mod uri;
 use std::fmt;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, FuturesOrdered};
 use futures_util::{FutureExt, StreamExt};
@@ -101,6 +102,14 @@ pub trait Connector: Send + Sync + fmt::Debug {
     ///
     /// A missing queue is not reported here, but by the first [`receive`](Inlet::receive).
     fn inlet(&self, options: InletOptions) -> BoxFuture<'_, Box<dyn Inlet>>;
+
+    /// Opens a reader at the oldest entry of a stream: a queue that keeps its messages, and gives all readers the same
+    /// ones in the same order. An [`Outlet`] appends to it through the default exchange. Waits while the broker is
+    /// unreachable, and fails if the stream is missing or is another kind of queue. By default it always fails.
+    fn stream<'a>(&'a self, route: &'a str, name: &'a str) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {
+        let _ = (route, name);
+        Box::pin(std::future::ready(Err(InletError::new("this connector cannot read streams"))))
+    }
 
     /// Makes one attempt to connect and log in, then disconnects; used by `check --online`. Does not affect the
     /// connections of outlets and inlets. The error is one line that names the peer, its reply and the remedy.
@@ -246,6 +255,13 @@ pub trait Inlet: Send {
         true
     }
 
+    /// Returns a future that resolves once the broker has answered a request sent behind the settlements made before its
+    /// first poll. That shows that they have reached the broker, and that the inlet was still open. It never resolves if
+    /// the inlet has failed. Returns `None`, the default, if the connector has no such request.
+    fn round_trip(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
     /// Closes the inlet like dropping it, and resolves when its prefetched and requeued messages are back at the front
     /// of the queue. Waits indefinitely for a broker that does not answer.
     ///
@@ -257,6 +273,12 @@ pub trait Inlet: Send {
     /// messages are back in their original order, also for another consumer. A queue that stalls for seconds may lose the
     /// last settlements and deliver those messages again.
     fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
+}
+
+/// Reads a [stream](Connector::stream).
+pub trait StreamReader: Send {
+    /// Waits for the body of the next entry, which the broker has replicated by then. An error is permanent. Cancel safe.
+    fn next(&mut self) -> BoxFuture<'_, Result<Bytes, InletError>>;
 }
 
 /// The permanent failure of an inlet: connection lost, queue missing or deleted, or access refused.

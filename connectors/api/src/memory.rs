@@ -1,6 +1,7 @@
 //! An in-process broker with fault injection, for tests.
 
 mod queues;
+mod streams;
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
@@ -12,9 +13,10 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 
 use self::queues::{MemoryInlet, Queues};
+use self::streams::{MemoryStreamReader, Streams};
 use crate::{
-    Address, BrokerEntity, Connector, DeliveryError, Inlet, InletOptions, Message, Outlet, OutletOptions, Settlement,
-    Status,
+    Address, BrokerEntity, Connector, DeliveryError, Inlet, InletError, InletOptions, Message, Outlet, OutletOptions,
+    Settlement, Status, StreamReader,
 };
 
 #[doc(hidden)]
@@ -172,6 +174,16 @@ impl Connector for MemoryConnector {
         .boxed()
     }
 
+    fn stream<'a>(&'a self, _: &'a str, name: &'a str) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {
+        async move {
+            let mut link = self.line.link.subscribe();
+            let generation = link.wait_for(Option::is_some).await.map_or(None, |generation| *generation);
+            let reader = MemoryStreamReader::open(Arc::clone(&self.system.0), name, link, generation)?;
+            Ok(Box::new(reader) as Box<dyn StreamReader>)
+        }
+        .boxed()
+    }
+
     fn probe(&self, _timeout: Duration) -> BoxFuture<'_, Result<(), String>> {
         let absent = self.system.0.state().absent.clone();
         let outcome = absent.map_or(Ok(()), |reason| Err(format!("{PEER}: {reason}; is it running?")));
@@ -188,7 +200,7 @@ impl Connector for MemoryConnector {
             let state = self.system.0.state();
             // Exchanges exist implicitly in this broker.
             let is_missing =
-                |place: &&BrokerEntity| matches!(place, BrokerEntity::Queue(name) if !state.queues.has(name));
+                |place: &&BrokerEntity| matches!(place, BrokerEntity::Queue(name) if !state.queues.has(name) && !state.streams.has(name));
             Ok(wanted.iter().filter(is_missing).map(|place| format!("{place}: 404 NOT_FOUND")).collect())
         }
         .boxed()
@@ -310,6 +322,7 @@ struct BrokerState {
     held: VecDeque<(Message, OutcomeSender)>,
     delay: Duration,
     queues: Queues,
+    streams: Streams,
     lines: Vec<Weak<MemoryConnection>>,
     next_line: u64,
 }
@@ -337,7 +350,7 @@ impl BrokerState {
         let Address { exchange, routing_key } = message.address.clone();
         let outcome = match self.treatments.get(&(exchange, routing_key)).cloned().unwrap_or_default() {
             PublishResponse::Accept => {
-                if !self.queues.route(&message) {
+                if !self.queues.route(&message) && !self.streams.append(&message) {
                     self.arrived.push(message);
                 }
                 Ok(())

@@ -11,6 +11,10 @@ pub struct QueueDeclaration {
     /// The name of both the dead-letter exchange and the dead-letter queue. Applies only if the queue has to be
     /// created.
     pub dead_letters: Option<String>,
+    /// Whether only one consumer at a time gets messages. Applies only if the queue has to be created.
+    pub single_active_consumer: bool,
+    /// Makes the queue a stream that keeps about this many bytes. Applies only if the queue has to be created.
+    pub stream_bytes: Option<u32>,
 }
 
 impl QueueDeclaration {
@@ -19,12 +23,23 @@ impl QueueDeclaration {
 
     /// Creates a declaration without a binding or dead-lettering.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), binding: None, dead_letters: None }
+        Self { name: name.into(), binding: None, dead_letters: None, single_active_consumer: false, stream_bytes: None }
     }
 
     /// Creates a declaration for a queue that receives all messages of the exchange with the same name.
     pub fn behind_exchange(name: &str) -> Self {
         Self::new(name).bound_to(name, Self::ANY_KEY)
+    }
+
+    /// Creates a declaration for a stream that keeps about `bytes` bytes.
+    pub fn stream(name: impl Into<String>, bytes: u32) -> Self {
+        Self { stream_bytes: Some(bytes), ..Self::new(name) }
+    }
+
+    /// Sets [`single_active_consumer`](Self::single_active_consumer).
+    #[must_use]
+    pub fn with_single_active_consumer(self) -> Self {
+        Self { single_active_consumer: true, ..self }
     }
 
     /// Sets [`binding`](Self::binding).

@@ -103,6 +103,20 @@ impl SessionPool {
         Self { parts, lines: Mutex::default(), links: Mutex::default(), cookies: AtomicU32::default() }
     }
 
+    /// Creates an empty pool with the same settings, whose sessions present the queue manager `local`. They end when
+    /// that pool is dropped.
+    #[must_use]
+    pub fn for_queue_manager(&self, local: Guid) -> Self {
+        let parts = &self.parts;
+        Self::new(SessionPoolConfig {
+            settings: LinkSettings { session: SessionSettings { local, ..parts.settings.session }, ..parts.settings },
+            reception: Arc::clone(&parts.reception),
+            sessions: parts.sessions.clone(),
+            stop: parts.stop.clone(),
+            ..*parts
+        })
+    }
+
     /// Returns an open or new session with the machine identified by `key`. `known` is its queue manager, or null if
     /// that is uncertain. `locate` runs on every attempt, because addresses change.
     ///

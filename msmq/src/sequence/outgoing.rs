@@ -202,6 +202,12 @@ impl OutgoingSequence {
         was_sent
     }
 
+    /// Returns the sequence id and number that the message with this arrival number is sent with.
+    pub fn position(&self, arrival: u64) -> (TxSequenceId, u32) {
+        let SequencePosition { id, number, .. } = self.numbering.place(arrival, None);
+        (id, number)
+    }
+
     /// Returns the arrival number for a sequence id and number.
     pub fn arrival(&self, id: TxSequenceId, number: u32) -> Option<u64> {
         self.numbering.arrival(id, number)

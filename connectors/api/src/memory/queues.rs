@@ -296,6 +296,17 @@ impl Inlet for MemoryInlet {
         !self.system.state().queues.hides_redeliveries
     }
 
+    fn round_trip(&self) -> Option<BoxFuture<'static, ()>> {
+        let (system, id) = (Arc::clone(&self.system), self.consumer.clone().ok());
+        let answer = async move {
+            let is_working = |consumer: &Consumer| consumer.ended.is_none() && consumer.lost_accepts == 0;
+            if !id.is_some_and(|id| system.state().queues.consumers.get(&id).is_some_and(is_working)) {
+                std::future::pending::<()>().await;
+            }
+        };
+        Some(answer.boxed())
+    }
+
     fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
         // This inlet prefetches nothing, so there is nothing to requeue.
         drop(self);
