@@ -38,9 +38,16 @@ pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mu
     let (bare, program) = (relay(queue, messages, 2048).await, Program::under_test());
     table.add("relay", bare.beside(bare));
     for (timing, order_acks) in [("at once", OrderAckMode::AtOnce), ("500 ms", OrderAckMode::Timer)] {
-        for (name, setting) in [("transactional", ""), ("  dead_letter = false", "dead_letter = false")] {
+        let ledger = format!("acknowledge = 'confirmed'\nledger = '{}.{}'", queue.name, rand::random::<u32>());
+        let cases = [
+            ("transactional", "", ""),
+            ("  dead_letter = false", "", "dead_letter = false"),
+            ("  confirmed", "acknowledge = 'confirmed'", ""),
+            ("  shared ledger", &ledger, ""),
+        ];
+        for (name, from, setting) in cases {
             let to = format!("delivery = 'transactional'\n{setting}");
-            let case = Case { from: "", to: &to, order_acks, has_final_acks: setting.is_empty() };
+            let case = Case { from, to: &to, order_acks, has_final_acks: setting.is_empty() };
             table.add(format!("{name}, acks {timing}"), bridge(&program, queue, messages / 2, case).await.beside(bare));
         }
     }
@@ -74,8 +81,10 @@ pub(super) async fn publish_numbered(queue: &Queue<'_>, first: usize, messages: 
 pub(super) fn configure(directory: &Path, queue: &Queue<'_>, receiver: &ReferenceReceiver, from: &str, to: &str) {
     let Queue { broker, name, .. } = queue;
     std::fs::write(directory.join("directory.toml"), receiver.directory()).unwrap();
-    let route =
-        format!("[from]\nconnector = 'rabbit'\nqueue = '{name}'\n{from}\n[to]\nqueue = '{DESTINATION}'\n{to}\n");
+    let declare = if from.contains("ledger") { "declare = true" } else { "" };
+    let route = format!(
+        "{declare}\n[from]\nconnector = 'rabbit'\nqueue = '{name}'\n{from}\n[to]\nqueue = '{DESTINATION}'\n{to}\n"
+    );
     Bridge::configure(directory, &broker.uri(), &[("bench", route)], "[directory]\nkind = \"file\"\n");
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use connector_api::{BrokerEntity, Connector};
+use connector_api::{BrokerEntity, Connector, InletError};
 use serde_json::{Map, Value, json};
 
 use super::configuration::{ConfigArgs, show};
@@ -194,8 +194,29 @@ async fn broker_problems(
 ) -> Result<(Vec<String>, Option<String>), String> {
     let mut broker_problems = connector.missing(&places(config, name), timeout).await?;
     broker_problems.extend(connector.unfit(&sources(config, name), timeout).await?);
+    broker_problems.extend(ledger_problems(connector, config, name, timeout).await);
     broker_problems.extend(connector.unwritable(&addresses(config, name), timeout).await?);
     Ok((broker_problems, connector.why_unchecked(timeout).await?))
+}
+
+/// Returns a description of each shared ledger that can't be opened, except missing ones that their routes declare.
+async fn ledger_problems(connector: &dyn Connector, config: &Settings, name: &str, timeout: Duration) -> Vec<String> {
+    let mut problems = Vec::new();
+    for route in config.return_routes.iter().filter(|route| route.from.connector == name) {
+        let Some(ledger) = config.options.ledger(&route.name) else { continue };
+        if config.options.return_route(&route.name).declare
+            && connector
+                .missing(&[BrokerEntity::Queue(ledger.to_owned())], timeout)
+                .await
+                .is_ok_and(|it| !it.is_empty())
+        {
+            continue;
+        }
+        let opened = tokio::time::timeout(timeout, connector.stream(&route.name, ledger)).await;
+        let error = opened.map_or_else(|_| Some(InletError::new("the broker does not answer")), Result::err);
+        problems.extend(error.map(|error| crate::config::unopened_ledger(ledger, &error)));
+    }
+    problems
 }
 
 /// Returns the AMQP 1.0 addresses that routes send to.

@@ -23,6 +23,7 @@ pub(crate) mod file_error;
 pub(crate) mod files;
 mod foreign;
 mod framework;
+mod ledger;
 pub(crate) mod login;
 pub(crate) mod machine_address;
 pub(crate) mod machines;
@@ -58,6 +59,7 @@ pub use directory::{DirectoryConfig, LdapConfig, LdapSecurity, LdapUri, Password
 pub use files::{FileUse, NamedFile, private_key, read_trust};
 pub(crate) use foreign::{ForeignComputer, ForeignComputers};
 pub use framework::{Framework, Unpack};
+pub(crate) use ledger::unopened_ledger;
 pub use problem::{Problem, Problems, Severity};
 pub use process::{
     AdminConfig, HttpConfig, KeyCacheConfig, KeysConfig, LogConfig, LogFormat, LogLevel, ParseLogLevelError,

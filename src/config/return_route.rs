@@ -180,6 +180,7 @@ pub(super) fn read(
         to.warning("message_id", keep.line, "has no effect: transactional messages always get a new id".to_owned());
     }
     let prefetch = if is_transactional { TRANSACTIONAL_PREFETCH } else { PREFETCH };
+    let ledger = from.text("ledger");
     let source = read_from_amqp(&from, surroundings.connectors, prefetch);
     if is_confirmed && target.as_ref().is_some_and(|target| target.queue == Destination::ReplyTo) {
         let text = "\"confirmed\" consumes only while the destination is reachable, and \"{reply_to}\" has many \
@@ -188,6 +189,8 @@ pub(super) fn read(
     }
     let protection = read_protection(security, mode, surroundings);
     let route = ReturnRoute { name, from: source?, to: target?, protection, required };
+    let ledger =
+        ledger.map(|ledger| super::ledger::check(&from, ledger, (&route, acknowledge), surroundings.connectors));
     let keep_expired = route.to.dead_letter || !to.has("dead_letter");
     Some((
         route,
@@ -198,6 +201,7 @@ pub(super) fn read(
             translate_addresses,
             replies,
             body,
+            ledger,
             ..ReturnOptions::default()
         },
     ))

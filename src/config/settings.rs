@@ -66,6 +66,8 @@ pub(crate) struct ReturnOptions {
     pub(crate) translate_addresses: bool,
     pub(crate) replies: ReplyOptions,
     pub(crate) body: BodyWriting,
+    /// `from.ledger`: the name of the stream that the bridges of this route share.
+    pub(crate) ledger: Option<String>,
 }
 
 impl Settings {
@@ -186,6 +188,11 @@ impl Options {
         self.pull(route).map_or_else(|| self.foreign.machine_of(route, own), |source| &source.queue.address)
     }
 
+    /// Returns the name of a route's shared ledger.
+    pub(crate) fn ledger(&self, route: &str) -> Option<&str> {
+        self.return_routes.get(route)?.ledger.as_deref()
+    }
+
     pub(crate) fn return_route(&self, name: &str) -> ReturnOptions {
         self.return_routes.get(name).cloned().unwrap_or_default()
     }
@@ -238,6 +245,7 @@ impl Default for ReturnOptions {
             translate_addresses: false,
             replies: ReplyOptions::default(),
             body: BodyWriting::default(),
+            ledger: None,
         }
     }
 }
@@ -254,10 +262,12 @@ impl ReturnOptions {
             translate_addresses,
             ref replies,
             ref body,
+            ref ledger,
         } = *self;
         let is_safe = acknowledge == Acknowledge::Safe;
         let own = [
             ("from.acknowledge", !is_safe),
+            ("from.ledger", ledger.is_some()),
             ("to.message_id", is_safe && !keep_message_id),
             ("to.translate_addresses", translate_addresses),
         ];

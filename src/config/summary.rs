@@ -111,7 +111,10 @@ impl Summary<'_> {
         for route in return_routes {
             write_return_route(f, route, &options.return_route(&route.name))?;
             if options.return_route(&route.name).declare {
-                route.topology().iter().try_for_each(|queue| writeln!(f, "  {}", topology::describe(queue)))?;
+                route
+                    .topology(options.ledger(&route.name))
+                    .iter()
+                    .try_for_each(|queue| writeln!(f, "  {}", topology::describe(queue)))?;
             }
         }
         // Repeat these at the end, because the warnings above the summary are easily missed.
@@ -336,6 +339,9 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
         Size(to.quota),
         from.prefetch
     )?;
+    if let Some(ledger) = &options.ledger {
+        writeln!(f, "  records what it sends in the stream {ledger:?}, so that another bridge can take over")?;
+    }
     if let Some(body) = options.body.describe(to) {
         writeln!(f, "  {body}")?;
     }

@@ -41,9 +41,12 @@ impl Route {
 }
 
 impl ReturnRoute {
-    /// Returns the queue that the route creates with `declare = true`.
-    pub(crate) fn topology(&self) -> Vec<QueueDeclaration> {
-        vec![queue(&self.from.queue)]
+    /// Returns the queue that the route creates with `declare = true`, and the stream of its shared ledger.
+    pub(crate) fn topology(&self, ledger: Option<&str>) -> Vec<QueueDeclaration> {
+        match ledger {
+            Some(name) => vec![queue(&self.from.queue).with_single_active_consumer(), super::ledger::declaration(name)],
+            None => vec![queue(&self.from.queue)],
+        }
     }
 }
 
@@ -54,7 +57,8 @@ impl Settings {
         let from_msmq = from_msmq.filter(|route| self.options.route(&route.name).declare);
         let to_msmq = self.return_routes.iter().filter(|route| route.from.connector == connector);
         let to_msmq = to_msmq.filter(|route| self.options.return_route(&route.name).declare);
-        from_msmq.flat_map(Route::topology).chain(to_msmq.flat_map(ReturnRoute::topology)).collect()
+        let to_msmq = to_msmq.flat_map(|route| route.topology(self.options.ledger(&route.name)));
+        from_msmq.flat_map(Route::topology).chain(to_msmq).collect()
     }
 }
 
@@ -75,7 +79,7 @@ fn binding_key(pattern: &str) -> String {
 pub(super) fn obstacle(route: &AnyRoute, connectors: Option<&Connectors>) -> Option<String> {
     let (connector, queues) = match route {
         AnyRoute::ToAmqp(route, _) => (&route.to.connector, route.topology()),
-        AnyRoute::ToMsmq(route, _) => (&route.from.connector, route.topology()),
+        AnyRoute::ToMsmq(route, _) => (&route.from.connector, route.topology(None)),
     };
     if let AnyConnector::Amqp10(_) = connectors?.configs.get(connector)? {
         return Some(format!(
@@ -102,9 +106,18 @@ pub(super) fn obstacle(route: &AnyRoute, connectors: Option<&Connectors>) -> Opt
 
 /// Describes a declaration in one line, for `mqbridge check`.
 pub(super) fn describe(queue: &QueueDeclaration) -> String {
+    if queue.stream_bytes.is_some() {
+        return format!("creates if missing: stream {:?}", queue.name);
+    }
+    let single = if queue.single_active_consumer { " with a single active consumer" } else { "" };
     let bound = queue.binding.as_ref().map(|(exchange, key)| format!(", bound to exchange {exchange:?} with {key:?}"));
     let dead = queue.dead_letters.as_ref().map(|name| format!(", dead letters in {name:?}"));
-    format!("creates if missing: queue {:?}{}{}", queue.name, bound.unwrap_or_default(), dead.unwrap_or_default())
+    format!(
+        "creates if missing: queue {:?}{single}{}{}",
+        queue.name,
+        bound.unwrap_or_default(),
+        dead.unwrap_or_default()
+    )
 }
 
 #[cfg(test)]

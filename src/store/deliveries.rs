@@ -17,7 +17,7 @@ use crate::mqqb::wire::{Guid, MessageId};
 pub(crate) struct DeliveryRecord {
     /// Record number; increases in arrival order.
     pub(crate) number: u64,
-    /// Digest of the connector, the broker's queue and the destination.
+    /// Digest of the connector, the broker's queue, the destination and the shared ledger.
     pub(crate) source: u64,
     pub(crate) fingerprint: [u8; 16],
     pub(crate) flags: u8,
@@ -44,12 +44,20 @@ const SUBJECT: u8 = b'd';
 impl DeliveryRecord {
     /// The delivery has a `message-id`.
     pub(crate) const HAS_ID: u8 = 0x01;
-    /// The delivery may have been settled while its message was still stored: the broker may have no copy.
+    /// The delivery may have been settled, even if its message is still stored: the broker may have no copy.
     pub(crate) const OWNED: u8 = 0x02;
     /// Another message with the same fingerprint was seen.
     pub(crate) const NOT_UNIQUE: u8 = 0x04;
     /// The message left its outgoing queue without reaching its destination queue.
     pub(crate) const UNDELIVERED: u8 = 0x08;
+    /// The delivery is not settled before the record is `OWNED`, even if its message is gone.
+    pub(crate) const OPEN_UNTIL_OWNED: u8 = 0x10;
+    /// The delivery came shortly before its channel failed, so the broker may deliver it again.
+    pub(crate) const AWAITED: u8 = 0x20;
+    /// The broker has confirmed the settlements of its source up to this one.
+    pub(crate) const CONFIRMED: u8 = 0x40;
+    /// The route has a shared ledger: the message may be sent only while that lists it.
+    pub(crate) const SHARED: u8 = 0x80;
 
     pub(crate) const fn has(&self, flag: u8) -> bool {
         self.flags & flag != 0

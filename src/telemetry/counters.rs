@@ -93,6 +93,8 @@ counters! {
         pub latency: Latency,
         /// Unroutable messages dropped. Not a row below, because the released enum and snapshot cannot grow.
         dropped: AtomicU64,
+        /// Deliveries that were sent although they may be repeats.
+        possible_duplicates: AtomicU64,
         pub(crate) pull: PullCounters,
     }
     "Messages that a route has received and stored, from MSMQ or from a broker."
@@ -148,6 +150,14 @@ impl RouteCounters {
 
     pub(crate) fn read_dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn possible_duplicate(&self) {
+        self.possible_duplicates.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn read_possible_duplicates(&self) -> u64 {
+        self.possible_duplicates.load(Ordering::Relaxed)
     }
 
     /// Counts a stored message of `size` bytes.

@@ -262,6 +262,29 @@ async fn redeliveries_are_recognised_and_keep_their_ids_and_sequence_numbers() {
 }
 
 #[tokio::test]
+async fn redeliveries_that_come_after_new_messages_and_a_restart_are_recognised() {
+    let mut site = Site::in_place();
+    site.win02.switch_on().await;
+    let Site { setup, win02, .. } = &site;
+    setup.system.put("ledger", entry(5));
+    let running = site.start().await;
+    site.acknowledge(&running, &win02.wait_for(3).await[2], MessageClass::ORDER_ACK).await;
+    site.acknowledge(&running, &win02.wait_for(4).await[3], MessageClass::ORDER_ACK).await;
+    until("the new one is settled", || setup.system.unsettled("ledger") == 0).await;
+    running.bridge.stop().await.unwrap();
+
+    (1..=4).for_each(|number| setup.system.put("ledger", IncomingMessage { redelivered: true, ..entry(number) }));
+    let running = site.start().await;
+    until("they are settled", || setup.system.waiting("ledger") + setup.system.unsettled("ledger") == 0).await;
+    let bodies: Vec<_> = win02.inbox.messages().into_iter().map(|message| message.properties.body).collect();
+    assert_eq!(
+        (bodies, running.depth(LEDGER)),
+        (["entry 2", "entry 3", "entry 4", "entry 5"].map(Into::into).into(), 0)
+    );
+    running.crash().await;
+}
+
+#[tokio::test]
 async fn replies_find_their_requests_by_either_convention() {
     let site = Site::in_place();
     let running = site.start().await;

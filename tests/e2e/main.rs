@@ -38,6 +38,7 @@ mod remote_client;
 mod replies;
 mod round_trip;
 mod security_advice;
+mod shared_ledger;
 mod signatures;
 mod simulated_sender;
 mod stalled_peers;

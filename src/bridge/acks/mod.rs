@@ -7,6 +7,7 @@ mod direct;
 pub(super) mod order_acks;
 pub(super) mod received;
 pub(super) mod settlement;
+pub(super) mod takeovers;
 pub(super) mod trace_report;
 
 use std::net::IpAddr;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::settlement::ignore;
+use super::takeovers::Takeovers;
 use crate::bridge::deliveries::Deliveries;
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::queues::outgoing::OutgoingQueues;
@@ -28,6 +29,7 @@ pub(crate) struct AckReceiver {
     pub(crate) system_queues: SystemQueues,
     pub(crate) deliveries: Deliveries,
     pub(crate) balances: Balances,
+    pub(crate) takeovers: Takeovers,
     /// Tasks that are writing the effects of acknowledgments to the store.
     pub(crate) tasks: Mutex<JoinSet<()>>,
 }
@@ -47,12 +49,21 @@ impl AckReceiver {
     /// Only the machine that the messages were sent to is trusted: another peer must not be able to make them
     /// disappear.
     pub(crate) fn receive(self: &Arc<Self>, message: &UserMessage, peer: Peer, verdict: SettlementHandle) {
-        let found = Acknowledgment::read(message).and_then(|acknowledgment| {
+        let acknowledgment = Acknowledgment::read(message);
+        let verdict = match acknowledgment {
+            Some(acknowledgment) => self.takeovers.offer(acknowledgment, peer.queue_manager, verdict),
+            None => Some(verdict),
+        };
+        let Some(verdict) = verdict else { return };
+        let found = acknowledgment.and_then(|acknowledgment| {
             self.outgoing
                 .by_number(SequenceNumbering::queue_of(acknowledgment.sequence()))
                 .map(|queue| (acknowledgment, queue))
         });
         let Some((acknowledgment, queue)) = found else {
+            if let Some(Acknowledgment::Final { body, class }) = acknowledgment {
+                self.takeovers.warn_if_refused(body, class, peer);
+            }
             ignore(peer, message.properties.class, "it matches no outgoing queue");
             return verdict.rejected();
         };

@@ -172,6 +172,7 @@ impl AckReceiver {
         join_all(found.into_iter().map(async |(subject, (body, class, peer, verdict))| match subject {
             Ok(Some(subject)) => self.on_final_ack(queue, subject, (body, class), peer, verdict).await,
             Ok(None) => {
+                self.takeovers.warn_if_refused(body, class, peer);
                 ignore(peer, class, "no message is waiting for it");
                 verdict.rejected();
             }

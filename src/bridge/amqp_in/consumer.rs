@@ -3,6 +3,10 @@
 //! A route never lowers its prefetch to save memory. A quorum queue puts returned messages behind those that were returned
 //! earlier, so taking only a part of them and returning it would change their order.
 
+mod admission;
+mod lookahead;
+mod sharing;
+mod takeover;
 #[cfg(test)]
 mod tests;
 
@@ -11,10 +15,15 @@ use std::time::Duration;
 
 use connector_api::{Delivery, IncomingMessage, Receipt};
 
+use self::admission::Inflow;
+use self::lookahead::Lookahead;
+pub(crate) use self::sharing::{LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
 use crate::bridge::deliveries::DeliveryIdentity;
 use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions, DeliveryLedger, EntryNumber};
 use crate::bridge::services::backoff::Backoff;
 use crate::mqqb::Moment;
+use crate::mqqb::sequence::SequencePosition;
+use crate::mqqb::wire::MessageId;
 use crate::store::QueueId;
 
 /// The most bytes that may be waiting for a store commit.
@@ -48,6 +57,8 @@ pub(crate) struct ConsumerOptions {
 pub(crate) struct TranslationJob {
     pub(crate) number: EntryNumber,
     pub(crate) message: IncomingMessage,
+    /// Whether nothing shows if the message was sent before.
+    pub(crate) may_be_duplicate: bool,
     since: Moment,
 }
 
@@ -76,6 +87,11 @@ pub(crate) enum Event<P> {
     ChannelLost(String),
     /// The destination of a "confirmed" route can't be reached.
     Unreachable(String),
+    /// The broker has answered a round trip.
+    RoundTrip,
+    Sharing(SharingEvent),
+    /// A message can't be translated yet for its resend.
+    ResendDeferred(Box<TranslationJob>),
     Stop,
 }
 
@@ -87,6 +103,11 @@ pub(crate) enum Action<P> {
     Store(PreparedMessage<P>),
     /// Like `Store`, for messages that failed to be stored.
     Retry(Vec<PreparedMessage<P>>),
+    /// Send a message with the id and position that another bridge has recorded for it, in the name of that bridge.
+    Resend(Box<TranslationJob>, MessageId, SequencePosition),
+    /// Begin a round trip on the channel, and answer with `RoundTrip` when it ends.
+    RoundTrip,
+    Sharing(SharingAction),
     /// Log a duplicate delivery, with its `message-id`.
     ReportRepeat(Option<String>),
     ReportHealthy,
@@ -146,6 +167,12 @@ pub(crate) struct Consumer<P> {
     channel: ChannelId,
     backlog: VecDeque<(Delivery, DeliveryIdentity, Moment)>,
     backlog_bytes: usize,
+    inflow: Inflow,
+    lookahead: Lookahead,
+    /// Whether the first of the backlog waits for a further delivery.
+    waits_for_delivery: bool,
+    sharing: Option<Sharing>,
+    is_in_round_trip: bool,
     overflow: Option<OverflowedDeliveries>,
     prepared: Option<PreparedMessage<P>>,
     deferred: Option<Box<TranslationJob>>,
@@ -163,12 +190,27 @@ pub(crate) struct Consumer<P> {
 }
 
 impl<P> Consumer<P> {
-    pub(crate) fn new(options: ConsumerOptions, ledger: &mut DeliveryLedger, now: Moment) -> Self {
+    /// `sharing` must have caught up with the stream.
+    pub(crate) fn new(
+        options: ConsumerOptions,
+        sharing: Option<Sharing>,
+        ledger: &mut DeliveryLedger,
+        now: Moment,
+    ) -> Self {
+        let channel = ledger.open_channel(options.channel, now);
+        if let Some(sharing) = &sharing {
+            sharing.reconcile(channel, ledger);
+        }
         Self {
             options,
-            channel: ledger.open_channel(options.channel, now),
+            channel,
             backlog: VecDeque::new(),
             backlog_bytes: 0,
+            inflow: Inflow::Since(now),
+            lookahead: Lookahead::default(),
+            waits_for_delivery: false,
+            sharing,
+            is_in_round_trip: false,
             overflow: None,
             prepared: None,
             deferred: None,
@@ -192,6 +234,11 @@ impl<P> Consumer<P> {
         self.end.is_some()
     }
 
+    /// Whether the channel can't be used any more.
+    pub(crate) const fn is_lost(&self) -> bool {
+        matches!(self.end, Some((CloseReason::Lost(_), _)))
+    }
+
     /// Whether it waits for the ledger's `Wake`.
     pub(crate) const fn waits_for_ledger(&self) -> bool {
         self.end.is_some() || self.overflow.is_some()
@@ -202,7 +249,12 @@ impl<P> Consumer<P> {
     pub(crate) fn wants_delivery(&self) -> bool {
         match &self.end {
             Some((end, _)) => !matches!(end, CloseReason::Lost(_)),
-            None => self.backlog.is_empty() || self.is_blocked() && self.backlog_bytes < MAX_BACKLOG_BYTES,
+            None => {
+                let is_waiting = self.is_blocked()
+                    || self.waits_for_delivery
+                    || self.sharing.as_ref().is_some_and(|sharing| !sharing.is_active() || sharing.is_taking_over());
+                self.backlog.is_empty() || is_waiting && self.backlog_bytes < MAX_BACKLOG_BYTES
+            }
         }
     }
 
@@ -213,12 +265,14 @@ impl<P> Consumer<P> {
         }
         let is_flowing = !self.is_blocked() && self.blocked_since.is_none() && self.overflow.is_none();
         let healthy_at = self.healthy_at.filter(|_| is_flowing);
-        [self.retry_at, healthy_at, self.stalled_at(ledger)].into_iter().flatten().min()
+        let sharing = self.sharing.as_ref().and_then(Sharing::deadline);
+        [self.retry_at, self.pause_begins(), healthy_at, sharing, self.stalled_at(ledger)].into_iter().flatten().min()
     }
 
     pub(crate) fn handle(&mut self, event: Event<P>, ledger: &mut DeliveryLedger, now: Moment) {
         match event {
             Event::Delivered(delivery, identity) => {
+                self.inflow = Inflow::Since(now);
                 if let Some(overflow) = &mut self.overflow {
                     overflow.push(delivery, identity);
                 } else {
@@ -249,6 +303,23 @@ impl<P> Consumer<P> {
             }
             Event::ChannelLost(reason) => self.drain(CloseReason::Lost(reason), ledger, now),
             Event::Unreachable(reason) => self.drain(CloseReason::Unreachable(reason), ledger, now),
+            Event::RoundTrip => {
+                self.is_in_round_trip = false;
+                if self.inflow == Inflow::Paused {
+                    self.inflow = Inflow::Ended;
+                }
+                ledger.on_round_trip(self.channel, now);
+                if let Some(sharing) = self.sharing.as_mut().filter(|_| self.end.is_none()) {
+                    sharing.on_round_trip((ledger, self.channel), now);
+                }
+            }
+            Event::Sharing(event) => {
+                if let Some(Err(reason)) = self.sharing.as_mut().map(|it| it.handle(event, (ledger, self.channel), now))
+                {
+                    self.drain(CloseReason::Lost(reason), ledger, now);
+                }
+            }
+            Event::ResendDeferred(job) => self.drain(CloseReason::Blocked(BlockReason::Deferred(job)), ledger, now),
             Event::Stop => self.drain(CloseReason::Stopped, ledger, now),
         }
     }
@@ -257,6 +328,10 @@ impl<P> Consumer<P> {
         if let Some(prepared_message) = self.prepared.take() {
             self.begin_storing(&prepared_message);
             return Some(Action::Store(prepared_message));
+        }
+        self.waits_for_delivery = false;
+        if let Some(action) = self.poll_broker(ledger, now) {
+            return Some(action);
         }
         if self.end.is_none()
             && let Some(end) = self.reason_to_end(ledger, now)
@@ -280,12 +355,29 @@ impl<P> Consumer<P> {
         if is_retrying || self.storing_bytes >= MAX_STORING_BYTES {
             return None;
         }
-        let (Delivery { message, receipt }, identity, since) = self.backlog.pop_front()?;
-        self.backlog_bytes -= size(&message);
-        Some(match ledger.admit(self.channel, identity, receipt, now) {
-            Some(number) => prepare(Box::new(TranslationJob { number, message, since }), now),
-            None => Action::ReportRepeat(message.message_id),
-        })
+        self.admit_next(ledger, now)
+    }
+
+    /// Returns what has to be asked of the broker or told to it, also while the channel drains.
+    fn poll_broker(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<Action<P>> {
+        if self.is_lost() {
+            return None;
+        }
+        if !self.is_in_round_trip
+            && (self.sharing.as_mut().is_some_and(|it| it.begin_round_trip(now))
+                || ledger.begin_round_trip(self.channel))
+        {
+            self.is_in_round_trip = true;
+            return Some(Action::RoundTrip);
+        }
+        let has_delivery = self.end.is_none() && !self.backlog.is_empty();
+        match self.sharing.as_mut()?.poll(has_delivery, (ledger, self.channel), now) {
+            Ok(action) => action.map(Action::Sharing),
+            Err(reason) => {
+                self.drain(CloseReason::Lost(reason), ledger, now);
+                None
+            }
+        }
     }
 
     fn reason_to_end(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<CloseReason> {
@@ -323,7 +415,7 @@ impl<P> Consumer<P> {
         for (delivery, identity, _) in self.backlog.drain(..) {
             overflow.push(delivery, identity);
         }
-        self.backlog_bytes = 0;
+        (self.backlog_bytes, self.lookahead) = (0, Lookahead::default());
     }
 
     fn poll_retry(&mut self, now: Moment) -> Option<Action<P>> {
@@ -333,7 +425,7 @@ impl<P> Consumer<P> {
         }
         self.retry_at = None;
         if self.failed.is_empty() {
-            return self.deferred.take().map(|job| prepare(job, now));
+            return self.deferred.take().map(|job| Action::Prepare(deduct_waiting(job, now)));
         }
         let parcels: Vec<_> = std::mem::take(&mut self.failed).into_values().collect();
         for prepared_message in &parcels {
@@ -349,12 +441,7 @@ impl<P> Consumer<P> {
     }
 
     fn poll_draining(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<Action<P>> {
-        // These deliveries are requeued, but the ledger must still learn which of them are duplicates.
-        let overflow = self.overflow.take().into_iter().flat_map(|overflow| overflow.deliveries);
-        let backlog = self.backlog.drain(..).map(|(delivery, identity, _)| (delivery.receipt, identity));
-        for (receipt, identity) in overflow.chain(backlog) {
-            ledger.admit(self.channel, identity, receipt, now);
-        }
+        self.admit_rest(ledger, now);
         if self.storing > 0 {
             return None;
         }
@@ -393,11 +480,11 @@ impl<P> Consumer<P> {
 }
 
 /// The broker does not count the time that a delivery waits here, so it is deducted from the expiration.
-fn prepare<P>(mut job: Box<TranslationJob>, now: Moment) -> Action<P> {
+fn deduct_waiting(mut job: Box<TranslationJob>, now: Moment) -> Box<TranslationJob> {
     let waited = u64::try_from(now.saturating_since(job.since).as_millis()).unwrap_or(u64::MAX);
     job.message.expiration = job.message.expiration.map(|left| left.saturating_sub(waited));
     job.since = now;
-    Action::Prepare(job)
+    job
 }
 
 fn size(message: &IncomingMessage) -> usize {

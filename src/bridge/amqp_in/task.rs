@@ -4,6 +4,8 @@ mod factory;
 mod jose;
 mod preparation;
 mod request;
+mod resending;
+mod shared_ledger;
 mod unblocking;
 mod unsendable;
 
@@ -12,18 +14,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use connector_api::{Connector, Delivery, Inlet, InletError, InletOptions};
-use tokio::sync::{OnceCell, mpsc};
+use connector_api::{Connector, Delivery, Inlet, InletError, InletOptions, Status};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::sync::{OnceCell, mpsc, watch};
 
 pub(crate) use self::factory::ConsumerFactory;
 use self::preparation::Packet;
+use self::shared_ledger::LedgerLink;
 use self::unblocking::describe;
-use super::consumer::{Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage};
-use crate::bridge::deliveries::ledger::ChannelOptions;
+use super::consumer::{Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage, Sharing};
+use crate::bridge::acks::takeovers::Takeovers;
+use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions};
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
-use crate::bridge::ids::ordinals::MessageIdAllocator;
+use crate::bridge::ids::rollback::RollbackGuard;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::queues::refused::RefusedQueue;
@@ -58,7 +64,8 @@ pub(crate) struct ConsumerTask {
     connections: Arc<Connections>,
     sealer: MessageProtector,
     opener: BodyDecryptor,
-    ordinals: MessageIdAllocator,
+    rollback: RollbackGuard,
+    takeovers: Takeovers,
     deliveries: Deliveries,
     requests: Requests,
     admission: Arc<Admission>,
@@ -71,7 +78,12 @@ pub(crate) struct ConsumerTask {
     unsendable: RefusedQueue,
     /// The number of the outgoing queue that the last message went to; 0 before the first.
     last_queue: AtomicU32,
+    /// How often in a row the destination has closed the session of a takeover at once.
+    rejected_takeovers: AtomicU32,
 }
+
+/// An open channel, with the route's shared ledger if it has one.
+type OpenChannel = (Box<dyn Inlet>, Option<(Sharing, LedgerLink)>);
 
 /// The size of a stored message, or the message and why it was not stored.
 type StoreCompletion = Result<usize, Box<(PreparedMessage<Packet>, StoreError)>>;
@@ -88,12 +100,12 @@ impl ConsumerTask {
         }
         let (mut backoff, mut last_end) = (Backoff::new(), None);
         loop {
-            let inlet = tokio::select! {
+            let channel = tokio::select! {
                 biased;
                 () = stop.requested() => break,
-                inlet = self.open(last_end, &mut backoff) => inlet,
+                channel = self.open(last_end, &mut backoff) => channel,
             };
-            let mut consuming = pin!(self.consume(inlet, &mut backoff, &mut stop));
+            let mut consuming = pin!(self.consume(channel, &mut backoff, &mut stop));
             // A burst ends whenever the task has to wait, for any reason.
             let end = std::future::poll_fn(|context| {
                 let poll = consuming.as_mut().poll(context);
@@ -108,7 +120,7 @@ impl ConsumerTask {
     }
 
     /// Opens a channel, once the reason why the last one ended is gone.
-    async fn open(&self, last_end: Option<CloseReason>, backoff: &mut Backoff) -> Box<dyn Inlet> {
+    async fn open(&self, last_end: Option<CloseReason>, backoff: &mut Backoff) -> OpenChannel {
         let config = &self.route.config;
         match &last_end {
             None => self.services.states.set(&config.name, RouteState::Waiting),
@@ -128,19 +140,26 @@ impl ConsumerTask {
             }
             self.connections.wait_until_reachable(destination, |reason| self.fail(reason)).await;
         }
+        let shared = match &self.route.options.ledger {
+            Some(name) => Some(Box::pin(self.open_ledger(name, backoff)).await),
+            None => None,
+        };
         let (route, address) = (config.name.clone(), config.from.queue.clone());
-        self.connector.inlet(InletOptions { route, address, prefetch: config.from.prefetch }).await
+        (self.connector.inlet(InletOptions { route, address, prefetch: config.from.prefetch }).await, shared)
     }
 
-    async fn consume(&self, mut inlet: Box<dyn Inlet>, backoff: &mut Backoff, stop: &mut Stop) -> CloseReason {
+    async fn consume(&self, (mut inlet, shared): OpenChannel, backoff: &mut Backoff, stop: &mut Stop) -> CloseReason {
         let mut connection = self.connector.inlet_status();
         connection.mark_unchanged();
-        let options = self.options();
-        let mut consumer = self.deliveries.with(|ledger, now| Consumer::new(options, ledger, now));
+        let (options, (sharing, mut link)) = (self.options(inlet.round_trip().is_some()), shared.unzip());
+        let (mut consumer, has_former_records) = self.deliveries.with(|ledger, now| {
+            (Consumer::new(options, sharing, ledger, now), ledger.has_records_of(options.channel.former_source))
+        });
         let (complete, mut completions) = mpsc::unbounded_channel();
         let (mut stream, mut wakeups) = (Stream::new(), self.deliveries.wakeups());
+        let own_wakeups = self.deliveries.wakeups_of(consumer.channel());
         let mut interruption = pin!(self.interruption(stop));
-        let mut event = None;
+        let (mut event, mut round_trip) = (None, None);
         let end = loop {
             let next = self.deliveries.with(|ledger, now| {
                 if let Some(event) = event.take() {
@@ -157,6 +176,17 @@ impl ConsumerTask {
                         self.store(prepared_message, true, &stream, &complete).await;
                     }
                 }
+                Ok(Action::Resend(job, id, position)) => {
+                    let Some(link) = &mut link else { continue };
+                    event = Box::pin(self.resend(&mut link.takeover, job, id, position)).await.err();
+                }
+                Ok(Action::RoundTrip) => {
+                    round_trip = Some(inlet.round_trip().unwrap_or_else(|| std::future::ready(()).boxed()));
+                }
+                Ok(Action::Sharing(action)) => {
+                    let Some(link) = &mut link else { continue };
+                    event = Box::pin(self.share(link, action)).await.err();
+                }
                 Ok(Action::ReportRepeat(id)) => self.report_repeat(id.as_deref()),
                 Ok(Action::ReportHealthy) => {
                     backoff.reset();
@@ -168,29 +198,50 @@ impl ConsumerTask {
                         biased;
                         Some(completion) = completions.recv() => Some(self.on_completion(completion)),
                         event = &mut interruption, if !consumer.is_draining() => Some(event),
+                        event = LedgerLink::event(link.as_mut(), self), if !consumer.is_lost() => Some(event),
+                        () = completion(&mut round_trip) => Some(Event::RoundTrip),
                         received = inlet.receive(), if consumer.wants_delivery() => {
-                            Some(self.on_received(received, inlet.marks_redeliveries()).await)
+                            Some(self.on_received(received, inlet.marks_redeliveries(), has_former_records).await)
                         }
+                        () = own_wakeups.notified() => None,
                         _ = wakeups.changed(), if consumer.waits_for_ledger() => None,
                         () = self.services.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => None,
                     }
                 }
             }
         };
+        drop((link, round_trip));
+        self.close(inlet, consumer.channel(), &end, &connection).await;
+        end
+    }
+
+    async fn close(
+        &self,
+        inlet: Box<dyn Inlet>,
+        channel: ChannelId,
+        end: &CloseReason,
+        connection: &watch::Receiver<Status>,
+    ) {
         let prompt_until = self.services.clock.now() + PROMPT_CLOSE;
         let is_closed = tokio::time::timeout(CLOSE_TIMEOUT, inlet.close()).await.is_ok()
             && self.services.clock.now() < prompt_until;
         if is_closed && !matches!(end, CloseReason::Lost(_)) && connection.has_changed().is_ok_and(|changed| !changed) {
-            self.deliveries.with(|ledger, _| ledger.on_close_confirmed(consumer.channel()));
+            self.deliveries.with(|ledger, _| ledger.on_close_confirmed(channel, self.fingerprinter.source()));
         }
-        end
     }
 
-    fn options(&self) -> ConsumerOptions {
+    fn options(&self, has_round_trips: bool) -> ConsumerOptions {
         let from = &self.route.config.from;
         let settle_after = (self.route.options.acknowledge != Acknowledge::Confirmed).then_some(from.settle_after);
         ConsumerOptions {
-            channel: ChannelOptions { source: self.fingerprinter.source(), settle_after, prefetch: from.prefetch },
+            channel: ChannelOptions {
+                source: self.fingerprinter.source(),
+                former_source: self.fingerprinter.former_source(),
+                settle_after,
+                prefetch: from.prefetch,
+                has_round_trips,
+                is_shared: self.route.options.ledger.is_some(),
+            },
             blocked_timeout: from.settle_after,
             drain_timeout: self.shutdown_timeout.min(MAX_DRAIN),
             jitter: (self.services.chance)(),
@@ -221,12 +272,17 @@ impl ConsumerTask {
     }
 
     /// Not cancel safe.
-    async fn on_received(&self, received: Result<Delivery, InletError>, marks_redeliveries: bool) -> Event<Packet> {
+    async fn on_received(
+        &self,
+        received: Result<Delivery, InletError>,
+        marks_redeliveries: bool,
+        has_former_records: bool,
+    ) -> Event<Packet> {
         match received {
             Ok(delivery) => {
                 // An inlet with a backlog never suspends, which would starve the sender of a new outgoing queue.
                 fairness::charge(delivery.message.body.len()).await;
-                let identity = self.fingerprinter.identify(&delivery.message, marks_redeliveries);
+                let identity = self.fingerprinter.identify(&delivery.message, marks_redeliveries, has_former_records);
                 Event::Delivered(delivery, identity)
             }
             Err(error) => Event::ChannelLost(error.to_string()),
@@ -258,7 +314,7 @@ impl ConsumerTask {
             let completion = match outcome {
                 Ok(position) => {
                     route.counters.received(kind, prepared_message.bytes);
-                    deliveries.with(|ledger, _| ledger.on_stored(prepared_message.number, (queue, position)));
+                    deliveries.with(|ledger, now| ledger.on_stored(prepared_message.number, (queue, position), now));
                     Ok(prepared_message.bytes)
                 }
                 Err(error) => Err(Box::new((prepared_message, error))),
@@ -296,7 +352,6 @@ impl ConsumerTask {
         };
         self.route.counters.held();
         if error != StoreError::Interrupted {
-            self.deliveries.with(|ledger, _| ledger.on_store_failed(prepared_message.queue));
             self.fail(describe(&error));
         }
         Event::StoreFailed(prepared_message)
@@ -314,4 +369,12 @@ impl ConsumerTask {
         let since = self.services.clock.unix_now();
         self.services.states.set(&self.route.config.name, RouteState::Failing { reason, since });
     }
+}
+
+/// Waits for a future, and then removes it. Never resolves without one. Cancel safe.
+async fn completion<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
+    let Some(pending) = future else { return std::future::pending().await };
+    let output = pending.await;
+    *future = None;
+    output
 }

@@ -1,4 +1,4 @@
-//! Identifies a delivery by its queue, destination and content. Applications omit and reuse `message-id`.
+//! Identifies a delivery by its queue and content. Applications omit and reuse `message-id`.
 
 use connector_api::{Headers, IncomingMessage, Value};
 use sha2::{Digest, Sha256};
@@ -9,66 +9,162 @@ use crate::config::{Destination, ReturnRoute};
 const REPUBLISHED: &str = "msmq-redelivered";
 
 /// The properties of a delivery that the ledger uses to detect duplicates.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DeliveryIdentity {
     pub(crate) fingerprint: [u8; 16],
+    /// The fingerprint that version 0.2 has recorded for it, if the delivery may be a repeat of such a record.
+    pub(crate) former_fingerprint: Option<[u8; 16]>,
     /// Redeliveries keep their order only within a priority.
     pub(crate) priority: u8,
     pub(crate) has_id: bool,
-    /// Whether the broker has delivered it before; `None` if the broker can't tell.
-    pub(crate) redelivered: Option<bool>,
     /// Whether the publisher marked the message as possibly published before.
     pub(crate) republished: bool,
+    pub(crate) attempt: Attempt,
+}
+
+/// What the broker says about earlier deliveries of a message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Attempt {
+    /// Whether the broker has delivered it before; `None` if the broker can't tell.
+    pub(crate) redelivered: Option<bool>,
+    /// How often a quorum queue has delivered it before.
+    pub(crate) count: u32,
+    /// The low bits of the number that Service Bus gives each message of a queue.
+    pub(crate) serial: Option<u32>,
+}
+
+impl Attempt {
+    /// Whether this can only be a later delivery of the message that came as `earlier` on the same channel, for example
+    /// after its lock has expired. Two flagged deliveries could also be two equal messages that were requeued together.
+    pub(crate) fn follows(self, earlier: Self) -> bool {
+        let is_same = self.serial.is_some() && self.serial == earlier.serial;
+        self.redelivered == Some(true) && (earlier.redelivered != Some(true) || self.count > earlier.count || is_same)
+    }
+}
+
+/// Identifies a route in the ledger, whatever its name. It joins hashes of the connector, the destination and the shared
+/// ledger, so that a route finds its records after one of them has changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Source(pub(crate) u64);
+
+impl Source {
+    const CONNECTOR: u64 = 0xFF_FFFF << 40;
+    const DESTINATION: u64 = 0xFF_FFFF << 16;
+    const LEDGER: u64 = 0xFFFF;
+
+    /// Whether both consume a queue of the same name, and have the same connector or the same destination.
+    pub(crate) const fn is_related_to(self, other: Self) -> bool {
+        self.shares(other, Self::CONNECTOR) || self.shares(other, Self::DESTINATION)
+    }
+
+    pub(crate) const fn has_ledger_of(self, other: Self) -> bool {
+        self.shares(other, Self::LEDGER)
+    }
+
+    /// Returns the hash of the destination.
+    pub(crate) const fn destination(self) -> u32 {
+        ((self.0 & Self::DESTINATION) >> 16) as u32
+    }
+
+    const fn shares(self, other: Self, part: u64) -> bool {
+        self.0 & part == other.0 & part
+    }
 }
 
 /// Computes the identities of one route's deliveries. Fingerprints are stored, so the encoding must not change.
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Fingerprinter {
-    source: u64,
+    queue: u64,
+    source: Source,
+    former_source: Source,
 }
 
 impl Fingerprinter {
-    pub(crate) fn new(route: &ReturnRoute) -> Self {
+    pub(crate) fn new(route: &ReturnRoute, ledger: Option<&str>) -> Self {
         let destination = match &route.to.queue {
             Destination::Fixed(name) => name.to_string().to_lowercase(),
             Destination::ReplyTo => String::new(),
         };
-        let mut digest = Sha256::new();
-        for part in [&route.from.connector, &route.from.queue, &destination] {
-            put(&mut digest, b's', part.as_bytes());
-        }
-        Self { source: u64::from_be_bytes(truncated(digest)) }
+        let (connector, queue) = (&route.from.connector, &route.from.queue);
+        let source = hash(&[queue, connector]) & Source::CONNECTOR
+            | hash(&[queue, &destination]) & Source::DESTINATION
+            | ledger.map_or(0, |name| (hash(&[name]) & Source::LEDGER).max(1));
+        let former_source = Source(hash(&[connector, queue, &destination]));
+        Self { queue: hash(&[queue]), source: Source(source), former_source }
     }
 
-    /// Returns a hash of the route's source and destination, which stays the same if the route is renamed.
-    pub(crate) const fn source(&self) -> u64 {
+    pub(crate) const fn source(&self) -> Source {
         self.source
     }
 
-    pub(crate) fn identify(&self, message: &IncomingMessage, marks_redeliveries: bool) -> DeliveryIdentity {
-        // `expiration` is left out: it counts down.
-        let IncomingMessage { address, message_id, correlation_id, reply_to, content_type, content_encoding, .. } =
-            message;
-        let IncomingMessage { kind, app_id, user_id, headers, .. } = message;
-        let mut digest = Sha256::new_with_prefix(self.source.to_be_bytes());
-        for text in [&address.exchange, &address.routing_key] {
-            put(&mut digest, b's', text.as_bytes());
-        }
-        for text in [message_id, correlation_id, reply_to, content_type, content_encoding, kind, app_id, user_id] {
-            put(&mut digest, b's', text.as_deref().unwrap_or_default().as_bytes());
-        }
-        digest.update(message.timestamp.unwrap_or(0).to_be_bytes());
-        digest.update([message.priority.unwrap_or(0), u8::from(message.durable)]);
-        put_table(&mut digest, headers, is_volatile);
-        digest.update(&message.body);
-        DeliveryIdentity {
-            fingerprint: truncated(digest),
-            priority: message.priority.unwrap_or(0),
-            has_id: message_id.as_ref().is_some_and(|id| !id.is_empty()),
+    /// Returns the source of the records that version 0.2 has written for the route.
+    pub(crate) const fn former_source(&self) -> Source {
+        self.former_source
+    }
+
+    /// Returns a hash of the name of the broker's queue.
+    pub(crate) const fn queue(&self) -> u64 {
+        self.queue
+    }
+
+    /// Returns a fingerprint that differs for every connector and destination. Version 0.2 has recorded these.
+    pub(crate) fn of_route(&self, message: &IncomingMessage) -> [u8; 16] {
+        fingerprint(self.former_source.0, message)
+    }
+
+    /// `has_former_records` is whether the ledger has records of [`Self::former_source`].
+    pub(crate) fn identify(
+        &self,
+        message: &IncomingMessage,
+        marks_redeliveries: bool,
+        has_former_records: bool,
+    ) -> DeliveryIdentity {
+        let number = |name| match message.headers.get(name) {
+            Some(Value::Int(number)) => Some(number.cast_unsigned() as u32),
+            _ => None,
+        };
+        let attempt = Attempt {
             redelivered: (message.redelivered || marks_redeliveries).then_some(message.redelivered),
-            republished: headers.get(REPUBLISHED) == Some(&Value::Bool(true)),
+            count: number("x-acquired-count").or_else(|| number("x-delivery-count")).unwrap_or(0),
+            serial: number("x-opt-sequence-number"),
+        };
+        let republished = message.headers.get(REPUBLISHED) == Some(&Value::Bool(true));
+        let may_be_repeat = republished || attempt.redelivered != Some(false);
+        DeliveryIdentity {
+            fingerprint: fingerprint(self.queue, message),
+            former_fingerprint: (has_former_records && may_be_repeat).then(|| self.of_route(message)),
+            priority: message.priority.unwrap_or(0),
+            has_id: message.message_id.as_ref().is_some_and(|id| !id.is_empty()),
+            republished,
+            attempt,
         }
     }
+}
+
+fn fingerprint(salt: u64, message: &IncomingMessage) -> [u8; 16] {
+    // `expiration` is left out: it counts down.
+    let IncomingMessage { address, message_id, correlation_id, reply_to, content_type, content_encoding, .. } = message;
+    let IncomingMessage { kind, app_id, user_id, headers, .. } = message;
+    let mut digest = Sha256::new_with_prefix(salt.to_be_bytes());
+    for text in [&address.exchange, &address.routing_key] {
+        put(&mut digest, b's', text.as_bytes());
+    }
+    for text in [message_id, correlation_id, reply_to, content_type, content_encoding, kind, app_id, user_id] {
+        put(&mut digest, b's', text.as_deref().unwrap_or_default().as_bytes());
+    }
+    digest.update(message.timestamp.unwrap_or(0).to_be_bytes());
+    digest.update([message.priority.unwrap_or(0), u8::from(message.durable)]);
+    put_table(&mut digest, headers, is_volatile);
+    digest.update(&message.body);
+    truncated(digest)
+}
+
+fn hash(parts: &[&str]) -> u64 {
+    let mut digest = Sha256::new();
+    for part in parts {
+        put(&mut digest, b's', part.as_bytes());
+    }
+    u64::from_be_bytes(truncated(digest))
 }
 
 /// Whether a header can differ between two deliveries of one message.
@@ -127,7 +223,7 @@ mod tests {
         let mut message =
             IncomingMessage::new(Address { exchange: String::new(), routing_key: "q".into() }, "body".into());
         change(&mut message);
-        Fingerprinter { source: 1 }.identify(&message, true).fingerprint
+        fingerprint(1, &message)
     }
 
     #[test]

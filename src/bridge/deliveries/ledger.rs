@@ -3,46 +3,57 @@
 //! The broker owns a message until the destination has it. The rules:
 //!
 //! 1. A message is sent only after its record is committed.
-//! 2. A delivery is settled only after the disk shows that it may be: its row is gone, or its record is `OWNED`. So after a
-//!    crash, the broker certainly still has the message of every other row.
+//! 2. A delivery is settled only after the disk shows that it may be: its record is `OWNED`, or it has an id and its
+//!    row is gone. So after a crash, the broker has certainly received no settlement for any other record.
 //! 3. When a channel ends, rows that were never sent are discarded: another bridge may get their deliveries.
-//! 4. After a restart, unsettled rows may have been sent. Each waits for its redelivery, and is then sent with its old
-//!    id and sequence number, so that the destination drops the duplicate.
-//! 5. Rule 2 does not hold for a restored copy of the store. On a route with `settle_after`, its rows wait for no redelivery.
+//! 4. A row that may have been sent, which is every row after a restart, is sent again with its id and sequence number, so
+//!    that the destination drops the duplicate. Its record waits for the redelivery, however late that comes.
+//!
+//! With a [shared ledger](super::shared), a row is also sent only while that lists it.
 
 mod matching;
 mod retention;
 mod sending;
+mod settling;
+mod sharing;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use connector_api::Receipt;
 
-use self::matching::RedeliveryProgress;
+pub(crate) use self::matching::{Admission, Evidence};
 pub(crate) use self::sending::{SendOutcome, SendPermission};
+use self::settling::RoundTrip;
+pub(crate) use self::sharing::LogQueue;
+use super::{Attempt, Source};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
 use crate::store::{DeliveryRecord, DeliveryUpdate, QueueId, RowKey};
 
-const UNDELIVERED: &str = "it expired or was refused on its way to the MSMQ queue; see the log of mqbridge";
-
 /// The number of a [`DeliveryRecord`].
 pub(crate) type EntryNumber = u64;
+
+type FingerprintIndex = BTreeSet<([u8; 16], EntryNumber)>;
 
 /// One consumer on one queue of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ChannelId(u64);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ChannelOptions {
-    /// See [`Fingerprinter::source`](super::Fingerprinter::source).
-    pub(crate) source: u64,
+    pub(crate) source: Source,
+    /// See [`Fingerprinter::former_source`](super::Fingerprinter::former_source).
+    pub(crate) former_source: Source,
     /// `None` with `acknowledge = "confirmed"`.
     pub(crate) settle_after: Option<Duration>,
     pub(crate) prefetch: u16,
+    /// Whether the connector has [`Inlet::round_trip`](connector_api::Inlet::round_trip).
+    pub(crate) has_round_trips: bool,
+    /// Whether the route has a shared ledger.
+    pub(crate) is_shared: bool,
 }
 
 #[derive(Debug)]
@@ -55,32 +66,34 @@ pub(crate) enum Action {
     Commit(DeliveryUpdate),
     /// Wake the senders and consumers that are waiting for the ledger.
     Wake,
-    /// Log that this many rows of the queue were discarded because the broker did not redeliver them.
-    ReportNotRedelivered(QueueId, usize),
+    /// Wake a channel's consumer, which has to make a round trip or append to the shared ledger.
+    WakeConsumer(ChannelId),
+    /// Log that this many rows of the queue were discarded, because the shared ledger leaves them to another bridge.
+    ReportDiscarded(QueueId, usize),
+    /// Log that this many records have reached their limit while their messages could still be redelivered.
+    ReportExpired(usize),
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryLedger {
     entries: BTreeMap<EntryNumber, LedgerEntry>,
-    by_fingerprint: BTreeSet<([u8; 16], EntryNumber)>,
+    by_fingerprint: FingerprintIndex,
     /// Entries whose channel ended before they were settled: the broker will deliver them again.
-    returned: BTreeSet<([u8; 16], EntryNumber)>,
+    returned: FingerprintIndex,
+    /// Entries that were settled shortly before their channel failed: the broker may deliver them again.
+    awaited: FingerprintIndex,
     by_kept_id: BTreeSet<([u8; MessageId::SIZE], EntryNumber)>,
     by_row: HashMap<RowKey, EntryNumber>,
+    /// Entries that the shared ledger lists as unsettled, or may list so.
+    by_logged_id: HashMap<MessageId, EntryNumber>,
     /// Messages that are being stored. A sender can read a row before its commit is reported.
     storing: HashMap<(QueueId, MessageId), EntryNumber>,
     /// Discarded rows that a sender may already have read, and whether their removal is committed.
     discarded: BTreeMap<RowKey, bool>,
     /// Those of `discarded` that the ledger itself removes, because the broker still has their messages.
     withdrawn: BTreeSet<RowKey>,
-    /// Queues that had no space for the last delivery.
-    full_queues: BTreeSet<QueueId>,
-    /// Recovered rows that were discarded since the last tick.
-    not_redelivered: BTreeMap<QueueId, usize>,
     channels: BTreeMap<ChannelId, Channel>,
-    sources: BTreeMap<u64, RouteRecord>,
-    /// Rows that arrived before this come from a restored copy of the store.
-    restored_below: u64,
+    sources: BTreeMap<Source, RouteRecord>,
     next_number: EntryNumber,
     next_channel: u64,
     next_expiry: Moment,
@@ -95,16 +108,17 @@ struct LedgerEntry {
     row: RowState,
     /// Unsettled deliveries of the message. More than one if a duplicate arrived before settlement.
     receipts: Vec<Receipt>,
-    /// The channel of the latest delivery; `None` if that was before this process started.
+    /// The channel of the latest delivery; `None` if that was to an earlier process or to another bridge.
     channel: Option<ChannelId>,
     /// When it was last delivered, settled or returned.
     changed_at: Moment,
     /// A settlement may have been sent. Brokers do not confirm settlements.
     is_settled: bool,
-    /// The redelivered flag of the delivery that created this entry.
-    came_redelivered: Option<bool>,
-    priority: u8,
+    /// How its latest delivery came.
+    attempt: Attempt,
     outcome: SendOutcome,
+    /// Its key in `by_logged_id`.
+    logged_id: Option<MessageId>,
 }
 
 /// The state of a delivery's message.
@@ -113,9 +127,12 @@ enum RowState {
     Preparing,
     Storing(QueueId, MessageId),
     Unsent(RowKey),
-    /// Stored by an earlier process, which may have sent it.
-    Recovered(RowKey),
+    /// The shared ledger may or may not list it, so it can be neither sent nor discarded yet.
+    Logging(RowKey),
+    /// It may have been sent.
     Sent(RowKey),
+    /// The shared ledger lists it as open, and this bridge has no row for it.
+    Elsewhere,
     Gone,
 }
 
@@ -123,11 +140,14 @@ enum RowState {
 struct Channel {
     options: ChannelOptions,
     open: BTreeSet<EntryNumber>,
-    /// Open entries that are settled when their `OWNED` flag is committed.
+    /// Open entries that are settled once the disk or the shared ledger shows that they may be.
     settling: BTreeSet<EntryNumber>,
+    /// The open entry that is settled after the next round trip.
+    withheld: Option<EntryNumber>,
+    round_trip: RoundTrip,
     /// Deliveries of discarded messages. They are requeued together when the channel ends, to preserve their order.
     to_requeue: Vec<Receipt>,
-    replay: RedeliveryProgress,
+    to_log: LogQueue,
     is_draining: bool,
     progress_at: Moment,
 }
@@ -135,25 +155,35 @@ struct Channel {
 /// The state of one route, shared by all its channels.
 #[derive(Debug, Default)]
 struct RouteRecord {
-    entries: usize,
+    entries: BTreeSet<EntryNumber>,
+    /// The latest settlements that the broker has not confirmed. It can have missed no more than `prefetch`.
+    unconfirmed: VecDeque<EntryNumber>,
+    /// The fingerprints of deliveries that were requeued and have left no entry.
+    requeued: HashSet<[u8; 16]>,
     routes: usize,
     channels: usize,
     prefetch: u16,
-    /// When a route or channel last began or ended, or a recovered row was last redelivered.
+    /// When a route or channel last began or ended.
     changed_at: Moment,
+    /// Whether its shared ledger is known to have been in use.
+    has_used_log: bool,
 }
 
 impl RowState {
+    const fn is_recorded(self) -> bool {
+        !matches!(self, Self::Preparing | Self::Storing(..))
+    }
+
     const fn key(self) -> Option<RowKey> {
         match self {
-            Self::Unsent(key) | Self::Recovered(key) | Self::Sent(key) => Some(key),
-            Self::Preparing | Self::Storing(..) | Self::Gone => None,
+            Self::Unsent(key) | Self::Logging(key) | Self::Sent(key) => Some(key),
+            Self::Preparing | Self::Storing(..) | Self::Elsewhere | Self::Gone => None,
         }
     }
 }
 
 impl LedgerEntry {
-    const fn new(record: DeliveryRecord, row: RowState, now: Moment) -> Self {
+    fn new(record: DeliveryRecord, row: RowState, now: Moment) -> Self {
         Self {
             record,
             row,
@@ -161,14 +191,30 @@ impl LedgerEntry {
             channel: None,
             changed_at: now,
             is_settled: false,
-            came_redelivered: None,
-            priority: 0,
+            attempt: Attempt::default(),
             outcome: SendOutcome::Delivered,
+            logged_id: None,
         }
+    }
+
+    const fn key(&self) -> ([u8; 16], EntryNumber) {
+        (self.record.fingerprint, self.record.number)
+    }
+
+    const fn source(&self) -> Source {
+        Source(self.record.source)
     }
 
     const fn is_owned(&self) -> bool {
         self.record.has(DeliveryRecord::OWNED)
+    }
+
+    const fn has_id(&self) -> bool {
+        self.record.has(DeliveryRecord::HAS_ID)
+    }
+
+    const fn is_unique(&self) -> bool {
+        !self.record.has(DeliveryRecord::NOT_UNIQUE)
     }
 
     const fn is_discardable(&self) -> bool {
@@ -181,24 +227,30 @@ impl DeliveryLedger {
     pub(crate) fn recover(records: Vec<(DeliveryRecord, Option<RowKey>)>, now: Moment) -> Self {
         let mut ledger = Self::default();
         for (record, row) in records {
-            let is_settled = row.is_none() || record.has(DeliveryRecord::OWNED);
-            if !is_settled {
-                ledger.returned.insert((record.fingerprint, record.number));
+            let is_shared = record.has(DeliveryRecord::SHARED);
+            let state = row.map_or(RowState::Gone, if is_shared { RowState::Logging } else { RowState::Sent });
+            let mut entry = LedgerEntry::new(record, state, now);
+            entry.is_settled = entry.is_owned() || row.is_none() && !record.has(DeliveryRecord::OPEN_UNTIL_OWNED);
+            if record.has(DeliveryRecord::UNDELIVERED) {
+                entry.outcome = SendOutcome::Removed;
+            }
+            let source = ledger.touch(entry.source(), now);
+            source.has_used_log |= is_shared;
+            if record.has(DeliveryRecord::CONFIRMED) {
+                source.unconfirmed.clear();
+            } else if entry.is_settled {
+                source.unconfirmed.push_back(record.number);
+            }
+            if !entry.is_settled {
+                ledger.returned.insert(entry.key());
+            } else if record.has(DeliveryRecord::AWAITED) {
+                ledger.awaited.insert(entry.key());
             }
             ledger.by_row.extend(row.map(|row| (row, record.number)));
             ledger.by_kept_id.extend(record.kept_id.map(|(id, _)| (id.to_wire(), record.number)));
-            ledger.insert(LedgerEntry {
-                is_settled,
-                ..LedgerEntry::new(record, row.map_or(RowState::Gone, RowState::Recovered), now)
-            });
-            ledger.touch(record.source, now);
+            ledger.insert(entry);
         }
         ledger
-    }
-
-    /// Marks rows with an arrival number below `restored_below` as coming from a restored copy of the store.
-    pub(crate) fn restored_below(self, restored_below: u64) -> Self {
-        Self { restored_below, ..self }
     }
 
     pub(crate) fn poll(&mut self) -> Option<Action> {
@@ -208,30 +260,38 @@ impl DeliveryLedger {
         self.actions.pop_front()
     }
 
-    pub(crate) fn on_route_started(&mut self, source: u64, now: Moment) {
+    pub(crate) fn on_route_started(&mut self, source: Source, now: Moment) {
         self.touch(source, now).routes += 1;
     }
 
-    pub(crate) fn on_route_stopped(&mut self, source: u64, now: Moment) {
+    pub(crate) fn on_route_stopped(&mut self, source: Source, now: Moment) {
         let source = self.touch(source, now);
         source.routes = source.routes.saturating_sub(1);
+    }
+
+    pub(crate) fn has_records_of(&self, source: Source) -> bool {
+        self.sources.get(&source).is_some_and(|source| !source.entries.is_empty())
     }
 
     pub(crate) fn open_channel(&mut self, options: ChannelOptions, now: Moment) -> ChannelId {
         let source = self.touch(options.source, now);
         source.channels += 1;
         source.prefetch = source.prefetch.max(options.prefetch);
-        if options.settle_after.is_some() {
-            self.resume_restored_rows(options.source);
+        let prefetch = source.prefetch;
+        for source in self.predecessors(options.source).into_iter().chain([options.former_source]) {
+            self.await_unconfirmed(source, prefetch);
         }
+        self.resume_rows_of_other_ledgers(options.source);
         self.next_channel += 1;
         let id = ChannelId(self.next_channel);
         let channel = Channel {
             options,
             open: BTreeSet::new(),
             settling: BTreeSet::new(),
+            withheld: None,
+            round_trip: RoundTrip::NotNeeded,
             to_requeue: Vec::new(),
-            replay: RedeliveryProgress::default(),
+            to_log: LogQueue::default(),
             is_draining: false,
             progress_at: now,
         };
@@ -251,15 +311,17 @@ impl DeliveryLedger {
         let unsent: Vec<_> =
             open.filter(|number| self.entries.get(number).is_some_and(LedgerEntry::is_discardable)).collect();
         for number in unsent {
-            self.remove(number);
+            self.remove_requeued(number);
         }
     }
 
     /// Whether every delivery that was sent is settled. If not, [`Action::Wake`] follows.
     pub(crate) fn is_drained(&mut self, id: ChannelId) -> bool {
         let Some(channel) = self.channels.get(&id) else { return true };
-        let is_sent = |number| self.entries.get(number).is_some_and(|entry| matches!(entry.row, RowState::Sent(_)));
-        let is_drained = channel.settling.is_empty() && !channel.open.iter().any(is_sent);
+        let is_sent = |entry: &LedgerEntry| matches!(entry.row, RowState::Logging(_) | RowState::Sent(_));
+        let is_drained = channel.settling.is_empty()
+            && channel.withheld.is_none()
+            && !channel.open.iter().any(|number| self.entries.get(number).is_some_and(is_sent));
         self.has_waiters |= !is_drained;
         is_drained
     }
@@ -271,6 +333,13 @@ impl DeliveryLedger {
         is_settled
     }
 
+    /// Requeues a delivery that was not admitted, when its channel closes.
+    pub(crate) fn requeue(&mut self, id: ChannelId, receipt: Receipt) {
+        if let Some(channel) = self.channels.get_mut(&id) {
+            channel.to_requeue.push(receipt);
+        }
+    }
+
     /// Requeues a draining channel's unsettled deliveries at the broker. No store write for them may be in flight.
     pub(crate) fn close_channel(&mut self, id: ChannelId, now: Moment) {
         let Some(mut channel) = self.channels.remove(&id) else { return };
@@ -278,10 +347,10 @@ impl DeliveryLedger {
             let Some(entry) = self.entries.get_mut(&number) else { continue };
             channel.to_requeue.append(&mut entry.receipts);
             entry.changed_at = now;
-            if entry.row.key().is_some() {
-                self.returned.insert((entry.record.fingerprint, number));
+            if entry.row.is_recorded() {
+                self.returned.insert(entry.key());
             } else {
-                self.remove(number);
+                self.remove_requeued(number);
             }
         }
         self.actions.extend(channel.to_requeue.into_iter().map(Action::Requeue));
@@ -304,24 +373,28 @@ impl DeliveryLedger {
 
     /// Notes that a message is handed to the store, and returns the record to commit with it.
     pub(crate) fn on_storing(&mut self, number: EntryNumber, queue: QueueId, id: MessageId) -> Option<DeliveryRecord> {
-        self.end_replay(number);
         let entry = self.entries.get_mut(&number)?;
         entry.row = RowState::Storing(queue, id);
         self.storing.insert((queue, id), number);
         Some(entry.record)
     }
 
-    pub(crate) fn on_stored(&mut self, number: EntryNumber, row: RowKey) {
+    pub(crate) fn on_stored(&mut self, number: EntryNumber, row: RowKey, now: Moment) {
         let Some(entry) = self.entries.get_mut(&number) else { return };
+        let channel = entry.channel;
         let before = std::mem::replace(&mut entry.row, RowState::Unsent(row));
+        if let RowState::Storing(_, id) = before
+            && entry.record.has(DeliveryRecord::SHARED)
+        {
+            entry.logged_id = Some(id);
+            self.by_logged_id.insert(id, number);
+        }
         self.end_storing(number, before);
         self.by_row.insert(row, number);
-        self.full_queues.remove(&row.0);
+        if let Some(id) = channel {
+            self.release_withheld(id, now);
+        }
         self.wake();
-    }
-
-    pub(crate) fn on_store_failed(&mut self, queue: QueueId) {
-        self.full_queues.insert(queue);
     }
 
     pub(crate) fn on_committed(&mut self, update: &DeliveryUpdate, now: Moment) {
@@ -329,9 +402,7 @@ impl DeliveryLedger {
             self.discarded.insert(*row, true);
         }
         for (number, _) in update.set_flags.iter().filter(|(_, flag)| *flag == DeliveryRecord::OWNED) {
-            if self.channel_of(*number).is_some_and(|channel| channel.settling.contains(number)) {
-                self.settle(*number, now);
-            }
+            self.end_settling(*number, now);
         }
     }
 
@@ -344,76 +415,62 @@ impl DeliveryLedger {
             due.extend(channel.open.iter().filter(|number| self.entries.get(number).is_some_and(is_due)));
         }
         for number in due {
-            self.take_ownership(number);
+            self.settle(number, now);
         }
         self.expire(now);
-        for (queue, count) in std::mem::take(&mut self.not_redelivered) {
-            self.actions.push_back(Action::ReportNotRedelivered(queue, count));
-        }
-    }
-
-    /// Settles an open delivery although its message stays in the outgoing queue.
-    fn take_ownership(&mut self, number: EntryNumber) {
-        if self.channel_of(number).is_some_and(|it| it.open.contains(&number) && it.settling.insert(number)) {
-            self.set_flag(number, DeliveryRecord::OWNED);
-        }
     }
 
     fn set_flag(&mut self, number: EntryNumber, flag: u8) {
-        if let Some(entry) = self.entries.get_mut(&number) {
+        if let Some(entry) = self.entries.get_mut(&number).filter(|entry| !entry.record.has(flag)) {
             entry.record.flags |= flag;
             self.update.set_flags.push((number, flag));
         }
     }
 
-    fn settle(&mut self, number: EntryNumber, now: Moment) {
-        let Some(entry) = self.entries.get_mut(&number) else { return };
-        let Some(channel) = entry.channel.and_then(|id| self.channels.get_mut(&id)) else { return };
-        if !channel.open.remove(&number) {
-            return;
-        }
-        channel.settling.remove(&number);
-        channel.progress_at = now;
-        (entry.is_settled, entry.changed_at) = (true, now);
-        // With "confirmed" the disk may be lost, so a local dead letter is not enough.
-        let rejects = entry.outcome == SendOutcome::DeadLetter && channel.options.settle_after.is_none();
-        let action =
-            |receipt| if rejects { Action::Reject(receipt, UNDELIVERED.to_owned()) } else { Action::Accept(receipt) };
-        self.actions.extend(std::mem::take(&mut entry.receipts).into_iter().map(action));
-        self.wake();
-    }
-
     fn insert(&mut self, entry: LedgerEntry) {
-        let DeliveryRecord { number, source, fingerprint, .. } = entry.record;
+        let number = entry.record.number;
         self.next_number = number.saturating_add(1);
-        self.by_fingerprint.insert((fingerprint, number));
-        self.sources.entry(source).or_default().entries += 1;
+        self.by_fingerprint.insert(entry.key());
+        self.sources.entry(entry.source()).or_default().entries.insert(number);
         self.entries.insert(number, entry);
     }
 
-    /// Removes an entry whose redelivery is no longer expected, and counts its row if that is discarded.
-    fn remove_overdue(&mut self, number: EntryNumber) {
-        if let Some(entry) = self.entries.get(&number).filter(|entry| !entry.is_owned())
-            && let RowState::Recovered((queue, _)) = entry.row
-        {
-            *self.not_redelivered.entry(queue).or_default() += 1;
+    /// Removes the entry of a delivery that returns to the broker unsent.
+    fn remove_requeued(&mut self, number: EntryNumber) {
+        if let Some(entry) = self.entries.get(&number).filter(|it| it.is_unique() && it.attempt.redelivered.is_some()) {
+            self.sources.entry(entry.source()).or_default().requeued.insert(entry.record.fingerprint);
         }
         self.remove(number);
     }
 
     /// Forgets an entry, and discards its row if the broker still owns the message.
     fn remove(&mut self, number: EntryNumber) {
-        let Some(mut entry) = self.entries.remove(&number) else { return };
-        self.by_fingerprint.remove(&(entry.record.fingerprint, number));
-        self.returned.remove(&(entry.record.fingerprint, number));
+        if let Some(row) = self.forget(number).filter(|entry| !entry.is_owned()).and_then(|entry| entry.row.key()) {
+            self.discarded.insert(row, false);
+            self.withdrawn.insert(row);
+            self.update.remove_rows.push(row);
+        }
+    }
+
+    /// Forgets an entry. Its row stays in the outgoing queue.
+    fn forget(&mut self, number: EntryNumber) -> Option<LedgerEntry> {
+        let mut entry = self.entries.remove(&number)?;
+        for index in [&mut self.by_fingerprint, &mut self.returned, &mut self.awaited] {
+            index.remove(&entry.key());
+        }
         if let Some((id, _)) = entry.record.kept_id {
             self.by_kept_id.remove(&(id.to_wire(), number));
         }
-        if let Some(source) = self.sources.get_mut(&entry.record.source) {
-            source.entries = source.entries.saturating_sub(1);
+        if let Some(id) = entry.logged_id {
+            self.by_logged_id.remove(&id);
+        }
+        if let Some(source) = self.sources.get_mut(&entry.source()) {
+            source.entries.remove(&number);
         }
         if let Some(channel) = entry.channel.and_then(|id| self.channels.get_mut(&id)) {
             channel.open.remove(&number);
+            channel.settling.remove(&number);
+            channel.withheld.take_if(|withheld| *withheld == number);
             channel.to_requeue.append(&mut entry.receipts);
         }
         self.end_storing(number, entry.row);
@@ -422,13 +479,9 @@ impl DeliveryLedger {
         }
         if let Some(row) = entry.row.key() {
             self.by_row.remove(&row);
-            if !entry.is_owned() {
-                self.discarded.insert(row, false);
-                self.withdrawn.insert(row);
-                self.update.remove_rows.push(row);
-            }
         }
         self.wake();
+        Some(entry)
     }
 
     fn end_storing(&mut self, number: EntryNumber, row: RowState) {
@@ -439,15 +492,21 @@ impl DeliveryLedger {
         }
     }
 
-    fn channel_of(&mut self, number: EntryNumber) -> Option<&mut Channel> {
-        self.channels.get_mut(&self.entries.get(&number)?.channel?)
+    /// Whether the records of `other` belong to the route of `source`: it is that route, or was before a change.
+    fn is_predecessor(&self, other: Source, source: Source) -> bool {
+        other == source || other.is_related_to(source) && self.sources.get(&other).is_none_or(|it| it.routes == 0)
+    }
+
+    /// Returns the sources whose records belong to the route of `source`, including itself.
+    fn predecessors(&self, source: Source) -> Vec<Source> {
+        self.sources.keys().copied().filter(|other| self.is_predecessor(*other, source)).collect()
     }
 
     fn is_consuming(&self, id: Option<ChannelId>) -> bool {
         id.and_then(|id| self.channels.get(&id)).is_some_and(|channel| !channel.is_draining)
     }
 
-    fn touch(&mut self, source: u64, now: Moment) -> &mut RouteRecord {
+    fn touch(&mut self, source: Source, now: Moment) -> &mut RouteRecord {
         let source = self.sources.entry(source).or_default();
         source.changed_at = now;
         source

@@ -2,16 +2,18 @@
 
 mod fingerprint;
 pub(super) mod ledger;
+pub(super) mod shared;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
-pub(super) use self::fingerprint::{DeliveryIdentity, Fingerprinter};
-use self::ledger::{Action, DeliveryLedger, SendOutcome};
+pub(super) use self::fingerprint::{Attempt, DeliveryIdentity, Fingerprinter, Source};
+use self::ledger::{Action, ChannelId, DeliveryLedger, SendOutcome};
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::{Account, Balances};
 use crate::bridge::services::stored::until_written;
@@ -33,6 +35,7 @@ struct Shared {
     balances: Balances,
     commits: mpsc::UnboundedSender<Commit>,
     wake: watch::Sender<()>,
+    consumers: Mutex<BTreeMap<ChannelId, Weak<Notify>>>,
 }
 
 /// An update, and the result of the first attempt to commit it.
@@ -49,7 +52,7 @@ impl Deliveries {
         let records =
             tokio::task::spawn_blocking(move || reader.deliveries()).await.map_err(|_| StoreError::Closed)??;
         let (commits, started) = mpsc::unbounded_channel();
-        let ledger = Mutex::new(DeliveryLedger::recover(records, clock.now()).restored_below(store.restored_below()));
+        let ledger = Mutex::new(DeliveryLedger::recover(records, clock.now()));
         let this = Self(Arc::new(Shared {
             ledger,
             store: store.clone(),
@@ -57,6 +60,7 @@ impl Deliveries {
             balances,
             commits,
             wake: watch::Sender::new(()),
+            consumers: Mutex::default(),
         }));
         Ok((this.clone(), async move {
             tokio::select! {
@@ -83,12 +87,24 @@ impl Deliveries {
                     let _ = self.0.commits.send((update, attempt));
                 }
                 Action::Wake => self.0.wake.send_replace(()),
-                Action::ReportNotRedelivered(queue, count) => tracing::warn!(
+                Action::WakeConsumer(channel) => {
+                    let consumers = self.0.consumers.lock().unwrap_or_else(PoisonError::into_inner);
+                    if let Some(consumer) = consumers.get(&channel).and_then(Weak::upgrade) {
+                        consumer.notify_one();
+                    }
+                }
+                Action::ReportDiscarded(queue, count) => tracing::warn!(
                     event = "copies_discarded",
                     queue = self.0.store.queue_name(queue),
                     count,
-                    "the broker did not redeliver messages that were stored before a crash; the broker owns \
-                     them, so the local copies were discarded"
+                    "discarded local copies of messages that, by the shared ledger, are still in the broker or were \
+                     sent by another bridge"
+                ),
+                Action::ReportExpired(count) => tracing::info!(
+                    event = "delivery_records_expired",
+                    count,
+                    "stopped waiting for redeliveries at the limit of 7 days or 100,000 messages; if the broker \
+                     still delivers one of these messages, it is sent again"
                 ),
             }
         }
@@ -98,6 +114,14 @@ impl Deliveries {
     /// Returns a receiver that is notified on each [`Action::Wake`].
     pub(crate) fn wakeups(&self) -> watch::Receiver<()> {
         self.0.wake.subscribe()
+    }
+
+    /// Returns a signal that is notified on each [`Action::WakeConsumer`] for a channel.
+    pub(crate) fn wakeups_of(&self, channel: ChannelId) -> Arc<Notify> {
+        let (signal, mut consumers) = (Arc::default(), self.0.consumers.lock().unwrap_or_else(PoisonError::into_inner));
+        consumers.retain(|_, consumer| consumer.strong_count() > 0);
+        consumers.insert(channel, Arc::downgrade(&signal));
+        signal
     }
 
     /// See [`DeliveryLedger::on_removed`].

@@ -27,6 +27,7 @@ pub(crate) struct RollbackGuard {
     clock: Clock,
     pub(crate) ordinals: MessageIdAllocator,
     epochs: watch::Sender<EpochState>,
+    requests: mpsc::UnboundedSender<PendingEpoch>,
 }
 
 #[derive(Debug)]
@@ -60,16 +61,12 @@ impl RollbackGuard {
         let epochs = watch::Sender::new(EpochState { epochs: store.begin_life(stamp).await?, pending: 0 });
         let (requests, requested) = mpsc::unbounded_channel();
         let on_gap = {
-            let (store, epochs) = (store.clone(), epochs.clone());
-            move || {
-                epochs.send_modify(|state| state.pending += 1);
-                // Submit at once, ahead of the next message. After the stop, the result is not needed.
-                let _ = requests.send(store.begin_life(next_stamp(clock)).boxed());
-            }
+            let (store, epochs, requests) = (store.clone(), epochs.clone(), requests.clone());
+            move || request_epoch(&store, clock, &epochs, &requests)
         };
         let ordinals =
             MessageIdAllocator::starting_at(own, store.clone(), first_id, ClockGapDetector::new(clock, on_gap)).await?;
-        let guard = Self { store: store.clone(), clock, ordinals, epochs };
+        let guard = Self { store: store.clone(), clock, ordinals, epochs, requests };
         guard.write_watermark(false).await;
         Ok((guard.clone(), async move {
             tokio::select! {
@@ -82,6 +79,18 @@ impl RollbackGuard {
 
     pub(crate) fn epochs(&self) -> EpochWatch {
         EpochWatch { state: self.epochs.subscribe(), is_current: true }
+    }
+
+    /// Begins new sequences, with a later time stamp.
+    pub(crate) fn begin_epoch(&self) {
+        request_epoch(&self.store, self.clock, &self.epochs, &self.requests);
+    }
+
+    /// Returns the time stamp of the current sequences, once no new one is being committed.
+    pub(crate) async fn stamp(&self) -> u32 {
+        let mut epochs = self.epochs.subscribe();
+        let state = epochs.wait_for(|state| state.pending == 0).await;
+        state.ok().and_then(|state| state.epochs.last().map(|(_, stamp)| *stamp)).unwrap_or(0)
     }
 
     /// Writes the watermark. A failure is only logged, because the previous watermark stays valid.
@@ -155,6 +164,17 @@ impl EpochWatch {
             std::future::pending::<()>().await;
         }
     }
+}
+
+fn request_epoch(
+    store: &Store,
+    clock: Clock,
+    epochs: &watch::Sender<EpochState>,
+    requests: &mpsc::UnboundedSender<PendingEpoch>,
+) {
+    epochs.send_modify(|state| state.pending += 1);
+    // Submit at once, ahead of the next message. After the stop, the result is not needed.
+    let _ = requests.send(store.begin_life(next_stamp(clock)).boxed());
 }
 
 /// Returns the next second as a time stamp. Senders never use a time stamp early, so this one is unused.

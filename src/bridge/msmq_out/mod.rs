@@ -1,6 +1,5 @@
 //! Sends the messages of the outgoing queues to other machines, with one task for each queue.
 
-mod addressing;
 mod expiry;
 mod sender;
 pub(super) mod transmitter;

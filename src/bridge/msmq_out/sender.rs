@@ -9,11 +9,11 @@ use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
 
 use super::SenderContext;
-use super::addressing::addressed;
 use super::expiry::ExpiryScanSchedule;
 use super::transmitter::{Action, AfterAck, MAX_IN_FLIGHT, PollContext, Transmission, Transmitter, Undeliverable};
 use crate::bridge::deliveries::ledger::SendOutcome;
 use crate::bridge::ids::rollback::EpochWatch;
+use crate::bridge::peers::addressing::addressed;
 use crate::bridge::peers::locator::{AddressTable, known_machine};
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::queues::removals::Removals;
@@ -191,9 +191,8 @@ impl OutgoingSender {
 
     /// Carries out the transmitter's actions until it or the session has to wait. Returns whether it asks for a session.
     async fn act(&mut self, mut session: Option<&mut Session>) -> bool {
-        let depth = self.context.store.depth(self.queue.id).messages;
         while !self.stop.is_requested() && session.as_ref().is_none_or(|session| session.waiting.is_none()) {
-            match (self.poll(depth), &mut session) {
+            match (self.poll(), &mut session) {
                 (None, _) => break,
                 (Some(Action::Read { from_start }), _) => self.read(from_start).await,
                 (Some(Action::Send(transmission)), Some(session)) => self.send(transmission, session).await,
@@ -214,13 +213,12 @@ impl OutgoingSender {
         false
     }
 
-    fn poll(&mut self, depth: u64) -> Option<Action> {
+    fn poll(&mut self) -> Option<Action> {
         let (unix_now, sequence) = (self.context.clock.unix_now(), &mut *self.queue.sequence());
         if !self.epochs.update(sequence) {
             return None;
         }
-        let poll =
-            |ledger: &mut _, now| self.transmitter.poll(&mut PollContext { ledger, sequence, depth, now, unix_now });
+        let poll = |ledger: &mut _, now| self.transmitter.poll(&mut PollContext { ledger, sequence, now, unix_now });
         self.context.deliveries.with(poll)
     }
 

@@ -7,6 +7,7 @@ mod tests;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
+use crate::bridge::deliveries::Source;
 use crate::bridge::deliveries::ledger::{DeliveryLedger, SendPermission};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::services::stored::{deadline, read_packet};
@@ -19,8 +20,6 @@ use crate::store::{Position, QueueId, StoredMessage};
 /// dry.
 pub(super) const MAX_IN_FLIGHT: usize = 128;
 const MAX_BYTES_IN_FLIGHT: usize = 16 << 20;
-/// How often a suspended row is checked for delaying others.
-const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long restored messages may delay later ones for lack of an order acknowledgment.
 const RESTORED_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the resend timer (30 s) may expire for a restored row when no later row waits. A limit is needed because
@@ -38,8 +37,6 @@ pub(crate) const IN_DOUBT: &str =
 pub(crate) struct PollContext<'a> {
     pub(crate) ledger: &'a mut DeliveryLedger,
     pub(crate) sequence: &'a mut OutgoingSequence,
-    /// Messages in the queue.
-    pub(crate) depth: u64,
     pub(crate) now: Moment,
     /// The wall clock, in Unix seconds.
     pub(crate) unix_now: u64,
@@ -120,8 +117,7 @@ pub(crate) struct Transmitter {
     cursor: Cursor,
     /// Rows that were read but not yet sent.
     pending: VecDeque<StoredMessage>,
-    /// When the session opened.
-    session: Option<Moment>,
+    has_session: bool,
     in_flight: HashMap<u64, InFlightMessage>,
     bytes_in_flight: usize,
     next_token: u64,
@@ -129,8 +125,8 @@ pub(crate) struct Transmitter {
     removing: usize,
     /// Non-transactional rows that were in flight when the queue was read again.
     skip: HashSet<Position>,
-    /// Set while the first pending row waits for the ledger.
-    recheck_at: Option<Moment>,
+    /// Whether the first pending row waits for the ledger.
+    waits_for_ledger: bool,
     /// Set while the first pending row waits for a timer of its sequence.
     resume_at: Option<Moment>,
     /// The last time stamp that was waited for, and when the wait ends at the latest.
@@ -143,6 +139,26 @@ pub(crate) struct Transmitter {
     expiries: (u64, u32),
     /// Whether a transactional row was sent since the last rewind.
     has_sent: bool,
+    run: Run,
+}
+
+/// The latest transactional rows that were sent in a row for one shared ledger, or for none.
+#[derive(Clone, Copy, Debug, Default)]
+struct Run {
+    source: Option<Source>,
+    /// The arrival numbers of the row before them, and of the last of them.
+    before: Option<u64>,
+    last: Option<u64>,
+}
+
+impl Run {
+    fn push(&mut self, source: Option<Source>, arrival: u64) {
+        *self = Self { source, before: self.last_other_than(source), last: Some(arrival) };
+    }
+
+    fn last_other_than(self, source: Option<Source>) -> Option<u64> {
+        if self.source == source { self.before } else { self.last }
+    }
 }
 
 impl Undeliverable {
@@ -184,32 +200,33 @@ impl Transmitter {
             queue,
             cursor: Cursor::Start,
             pending: VecDeque::new(),
-            session: None,
+            has_session: false,
             in_flight: HashMap::new(),
             bytes_in_flight: 0,
             next_token: 0,
             removing: 0,
             skip: HashSet::new(),
-            recheck_at: None,
+            waits_for_ledger: false,
             resume_at: None,
             stamp_due: Default::default(),
             restored_below,
             blocked_by: None,
             expiries: (0, 0),
             has_sent: false,
+            run: Run::default(),
         }
     }
 
     /// Returns the next action. To pause sending, stop polling.
     pub(crate) fn poll(&mut self, context: &mut PollContext<'_>) -> Option<Action> {
-        (self.recheck_at, self.resume_at) = (None, None);
+        (self.waits_for_ledger, self.resume_at) = (false, None);
         if self.has_sent
             && context.sequence.first_unacknowledged().is_some_and(|first| context.sequence.is_in_doubt(first))
         {
             self.rewind();
         }
         if context.sequence.due().is_some_and(|due| due <= context.now) {
-            if self.session.is_none() {
+            if !self.has_session {
                 return Some(Action::Connect);
             }
             context.sequence.is_due(context.now);
@@ -247,11 +264,11 @@ impl Transmitter {
 
     /// Returns the latest time at which to poll again.
     pub(crate) fn deadline(&self, sequence: &OutgoingSequence) -> Option<Moment> {
-        self.recheck_at.into_iter().chain(self.resume_at).chain(sequence.due()).min()
+        self.resume_at.into_iter().chain(sequence.due()).min()
     }
 
     pub(crate) const fn waits_for_ledger(&self) -> bool {
-        self.recheck_at.is_some()
+        self.waits_for_ledger
     }
 
     pub(crate) fn waits_for_arrival(&self) -> bool {
@@ -279,7 +296,7 @@ impl Transmitter {
     }
 
     pub(crate) fn on_session_opened(&mut self, sequence: &mut OutgoingSequence, now: Moment) {
-        self.session = Some(now);
+        self.has_session = true;
         // Everything is sent again anyway.
         sequence.is_due(now);
         self.rewind();
@@ -291,7 +308,7 @@ impl Transmitter {
         let has_work = sequence.unacknowledged() > 0 || !self.pending.is_empty() && !self.waits_for_ledger();
         let has_failed = !self.in_flight.is_empty() || has_work && !orderly;
         self.in_flight.clear();
-        (self.session, self.bytes_in_flight) = (None, 0);
+        (self.has_session, self.bytes_in_flight) = (false, 0);
         if has_failed {
             sequence.on_session_end();
             self.rewind();
@@ -339,21 +356,15 @@ impl Transmitter {
     }
 
     fn decide(&mut self, stored: &StoredMessage, message: &UserMessage, context: &mut PollContext<'_>) -> SendDecision {
-        let row = (self.queue, stored.position);
-        let mut clearance = context.ledger.clearance(row, message.id());
-        if clearance == SendPermission::Suspended && context.ledger.delays_others(self.queue, context.depth) {
-            let Some(opened) = self.session else { return SendDecision::Connect };
-            context.ledger.end_suspension(row, opened, context.now);
-            clearance = context.ledger.clearance(row, message.id());
-        }
+        let clearance = context.ledger.clearance((self.queue, stored.position), message.id());
         match clearance {
             SendPermission::Discarded => return SendDecision::Skip,
-            SendPermission::Pending | SendPermission::Suspended => {
-                self.recheck_at = Some(context.now + RECHECK_INTERVAL);
+            SendPermission::Pending => {
+                self.waits_for_ledger = true;
                 return SendDecision::Wait;
             }
-            SendPermission::Send if self.session.is_none() => return SendDecision::Connect,
-            SendPermission::Send => {}
+            SendPermission::Send | SendPermission::LogFirst(_) if !self.has_session => return SendDecision::Connect,
+            SendPermission::Send | SendPermission::LogFirst(_) => {}
         }
         let arrival = stored.position.arrival();
         let place = match message.transaction().map(|_| context.sequence.step(arrival)) {
@@ -367,8 +378,31 @@ impl Transmitter {
             Some(SendAction::Send(place)) => Some(place),
             None => None,
         };
-        Undeliverable::if_expired(stored, message, context.unix_now)
-            .map_or(SendDecision::Send(place), SendDecision::GiveUp)
+        match (Undeliverable::if_expired(stored, message, context.unix_now), clearance) {
+            (Some(expired), _) => SendDecision::GiveUp(expired),
+            (None, SendPermission::LogFirst(source)) => {
+                self.log_rows(stored.position, source, context);
+                self.waits_for_ledger = true;
+                SendDecision::Wait
+            }
+            (None, _) => SendDecision::Send(place),
+        }
+    }
+
+    /// Has the first pending row recorded in the shared ledger, with those that follow it from the same route.
+    fn log_rows(&self, first: Position, source: Source, context: &mut PollContext<'_>) {
+        // A bridge that takes over skips what the ledger does not list, so all such rows must have arrived.
+        let unacknowledged = context.sequence.first_unacknowledged();
+        if unacknowledged.is_some() && unacknowledged <= self.run.last_other_than(Some(source)) {
+            return;
+        }
+        let (sequence, _) = context.sequence.position(first.arrival());
+        for row in std::iter::once(first).chain(self.pending.iter().map(|stored| stored.position)) {
+            let position = context.sequence.position(row.arrival());
+            if position.0 != sequence || !context.ledger.log_row((self.queue, row), source, position) {
+                return;
+            }
+        }
     }
 
     /// Whether a sequence's time stamp is still in the future. Never using one early ensures that the next start
@@ -439,17 +473,18 @@ impl Transmitter {
     ) -> Action {
         let (position, bytes) = (stored.position, stored.frame.len());
         let is_journaled = message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL);
+        let source = context.ledger.on_sent((self.queue, position));
         let disposal = match place {
             Some(_) => {
                 let awaits_final = is_journaled || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL);
                 context.sequence.sent(position.arrival(), awaits_final, context.now);
                 self.has_sent = true;
+                self.run.push(source, position.arrival());
                 AfterAck::AwaitOrderAck
             }
             None if is_journaled => AfterAck::Journal,
             None => AfterAck::Remove,
         };
-        context.ledger.on_sent((self.queue, position));
         self.next_token += 1;
         self.bytes_in_flight += bytes;
         self.in_flight.insert(

@@ -41,8 +41,10 @@ impl OutgoingSender {
             for stored in messages {
                 let Ok(message) = read_packet(&stored.frame) else { continue };
                 let row = (self.queue.id, stored.position);
-                let is_sendable =
-                    || context.deliveries.with(|ledger, _| ledger.clearance(row, message.id()) == SendPermission::Send);
+                let is_sendable = || {
+                    let clearance = context.deliveries.with(|ledger, _| ledger.clearance(row, message.id()));
+                    matches!(clearance, SendPermission::Send | SendPermission::LogFirst(_))
+                };
                 match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
                     Some(expired) => self.context.give_up(&self.queue, expired).await,
                     None => self.sweeps.saw(deadline(&message)),
@@ -125,7 +127,7 @@ impl SenderContext {
             }
             // `dead_letter` has logged it.
             Err(StoreError::QueueFull { .. }) => {
-                self.deliveries.with(|ledger, _| ledger.on_dead_in_place((queue.id, position)));
+                self.deliveries.with(|ledger, now| ledger.on_dead_in_place((queue.id, position), now));
             }
             Err(error) => tracing::warn!(
                 event = "dead_letter_failed", queue = %origin, message_id = %id, reason = %error,

@@ -38,6 +38,12 @@ impl Connections {
         }
     }
 
+    /// Returns connections of their own, on which the bridge presents another queue manager. Dropping them ends their
+    /// sessions.
+    pub(crate) fn for_queue_manager(&self, own: Guid) -> Self {
+        Self { pool: self.pool.for_queue_manager(own), locator: self.locator.clone(), clock: self.clock, own }
+    }
+
     /// Returns the queue manager GUID that the bridge presents when it sends this queue.
     fn local(&self, name: &FormatName) -> Guid {
         acknowledging_computer(name).unwrap_or(self.own)

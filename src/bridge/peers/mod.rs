@@ -1,5 +1,6 @@
 //! Other MSMQ machines: their addresses, and sessions with them.
 
+pub(super) mod addressing;
 pub(super) mod connections;
 pub(super) mod locator;
 pub(super) mod network;

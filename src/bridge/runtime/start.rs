@@ -13,6 +13,7 @@ use super::supervisor::{RouteDependencies, RouteSupervisor};
 use super::{Bridge, BridgeParts, KeySlots, OutboundTasks, StartError, reload};
 use crate::bridge::acks::Acknowledger;
 use crate::bridge::acks::received::AckReceiver;
+use crate::bridge::acks::takeovers::Takeovers;
 use crate::bridge::amqp_in::task::ConsumerFactory;
 use crate::bridge::amqp_out::overdue::write_overdue;
 use crate::bridge::deliveries::Deliveries;
@@ -219,6 +220,7 @@ struct QueueLayer {
     requests: Requests,
     outgoing: OutgoingQueues,
     acknowledger: Acknowledger,
+    takeovers: Takeovers,
 }
 
 impl QueueLayer {
@@ -250,7 +252,17 @@ impl QueueLayer {
         };
         let refused_quota = options.refused_quota(store.quota());
         Ok((
-            Self { rollback, dead_letters, refused_quota, system_queues, deliveries, requests, outgoing, acknowledger },
+            Self {
+                rollback,
+                dead_letters,
+                refused_quota,
+                system_queues,
+                deliveries,
+                requests,
+                outgoing,
+                acknowledger,
+                takeovers: Takeovers::default(),
+            },
             opened,
         ))
     }
@@ -264,6 +276,7 @@ impl QueueLayer {
             system_queues: self.system_queues.clone(),
             deliveries: self.deliveries.clone(),
             balances: services.balances.clone(),
+            takeovers: self.takeovers.clone(),
             tasks: Mutex::default(),
         })
     }
@@ -316,7 +329,8 @@ impl QueueLayer {
             connections,
             sealer: keys.sealer.clone(),
             opener: keys.opener.clone(),
-            ordinals: self.rollback.ordinals.clone(),
+            rollback: self.rollback.clone(),
+            takeovers: self.takeovers.clone(),
             deliveries: self.deliveries.clone(),
             requests: self.requests.clone(),
             admission: Arc::clone(&self.acknowledger.admission),

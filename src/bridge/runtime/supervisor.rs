@@ -372,7 +372,7 @@ impl Route {
     fn topology(&self) -> Option<Vec<QueueDeclaration>> {
         match self {
             Self::Out(entry) => entry.options.declare.then(|| entry.config.topology()),
-            Self::In(entry) => entry.options.declare.then(|| entry.config.topology()),
+            Self::In(entry) => entry.options.declare.then(|| entry.config.topology(entry.options.ledger.as_deref())),
         }
     }
 

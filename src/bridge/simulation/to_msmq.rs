@@ -4,6 +4,7 @@ mod audit;
 mod bridge;
 mod broker;
 mod disk;
+mod stream;
 mod windows;
 
 use std::time::Duration;
@@ -15,6 +16,7 @@ use rand::{RngExt, SeedableRng};
 
 use self::bridge::Bridge;
 use self::broker::Broker;
+use self::stream::LedgerStream;
 use self::windows::Windows;
 use crate::mqqb::Moment;
 
@@ -30,7 +32,21 @@ enum Fault {
     Crash,
     Restart,
     Reload,
+    /// The bridge crashes, and the broker notices that seconds or minutes later.
+    PowerLoss,
+    /// The bridge crashes, and its connector gets another name.
+    Rename,
     BrokerCut,
+    /// The bridge loses its connection, and the broker notices that seconds or minutes later.
+    UnnoticedCut,
+    /// The connection carries nothing for a while, and then ends.
+    Stall,
+    /// The broker closes the connection, and the bridge runs on without noticing it.
+    Severed,
+    /// The same, after the bridge has been suspended.
+    Suspended,
+    /// The connection ends, and open messages expire in the broker.
+    Expiry,
     SessionCut,
     WindowsOff,
     DiskLost,
@@ -55,6 +71,17 @@ enum Unsendable {
     Rejected,
 }
 
+/// The messages that may arrive twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Duplicates {
+    /// One without an id for each channel that has ended, if it was reported as a possible duplicate.
+    OnePerChannelWithoutId,
+    ReportedWithoutId,
+    Reported,
+    /// Also those that were sent and unsettled when their channel ended.
+    InDoubt,
+}
+
 /// What publishers put into `message-id`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ids {
@@ -76,8 +103,11 @@ struct Scenario {
     marks_redeliveries: bool,
     /// The number of messages after which bodies repeat.
     distinct_bodies: u32,
-    /// Whether messages that were sent and unsettled when their channel ended may arrive twice.
-    allows_repeats: bool,
+    duplicates: Duplicates,
+    has_shared_ledger: bool,
+    /// Whether the queues lack a single active consumer. A late redelivery is then overtaken.
+    has_competing_consumers: bool,
+    loses_order_acks: bool,
     /// Whether Windows answers a message of an obsolete sequence with an order acknowledgment, as MS-MQQB says.
     answers_obsolete: bool,
     unsendable: Unsendable,
@@ -98,6 +128,7 @@ struct World {
     rng: StdRng,
     now: Moment,
     broker: Broker,
+    streams: [LedgerStream; QUEUES],
     windows: Windows,
     audit: audit::Audit,
 }
@@ -117,7 +148,7 @@ impl World {
         };
         let address = Address { exchange: "events".to_owned(), routing_key: String::new() };
         self.broker
-            .publish(number, &IncomingMessage { message_id, ..IncomingMessage::new(address, body.to_string().into()) });
+            .publish(number, IncomingMessage { message_id, ..IncomingMessage::new(address, body.to_string().into()) });
         self.audit.published.push(body);
     }
 }
@@ -126,22 +157,25 @@ fn number(body: &[u8]) -> u32 {
     std::str::from_utf8(body).unwrap().parse().unwrap()
 }
 
-fn simulate(scenario: Scenario) {
-    let routes = bridge::routes(scenario);
+/// Returns the number of messages that were resent for another bridge.
+fn simulate(scenario: Scenario) -> usize {
+    let (routes, mut taken_over) = (bridge::routes(scenario), 0);
     for seed in super::seeds(SEEDS) {
         println!("seed {seed}: {scenario:?}");
         let mut world = World {
             scenario,
             rng: StdRng::seed_from_u64(seed),
             now: Moment::default(),
-            broker: Broker::new(scenario.marks_redeliveries, scenario.has_dead_letter_exchange),
+            broker: Broker::new(scenario),
+            streams: Default::default(),
             windows: Windows::new(scenario.answers_obsolete),
             audit: audit::Audit::default(),
         };
         let ids = *scenario.ids.choose(&mut world.rng).unwrap();
         // Frequent faults also strike during the recovery from the previous fault.
         let steps_per_fault = *[35, 6].choose(&mut world.rng).unwrap();
-        let mut bridges: Vec<_> = (0..scenario.bridges).map(|_| Bridge::new(routes.clone(), &mut world)).collect();
+        let mut bridges: Vec<_> =
+            (0..scenario.bridges).map(|address| Bridge::new(address, routes.clone(), &mut world)).collect();
         let mut unpublished = 0..MESSAGES;
         for step in 0.. {
             world.now = world.now + STEP;
@@ -149,13 +183,17 @@ fn simulate(scenario: Scenario) {
                 let burst = world.rng.random_range(6..30);
                 unpublished.by_ref().take(burst).for_each(|number| world.publish(number, ids));
             }
-            // The first messages pass undisturbed: the ledger can't know of identical messages before it has seen two.
-            let is_warm =
-                scenario.distinct_bodies == MESSAGES || world.windows.queues.iter().all(|queue| queue.len() > 3);
+            // The ledger can't know of equal messages before it has seen two. Until then it trusts an id, and it takes an
+            // equal message for the redelivery of one that has expired.
+            let needs_twins = scenario.distinct_bodies < MESSAGES
+                && (ids != Ids::Missing || scenario.faults.contains(&Fault::Expiry));
+            let is_warm = !needs_twins || world.windows.queues.iter().all(|queue| queue.len() > 3);
             if step < STEPS_WITH_FAULTS && is_warm && world.rng.random_ratio(1, steps_per_fault) {
                 let fault = *scenario.faults.choose(&mut world.rng).unwrap();
                 bridges[world.rng.random_range(0..scenario.bridges)].inject(fault, &mut world);
             }
+            world.broker.step(world.now, &mut world.audit);
+            world.streams.iter_mut().for_each(|stream| stream.step(|| world.rng.random_bool(0.6)));
             for bridge in &mut bridges {
                 bridge.step(&mut world);
             }
@@ -165,10 +203,12 @@ fn simulate(scenario: Scenario) {
             if unpublished.is_empty() && world.broker.is_empty() && bridges.iter().all(Bridge::owns_nothing) {
                 break;
             }
-            assert!(step < 20_000, "messages are stuck");
+            assert!(step < 40_000, "messages are stuck");
         }
-        audit::check_outcome(&world, &bridges);
+        audit::check_outcome(&world, &bridges, ids);
+        taken_over += world.audit.taken_over;
     }
+    taken_over
 }
 
 const ONE_BRIDGE: Scenario = Scenario {
@@ -179,7 +219,10 @@ const ONE_BRIDGE: Scenario = Scenario {
     ids: &[Ids::Missing, Ids::Reused, Ids::Msmq],
     marks_redeliveries: true,
     distinct_bodies: MESSAGES,
-    allows_repeats: false,
+    duplicates: Duplicates::OnePerChannelWithoutId,
+    has_shared_ledger: false,
+    has_competing_consumers: false,
+    loses_order_acks: false,
     answers_obsolete: true,
     unsendable: Unsendable::Absent,
     has_dead_letter_exchange: true,
@@ -188,6 +231,27 @@ const REJECTING: Scenario = Scenario {
     faults: &[Fault::Crash, Fault::Restart, Fault::Reload, Fault::BrokerCut, Fault::WindowsOff, Fault::StoreFull],
     unsendable: Unsendable::KeptUpTo(usize::MAX),
     has_dead_letter_exchange: false,
+    ..ONE_BRIDGE
+};
+const SHARED_LEDGER: Scenario = Scenario {
+    bridges: 3,
+    faults: &[
+        Fault::Crash,
+        Fault::PowerLoss,
+        Fault::Restart,
+        Fault::Reload,
+        Fault::Rename,
+        Fault::BrokerCut,
+        Fault::Stall,
+        Fault::Severed,
+        Fault::Suspended,
+        Fault::SessionCut,
+        Fault::WindowsOff,
+        Fault::DiskLost,
+    ],
+    settle_after: None,
+    duplicates: Duplicates::ReportedWithoutId,
+    has_shared_ledger: true,
     ..ONE_BRIDGE
 };
 const NEVER_DUE: Option<Duration> = Some(Duration::from_mins(25));
@@ -209,8 +273,51 @@ fn unflagged_redeliveries_are_recognised_by_their_ids() {
 }
 
 #[test]
+fn one_bridge_recognises_a_redelivery_after_any_delay_and_rename() {
+    use Fault::{Crash, PowerLoss, Rename, Severed, Stall, UnnoticedCut, WindowsOff};
+    let faults = &[PowerLoss, UnnoticedCut, Stall, Severed, Crash, Rename, WindowsOff];
+    let late = Scenario { faults, duplicates: Duplicates::ReportedWithoutId, ..ONE_BRIDGE };
+    for has_competing_consumers in [false, true] {
+        simulate(Scenario { has_competing_consumers, ..late });
+        simulate(Scenario { has_competing_consumers, marks_redeliveries: false, ids: &[Ids::Reused], ..late });
+    }
+}
+
+#[test]
+fn lost_settlements_leave_one_message_without_an_id_in_doubt() {
+    simulate(Scenario { faults: &[Fault::Stall], ids: &[Ids::Missing], settle_after: None, ..ONE_BRIDGE });
+}
+
+#[test]
 fn identical_messages_are_not_lost() {
-    simulate(Scenario { distinct_bodies: 2, ids: &[Ids::Missing, Ids::Reused], ..ONE_BRIDGE });
+    use Fault::{BrokerCut, Crash, Expiry, Stall};
+    let identical = Scenario { distinct_bodies: 2, ids: &[Ids::Missing, Ids::Reused], ..ONE_BRIDGE };
+    simulate(identical);
+    simulate(Scenario { faults: &[BrokerCut, Stall, Crash, Expiry], ..identical });
+    // Each body comes twice, so that a repetition can be in transit before the ledger has seen any.
+    simulate(Scenario { faults: &[BrokerCut, Stall, Crash], distinct_bodies: 60, ids: &[Ids::Missing], ..identical });
+    simulate(Scenario { distinct_bodies: 2, ids: &[Ids::Missing], ..SHARED_LEDGER });
+}
+
+#[test]
+fn bridges_with_a_shared_ledger_deliver_once_and_in_order() {
+    assert!(simulate(SHARED_LEDGER) > 100);
+    assert!(simulate(Scenario { loses_order_acks: true, ..SHARED_LEDGER }) > 100);
+    assert!(simulate(Scenario { bridges: 1, ..SHARED_LEDGER }) > 100);
+}
+
+#[test]
+fn a_shared_ledger_skips_messages_that_have_left_the_broker() {
+    use Fault::{Crash, DiskLost, Expiry, SessionCut, Suspended};
+    simulate(Scenario { faults: &[Expiry, Crash, DiskLost, Suspended, SessionCut], ..SHARED_LEDGER });
+}
+
+#[test]
+fn a_shared_ledger_loses_nothing_with_competing_consumers_or_a_restored_disk() {
+    use Fault::{Crash, Restore, Snapshot, WindowsOff};
+    let reported = Scenario { duplicates: Duplicates::Reported, ..SHARED_LEDGER };
+    simulate(Scenario { has_competing_consumers: true, bridges: 2, ids: &[Ids::Reused], ..reported });
+    simulate(Scenario { faults: &[Crash, Restore, Snapshot, WindowsOff], ..reported });
 }
 
 #[test]
@@ -227,13 +334,13 @@ fn a_clock_jump_loses_nothing() {
 #[test]
 fn a_lost_disk_loses_nothing_before_settle_after() {
     let faults = &[Fault::WindowsOff, Fault::BrokerCut, Fault::Restart, Fault::Reload, Fault::DiskLost, Fault::Restore];
-    simulate(Scenario { faults, settle_after: NEVER_DUE, allows_repeats: true, ..ONE_BRIDGE });
+    simulate(Scenario { faults, settle_after: NEVER_DUE, duplicates: Duplicates::InDoubt, ..ONE_BRIDGE });
 }
 
 #[test]
 fn after_a_restore_nothing_is_stuck_and_no_new_message_is_dropped() {
     use Fault::{Crash, Restart, Restore, Snapshot, WindowsOff};
-    let restored = Scenario { settle_after: NEVER_DUE, allows_repeats: true, ..ONE_BRIDGE };
+    let restored = Scenario { settle_after: NEVER_DUE, duplicates: Duplicates::InDoubt, ..ONE_BRIDGE };
     let faults = &[WindowsOff, Crash, Restart, Restore, Snapshot];
     simulate(Scenario { faults, ..restored });
     simulate(Scenario { faults: &[WindowsOff, Restart, Snapshot], ..restored });
@@ -252,7 +359,7 @@ fn two_bridges_hand_over_without_duplicates() {
 #[test]
 fn two_failing_bridges_duplicate_only_in_doubt_messages() {
     use Fault::{BrokerCut, Crash, DiskLost, Reload, Restart, Restore, SessionCut, WindowsOff};
-    let cluster = Scenario { bridges: 2, settle_after: None, allows_repeats: true, ..ONE_BRIDGE };
+    let cluster = Scenario { bridges: 2, settle_after: None, duplicates: Duplicates::InDoubt, ..ONE_BRIDGE };
     simulate(Scenario {
         faults: &[Crash, Restart, Reload, BrokerCut, SessionCut, WindowsOff, DiskLost, Restore],
         ..cluster
@@ -263,7 +370,13 @@ fn two_failing_bridges_duplicate_only_in_doubt_messages() {
 #[test]
 fn a_rejected_delivery_is_kept_without_a_dead_letter_exchange() {
     simulate(REJECTING);
-    simulate(Scenario { bridges: 2, transactional: false, settle_after: None, allows_repeats: true, ..REJECTING });
+    simulate(Scenario {
+        bridges: 2,
+        transactional: false,
+        settle_after: None,
+        duplicates: Duplicates::InDoubt,
+        ..REJECTING
+    });
 }
 
 #[test]

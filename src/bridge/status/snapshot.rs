@@ -245,6 +245,13 @@ impl BridgeView {
             .collect()
     }
 
+    /// Deliveries that were sent although they may be repeats, by route.
+    pub(crate) fn possible_duplicates(&self) -> Vec<(String, u64)> {
+        let active_routes = self.active_routes.now();
+        let routes = active_routes.return_routes.iter();
+        routes.map(|route| (route.config.name.clone(), route.counters.read_possible_duplicates())).collect()
+    }
+
     /// Seconds without progress for each row of outgoing queues in `rows`; for the shared row, the longest.
     pub(crate) fn stalled_seconds(&self, rows: &[QueueStats]) -> Vec<(String, u64)> {
         let outgoing = rows.iter().filter(|row| row.name.starts_with(PREFIX));

@@ -18,6 +18,7 @@ mod replay;
 mod requests;
 mod restore;
 mod send_command;
+mod shared_ledger;
 mod time_limits;
 mod transactional;
 mod translation;

@@ -8,7 +8,7 @@ mod topology;
 
 use testkit::{PrivateBroker, SharedBroker};
 
-use self::run::{AllowedDuplicates, ChaosRun};
+use self::run::ChaosRun;
 use self::topology::{BrokerSetup, ChaosTopology, InjectedFault, RouteSettings};
 use super::{number, seeds};
 
@@ -53,7 +53,7 @@ fn one_bridge_delivers_once_and_in_order_whatever_breaks() {
                 RouteSettings { delivery, ..RouteSettings::for_this_run() },
             );
             let mut run = ChaosRun::new(&format!("one bridge, {delivery}"), world, seed);
-            run.disturb(messages, &faults.repeat(rounds()), AllowedDuplicates::None);
+            run.disturb(messages, &faults.repeat(rounds()));
             run.judge();
         }
     }
@@ -66,11 +66,7 @@ fn two_bridges_hand_over_on_restart_and_reload_without_overtaking_or_duplicates(
         let world =
             ChaosTopology::new(BrokerSetup::Shared(SharedBroker::uri().unwrap()), 2, RouteSettings::for_this_run());
         let mut run = ChaosRun::new("two bridges", world, seed);
-        run.disturb(
-            messages,
-            &[InjectedFault::BridgeRestarted, InjectedFault::RouteChanged].repeat(2 * rounds()),
-            AllowedDuplicates::None,
-        );
+        run.disturb(messages, &[InjectedFault::BridgeRestarted, InjectedFault::RouteChanged].repeat(2 * rounds()));
         run.judge();
     }
 }

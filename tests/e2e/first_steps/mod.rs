@@ -5,7 +5,7 @@ mod addresses;
 mod config_file;
 mod declare;
 mod new;
-mod terminal;
+pub(crate) mod terminal;
 mod walkthrough;
 
 #[test]

@@ -13,5 +13,6 @@ mod peer;
 mod raw;
 mod refusals;
 mod scripted;
+mod streams;
 mod tls;
 mod under_load;

@@ -9,7 +9,7 @@ use crate::version::{COMMIT, RELEASE};
 /// Renders all metrics in the Prometheus text format.
 pub(super) fn write(
     figures: &BridgeSnapshot,
-    dropped: &[(String, u64)],
+    [dropped, possible_duplicates]: [&[(String, u64)]; 2],
     stalled: &[(String, u64)],
     pulls: &[PullStatus],
     (balances, discards): (&[RouteBalance], &[Discards]),
@@ -23,6 +23,11 @@ pub(super) fn write(
     messages_on(&mut text, &figures.routes, dropped);
     queues(&mut text, figures);
     outward(&mut text, figures, stalled);
+    text.family(
+        "mqbridge_possible_duplicates_total",
+        "Deliveries that were sent to MSMQ although they may be repeats.",
+    )
+    .by("route", possible_duplicates.iter().map(|(route, count)| (route, count)));
     sessions(&mut text, figures);
     security(&mut text, figures);
     connectors_and_directory(&mut text, figures);

@@ -32,7 +32,13 @@ async fn metrics(
     let write = move || {
         let figures = view.figures();
         let stalled = view.stalled_seconds(&figures.queues);
-        families::write(&figures, &view.dropped(), &stalled, &view.pulls(), (&view.balances(), &view.discards()))
+        families::write(
+            &figures,
+            [&view.dropped(), &view.possible_duplicates()],
+            &stalled,
+            &view.pulls(),
+            (&view.balances(), &view.discards()),
+        )
     };
     if let Ok(text) = turn.read(write).await {
         return (StatusCode::OK, [(CONTENT_TYPE, PrometheusWriter::MEDIA_TYPE)], text);

@@ -2,8 +2,8 @@ use bytes::Bytes;
 use connector_api::{Address, Receipt};
 
 use super::*;
-use crate::bridge::deliveries::ledger;
 use crate::bridge::deliveries::ledger::{SendOutcome, SendPermission};
+use crate::bridge::deliveries::{Attempt, ledger};
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::Position;
 
@@ -18,9 +18,9 @@ struct Rig {
 impl Rig {
     fn new() -> Self {
         let (mut ledger, now, minute) = (DeliveryLedger::default(), Moment::default(), Duration::from_mins(1));
-        let channel = ChannelOptions { source: 1, settle_after: Some(minute), prefetch: 256 };
+        let channel = ChannelOptions { settle_after: Some(minute), prefetch: 256, ..ChannelOptions::default() };
         let options = ConsumerOptions { channel, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
-        Self { consumer: Consumer::new(options, &mut ledger, now), ledger, now }
+        Self { consumer: Consumer::new(options, None, &mut ledger, now), ledger, now }
     }
 
     fn after(&mut self, event: Event<()>) -> Option<Action<()>> {
@@ -39,11 +39,9 @@ impl Rig {
         let message =
             IncomingMessage { expiration: Some(100_000), ..IncomingMessage::new(address, Bytes::from(vec![0; bytes])) };
         let identity = DeliveryIdentity {
-            fingerprint: [0; 16],
-            priority: 0,
-            has_id: false,
-            redelivered: Some(false),
-            republished: false,
+            has_id: true,
+            attempt: Attempt { redelivered: Some(false), ..Attempt::default() },
+            ..DeliveryIdentity::default()
         };
         self.after(Event::Delivered(Delivery { message, receipt: Receipt::new(drop) }, identity))
     }
@@ -109,7 +107,7 @@ fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_se
         assert!(rig.after(Event::StoreFailed(prepared_message)).is_none());
     }
     let position = Position::of_lowest_priority(0);
-    rig.ledger.on_stored(prepared_message.number, (QUEUE, position));
+    rig.ledger.on_stored(prepared_message.number, (QUEUE, position), rig.now);
     assert!(rig.after(Event::Stored { bytes: 1 }).is_none(), "the stored message is still open");
     assert!(rig.deliver(1 << 20).is_none(), "it would overtake the dropped ones");
     assert_eq!((rig.consumer.backlog_bytes, rig.consumer.deadline(&rig.ledger)), (0, None));
@@ -134,7 +132,7 @@ fn unsent_rows_are_discarded_in_one_commit_once_all_are_stored() {
     let mut rig = Rig::new();
     let rows = [0, 1].map(|arrival| (QUEUE, Position::of_lowest_priority(arrival)));
     let [first, second] = [rig.submit(1), rig.submit(1)];
-    rig.ledger.on_stored(first.number, rows[0]);
+    rig.ledger.on_stored(first.number, rows[0], rig.now);
     rig.consumer.handle(Event::Stop, &mut rig.ledger, rig.now);
     let removals = |ledger: &mut DeliveryLedger| match ledger.poll() {
         Some(ledger::Action::Commit(update)) => update.remove_rows,
@@ -143,7 +141,7 @@ fn unsent_rows_are_discarded_in_one_commit_once_all_are_stored() {
     assert!(rig.after(Event::Stored { bytes: 1 }).is_none());
     assert_eq!(removals(&mut rig.ledger), []);
     assert_eq!(rig.ledger.clearance(rows[0], MessageId { source: Guid::NULL, ordinal: 1 }), SendPermission::Pending);
-    rig.ledger.on_stored(second.number, rows[1]);
+    rig.ledger.on_stored(second.number, rows[1], rig.now);
     assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(CloseReason::Stopped))));
     assert_eq!(removals(&mut rig.ledger), rows);
 }

@@ -7,10 +7,11 @@ use connector_api::Connector;
 use tokio::sync::OnceCell;
 
 use super::ConsumerTask;
+use crate::bridge::acks::takeovers::Takeovers;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
-use crate::bridge::ids::ordinals::MessageIdAllocator;
+use crate::bridge::ids::rollback::RollbackGuard;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::queues::refused::RefusedQueue;
@@ -30,7 +31,8 @@ pub(crate) struct ConsumerFactory {
     pub(crate) connections: Arc<Connections>,
     pub(crate) sealer: MessageProtector,
     pub(crate) opener: BodyDecryptor,
-    pub(crate) ordinals: MessageIdAllocator,
+    pub(crate) rollback: RollbackGuard,
+    pub(crate) takeovers: Takeovers,
     pub(crate) deliveries: Deliveries,
     pub(crate) requests: Requests,
     pub(crate) admission: Arc<Admission>,
@@ -46,14 +48,15 @@ impl ConsumerFactory {
         let shared = self.clone();
         ConsumerTask {
             route: Arc::clone(route),
-            fingerprinter: Fingerprinter::new(&route.config),
+            fingerprinter: Fingerprinter::new(&route.config, route.options.ledger.as_deref()),
             connector,
             services: shared.services,
             outgoing: shared.outgoing,
             connections: shared.connections,
             sealer: shared.sealer,
             opener: shared.opener,
-            ordinals: shared.ordinals,
+            rollback: shared.rollback,
+            takeovers: shared.takeovers,
             deliveries: shared.deliveries,
             requests: shared.requests,
             admission: shared.admission,
@@ -64,6 +67,7 @@ impl ConsumerFactory {
             has_dropped_correlation_id: false.into(),
             unsendable: shared.unsendable,
             last_queue: 0.into(),
+            rejected_takeovers: 0.into(),
         }
     }
 }

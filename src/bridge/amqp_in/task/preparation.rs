@@ -68,6 +68,14 @@ impl ConsumerTask {
                         "a message is sent with a signature that its receiver will refuse"
                     );
                 }
+                if job.may_be_duplicate {
+                    self.route.counters.possible_duplicate();
+                    tracing::warn!(
+                        event = "possible_duplicate", route = %config.name, queue = %destination, message_id = %message.id(),
+                        foreign_id = incoming.message_id.as_deref(),
+                        "nothing shows whether a delivery repeats an earlier one, so it is sent and may arrive twice"
+                    );
+                }
                 tracing::debug!(
                     event = "message_taken", route = %config.name, queue = %destination, message_id = %message.id(),
                     foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
@@ -114,14 +122,19 @@ impl ConsumerTask {
         incoming: &IncomingMessage,
         number: Option<EntryNumber>,
     ) -> Result<PreparedPacket, ProtectError> {
+        self.translate_as(incoming, number, self.rollback.ordinals.next().await).await
+    }
+
+    /// Like [`Self::translate`], with the id that the message gets unless it keeps its own.
+    pub(super) async fn translate_as(
+        &self,
+        incoming: &IncomingMessage,
+        number: Option<EntryNumber>,
+        fresh: MessageId,
+    ) -> Result<PreparedPacket, ProtectError> {
         let config = &self.route.config;
         let (now, own_queues) = (self.services.clock.unix_now(), self.own_queues.now());
-        let world = TranslationContext {
-            fresh: self.ordinals.next().await,
-            now,
-            acks: &self.acks,
-            leads_to: own_queues.as_ref(),
-        };
+        let world = TranslationContext { fresh, now, acks: &self.acks, leads_to: own_queues.as_ref() };
         let opened = match config.protection {
             Protection::Own { .. } => jose::opened(incoming, &self.opener).await?,
             Protection::Transparent => None,

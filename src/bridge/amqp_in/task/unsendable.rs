@@ -74,9 +74,10 @@ impl ConsumerTask {
             return Ok(no_room);
         };
         // Without an id, an equal delivery may be another message.
-        let identity = self.fingerprinter.identify(incoming, true);
-        let key = BrokerMessageKey { key: identity.fingerprint, may_be_repeated: incoming.redelivered };
-        let row = NewMessage { foreign: identity.has_id.then_some(key), ..row };
+        let has_id = incoming.message_id.as_ref().is_some_and(|id| !id.is_empty());
+        let key =
+            BrokerMessageKey { key: self.fingerprinter.of_route(incoming), may_be_repeated: incoming.redelivered };
+        let row = NewMessage { foreign: has_id.then_some(key), ..row };
         let (origin, class) = (format!("{ROUTE_PREFIX}{}", config.name), RefusalCode::UNSENDABLE.class.0);
         let why = SetAside { origin, class, reason: shortened(reason.to_owned()), at: now };
         match self.services.store.restore(row, Some(why)).await {

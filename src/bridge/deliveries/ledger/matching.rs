@@ -1,82 +1,162 @@
-//! Decides whether a delivery is a duplicate. A false match loses a message, so a doubtful delivery counts as new.
+//! Decides whether a delivery repeats an earlier one. A false match loses a message, so a repeat needs proof:
+//!
+//! * A delivery that the broker says is the first one is new.
+//! * Any other repeats a record with the same id and content.
+//! * Without an id, it repeats an equal record that was never settled. It repeats one that was settled only if a certain
+//!   redelivery follows it (see [`settling`](super::settling)).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use connector_api::Receipt;
 
-use super::{Channel, ChannelId, DeliveryLedger, EntryNumber, LedgerEntry, RowState};
-use crate::bridge::deliveries::DeliveryIdentity;
+use super::{ChannelId, DeliveryLedger, EntryNumber, FingerprintIndex, LedgerEntry, RowState};
+use crate::bridge::deliveries::{DeliveryIdentity, Source};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::DeliveryRecord;
 
-/// The progress of a channel's redeliveries, per priority.
-#[derive(Debug, Default)]
-pub(super) struct RedeliveryProgress(BTreeMap<u8, Option<EntryNumber>>);
+/// What the records say about a delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Evidence {
+    New,
+    /// It was received before, and went back to the broker unsent.
+    Requeued,
+    Repeat(EntryNumber),
+    /// It repeats a message that the shared ledger lists as open, and that this bridge has no row for.
+    Elsewhere(EntryNumber, MessageId),
+    /// It is a repeat if a certain redelivery follows.
+    Candidate(EntryNumber),
+    /// Nothing can show whether it is a repeat.
+    Doubt(EntryNumber),
+}
 
-impl RedeliveryProgress {
-    /// The first settled entry that can still be redelivered; `None` once redeliveries have passed all entries.
-    fn next(&self, priority: u8) -> Option<EntryNumber> {
-        self.0.get(&priority).copied().unwrap_or(Some(0))
-    }
-
-    fn advance(&mut self, priority: u8, number: EntryNumber) {
-        self.0.insert(priority, self.next(priority).map(|next| next.max(number)));
-    }
-
-    fn end(&mut self, priority: u8) {
-        self.0.insert(priority, None);
-    }
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    /// The caller must store the message.
+    New {
+        number: EntryNumber,
+        may_be_duplicate: bool,
+    },
+    Repeat,
 }
 
 impl DeliveryLedger {
-    /// Records a delivery. Returns the number of a new message, which the caller must store, or `None` for a duplicate.
+    pub(crate) fn evidence(&self, id: ChannelId, delivery: &DeliveryIdentity) -> Evidence {
+        let Some(source) = self.channels.get(&id).map(|channel| channel.options.source) else { return Evidence::New };
+        let is_republished = delivery.has_id && delivery.republished;
+        let redelivered = delivery.attempt.redelivered;
+        if redelivered == Some(false) && !is_republished {
+            return Evidence::New;
+        }
+        let repeat = |entry: &LedgerEntry| match (entry.row, entry.logged_id) {
+            (RowState::Elsewhere, Some(id)) if entry.receipts.is_empty() => {
+                Evidence::Elsewhere(entry.record.number, id)
+            }
+            _ => Evidence::Repeat(entry.record.number),
+        };
+        // Equal messages are interchangeable, so matching returned ones in order, one each, keeps their count. Without
+        // the flag, they could also have left the broker, and these be new ones.
+        if let Some(entry) = self.equal(&self.returned, source, delivery).next() {
+            let is_certain = redelivered == Some(true) || entry.is_unique();
+            return if is_certain { repeat(entry) } else { Evidence::Doubt(entry.record.number) };
+        }
+        let latest = self.equal(&self.by_fingerprint, source, delivery).next_back();
+        // A message that was republished after a failed delivery must be sent again.
+        if let Some(entry) = latest.filter(|entry| is_republished && !entry.record.has(DeliveryRecord::UNDELIVERED)) {
+            return repeat(entry);
+        }
+        if redelivered == Some(false) {
+            return Evidence::New;
+        }
+        let awaited = self.equal(&self.awaited, source, delivery).next().map(|entry| entry.record.number);
+        let is_flagged = redelivered == Some(true);
+        match latest.filter(|entry| entry.is_unique()) {
+            Some(entry) if delivery.has_id && entry.channel == Some(id) => {
+                if delivery.attempt.follows(entry.attempt) {
+                    repeat(entry)
+                } else {
+                    Evidence::New
+                }
+            }
+            Some(entry) if delivery.has_id && (is_flagged || awaited.is_some()) => repeat(entry),
+            Some(entry) if is_flagged && awaited == Some(entry.record.number) => {
+                Evidence::Candidate(entry.record.number)
+            }
+            None if is_flagged && awaited.is_none() && self.was_requeued(source, delivery) => Evidence::Requeued,
+            _ => awaited.map_or(Evidence::New, Evidence::Doubt),
+        }
+    }
+
+    /// Whether the evidence shows that a delivery was received before, which proves the candidates that precede it.
+    pub(crate) fn is_proof(&self, evidence: Evidence) -> bool {
+        match evidence {
+            Evidence::Requeued => true,
+            Evidence::Repeat(number) | Evidence::Elsewhere(number, _) => {
+                self.entries.get(&number).is_some_and(LedgerEntry::is_unique)
+            }
+            Evidence::New | Evidence::Candidate(_) | Evidence::Doubt(_) => false,
+        }
+    }
+
+    /// Records a delivery, for which [`Self::evidence`] has just returned `evidence`. A candidate counts as new; pass
+    /// one that is proven as a repeat.
     pub(crate) fn admit(
         &mut self,
         id: ChannelId,
-        identity: DeliveryIdentity,
+        (delivery, evidence): (DeliveryIdentity, Evidence),
         receipt: Receipt,
         now: Moment,
-    ) -> Option<EntryNumber> {
-        let channel = self.channels.get(&id)?;
-        let DeliveryIdentity { fingerprint, priority, has_id, redelivered, .. } = identity;
-        let (source, is_draining) = (channel.options.source, channel.is_draining);
-        // Identical messages are interchangeable, so matching returned ones in order, one each, keeps their count.
-        let returned = numbers(&self.returned, fingerprint).next();
-        let latest = numbers(&self.by_fingerprint, fingerprint).next_back().and_then(|it| self.entries.get(&it));
-        let repeated = latest.filter(|entry| is_repeat(identity, entry, id, channel));
-        if let Some(number) = returned.or(repeated.map(|entry| entry.record.number)) {
-            self.returned.remove(&(fingerprint, number));
-            self.on_repeat(number, id, priority, receipt, now);
-            return None;
-        }
-        let mut flags = if has_id { DeliveryRecord::HAS_ID } else { 0 };
-        if let Some(twin) = latest.map(|entry| entry.record) {
-            flags |= DeliveryRecord::NOT_UNIQUE;
-            if !twin.has(DeliveryRecord::NOT_UNIQUE) {
-                self.set_flag(twin.number, DeliveryRecord::NOT_UNIQUE);
+    ) -> Admission {
+        let may_be_duplicate = match evidence {
+            Evidence::Repeat(number) | Evidence::Elsewhere(number, _) => {
+                self.end_waiting(number);
+                // After a crash, its old number would hide that it is among the latest deliveries.
+                self.set_flag(number, DeliveryRecord::AWAITED);
+                self.attach(number, id, &delivery, receipt, now);
+                if self.entries.get(&number).is_some_and(|entry| entry.is_settled || entry.row == RowState::Gone) {
+                    self.settle(number, now);
+                }
+                return Admission::Repeat;
             }
+            Evidence::Candidate(number) | Evidence::Doubt(number) => {
+                self.end_waiting(number);
+                true
+            }
+            Evidence::New | Evidence::Requeued => false,
+        };
+        let options = self.channels.get(&id).map(|channel| channel.options).unwrap_or_default();
+        let requeued = &mut self.sources.entry(options.source).or_default().requeued;
+        if delivery.attempt.redelivered == Some(false) {
+            requeued.clear();
+        } else {
+            requeued.remove(&delivery.fingerprint);
         }
-        let number = self.next_number;
+        let twin = self.equal(&self.by_fingerprint, options.source, &delivery).next_back().map(|it| it.record.number);
+        if let Some(twin) = twin {
+            self.set_flag(twin, DeliveryRecord::NOT_UNIQUE);
+        }
+        let flags = [
+            (DeliveryRecord::HAS_ID, delivery.has_id),
+            (DeliveryRecord::NOT_UNIQUE, twin.is_some()),
+            (DeliveryRecord::SHARED, options.is_shared),
+            (DeliveryRecord::OPEN_UNTIL_OWNED, !delivery.has_id && !options.is_shared),
+        ];
+        let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum();
+        let (number, source, fingerprint) = (self.next_number, options.source.0, delivery.fingerprint);
         let record = DeliveryRecord { number, source, fingerprint, flags, kept_id: None };
-        self.insert(LedgerEntry {
-            came_redelivered: redelivered,
-            priority,
-            ..LedgerEntry::new(record, RowState::Preparing, now)
-        });
-        self.attach(number, id, receipt, now);
-        if is_draining {
-            self.end_replay(number);
-        }
-        Some(number)
+        self.insert(LedgerEntry::new(record, RowState::Preparing, now));
+        self.attach(number, id, &delivery, receipt, now);
+        Admission::New { number, may_be_duplicate }
     }
 
     /// Reserves a message's original MSMQ id. Fails if `machine` (null if unknown) may get that id for another message or
     /// queue: it would drop one of the two (MS-MQQB 3.1.5.8.1).
     pub(crate) fn keep_id(&mut self, number: EntryNumber, id: MessageId, machine: Guid) -> bool {
-        let Some(fingerprint) = self.entries.get(&number).map(|entry| entry.record.fingerprint) else { return false };
+        let Some(own) = self.entries.get(&number).map(|entry| (entry.record.source, entry.record.fingerprint)) else {
+            return false;
+        };
         for other in numbers(&self.by_kept_id, id.to_wire()).filter_map(|other| self.entries.get(&other)) {
-            if other.record.fingerprint == fingerprint {
+            if (other.record.source, other.record.fingerprint) == own {
                 // The same message again, and the id is reserved for it.
                 break;
             }
@@ -89,66 +169,49 @@ impl DeliveryLedger {
         true
     }
 
-    /// Stops matching redeliveries once an unrecorded one arrives. Redeliveries are ordered, so no recorded one can
-    /// follow.
-    pub(super) fn end_replay(&mut self, number: EntryNumber) {
-        let was_unrecorded = |entry: &&LedgerEntry| {
-            entry.came_redelivered != Some(false) && !entry.record.has(DeliveryRecord::NOT_UNIQUE)
-        };
-        if let Some(priority) = self.entries.get(&number).filter(was_unrecorded).map(|entry| entry.priority)
-            && let Some(channel) = self.channel_of(number)
-        {
-            channel.replay.end(priority);
+    /// Returns the entries of an index that have the delivery's content and belong to its route, oldest first.
+    fn equal<'a>(
+        &'a self,
+        index: &'a FingerprintIndex,
+        source: Source,
+        delivery: &DeliveryIdentity,
+    ) -> impl DoubleEndedIterator<Item = &'a LedgerEntry> + use<'a> {
+        let entries = move |fingerprint| numbers(index, fingerprint).filter_map(|number| self.entries.get(&number));
+        let current = entries(delivery.fingerprint).filter(move |entry| self.is_predecessor(entry.source(), source));
+        delivery.former_fingerprint.into_iter().flat_map(entries).chain(current)
+    }
+
+    fn was_requeued(&self, source: Source, delivery: &DeliveryIdentity) -> bool {
+        self.sources.get(&source).is_some_and(|source| source.requeued.contains(&delivery.fingerprint))
+    }
+
+    /// Notes that an entry has had the delivery that it was waiting for.
+    fn end_waiting(&mut self, number: EntryNumber) {
+        if let Some(key) = self.entries.get(&number).map(LedgerEntry::key) {
+            self.returned.remove(&key);
+            self.awaited.remove(&key);
         }
     }
 
-    fn on_repeat(&mut self, number: EntryNumber, id: ChannelId, priority: u8, receipt: Receipt, now: Moment) {
-        self.attach(number, id, receipt, now);
-        let (Some(entry), Some(channel)) = (self.entries.get(&number), self.channels.get_mut(&id)) else { return };
-        if !entry.record.has(DeliveryRecord::NOT_UNIQUE) {
-            channel.replay.advance(priority, number);
-        }
-        if entry.is_settled || entry.row == RowState::Gone {
-            self.settle(number, now);
-        } else if let RowState::Recovered(_) = entry.row {
-            self.touch(entry.record.source, now);
-            self.wake();
-        }
-    }
-
-    fn attach(&mut self, number: EntryNumber, id: ChannelId, receipt: Receipt, now: Moment) {
+    fn attach(
+        &mut self,
+        number: EntryNumber,
+        id: ChannelId,
+        delivery: &DeliveryIdentity,
+        receipt: Receipt,
+        now: Moment,
+    ) {
         let (Some(entry), Some(channel)) = (self.entries.get_mut(&number), self.channels.get_mut(&id)) else { return };
         if channel.open.is_empty() {
             channel.progress_at = now;
         }
-        if entry.receipts.is_empty() {
+        entry.attempt = delivery.attempt;
+        entry.receipts.push(receipt);
+        if entry.receipts.len() == 1 {
             (entry.channel, entry.changed_at) = (Some(id), now);
             channel.open.insert(number);
+            self.release_withheld(id, now);
         }
-        entry.receipts.push(receipt);
-    }
-}
-
-/// Whether a delivery is a duplicate of an open or settled entry with the same fingerprint.
-fn is_repeat(delivery: DeliveryIdentity, entry: &LedgerEntry, id: ChannelId, channel: &Channel) -> bool {
-    // A message that was republished after a failed delivery must be sent again.
-    if delivery.has_id && delivery.republished && !entry.record.has(DeliveryRecord::UNDELIVERED) {
-        return true;
-    }
-    if entry.record.has(DeliveryRecord::NOT_UNIQUE) {
-        return false;
-    }
-    if entry.channel == Some(id) {
-        // A redelivery on the same channel means that the broker's message lock expired. But if both deliveries are
-        // flagged as redelivered, they are more likely two identical requeued messages.
-        return delivery.has_id && delivery.redelivered == Some(true) && entry.came_redelivered != Some(true);
-    }
-    let next = channel.replay.next(delivery.priority);
-    match (delivery.has_id, delivery.redelivered) {
-        (true, Some(true)) => true,
-        (true, None) => next.is_some(),
-        (false, Some(true)) => entry.is_settled && next.is_some_and(|next| next <= entry.record.number),
-        (_, Some(false)) | (false, None) => false,
     }
 }
 

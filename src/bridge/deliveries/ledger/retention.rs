@@ -1,39 +1,61 @@
-//! Forgets entries that can no longer be redelivered, and bounds the number of the others.
+//! Bounds the number of entries. Time alone never proves that a broker will not redeliver, so an entry that waits for a
+//! redelivery has limits of its own, which other traffic does not reach.
 
 use std::time::Duration;
 
-use super::{ChannelId, DeliveryLedger, EntryNumber, LedgerEntry, RowState};
+use super::{Action, ChannelId, DeliveryLedger, EntryNumber, LedgerEntry, RowState};
+use crate::bridge::deliveries::Source;
 use crate::mqqb::Moment;
 use crate::store::DeliveryRecord;
 
-/// A connected broker redelivers within this time. It exceeds the heartbeat timeout of a half-open connection.
-pub(super) const REDELIVERY_HORIZON: Duration = Duration::from_mins(5);
-/// The number of entries kept to recognise republished messages and reused ids.
+/// How long an entry waits for a redelivery.
+pub(super) const MAX_WAIT: Duration = Duration::from_hours(7 * 24);
+/// The number of entries that may wait for a redelivery, and also the number of others, which are kept to recognise
+/// republished messages and reused ids.
 pub(super) const HISTORY: usize = 100_000;
+/// A channel that is still open this long after a settlement has carried it: that exceeds any heartbeat timeout.
+const SETTLEMENT_HORIZON: Duration = Duration::from_mins(5);
 /// The number of entries that each route may always keep while they can be redelivered.
 const MIN_SHARE: usize = 4096;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
 
 impl DeliveryLedger {
     /// Handles the broker's confirmation that a channel is closed, which means that its settlements have taken effect.
-    pub(crate) fn on_close_confirmed(&mut self, id: ChannelId) {
-        let is_useful = |entry: &LedgerEntry| entry.record.has(DeliveryRecord::HAS_ID | DeliveryRecord::NOT_UNIQUE);
-        self.remove_if(|_, entry| entry.channel == Some(id) && entry.is_settled && !is_useful(entry));
+    pub(crate) fn on_close_confirmed(&mut self, id: ChannelId, source: Source) {
+        let Some(source) = self.sources.get_mut(&source) else { return };
+        source.unconfirmed.clear();
+        let own = source.entries.iter().filter_map(|number| self.entries.get(number));
+        let (useful, useless): (Vec<_>, Vec<_>) = own
+            .filter(|entry| entry.channel == Some(id) && entry.is_settled)
+            .map(|entry| entry.record)
+            .partition(|record| record.has(DeliveryRecord::HAS_ID | DeliveryRecord::NOT_UNIQUE));
+        for record in useless {
+            self.remove(record.number);
+        }
+        if let Some(last) = useful.last() {
+            self.set_flag(last.number, DeliveryRecord::CONFIRMED);
+        }
+    }
+
+    /// Lets the last settlements of a source's earlier channel wait for their redeliveries.
+    pub(super) fn await_unconfirmed(&mut self, source: Source, prefetch: u16) {
+        let unconfirmed = self.sources.get_mut(&source).map(|source| std::mem::take(&mut source.unconfirmed));
+        for number in unconfirmed.unwrap_or_default().into_iter().rev().take(prefetch.into()) {
+            if let Some(entry) = self.entries.get(&number).filter(|entry| entry.receipts.is_empty()) {
+                self.awaited.insert(entry.key());
+                self.set_flag(number, DeliveryRecord::AWAITED);
+            }
+        }
     }
 
     pub(super) fn expire(&mut self, now: Moment) {
         if now >= self.next_expiry {
             self.next_expiry = now + EXPIRY_INTERVAL;
-            self.remove_if(|ledger, entry| {
-                let is_history = is_finished(entry) && entry.record.has(DeliveryRecord::HAS_ID);
-                let is_unused =
-                    is_finished(entry) || matches!(entry.row, RowState::Recovered(_)) && entry.receipts.is_empty();
-                is_unused && !is_history && !ledger.may_be_redelivered(entry, now)
-            });
-            self.sources.retain(|_, source| source.entries + source.routes + source.channels > 0);
+            self.expire_waiting(now);
+            self.sources.retain(|_, source| source.entries.len() + source.routes + source.channels > 0);
         }
         let mut from = 0;
-        while self.entries.len() > HISTORY {
+        while self.entries.len() > HISTORY + self.returned.len() + self.awaited.len() {
             let oldest = self.entries.range(from..).find(|(_, entry)| self.is_evictable(entry, now));
             let Some((&number, _)) = oldest else { break };
             self.remove(number);
@@ -41,29 +63,34 @@ impl DeliveryLedger {
         }
     }
 
-    /// A busy route must not evict the entries of one that is waiting for its broker.
-    fn is_evictable(&self, entry: &LedgerEntry, now: Moment) -> bool {
-        let source = self.sources.get(&entry.record.source);
-        let exceeds_share = source.is_none_or(|it| it.entries > MIN_SHARE.max(2 * usize::from(it.prefetch)));
-        is_finished(entry) && (exceeds_share && entry.is_settled || !self.may_be_redelivered(entry, now))
-    }
-
-    fn may_be_redelivered(&self, entry: &LedgerEntry, now: Moment) -> bool {
-        self.sources.get(&entry.record.source).is_some_and(|source| {
-            let is_disconnected = source.routes > 0 && source.channels == 0;
-            is_disconnected || now < entry.changed_at.max(source.changed_at) + REDELIVERY_HORIZON
-        })
-    }
-
-    fn remove_if(&mut self, condition: impl Fn(&Self, &LedgerEntry) -> bool) {
-        let found = self.entries.values().filter(|entry| condition(self, entry));
-        for number in found.map(|entry| entry.record.number).collect::<Vec<EntryNumber>>() {
-            self.remove_overdue(number);
+    fn expire_waiting(&mut self, now: Moment) {
+        let waiting = self.returned.union(&self.awaited).filter_map(|(_, number)| self.entries.get(number));
+        let mut waiting: Vec<_> =
+            waiting.filter(|it| is_finished(it)).map(|it| (it.changed_at, it.record.number)).collect();
+        let is_overdue = |(since, _): &&(Moment, EntryNumber)| *since + MAX_WAIT <= now;
+        let count = waiting.iter().filter(is_overdue).count().max(waiting.len().saturating_sub(HISTORY));
+        if count > 0 {
+            waiting.sort_unstable();
+            waiting.into_iter().take(count).for_each(|(_, number)| self.remove(number));
+            self.actions.push_back(Action::ReportExpired(count));
         }
+    }
+
+    /// A busy route must not evict the last entries of another one, whose channel may just be failing.
+    fn is_evictable(&self, entry: &LedgerEntry, now: Moment) -> bool {
+        let is_needed = self.sources.get(&entry.source()).is_some_and(|source| {
+            let horizon = if source.channels > 0 { SETTLEMENT_HORIZON } else { MAX_WAIT };
+            source.entries.len() <= MIN_SHARE.max(2 * usize::from(source.prefetch))
+                && now < entry.changed_at.max(source.changed_at) + horizon
+        });
+        is_finished(entry)
+            && !is_needed
+            && !self.returned.contains(&entry.key())
+            && !self.awaited.contains(&entry.key())
     }
 }
 
 /// Whether an entry is kept only to detect duplicates.
 fn is_finished(entry: &LedgerEntry) -> bool {
-    entry.receipts.is_empty() && (entry.row == RowState::Gone || entry.is_owned())
+    entry.receipts.is_empty() && (matches!(entry.row, RowState::Gone | RowState::Elsewhere) || entry.is_owned())
 }

@@ -1,24 +1,22 @@
 //! The ledger's interface for the senders of outgoing queues: which rows may be sent, and how each one ended.
 
-use std::time::Duration;
-
 use super::{Action, DeliveryLedger, LedgerEntry, RowState};
+use crate::bridge::deliveries::Source;
+use crate::bridge::deliveries::shared::Change;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
 use crate::store::{DeliveryRecord, Position, QueueId, RowKey};
 
-/// How long a suspended row may delay other messages.
-pub(super) const REDELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Whether a row may be sent. After `Pending` and `Suspended`, [`Action::Wake`] signals when to ask again.
+/// Whether a row may be sent. After `Pending` and `LogFirst`, [`Action::Wake`] signals when to ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SendPermission {
     Send,
     Discarded,
-    /// The row's commit has not been reported yet, or the row is about to be discarded.
+    /// The row waits for its commit or for the shared ledger, or is about to be discarded. Later rows wait too: a sequence
+    /// can't go back to a skipped number.
     Pending,
-    /// The row waits for its redelivery. Later rows wait too: a sequence can't go back to a skipped number.
-    Suspended,
+    /// The row must be passed to [`DeliveryLedger::log_row`] first.
+    LogFirst(Source),
 }
 
 /// Why a message left its outgoing queue.
@@ -33,59 +31,24 @@ pub(crate) enum SendOutcome {
 impl DeliveryLedger {
     pub(crate) fn clearance(&mut self, row: RowKey, id: MessageId) -> SendPermission {
         let clearance = match self.entry_at(row) {
-            Some(entry) if self.is_suspended(entry) => SendPermission::Suspended,
+            Some(LedgerEntry { row: RowState::Logging(_), .. }) => SendPermission::Pending,
             Some(entry) if entry.is_discardable() && !self.is_consuming(entry.channel) => SendPermission::Pending,
+            Some(entry) if entry.is_discardable() && entry.logged_id.is_some() => {
+                SendPermission::LogFirst(entry.source())
+            }
             None if self.discarded.contains_key(&row) => SendPermission::Discarded,
             None if self.storing.contains_key(&(row.0, id)) => SendPermission::Pending,
             _ => SendPermission::Send,
         };
-        self.has_waiters |= matches!(clearance, SendPermission::Pending | SendPermission::Suspended);
+        self.has_waiters |= matches!(clearance, SendPermission::Pending | SendPermission::LogFirst(_));
         clearance
     }
 
-    /// Whether the suspended rows of a queue with `depth` messages delay others, behind them or for lack of space.
-    pub(crate) fn delays_others(&self, queue: QueueId, depth: u64) -> bool {
-        let returned = self.returned.iter().filter_map(|(_, number)| self.entries.get(number));
-        let is_here =
-            |entry: &&LedgerEntry| entry.row.key().is_some_and(|row| row.0 == queue) && self.is_suspended(entry);
-        let discarded = self.discarded.iter().filter(|(row, is_removed)| row.0 == queue && !**is_removed);
-        self.full_queues.contains(&queue) || depth > (returned.filter(is_here).count() + discarded.count()) as u64
-    }
-
-    /// Ends the suspension of a row that delays others, if its redelivery is overdue.
-    pub(crate) fn end_suspension(&mut self, row: RowKey, session_opened: Moment, now: Moment) {
-        let Some(entry) = self.entry_at(row).filter(|entry| entry.receipts.is_empty()) else { return };
-        let Some(source) = self.sources.get(&entry.record.source) else { return };
-        // A "confirmed" route starts to consume only after a session has opened.
-        let since = if source.channels > 0 { source.changed_at } else { source.changed_at.max(session_opened) };
-        if now < since + REDELIVERY_TIMEOUT {
-            return;
-        }
-        if source.channels > 0 {
-            // The broker is connected but has not redelivered, so another consumer has the message.
-            self.remove_overdue(entry.record.number);
-        } else {
-            self.on_sent(row);
-        }
-    }
-
-    /// Ends the suspension of a source's restored rows: their deliveries may have been settled after the copy was made.
-    pub(super) fn resume_restored_rows(&mut self, source: u64) {
-        let returned = self.returned.iter().filter_map(|(_, number)| self.entries.get(number));
-        let restored = returned.filter(|entry| entry.record.source == source).filter_map(|entry| match entry.row {
-            RowState::Recovered(row) if row.1.arrival() < self.restored_below => Some(row),
-            _ => None,
-        });
-        for row in restored.collect::<Vec<_>>() {
-            self.on_sent(row);
-            self.wake();
-        }
-    }
-
-    pub(crate) fn on_sent(&mut self, row: RowKey) {
-        if let Some(entry) = self.by_row.get(&row).and_then(|number| self.entries.get_mut(number)) {
-            entry.row = RowState::Sent(row);
-        }
+    /// Notes that a row is sent. Returns its source if a shared ledger lists it.
+    pub(crate) fn on_sent(&mut self, row: RowKey) -> Option<Source> {
+        let entry = self.entries.get_mut(self.by_row.get(&row)?)?;
+        entry.row = RowState::Sent(row);
+        entry.logged_id.map(|_| entry.source())
     }
 
     /// Forgets a queue's removed rows. Called when its sender holds no rows in memory and is about to read.
@@ -104,13 +67,24 @@ impl DeliveryLedger {
         for position in positions {
             let Some(number) = self.by_row.remove(&(queue, *position)) else { continue };
             let Some(entry) = self.entries.get_mut(&number) else { continue };
-            if !matches!(entry.row, RowState::Sent(_)) {
-                // The sender may still hold the row, for example after a final acknowledgment from before a restart.
+            // The sender may still hold the row, for example after a final acknowledgment from before a restart.
+            if !matches!(entry.row, RowState::Sent(_)) || entry.channel.is_none() {
                 self.discarded.insert((queue, *position), true);
             }
+            if matches!(entry.row, RowState::Unsent(_))
+                && let Some(id) = entry.logged_id.take()
+            {
+                self.by_logged_id.remove(&id);
+            }
             (entry.row, entry.outcome) = (RowState::Gone, outcome);
+            let is_returned = !entry.is_settled && entry.receipts.is_empty();
             if outcome != SendOutcome::Delivered {
                 self.set_flag(number, DeliveryRecord::UNDELIVERED);
+            }
+            if is_returned {
+                // After a crash, a record with an id and no row looks settled.
+                self.set_flag(number, DeliveryRecord::AWAITED);
+                self.log_change_of(number, Change::Finished(outcome));
             }
             self.settle(number, now);
         }
@@ -118,11 +92,22 @@ impl DeliveryLedger {
     }
 
     /// Settles a dead letter that stays in its outgoing queue because the dead-letter queue is full.
-    pub(crate) fn on_dead_in_place(&mut self, row: RowKey) {
+    pub(crate) fn on_dead_in_place(&mut self, row: RowKey, now: Moment) {
         let Some(&number) = self.by_row.get(&row) else { return };
-        self.entries.entry(number).and_modify(|entry| entry.outcome = SendOutcome::DeadLetter);
+        let Some(entry) = self.entries.get_mut(&number) else { return };
+        entry.outcome = SendOutcome::DeadLetter;
+        if entry.receipts.is_empty() {
+            return self.set_flag(number, DeliveryRecord::UNDELIVERED);
+        }
+        // The shared ledger would let the delivery be settled without showing on disk that the row stays.
+        if let Some(id) = entry.logged_id {
+            self.log_change_of(number, Change::Finished(SendOutcome::DeadLetter));
+            self.log_change_of(number, Change::Settled);
+            self.by_logged_id.remove(&id);
+            self.entries.entry(number).and_modify(|entry| entry.logged_id = None);
+        }
         self.set_flag(number, DeliveryRecord::UNDELIVERED);
-        self.take_ownership(number);
+        self.settle(number, now);
     }
 
     /// Handles a damaged row. If the broker still owns the message, the delivery is requeued instead of being settled.
@@ -130,12 +115,9 @@ impl DeliveryLedger {
         let Some(&number) = self.by_row.get(&row) else { return };
         if let Some(entry) = self.entries.get_mut(&number).filter(|entry| !entry.is_owned()) {
             self.actions.extend(entry.receipts.drain(..).map(Action::Requeue));
+            self.log_change_of(number, Change::Void);
             self.remove(number);
         }
-    }
-
-    fn is_suspended(&self, entry: &LedgerEntry) -> bool {
-        matches!(entry.row, RowState::Recovered(_)) && !entry.is_owned() && !self.is_consuming(entry.channel)
     }
 
     fn entry_at(&self, row: RowKey) -> Option<&LedgerEntry> {

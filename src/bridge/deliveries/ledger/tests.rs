@@ -1,5 +1,4 @@
-use super::retention::{HISTORY, REDELIVERY_HORIZON};
-use super::sending::REDELIVERY_TIMEOUT;
+use super::retention::{HISTORY, MAX_WAIT};
 use super::*;
 use crate::bridge::deliveries::DeliveryIdentity;
 use crate::mqqb::wire::Guid;
@@ -9,66 +8,88 @@ const QUEUE: QueueId = QueueId(1);
 const ID: MessageId = MessageId { source: Guid::NULL, ordinal: 1 };
 const START: Moment = Moment::from_start(Duration::ZERO);
 const MINUTE: Duration = Duration::from_mins(1);
+const SOURCE: Source = Source(0x1111_1111_1111_0000);
+const OTHER_SOURCE: Source = Source(0x2222_2222_2222_0000);
 
-fn open(ledger: &mut DeliveryLedger, source: u64) -> ChannelId {
-    ledger.open_channel(ChannelOptions { source, settle_after: Some(MINUTE), prefetch: 9 }, START)
+fn open_for(ledger: &mut DeliveryLedger, source: Source, has_round_trips: bool) -> ChannelId {
+    let options = ChannelOptions { source, settle_after: Some(MINUTE), prefetch: 9, ..ChannelOptions::default() };
+    ledger.open_channel(ChannelOptions { has_round_trips, ..options }, START)
 }
 
-fn reconnect(ledger: &mut DeliveryLedger, channel: ChannelId) -> ChannelId {
+fn open(ledger: &mut DeliveryLedger) -> ChannelId {
+    open_for(ledger, SOURCE, false)
+}
+
+fn close(ledger: &mut DeliveryLedger, channel: ChannelId) {
     ledger.drain_channel(channel);
     ledger.discard_unsent(channel);
     ledger.close_channel(channel, START);
-    open(ledger, 1)
 }
 
-const fn first(content: u128) -> DeliveryIdentity {
-    DeliveryIdentity {
-        fingerprint: content.to_be_bytes(),
-        priority: 0,
-        has_id: false,
-        redelivered: Some(false),
-        republished: false,
-    }
+fn reconnect(ledger: &mut DeliveryLedger, channel: ChannelId) -> ChannelId {
+    close(ledger, channel);
+    open(ledger)
 }
 
-const fn again(content: u128) -> DeliveryIdentity {
-    DeliveryIdentity { redelivered: Some(true), ..first(content) }
+fn delivery(content: u128, redelivered: Option<bool>) -> DeliveryIdentity {
+    let attempt = Attempt { redelivered, ..Attempt::default() };
+    DeliveryIdentity { fingerprint: content.to_be_bytes(), attempt, ..DeliveryIdentity::default() }
+}
+
+fn first(content: u128) -> DeliveryIdentity {
+    delivery(content, Some(false))
+}
+
+fn again(content: u128) -> DeliveryIdentity {
+    delivery(content, Some(true))
+}
+
+const fn with_id(identity: DeliveryIdentity) -> DeliveryIdentity {
+    DeliveryIdentity { has_id: true, ..identity }
 }
 
 /// Stores a delivery and returns its row, or `None` for a duplicate.
 fn store(ledger: &mut DeliveryLedger, channel: ChannelId, identity: DeliveryIdentity) -> Option<RowKey> {
-    let number = ledger.admit(channel, identity, Receipt::new(drop), START)?;
+    let evidence = ledger.evidence(channel, &identity);
+    let Admission::New { number, .. } = ledger.admit(channel, (identity, evidence), Receipt::new(drop), START) else {
+        return None;
+    };
     let row = (QUEUE, Position::of_lowest_priority(number));
     ledger.on_storing(number, QUEUE, ID);
     assert_eq!(ledger.clearance(row, ID), SendPermission::Pending);
-    ledger.on_stored(number, row);
+    ledger.on_stored(number, row, START);
     Some(row)
+}
+
+fn send(ledger: &mut DeliveryLedger, channel: ChannelId, identity: DeliveryIdentity) -> Option<RowKey> {
+    store(ledger, channel, identity).inspect(|row| _ = ledger.on_sent(*row))
 }
 
 /// Returns whether the message was new.
 fn deliver(ledger: &mut DeliveryLedger, channel: ChannelId, identity: DeliveryIdentity) -> bool {
-    let Some(row) = store(ledger, channel, identity) else { return false };
-    ledger.on_sent(row);
-    ledger.on_removed(QUEUE, &[row.1], SendOutcome::Delivered, START);
-    true
+    let row = send(ledger, channel, identity);
+    row.inspect(|row| ledger.on_removed(QUEUE, &[row.1], SendOutcome::Delivered, START));
+    commit(ledger);
+    row.is_some()
+}
+
+fn commit(ledger: &mut DeliveryLedger) {
+    let update = std::mem::take(&mut ledger.update);
+    ledger.on_committed(&update, START);
 }
 
 fn actions(ledger: &mut DeliveryLedger) -> Vec<Action> {
-    std::iter::from_fn(|| ledger.poll()).filter(|action| !matches!(action, Action::Wake)).collect()
+    std::iter::from_fn(|| ledger.poll()).filter(|it| !matches!(it, Action::Wake | Action::WakeConsumer(_))).collect()
 }
 
-fn with_suspended_row() -> (DeliveryLedger, RowKey) {
-    let row = (QUEUE, Position::of_lowest_priority(0));
-    let record = DeliveryRecord { number: 0, source: 1, fingerprint: first(1).fingerprint, flags: 0, kept_id: None };
-    let mut ledger = DeliveryLedger::recover(vec![(record, Some(row))], START);
-    ledger.on_route_started(1, START);
-    (ledger, row)
+fn record(number: u64, source: Source, flags: u8) -> DeliveryRecord {
+    DeliveryRecord { number, source: source.0, fingerprint: first(number.into()).fingerprint, flags, kept_id: None }
 }
 
 #[test]
 fn the_timer_settles_only_after_ownership_is_committed() {
     let ledger = &mut DeliveryLedger::default();
-    let channel = open(ledger, 1);
+    let channel = open(ledger);
     let row = store(ledger, channel, first(1)).unwrap();
     ledger.on_tick(START + MINUTE);
     let [Action::Commit(update)] = &actions(ledger)[..] else { panic!("only a commit is expected") };
@@ -79,32 +100,89 @@ fn the_timer_settles_only_after_ownership_is_committed() {
 }
 
 #[test]
-fn without_an_id_a_settled_message_matches_only_at_its_position_among_redeliveries() {
-    for (deliveries, are_new) in [
-        ([again(1), again(2)], [false, false]),
-        ([first(9), again(1)], [true, false]),
-        ([first(1), again(2)], [true, false]),
-        ([again(2), again(1)], [false, true]),
-        ([again(9), again(2)], [true, true]),
-        ([again(2), again(2)], [false, true]),
+fn only_a_delivery_that_may_be_a_redelivery_matches_a_returned_message() {
+    for (redelivered, copies, expected) in [
+        (Some(false), 1, Evidence::New),
+        (Some(true), 1, Evidence::Repeat(0)),
+        (Some(true), 2, Evidence::Repeat(0)),
+        (None, 1, Evidence::Repeat(0)),
+        (None, 2, Evidence::Doubt(0)),
     ] {
         let ledger = &mut DeliveryLedger::default();
-        let channel = open(ledger, 1);
-        assert!(deliver(ledger, channel, first(1)) && deliver(ledger, channel, first(2)));
+        let channel = open(ledger);
+        (0..copies).for_each(|_| _ = send(ledger, channel, first(1)));
         let channel = reconnect(ledger, channel);
-        assert_eq!(deliveries.map(|identity| deliver(ledger, channel, identity)), are_new, "{deliveries:?}");
+        assert_eq!(ledger.evidence(channel, &delivery(1, redelivered)), expected, "{redelivered:?} {copies}");
     }
 }
 
 #[test]
-fn a_priority_queue_redelivers_in_another_order() {
+fn a_settled_message_is_matched_by_its_id_and_is_only_a_candidate_without_one() {
     let ledger = &mut DeliveryLedger::default();
-    let urgent = |identity| DeliveryIdentity { priority: 5, ..identity };
-    let channel = open(ledger, 1);
-    assert!(deliver(ledger, channel, first(1)) && deliver(ledger, channel, urgent(first(2))));
+    let channel = open(ledger);
+    for identity in [with_id(first(0)), first(1), first(2), first(2)] {
+        assert!(deliver(ledger, channel, identity));
+    }
+    store(ledger, channel, first(4));
     let channel = reconnect(ledger, channel);
-    let are_new = [urgent(again(2)), urgent(again(3)), again(1)].map(|identity| deliver(ledger, channel, identity));
-    assert_eq!(are_new, [false, true, false]);
+    let deliveries = [with_id(again(0)), with_id(delivery(0, None)), again(1), again(2), again(4), again(5)];
+    let evidence = deliveries.map(|identity| ledger.evidence(channel, &identity));
+    let (repeat, requeued) = (Evidence::Repeat(0), Evidence::Requeued);
+    assert_eq!(evidence, [repeat, repeat, Evidence::Candidate(1), Evidence::Doubt(2), requeued, Evidence::New]);
+    assert_eq!(evidence.map(|evidence| ledger.is_proof(evidence)), [true, true, false, false, true, false]);
+}
+
+#[test]
+fn a_confirmed_close_leaves_no_doubt() {
+    let ledger = &mut DeliveryLedger::default();
+    let channel = open(ledger);
+    assert!(
+        deliver(ledger, channel, first(1)) && deliver(ledger, channel, first(1)) && deliver(ledger, channel, first(2))
+    );
+    close(ledger, channel);
+    ledger.on_close_confirmed(channel, SOURCE);
+    let restarted = &mut DeliveryLedger::recover(ledger.entries.values().map(|it| (it.record, None)).collect(), START);
+    for ledger in [ledger, restarted] {
+        let channel = open(ledger);
+        assert_eq!([again(1), again(2)].map(|identity| ledger.evidence(channel, &identity)), [Evidence::New; 2]);
+    }
+}
+
+#[test]
+fn the_last_delivery_without_an_id_waits_for_a_round_trip_and_then_for_the_disk() {
+    let ledger = &mut DeliveryLedger::default();
+    let channel = open_for(ledger, SOURCE, true);
+    let rows = [0, 1].map(|content| send(ledger, channel, first(content)).unwrap().1);
+    ledger.on_removed(QUEUE, &rows, SendOutcome::Delivered, START);
+    commit(ledger);
+    assert!(matches!(actions(ledger)[..], [Action::Accept(_)]));
+    let restarted = &mut DeliveryLedger::recover(ledger.entries.values().map(|it| (it.record, None)).collect(), START);
+    let later = open(restarted);
+    assert_eq!([0, 1].map(|it| restarted.evidence(later, &again(it))), [Evidence::Candidate(0), Evidence::Repeat(1)]);
+
+    assert!(ledger.begin_round_trip(channel) && !ledger.is_drained(channel));
+    ledger.on_round_trip(channel, START);
+    let [Action::Commit(update)] = &actions(ledger)[..] else { panic!("only a commit is expected") };
+    ledger.on_committed(update, START);
+    assert!(matches!(actions(ledger)[..], [Action::Accept(_)]));
+}
+
+#[test]
+fn a_redelivery_on_the_same_channel_needs_a_sign_that_it_is_the_same_message() {
+    let flagged = |count, serial| Attempt { redelivered: Some(true), count, serial };
+    for (earlier, later, is_new) in [
+        (first(1).attempt, flagged(0, None), false),
+        (flagged(1, None), flagged(2, None), false),
+        (flagged(0, Some(7)), flagged(0, Some(7)), false),
+        (flagged(0, Some(7)), flagged(0, Some(8)), true),
+        (flagged(1, None), flagged(1, None), true),
+    ] {
+        let ledger = &mut DeliveryLedger::default();
+        let channel = open(ledger);
+        let [earlier, later] = [earlier, later].map(|attempt| DeliveryIdentity { attempt, ..with_id(first(1)) });
+        assert!(deliver(ledger, channel, earlier));
+        assert_eq!(deliver(ledger, channel, later), is_new, "{earlier:?} {later:?}");
+    }
 }
 
 #[test]
@@ -112,7 +190,7 @@ fn a_message_is_sent_again_when_it_is_republished_after_a_failure() {
     let message = DeliveryIdentity { has_id: true, republished: true, ..first(1) };
     for outcome in [SendOutcome::Delivered, SendOutcome::DeadLetter, SendOutcome::Removed] {
         let ledger = &mut DeliveryLedger::default();
-        let channel = open(ledger, 1);
+        let channel = open(ledger);
         let row = store(ledger, channel, message).unwrap();
         ledger.on_removed(QUEUE, &[row.1], outcome, START);
         assert_eq!(deliver(ledger, channel, message), outcome != SendOutcome::Delivered, "{outcome:?}");
@@ -121,51 +199,24 @@ fn a_message_is_sent_again_when_it_is_republished_after_a_failure() {
 }
 
 #[test]
-fn an_identical_message_is_new_once_it_cannot_be_a_redelivery() {
-    let reasons: [fn(&mut DeliveryLedger, ChannelId); 3] = [
-        |ledger, channel| assert!(store(ledger, channel, first(1)).is_some()),
-        |ledger, channel| ledger.on_close_confirmed(channel),
-        |ledger, _| ledger.on_tick(START + REDELIVERY_HORIZON),
-    ];
-    for reason in reasons {
-        let ledger = &mut DeliveryLedger::default();
-        let channel = open(ledger, 1);
-        deliver(ledger, channel, first(1));
-        reason(ledger, channel);
-        let channel = reconnect(ledger, channel);
-        assert!(deliver(ledger, channel, again(1)));
-    }
-}
-
-#[test]
-fn a_suspended_row_is_discarded_only_if_the_broker_could_have_redelivered_it() {
-    for (is_connected, after_timeout, after_horizon) in [
-        (true, SendPermission::Discarded, SendPermission::Discarded),
-        (false, SendPermission::Send, SendPermission::Suspended),
-    ] {
-        let [(mut delaying, row), (mut alone, _)] = [with_suspended_row(), with_suspended_row()];
-        if is_connected {
-            open(&mut delaying, 1);
-            open(&mut alone, 1);
+fn a_route_inherits_the_records_of_a_related_one_unless_that_still_runs() {
+    let renamed = Source(SOURCE.0 ^ 1 << 63);
+    for (source, is_running, expected) in
+        [(renamed, false, Evidence::Repeat(0)), (renamed, true, Evidence::New), (OTHER_SOURCE, false, Evidence::New)]
+    {
+        let ledger = &mut DeliveryLedger::recover(vec![(record(0, SOURCE, DeliveryRecord::HAS_ID), None)], START);
+        if is_running {
+            ledger.on_route_started(SOURCE, START);
         }
-        assert!(delaying.delays_others(QUEUE, 2) && !alone.delays_others(QUEUE, 1));
-        delaying.end_suspension(row, START, START + REDELIVERY_TIMEOUT / 2);
-        assert_eq!(delaying.clearance(row, ID), SendPermission::Suspended);
-        delaying.end_suspension(row, START, START + REDELIVERY_TIMEOUT);
-        alone.on_tick(START + REDELIVERY_HORIZON);
-        assert_eq!((delaying.clearance(row, ID), alone.clearance(row, ID)), (after_timeout, after_horizon));
-        delaying.on_tick(START + REDELIVERY_TIMEOUT);
-        for ledger in [&mut delaying, &mut alone] {
-            let is_reported = matches!(actions(ledger).last(), Some(Action::ReportNotRedelivered(QUEUE, 1)));
-            assert_eq!(is_reported, is_connected);
-        }
+        let channel = open_for(ledger, source, false);
+        assert_eq!(ledger.evidence(channel, &with_id(again(0))), expected);
     }
 }
 
 #[test]
 fn a_damaged_row_is_fetched_again() {
     let ledger = &mut DeliveryLedger::default();
-    let channel = open(ledger, 1);
+    let channel = open(ledger);
     let row = store(ledger, channel, first(1)).unwrap();
     ledger.on_unreadable(row);
     assert!(matches!(actions(ledger)[..], [Action::Commit(_), Action::Requeue(_)]));
@@ -173,18 +224,36 @@ fn a_damaged_row_is_fetched_again() {
 }
 
 #[test]
-fn the_history_is_bounded_and_a_busy_route_does_not_evict_another() {
-    let record = |number: u64| DeliveryRecord {
-        number,
-        source: if number == 0 { 1 } else { 2 },
-        fingerprint: first(number.into()).fingerprint,
-        flags: 0,
-        kept_id: None,
-    };
-    let ledger =
-        &mut DeliveryLedger::recover((0..HISTORY as u64 + 10).map(|number| (record(number), None)).collect(), START);
+fn a_record_waits_for_its_redelivery_behind_any_traffic_until_its_own_limit() {
+    let ledger = &mut DeliveryLedger::recover(vec![(record(0, SOURCE, DeliveryRecord::HAS_ID), None)], START);
+    let channel = open(ledger);
+    for number in 1..HISTORY as u64 + 10 {
+        ledger.insert(LedgerEntry::new(record(number, SOURCE, 0), RowState::Gone, START));
+    }
+    ledger.on_tick(START + (MAX_WAIT / 2));
+    assert_eq!((ledger.entries.len(), ledger.by_fingerprint.len()), (HISTORY + 1, HISTORY + 1));
+    assert_eq!(ledger.evidence(channel, &with_id(again(0))), Evidence::Repeat(0));
+    ledger.on_tick(START + MAX_WAIT);
+    assert!(matches!(actions(ledger).last(), Some(Action::ReportExpired(1))));
+    assert_eq!(ledger.evidence(channel, &with_id(again(0))), Evidence::New);
+}
+
+#[test]
+fn the_number_of_waiting_records_is_bounded() {
+    let records = (0..HISTORY as u64 + 10).map(|number| (record(number, SOURCE, DeliveryRecord::AWAITED), None));
+    let ledger = &mut DeliveryLedger::recover(records.collect(), START);
     ledger.on_tick(START);
-    assert_eq!((ledger.entries.len(), ledger.by_fingerprint.len()), (HISTORY, HISTORY));
-    let channel = open(ledger, 1);
-    assert!(!deliver(ledger, channel, again(0)));
+    assert!(matches!(actions(ledger).last(), Some(Action::ReportExpired(10))));
+    assert_eq!((ledger.entries.len(), ledger.awaited.len()), (HISTORY, HISTORY));
+}
+
+#[test]
+fn a_busy_route_does_not_evict_the_records_of_another() {
+    let source = |number| if number == 0 { SOURCE } else { OTHER_SOURCE };
+    let records = (0..HISTORY as u64 + 10).map(|it| (record(it, source(it), DeliveryRecord::HAS_ID), None));
+    let ledger = &mut DeliveryLedger::recover(records.collect(), START);
+    ledger.on_tick(START + 60 * MINUTE);
+    assert_eq!(ledger.entries.len(), HISTORY);
+    let channel = open(ledger);
+    assert!(!deliver(ledger, channel, with_id(again(0))));
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Bridge, MESSAGES, QUEUES, Unsendable, World};
+use super::{Bridge, Duplicates, Ids, MESSAGES, QUEUES, Unsendable, World};
 use crate::bridge::simulation::balance::{Place, check_balance};
 
 #[derive(Default)]
@@ -17,6 +17,15 @@ pub(super) struct Audit {
     pub(super) sent: [BTreeSet<u32>; QUEUES],
     /// Messages that were sent but unsettled when their channel ended.
     pub(super) in_doubt: [BTreeSet<u32>; QUEUES],
+    /// Messages that the broker has deleted by itself.
+    pub(super) vanished: [Vec<u32>; QUEUES],
+    /// The queue positions of the deliveries that a bridge has taken for new messages.
+    pub(super) taken_as_new: [BTreeSet<u32>; QUEUES],
+    /// Messages that a bridge has reported as possible duplicates.
+    pub(super) reported: [Vec<u32>; QUEUES],
+    pub(super) ended_channels: [usize; QUEUES],
+    /// The number of messages that were resent for another bridge.
+    pub(super) taken_over: usize,
 }
 
 /// Asserts the balance of each route, and that every other message is still in the broker.
@@ -36,7 +45,11 @@ pub(super) fn check_accounts(world: &World, bridges: &[Bridge]) {
         }
         check_balance(audit.settled[queue].iter().copied(), |body| places[body as usize]);
         // Bodies may repeat, so each published message needs a copy of its own.
-        world.broker.bodies(queue).for_each(|body| copies[body as usize] += 1);
+        world
+            .broker
+            .bodies(queue)
+            .chain(audit.vanished[queue].iter().copied())
+            .for_each(|body| copies[body as usize] += 1);
         for &body in &audit.published {
             assert!(copies[body as usize] > 0, "message {body} of queue {queue} is lost at {:?}", world.now);
             copies[body as usize] -= 1;
@@ -48,20 +61,35 @@ pub(super) fn check_accounts(world: &World, bridges: &[Bridge]) {
     }
 }
 
-pub(super) fn check_outcome(world: &World, bridges: &[Bridge]) {
+pub(super) fn check_outcome(world: &World, bridges: &[Bridge], ids: Ids) {
     check_accounts(world, bridges);
-    if world.scenario.distinct_bodies < MESSAGES {
+    let (scenario, audit) = (world.scenario, &world.audit);
+    if scenario.distinct_bodies < MESSAGES {
         return;
     }
     for (queue, arrivals) in world.windows.queues.iter().enumerate() {
-        let mut seen = BTreeSet::new();
+        let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
         for body in arrivals {
             if seen.insert(body) {
-                assert_eq!(seen.last(), Some(&body), "message {body} of queue {queue} was overtaken");
-            } else {
-                let may_repeat = world.scenario.allows_repeats && world.audit.in_doubt[queue].contains(body);
-                assert!(may_repeat, "message {body} of queue {queue} arrived twice");
+                let is_in_order = seen.last() == Some(&body)
+                    || scenario.has_competing_consumers
+                    || audit.vanished[queue].contains(body);
+                assert!(is_in_order, "message {body} of queue {queue} was overtaken");
+                continue;
             }
+            repeated.insert(body);
+            let is_reported = audit.reported[queue].contains(body);
+            let may_repeat = match scenario.duplicates {
+                Duplicates::ReportedWithoutId | Duplicates::OnePerChannelWithoutId => {
+                    is_reported && ids == Ids::Missing
+                }
+                Duplicates::Reported => is_reported,
+                Duplicates::InDoubt => is_reported || audit.in_doubt[queue].contains(body),
+            };
+            assert!(may_repeat, "message {body} of queue {queue} arrived twice");
         }
+        let (duplicates, channels) = (repeated.len(), audit.ended_channels[queue]);
+        let is_bounded = scenario.duplicates != Duplicates::OnePerChannelWithoutId || duplicates <= channels;
+        assert!(is_bounded, "queue {queue} has {duplicates} duplicates from {channels} channels");
     }
 }

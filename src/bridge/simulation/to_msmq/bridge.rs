@@ -2,15 +2,18 @@
 
 mod courier;
 mod intake;
+mod ledger_link;
 mod refusal;
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use rand::RngExt;
+use rand::seq::IndexedRandom;
 
 use self::courier::Courier;
 use self::intake::Intake;
+use self::ledger_link::LedgerLink;
 use self::refusal::Refusal;
 use super::disk::{Disk, body};
 use super::{Fault, QUEUES, Scenario, World};
@@ -34,8 +37,9 @@ pub(super) fn routes(scenario: Scenario) -> Routes {
     let acknowledge = if scenario.settle_after.is_some() { "safe" } else { "confirmed" };
     let delivery = if scenario.transactional { "transactional" } else { "recoverable" };
     for queue in 0..QUEUES {
+        let ledger = if scenario.has_shared_ledger { format!("ledger = 'q{queue}.ledger'") } else { String::new() };
         let route = format!(
-            "[from]\nconnector = 'c'\nqueue = 'q{queue}'\nacknowledge = '{acknowledge}'\n\
+            "[from]\nconnector = 'c'\nqueue = 'q{queue}'\nacknowledge = '{acknowledge}'\n{ledger}\n\
              [to]\nqueue = 'DIRECT=OS:win01\\private$\\q{queue}'\ndelivery = '{delivery}'"
         );
         std::fs::write(folder.path().join(format!("routes/r{queue}.toml")), route).unwrap();
@@ -45,6 +49,7 @@ pub(super) fn routes(scenario: Scenario) -> Routes {
 }
 
 pub(super) struct Bridge {
+    address: usize,
     routes: Routes,
     pub(super) disk: Disk,
     backup: Disk,
@@ -53,6 +58,7 @@ pub(super) struct Bridge {
     process: Option<Process>,
     start_at: Moment,
     full_until: Moment,
+    suspended_until: Moment,
 }
 
 struct Process {
@@ -74,6 +80,7 @@ enum Write {
 
 /// The environment available to a simulated consumer or sender.
 struct Io<'a> {
+    address: usize,
     world: &'a mut World,
     disk: &'a mut Disk,
     ledger: &'a mut DeliveryLedger,
@@ -89,7 +96,7 @@ impl Io<'_> {
                 Action::Reject(receipt, reason) => receipt.refuse_because(&reason),
                 Action::Requeue(receipt) => receipt.requeue(),
                 Action::Commit(update) => self.writes.push_back(Write::Update(update)),
-                Action::Wake | Action::ReportNotRedelivered(..) => {}
+                Action::Wake | Action::WakeConsumer(_) | Action::ReportDiscarded(..) | Action::ReportExpired(_) => {}
             }
         }
     }
@@ -108,10 +115,20 @@ impl Io<'_> {
 }
 
 impl Bridge {
-    pub(super) fn new(routes: Routes, world: &mut World) -> Self {
-        let disk = Disk::new(Guid::from_random(world.rng.random()));
-        let (start_at, full_until) = (world.now, world.now);
-        Self { routes, backup: disk.clone(), disk, epoch: 1_800_000_000, process: None, start_at, full_until }
+    pub(super) fn new(address: usize, routes: Routes, world: &mut World) -> Self {
+        let (disk, now) = (Disk::new(Guid::from_random(world.rng.random())), world.now);
+        let (backup, epoch) = (disk.clone(), 1_800_000_000);
+        Self {
+            address,
+            routes,
+            disk,
+            backup,
+            epoch,
+            process: None,
+            start_at: now,
+            full_until: now,
+            suspended_until: now,
+        }
     }
 
     pub(super) fn owns_nothing(&self) -> bool {
@@ -120,11 +137,38 @@ impl Bridge {
 
     pub(super) fn inject(&mut self, fault: Fault, world: &mut World) {
         let Some(process) = &mut self.process else { return };
+        let channels: Vec<_> = process.consumers.iter().map(Intake::channel).collect();
+        let mut later = |seconds: &[u64]| world.now + Duration::from_secs(*seconds.choose(&mut world.rng).unwrap());
+        let (soon, late) = (later(&[1, 2, 4, 12]), later(&[3, 8, 8, 70, 400]));
         match fault {
             Fault::Crash => self.exit(world),
+            Fault::PowerLoss => {
+                channels.iter().for_each(|channel| world.broker.stall(*channel, late));
+                self.exit(world);
+            }
+            Fault::UnnoticedCut => {
+                channels.iter().for_each(|channel| world.broker.stall(*channel, late));
+                process.consumers.iter_mut().for_each(|intake| intake.cut(world));
+            }
+            Fault::Stall => channels.iter().for_each(|channel| world.broker.stall(*channel, soon)),
+            Fault::Severed => channels.iter().for_each(|channel| world.broker.sever(*channel, soon, &mut world.audit)),
+            Fault::Suspended => {
+                self.suspended_until = soon;
+                let until = soon + Duration::from_secs(2);
+                channels.iter().for_each(|channel| world.broker.sever(*channel, until, &mut world.audit));
+            }
+            Fault::Expiry => {
+                process.consumers.iter_mut().for_each(|intake| intake.cut(world));
+                let share = *[0.3, 1.0].choose(&mut world.rng).unwrap();
+                world.broker.expire(|| world.rng.random_bool(share), &mut world.audit);
+            }
+            Fault::Rename => {
+                self.routes.iter_mut().for_each(|(route, _)| route.from.connector.push('x'));
+                self.exit(world);
+            }
             Fault::DiskLost => {
                 self.exit(world);
-                *self = Self::new(self.routes.clone(), world);
+                *self = Self::new(self.address, self.routes.clone(), world);
             }
             Fault::Restore | Fault::Snapshot => {
                 self.exit(world);
@@ -153,6 +197,9 @@ impl Bridge {
 
     pub(super) fn step(&mut self, world: &mut World) {
         let (now, unix_now) = (world.now, self.epoch + world.now.since_start().as_secs());
+        if now < self.suspended_until {
+            return;
+        }
         self.disk.is_full = now < self.full_until;
         if world.rng.random_ratio(1, 100) {
             self.backup = self.disk.clone();
@@ -163,7 +210,7 @@ impl Bridge {
         let Some(Process { ledger, consumers, couriers, writes, committed, is_stopping }) = &mut self.process else {
             return;
         };
-        let io = &mut Io { world, disk: &mut self.disk, ledger, writes, unix_now };
+        let io = &mut Io { address: self.address, world, disk: &mut self.disk, ledger, writes, unix_now };
         for write in committed.drain(..) {
             match write {
                 Write::Store(submission) => {
@@ -188,7 +235,7 @@ impl Bridge {
         }
         for (intake, courier) in consumers.iter_mut().zip(couriers) {
             intake.step(*is_stopping, io);
-            courier.step(io);
+            courier.step(intake, io);
             io.run_ledger();
         }
         if *is_stopping && consumers.iter().all(Intake::is_closed) && writes.is_empty() {
@@ -197,12 +244,12 @@ impl Bridge {
     }
 
     fn start(&mut self, now: Moment, unix_now: u64) {
-        self.disk.epochs.insert(self.disk.next_arrival, unix_now as u32 + 1);
+        self.disk.begin_epoch(unix_now);
         let (time, restored_below) = (Duration::from_secs(self.epoch) + now.since_start(), self.disk.restored_below);
         self.disk.last_ordinal = self.disk.watermark.0.wrapping_add(ids_to_skip(time - self.disk.watermark.1));
         self.disk.watermark = (self.disk.last_ordinal, time);
         let epochs = Epochs::new(self.disk.epochs.clone());
-        let mut ledger = DeliveryLedger::recover(self.disk.deliveries(), now).restored_below(restored_below);
+        let mut ledger = DeliveryLedger::recover(self.disk.deliveries(), now);
         let queues = || (0..QUEUES as u32).map(QueueId);
         self.process = Some(Process {
             consumers: queues()
@@ -218,8 +265,12 @@ impl Bridge {
     }
 
     fn exit(&mut self, world: &mut World) {
+        // The disk does not show which rows were sent, so the next process sends them all.
+        for ((queue, _), row) in &self.disk.rows {
+            world.audit.in_doubt[queue.0 as usize].insert(body(row));
+        }
         for mut intake in self.process.take().into_iter().flat_map(|process| process.consumers) {
-            intake.cut(world);
+            intake.close(world);
         }
         self.start_at = world.now + Duration::from_millis(world.rng.random_range(1000..2500));
     }

@@ -35,6 +35,15 @@ impl Disk {
         Self { guid, ..Self::default() }
     }
 
+    /// Returns the time stamp of the current sequences.
+    pub(super) fn stamp(&self) -> u32 {
+        self.epochs.last_key_value().map_or(0, |(_, stamp)| *stamp)
+    }
+
+    pub(super) fn begin_epoch(&mut self, unix_now: u64) {
+        self.epochs.insert(self.next_arrival, self.stamp().max(unix_now as u32) + 1);
+    }
+
     pub(super) fn read(&self, queue: QueueId, from: u64) -> impl Iterator<Item = &StoredMessage> {
         let key = |arrival| (queue, Position::of_lowest_priority(arrival));
         self.rows.range(key(from)..key(u64::MAX)).map(|(_, row)| row)

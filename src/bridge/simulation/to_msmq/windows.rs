@@ -24,14 +24,10 @@ struct Sequence {
     id: TxSequenceId,
     number: u32,
     order_ack_at: Option<Moment>,
+    /// Order acknowledgments go to the address that the sequence last came from (3.1.7.17).
+    address: usize,
     /// Pending negative final acknowledgments. They are recoverable, so they stay until the sender has processed them.
-    refusals: VecDeque<SequencePosition>,
-}
-
-pub(super) enum Answer {
-    Order(TxSequenceId, u32),
-    /// A negative final acknowledgment.
-    Refused(SequencePosition),
+    refusals: VecDeque<(SequencePosition, MessageId)>,
 }
 
 impl Windows {
@@ -41,7 +37,7 @@ impl Windows {
 
     pub(super) fn receive(
         &mut self,
-        queue: usize,
+        (address, queue): (usize, usize),
         message: &UserMessage,
         place: Option<SequencePosition>,
         now: Moment,
@@ -57,26 +53,34 @@ impl Windows {
         // 3.1.5.8.6.
         let last = self.sequences.entry((message.id().source, queue)).or_default();
         if self.answers_obsolete || place.id >= last.id {
-            last.order_ack_at = Some(now + ORDER_ACK_TIMEOUT);
+            (last.order_ack_at, last.address) = (Some(now + ORDER_ACK_TIMEOUT), address);
         }
         let continues = place.id == last.id && place.number > last.number && place.previous <= last.number;
         if continues || place.id > last.id && place.previous == 0 {
             (last.id, last.number) = (place.id, place.number);
             if body % 37 == 36 {
-                last.refusals.push_back(place);
+                last.refusals.push_back((place, message.id()));
             } else {
                 self.queues[queue].push(body);
             }
         }
     }
 
-    pub(super) fn answer(&mut self, sender: Guid, queue: usize, now: Moment) -> Option<Answer> {
-        let last = self.sequences.get_mut(&(sender, queue)).filter(|_| now >= self.off_until)?;
-        let refusal = last.refusals.front().copied().map(Answer::Refused);
-        refusal.or_else(|| last.order_ack_at.take_if(|at| *at <= now).map(|_| Answer::Order(last.id, last.number)))
+    /// Returns the first negative final acknowledgment for a sender.
+    pub(super) fn refusal(&self, sender: Guid, queue: usize, now: Moment) -> Option<(SequencePosition, MessageId)> {
+        self.sequences.get(&(sender, queue)).filter(|_| now >= self.off_until)?.refusals.front().copied()
     }
 
-    pub(super) fn on_refusal_taken(&mut self, sender: Guid, queue: usize) {
-        self.sequences.entry((sender, queue)).or_default().refusals.pop_front();
+    pub(super) fn on_refusal_taken(&mut self, sender: Guid, queue: usize, place: SequencePosition) {
+        let is_taken = |(other, _): &mut (SequencePosition, _)| (other.id, other.number) == (place.id, place.number);
+        self.sequences.entry((sender, queue)).or_default().refusals.pop_front_if(is_taken);
+    }
+
+    /// Returns an order acknowledgment that is due for an address. It follows the negative final ones.
+    pub(super) fn order_ack(&mut self, (address, queue): (usize, usize), now: Moment) -> Option<(TxSequenceId, u32)> {
+        let mut sequences = self.sequences.iter_mut().filter(|((_, other), last)| {
+            (last.address, *other) == (address, queue) && last.refusals.is_empty() && now >= self.off_until
+        });
+        sequences.find_map(|(_, last)| last.order_ack_at.take_if(|at| *at <= now).map(|_| (last.id, last.number)))
     }
 }

@@ -1,14 +1,15 @@
-//! Three bridges with `from.acknowledge = "confirmed"` consume from three RabbitMQ nodes.
+//! Three bridges with a shared ledger consume from three RabbitMQ nodes.
 
 use testkit::PrivateCluster;
 
-use super::run::{AllowedDuplicates, ChaosRun};
+use super::queue::Ids;
+use super::run::ChaosRun;
 use super::topology::{BrokerSetup, ChaosTopology, InjectedFault, RouteSettings};
 use super::{is_long, messages, rounds};
 
 pub(in crate::chaos) fn run(cluster: &PrivateCluster, seed: u64) {
-    let begin = |title, route| {
-        let route = RouteSettings { from: "acknowledge = 'confirmed'", ..route };
+    let begin = |title, ids, route| {
+        let route = RouteSettings { is_shared: true, ids, ..route };
         ChaosRun::new(title, ChaosTopology::new(BrokerSetup::Cluster(cluster), PrivateCluster::SIZE, route), seed)
     };
     let crashes = [InjectedFault::BridgeKilled, InjectedFault::ConnectionCut, InjectedFault::BridgeLostWithItsDisk];
@@ -18,11 +19,15 @@ pub(in crate::chaos) fn run(cluster: &PrivateCluster, seed: u64) {
     if is_long() {
         faults.extend([InjectedFault::NodeKilled, InjectedFault::NodeRestarted, InjectedFault::NodeCutOff]);
     }
-    let mut run = begin("cluster", RouteSettings::for_this_run());
-    run.disturb(messages(), &faults.repeat(rounds()), AllowedDuplicates::OpenDeliveries);
-    run.judge();
+    let runs =
+        [("cluster, unique ids", Ids::Unique, 1), ("cluster, no ids", Ids::Missing, if is_long() { 1 } else { 2 })];
+    for (title, ids, divisor) in runs {
+        let mut run = begin(title, ids, RouteSettings::for_this_run());
+        run.disturb(messages() / divisor, &faults.repeat(rounds())[..faults.len() * rounds() / divisor as usize]);
+        run.judge();
+    }
 
-    let mut run = begin("cluster, known messages in doubt", RouteSettings::DEFAULT);
+    let mut run = begin("cluster, known messages in doubt", Ids::Unique, RouteSettings::DEFAULT);
     for fault in &crashes[..if is_long() { 3 } else { 2 }] {
         run.strike_with_known_messages_in_doubt(*fault);
     }

@@ -14,12 +14,33 @@ pub(super) struct SourceQueue {
     pub(super) name: String,
     /// Messages are numbered from 1.
     pub(super) published: u32,
+    pub(super) ids: Ids,
     uri: String,
 }
 
+/// What the publisher puts into `message-id`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ids {
+    Unique,
+    Missing,
+    /// Cycles through four kinds: none, unique, reused, and reused in MSMQ format.
+    Mixed,
+}
+
+impl Ids {
+    pub(super) fn of(self, number: u32) -> Option<String> {
+        match (self, number % 4) {
+            (Self::Missing, _) | (Self::Mixed, 0) => None,
+            (Self::Unique, _) | (Self::Mixed, 1) => Some(format!("unique-{number}")),
+            (Self::Mixed, 2) => Some(format!("order-{}", number % 17)),
+            (Self::Mixed, _) => Some(format!(r"01010101-0101-4101-8101-010101010101\{}", 1 + number / 12)),
+        }
+    }
+}
+
 impl SourceQueue {
-    pub(super) fn new(uri: String) -> Self {
-        let queue = Self { name: unique("to-msmq"), published: 0, uri };
+    pub(super) fn new(uri: String, ids: Ids) -> Self {
+        let queue = Self { name: unique("to-msmq"), published: 0, ids, uri };
         queue.declare();
         queue
     }
@@ -56,7 +77,10 @@ impl SourceQueue {
         for &number in numbers {
             let (queue, body) = (self.name.as_str().into(), number.to_be_bytes());
             confirms.push_back(
-                channel.basic_publish("".into(), queue, mandatory, &body, properties(number)).await.unwrap(),
+                channel
+                    .basic_publish("".into(), queue, mandatory, &body, properties(self.ids.of(number)))
+                    .await
+                    .unwrap(),
             );
         }
         confirms.all(async |confirm| matches!(confirm.unwrap(), Confirmation::Ack(None))).await
@@ -71,14 +95,7 @@ impl SourceQueue {
     }
 }
 
-/// Cycles through four kinds of `message-id`: none, unique, reused, and reused in MSMQ format.
-fn properties(number: u32) -> BasicProperties {
-    let persistent = BasicProperties::default().with_delivery_mode(2);
-    let id = match number % 4 {
-        0 => return persistent,
-        1 => format!("unique-{number}"),
-        2 => format!("order-{}", number % 17),
-        _ => format!(r"01010101-0101-4101-8101-010101010101\{}", 1 + number / 12),
-    };
-    persistent.with_message_id(id.into())
+fn properties(id: Option<String>) -> BasicProperties {
+    id.into_iter()
+        .fold(BasicProperties::default().with_delivery_mode(2), |properties, id| properties.with_message_id(id.into()))
 }

@@ -16,15 +16,6 @@ use super::topology::{ChaosTopology, InjectedFault};
 use crate::chaos::host::BridgeHost;
 use crate::chaos::report;
 
-/// The duplicates that a crash or cut at a random moment may cause. An orderly stop or reload may cause none.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum AllowedDuplicates {
-    None,
-    /// One for each unacknowledged delivery, because the test cannot see which acknowledgments were still in transit to
-    /// the broker.
-    OpenDeliveries,
-}
-
 pub(super) struct ChaosRun<'a> {
     title: String,
     world: ChaosTopology<'a>,
@@ -33,18 +24,17 @@ pub(super) struct ChaosRun<'a> {
     faults: Vec<(InjectedFault, u32)>,
     /// The sum over all crashes and cuts of the messages that had arrived and had no order acknowledgment.
     in_doubt: u32,
-    allowed_duplicates: u32,
     began: Instant,
 }
 
 impl<'a> ChaosRun<'a> {
     pub(super) fn new(title: &str, world: ChaosTopology<'a>, seed: u64) -> Self {
         let (title, random) = (format!("to MSMQ, {title}, seed {seed}"), StdRng::seed_from_u64(seed));
-        Self { title, world, random, faults: Vec::new(), in_doubt: 0, allowed_duplicates: 0, began: Instant::now() }
+        Self { title, world, random, faults: Vec::new(), in_doubt: 0, began: Instant::now() }
     }
 
     /// Injects each fault within its own share of the messages. The last share has no fault.
-    pub(super) fn disturb(&mut self, messages: u32, faults: &[InjectedFault], duplicates: AllowedDuplicates) {
+    pub(super) fn disturb(&mut self, messages: u32, faults: &[InjectedFault]) {
         let mut faults = faults.to_vec();
         faults.shuffle(&mut self.random);
         let share = (messages / (faults.len() as u32 + 1)).max(1);
@@ -59,19 +49,13 @@ impl<'a> ChaosRun<'a> {
             let moment = before + share * self.random.random_range(5..50) / 100;
             self.wait_until(|state| state.highest > moment);
             self.strike(fault);
-            if duplicates == AllowedDuplicates::OpenDeliveries {
-                self.allowed_duplicates += fault.interruptions() * self.world.route.max_open_deliveries();
-            }
         }
         self.world.queue.publish(messages.saturating_sub(self.world.queue.published).max(1));
     }
 
-    /// Injects a fault while no acknowledgment is in transit and most open deliveries are unsent. Only the sent ones
-    /// may be duplicated.
+    /// Injects a fault while no acknowledgment is in transit and most open deliveries are unsent.
     pub(super) fn strike_with_known_messages_in_doubt(&mut self, fault: InjectedFault) {
         const ARRIVED: u32 = 20;
-        /// Messages that the bridge counts as sent: the session window of 64 plus the send buffer.
-        const IN_TRANSIT: u32 = 64 + 20;
         self.world.queue.publish(100);
         let settled = self.world.queue.published;
         self.wait_until(|state| state.order_acknowledged == settled);
@@ -84,7 +68,6 @@ impl<'a> ChaosRun<'a> {
             self.world.messages_in_broker() == Some(open)
         });
         self.strike(fault);
-        self.allowed_duplicates += ARRIVED + IN_TRANSIT;
         self.set_receiver(OrderAckMode::AtOnce, None);
     }
 
@@ -95,7 +78,7 @@ impl<'a> ChaosRun<'a> {
 
     fn strike(&mut self, fault: InjectedFault) {
         let ReceiverState { highest, order_acknowledged, .. } = *self.world.receiver.state();
-        if self.world.route.is_transactional() && fault.interruptions() > 0 {
+        if self.world.route.is_transactional() && fault.interrupts() {
             self.in_doubt += highest - order_acknowledged;
         }
         if std::env::var_os("MQBRIDGE_TEST_LOG").is_some() {
@@ -129,8 +112,15 @@ impl<'a> ChaosRun<'a> {
         });
         let audit = self.audit();
         self.report(&audit, left);
-        let is_within_bound = audit.duplicates.len() as u32 <= self.allowed_duplicates;
-        assert!(audit.lost.is_empty() && audit.overtaken.is_empty() && is_within_bound, "{}", self.describe(&audit));
+        // Only a failure can leave a message in doubt, and only one without an id.
+        let may_repeat = |number: &u32| {
+            self.world.queue.ids.of(*number).is_none() && self.faults.iter().any(|(fault, _)| fault.interrupts())
+        };
+        assert!(
+            audit.lost.is_empty() && audit.overtaken.is_empty() && audit.duplicates.iter().all(may_repeat),
+            "{}",
+            self.describe(&audit)
+        );
         assert_eq!(left, 0, "{}: delivered messages are still in RabbitMQ after an orderly stop", self.title);
     }
 
@@ -155,7 +145,6 @@ impl<'a> ChaosRun<'a> {
             ("lost", audit.lost.len() as u32),
             ("out of order", audit.overtaken.len() as u32),
             ("duplicates", audit.duplicates.len() as u32),
-            ("duplicates allowed", self.allowed_duplicates),
             ("not order-acknowledged at crashes and cuts", self.in_doubt),
             ("discarded by the receiver", discarded),
             ("final acknowledgments", final_acks_sent as u32),

@@ -10,7 +10,7 @@ use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use testkit::{PrivateBroker, PrivateCluster, Proxy};
 
 use super::is_long;
-use super::queue::SourceQueue;
+use super::queue::{Ids, SourceQueue};
 use crate::chaos::host::BridgeHost;
 use crate::chaos::pause;
 
@@ -33,14 +33,9 @@ pub(super) enum InjectedFault {
 }
 
 impl InjectedFault {
-    /// Returns how many times this fault can make the broker requeue a bridge's open deliveries.
-    pub(super) const fn interruptions(self) -> u32 {
-        match self {
-            Self::BridgeRestarted | Self::RouteChanged => 0,
-            // The consumer can change when the node leaves and again when it returns.
-            Self::NodeCutOff => 2,
-            _ => 1,
-        }
+    /// Whether the fault can make the broker requeue deliveries that a bridge has sent.
+    pub(super) const fn interrupts(self) -> bool {
+        !matches!(self, Self::BridgeRestarted | Self::RouteChanged)
     }
 }
 
@@ -65,12 +60,14 @@ impl BrokerSetup<'_> {
 pub(super) struct RouteSettings {
     pub(super) delivery: &'static str,
     pub(super) prefetch: Option<u32>,
-    /// Additional keys for `[from]`.
-    pub(super) from: &'static str,
+    /// Whether the route is `"confirmed"` and has a shared ledger.
+    pub(super) is_shared: bool,
+    pub(super) ids: Ids,
 }
 
 impl RouteSettings {
-    pub(super) const DEFAULT: Self = Self { delivery: "transactional", prefetch: None, from: "" };
+    pub(super) const DEFAULT: Self =
+        Self { delivery: "transactional", prefetch: None, is_shared: false, ids: Ids::Mixed };
 
     /// Returns the default route. A short run lowers the prefetch, so that messages still wait in the broker at each
     /// fault.
@@ -80,10 +77,6 @@ impl RouteSettings {
 
     pub(super) fn is_transactional(self) -> bool {
         self.delivery == "transactional"
-    }
-
-    pub(super) fn max_open_deliveries(self) -> u32 {
-        self.prefetch.unwrap_or(if self.is_transactional() { 2048 } else { 256 })
     }
 }
 
@@ -101,7 +94,8 @@ pub(super) struct ChaosTopology<'a> {
 impl<'a> ChaosTopology<'a> {
     pub(super) fn new(brokers: BrokerSetup<'a>, bridges: usize, route: RouteSettings) -> Self {
         let uri = if let BrokerSetup::Shared(uri) = &brokers { uri.clone() } else { brokers.nodes()[0].uri() };
-        let (receiver, queue) = (ReferenceReceiver::start(OrderAckMode::AtOnce), SourceQueue::new(uri.clone()));
+        let (receiver, queue) =
+            (ReferenceReceiver::start(OrderAckMode::AtOnce), SourceQueue::new(uri.clone(), route.ids));
         let mut world =
             Self { hosts: Vec::new(), receiver, queue, route, proxies: Vec::new(), brokers, route_changes: 0 };
         for index in 0..bridges {
@@ -121,10 +115,13 @@ impl<'a> ChaosTopology<'a> {
     }
 
     fn route_file(&self) -> String {
-        let RouteSettings { delivery, prefetch, from } = self.route;
+        let RouteSettings { delivery, prefetch, is_shared, .. } = self.route;
         let prefetch = prefetch.map(|count| format!("prefetch = {count}")).unwrap_or_default();
         let to = format!("delivery = '{delivery}'\ntime_to_reach_queue = '{}h'", 24 + self.route_changes);
-        return_route(&self.queue.name, DESTINATION, &format!("{prefetch}\n{from}"), &to)
+        let queue = &self.queue.name;
+        let from =
+            if is_shared { format!("acknowledge = 'confirmed'\nledger = '{queue}.ledger'") } else { String::new() };
+        format!("declare = {is_shared}\n{}", return_route(queue, DESTINATION, &format!("{prefetch}\n{from}"), &to))
     }
 
     /// Returns the number of ready and unacknowledged messages, which RabbitMQ updates every five seconds.
@@ -134,8 +131,9 @@ impl<'a> ChaosTopology<'a> {
     }
 
     pub(super) fn strike(&mut self, fault: InjectedFault, random: &mut StdRng) {
+        // During a takeover the sender can be a bridge that has lost its identity with its disk.
         let sender = self.receiver.state().active_sender;
-        let active = self.hosts.iter().position(|host| Some(host.guid()) == sender).expect("a running bridge has sent");
+        let active = self.hosts.iter().position(|host| Some(host.guid()) == sender).unwrap_or(0);
         let nodes = self.brokers.nodes();
         let node = random.random_range(0..nodes.len().max(1));
         let (host, proxies) = (&mut self.hosts[active], &self.proxies[active]);

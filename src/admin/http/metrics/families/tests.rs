@@ -224,6 +224,7 @@ mqbridge_unacknowledged_messages 441
 mqbridge_final_acks_awaited 443
 mqbridge_final_acks_owed 442
 mqbridge_order_acks_sent_total 434
+mqbridge_possible_duplicates_total{route="back"} 399
 mqbridge_sessions{role="acceptor"} 451
 mqbridge_sessions{role="initiator"} 452
 mqbridge_sessions_limit 454
@@ -281,8 +282,13 @@ fn every_value_is_exported_under_its_metric_name() {
     let balance =
         RouteBalance { route: route(), accepted: 701, delivered: 702, waiting: 703, kept: 704, discarded: 705 };
     let discards = Discards { route: route(), reason: "purged", messages: 706 };
-    let text =
-        write(&figures(), &[(route(), 299)], &[("outgoing:*".to_owned(), 423)], &[pull], (&[balance], &[discards]));
+    let text = write(
+        &figures(),
+        [&[(route(), 299)], &[("back".to_owned(), 399)]],
+        &[("outgoing:*".to_owned(), 423)],
+        &[pull],
+        (&[balance], &[discards]),
+    );
     let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let (build, rest) = samples.split_first().unwrap();
     assert_eq!(*build, format!("mqbridge_build_info{{version=\"{RELEASE}\",commit=\"{COMMIT}\"}} 1"));

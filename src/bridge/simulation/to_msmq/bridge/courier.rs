@@ -2,14 +2,15 @@
 
 use std::collections::VecDeque;
 
-use super::{Io, Write};
+use rand::RngExt;
+
+use super::{Intake, Io, Write};
 use crate::bridge::acks::settlement::FinalAckAction;
 use crate::bridge::deliveries::ledger::SendOutcome;
 use crate::bridge::msmq_out::transmitter::{Action, AfterAck, PollContext, Transmission, Transmitter};
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::simulation::to_msmq::number;
-use crate::bridge::simulation::to_msmq::windows::Answer;
-use crate::mqqb::sequence::{Epochs, OutgoingSequence, SequenceNumbering};
+use crate::mqqb::sequence::{Epochs, OutgoingSequence, SequenceNumbering, SequencePosition};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, QueueId};
 
@@ -36,7 +37,7 @@ struct Session {
 pub(super) enum Cause {
     SessionAck,
     OrderAck,
-    FinalAck,
+    FinalAck(SequencePosition),
     GivenUp,
 }
 
@@ -64,18 +65,19 @@ impl Courier {
         match cause {
             Cause::SessionAck => self.transmitter.on_removed(1),
             Cause::OrderAck => {}
-            Cause::FinalAck => io.world.windows.on_refusal_taken(io.disk.guid, self.queue.0 as usize),
+            Cause::FinalAck(place) => io.world.windows.on_refusal_taken(io.disk.guid, self.queue.0 as usize, place),
             Cause::GivenUp => _ = self.sequence.finish(position.arrival(), io.world.now),
         }
     }
 
-    pub(super) fn step(&mut self, io: &mut Io<'_>) {
+    pub(super) fn step(&mut self, intake: &mut Intake, io: &mut Io<'_>) {
+        self.sequence.add_lives(&Epochs::new(io.disk.epochs.clone()));
         if io.world.now < io.world.windows.off_until {
             self.cut();
         }
         self.run_session(io);
         if self.awaits.is_none() {
-            self.take_answer(io);
+            self.take_answer(intake, io);
         }
         if io.disk.read(self.queue, self.read_from).next().is_some() {
             self.transmitter.on_arrival();
@@ -84,14 +86,13 @@ impl Courier {
     }
 
     fn act(&mut self, io: &mut Io<'_>) {
-        let (now, unix_now, depth) = (io.world.now, io.unix_now, io.disk.read(self.queue, 0).count() as u64);
+        let (now, unix_now) = (io.world.now, io.unix_now);
         while self.awaits.is_none()
             && self.session.as_ref().is_none_or(|it| it.messages.len() + it.acknowledgments.len() < WINDOW)
         {
             match self.transmitter.poll(&mut PollContext {
                 ledger: io.ledger,
                 sequence: &mut self.sequence,
-                depth,
                 now,
                 unix_now,
             }) {
@@ -134,32 +135,37 @@ impl Courier {
         }
         while let Some(Transmission { token, message, place, .. }) = session.messages.pop_front_if(|_| io.world.turn())
         {
-            io.world.windows.receive(self.queue.0 as usize, &message, place, io.world.now);
+            io.world.windows.receive((io.address, self.queue.0 as usize), &message, place, io.world.now);
             session.acknowledgments.push_back(token);
         }
     }
 
-    fn take_answer(&mut self, io: &mut Io<'_>) {
+    fn take_answer(&mut self, intake: &mut Intake, io: &mut Io<'_>) {
         let (now, queue) = (io.world.now, self.queue);
         let row = |arrival| (queue, Position::of_lowest_priority(arrival));
-        match io.world.windows.answer(io.disk.guid, queue.0 as usize, now) {
-            Some(Answer::Order(id, number)) => {
-                let done = self.sequence.on_order_ack(id, number, now);
-                io.writes.extend(
-                    done.iter().map(|done| Write::Remove(row(done.arrival), SendOutcome::Delivered, Cause::OrderAck)),
-                );
+        if let Some((place, id)) = io.world.windows.refusal(io.disk.guid, queue.0 as usize, now) {
+            let stored =
+                self.sequence.arrival(place.id, place.number).and_then(|arrival| io.disk.rows.get(&row(arrival)));
+            let message = stored.map(|stored| (stored.position, read_packet(&stored.frame).unwrap()));
+            let Some((position, message)) = message.filter(|(_, message)| message.id() == id) else {
+                // A takeover of the bridge's own sequence gets it too.
+                if !intake.is_taking_over() {
+                    io.world.windows.on_refusal_taken(io.disk.guid, queue.0 as usize, place);
+                }
+                return;
+            };
+            let fate = FinalAckAction::of(&message, MessageClass::NACK_ACCESS_DENIED);
+            self.sequence.finish(position.arrival(), now);
+            self.fail(position, fate == FinalAckAction::DeadLetter, Cause::FinalAck(place), io);
+        } else if let Some((id, number)) = io.world.windows.order_ack((io.address, queue.0 as usize), now) {
+            let is_lost = io.world.scenario.loses_order_acks && io.world.rng.random_ratio(1, 12);
+            if is_lost || intake.offer(id, number, io.disk.guid) {
+                return;
             }
-            Some(Answer::Refused(place)) => {
-                let stored =
-                    self.sequence.arrival(place.id, place.number).and_then(|arrival| io.disk.rows.get(&row(arrival)));
-                let Some(stored) = stored else {
-                    return io.world.windows.on_refusal_taken(io.disk.guid, queue.0 as usize);
-                };
-                let fate = FinalAckAction::of(&read_packet(&stored.frame).unwrap(), MessageClass::NACK_ACCESS_DENIED);
-                self.sequence.finish(stored.position.arrival(), now);
-                self.fail(stored.position, fate == FinalAckAction::DeadLetter, Cause::FinalAck, io);
-            }
-            None => {}
+            let done = self.sequence.on_order_ack(id, number, now);
+            io.writes.extend(
+                done.iter().map(|done| Write::Remove(row(done.arrival), SendOutcome::Delivered, Cause::OrderAck)),
+            );
         }
     }
 

@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::{Io, Refusal, Write};
+use super::{Io, LedgerLink, Refusal, Write};
 use crate::bridge::amqp_in::consumer::{Action, Consumer, ConsumerOptions, Event, PreparedMessage, TranslationJob};
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::ledger::{ChannelOptions, DeliveryLedger};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
-use crate::bridge::simulation::to_msmq::broker::PREFETCH;
+use crate::bridge::simulation::to_msmq::broker::{PREFETCH, place};
 use crate::bridge::simulation::to_msmq::disk::Disk;
 use crate::bridge::simulation::to_msmq::{World, number};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};
 use crate::config::{ReturnOptions, ReturnRoute};
 use crate::mqqb::Moment;
-use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
+use crate::mqqb::wire::{FormatName, Guid, MessageId, TxSequenceId, UserMessage};
 use crate::store::{DeliveryRecord, QueueId, RowKey, Stream};
 
 pub(super) struct Intake {
@@ -26,6 +26,7 @@ pub(super) struct Intake {
     fingerprinter: Fingerprinter,
     channel: u64,
     consumer: Option<Consumer<Box<UserMessage>>>,
+    link: Option<LedgerLink>,
     stream: Stream,
     /// Whether the copy of a delivery is being written. The real task handles no event meanwhile.
     is_keeping: bool,
@@ -63,7 +64,7 @@ impl Intake {
         ledger: &mut DeliveryLedger,
         now: Moment,
     ) -> Self {
-        let fingerprinter = Fingerprinter::new(&route);
+        let fingerprinter = Fingerprinter::new(&route, options.ledger.as_deref());
         ledger.on_route_started(fingerprinter.source(), now);
         Self {
             queue,
@@ -72,6 +73,7 @@ impl Intake {
             fingerprinter,
             channel: 0,
             consumer: None,
+            link: None,
             stream: Stream::new(),
             is_keeping: false,
             wants_stop: false,
@@ -88,6 +90,26 @@ impl Intake {
             world.audit.in_doubt[self.queue.0 as usize].extend(world.broker.unsettled(self.channel));
         }
         world.broker.cut(self.channel, &mut world.audit);
+    }
+
+    pub(super) const fn channel(&self) -> u64 {
+        self.channel
+    }
+
+    /// Ends the channel and the connection to the shared ledger.
+    pub(super) fn close(&mut self, world: &mut World) {
+        self.cut(world);
+        if let Some(link) = self.link.take() {
+            link.close(world);
+        }
+    }
+
+    pub(super) fn is_taking_over(&self) -> bool {
+        self.link.as_ref().is_some_and(LedgerLink::is_taking_over)
+    }
+
+    pub(super) fn offer(&mut self, sequence: TxSequenceId, number: u32, own: Guid) -> bool {
+        self.link.as_mut().is_some_and(|link| link.offer(sequence, number, own))
     }
 
     pub(super) fn stop(&mut self, ledger: &mut DeliveryLedger, now: Moment) {
@@ -108,10 +130,9 @@ impl Intake {
 
     pub(super) fn on_committed(&mut self, Submission { prepared_message, row, .. }: Submission, io: &mut Io<'_>) {
         let event = if let Some(row) = row {
-            io.ledger.on_stored(prepared_message.number, row);
+            io.ledger.on_stored(prepared_message.number, row, io.world.now);
             Event::Stored { bytes: prepared_message.bytes }
         } else {
-            io.ledger.on_store_failed(self.queue);
             Event::StoreFailed(prepared_message)
         };
         self.consumer.as_mut().unwrap().handle(event, io.ledger, io.world.now);
@@ -129,7 +150,7 @@ impl Intake {
             self.open(io);
         }
         let Some(mut consumer) = self.consumer.take() else { return };
-        if !io.world.broker.is_open(self.channel) {
+        if !io.world.broker.seems_open(self.channel) {
             consumer.handle(Event::ChannelLost("cut".to_owned()), io.ledger, now);
         } else if is_unreachable && !consumer.is_draining() {
             consumer.handle(Event::Unreachable("off".to_owned()), io.ledger, now);
@@ -138,6 +159,11 @@ impl Intake {
         loop {
             let action = consumer.poll(io.ledger, now);
             io.run_ledger();
+            if let Some(Action::Prepare(job)) = &action {
+                io.world.audit.taken_as_new[self.queue.0 as usize].insert(place(&job.message));
+                io.world.audit.reported[self.queue.0 as usize]
+                    .extend(job.may_be_duplicate.then(|| number(&job.message.body)));
+            }
             match action {
                 Some(Action::Prepare(job)) if io.world.scenario.is_unsendable(number(&job.message.body)) => {
                     io.writes.push_back(Write::Keep(Refusal::new(self.queue.0 as usize, job)));
@@ -154,17 +180,28 @@ impl Intake {
                         self.store(prepared_message, io);
                     }
                 }
+                Some(Action::Resend(job, id, position)) => {
+                    let message = self.message(&job, id, io);
+                    self.link.as_mut().unwrap().resend(message, position);
+                }
+                Some(Action::RoundTrip) => io.world.broker.begin_round_trip(self.channel),
+                Some(Action::Sharing(action)) => self.link.as_mut().unwrap().act(action, io.world),
                 Some(Action::ReportRepeat(_) | Action::ReportHealthy) => {}
                 Some(Action::Close(_)) => {
-                    if io.world.broker.is_open(self.channel) {
+                    if io.world.broker.works(self.channel) {
                         io.world.broker.serve(self.channel, usize::MAX, &mut io.world.audit);
-                        io.ledger.on_close_confirmed(consumer.channel());
+                        io.ledger.on_close_confirmed(consumer.channel(), self.fingerprinter.source());
                     }
-                    return self.cut(io.world);
+                    return self.close(io.world);
+                }
+                None if io.world.broker.take_answer(self.channel) => consumer.handle(Event::RoundTrip, io.ledger, now),
+                None if let Some(event) = self.link.as_mut().and_then(|link| link.event(io)) => {
+                    consumer.handle(Event::Sharing(event), io.ledger, now);
                 }
                 None if consumer.wants_delivery() && io.world.turn() => {
                     let Some(delivery) = io.world.broker.receive(self.channel) else { break };
-                    let identity = self.fingerprinter.identify(&delivery.message, io.world.scenario.marks_redeliveries);
+                    let identity =
+                        self.fingerprinter.identify(&delivery.message, io.world.scenario.marks_redeliveries, false);
                     consumer.handle(Event::Delivered(delivery, identity), io.ledger, now);
                 }
                 None => break,
@@ -174,24 +211,40 @@ impl Intake {
     }
 
     fn open(&mut self, io: &mut Io<'_>) {
+        let (source, mut sharing) = (self.fingerprinter.source(), None);
+        if self.options.ledger.is_some() {
+            let link = self.link.get_or_insert_with(|| LedgerLink::open(self.queue.0 as usize, self.fingerprinter, io));
+            let Some(state) = link.catch_up(io.world) else { return };
+            assert!(io.ledger.check_log(source, state.log()));
+            if state.is_stamp_taken() {
+                self.link = None;
+                return io.disk.begin_epoch(io.unix_now);
+            }
+            sharing = Some(state);
+        }
         let settle_after = io.world.scenario.settle_after;
         let options = ConsumerOptions {
-            channel: ChannelOptions { source: self.fingerprinter.source(), settle_after, prefetch: PREFETCH },
+            channel: ChannelOptions {
+                source,
+                former_source: self.fingerprinter.former_source(),
+                settle_after,
+                prefetch: PREFETCH,
+                has_round_trips: true,
+                is_shared: sharing.is_some(),
+            },
             blocked_timeout: settle_after.unwrap_or(Duration::from_mins(1)),
             drain_timeout: Duration::from_secs(5),
             jitter: io.world.rng.random(),
         };
         self.channel = io.world.broker.open(self.queue.0 as usize);
-        self.consumer = Some(Consumer::new(options, io.ledger, io.world.now));
+        self.consumer = Some(Consumer::new(options, sharing, io.ledger, io.world.now));
         self.stream = Stream::new();
     }
 
     fn translate(&self, job: &TranslationJob, io: &mut Io<'_>) -> PreparedMessage<Box<UserMessage>> {
         io.disk.last_ordinal = io.disk.last_ordinal.wrapping_add(1);
         let fresh = MessageId { source: io.disk.guid, ordinal: io.disk.last_ordinal };
-        let acks = &FormatName::Private { machine: fresh.source, id: 1, suffix: None };
-        let world = TranslationContext { fresh, now: io.unix_now, acks, leads_to: &OwnQueues::new("bridge01", &[]) };
-        let mut message = to_msmq(&job.message, &self.route, &world).unwrap().message;
+        let mut message = self.message(job, fresh, io);
         if message.id() != fresh
             && !(self.options.keep_message_id && io.ledger.keep_id(job.number, message.id(), Guid::NULL))
         {
@@ -203,6 +256,16 @@ impl Intake {
             bytes: job.message.body.len(),
             content: Box::new(message),
         }
+    }
+
+    fn message(&self, job: &TranslationJob, fresh: MessageId, io: &Io<'_>) -> UserMessage {
+        let acks = &FormatName::Private { machine: fresh.source, id: 1, suffix: None };
+        let world = TranslationContext { fresh, now: io.unix_now, acks, leads_to: &OwnQueues::new("bridge01", &[]) };
+        let mut message = to_msmq(&job.message, &self.route, &world).unwrap().message;
+        if message.transaction().is_some() {
+            (message.user.source_queue_manager, message.user.message_id) = (fresh.source, fresh.ordinal);
+        }
+        message
     }
 
     fn store(&self, prepared_message: PreparedMessage<Box<UserMessage>>, io: &mut Io<'_>) {

@@ -10,7 +10,7 @@ use crate::net::SessionHandle;
 /// * the queue manager that hosts a public queue (MS-MQMQ 2.2.19.2, `QueueManagerAddress`)
 /// * the sequence position of a transactional message (3.1.7.1.3)
 /// * the new destination of a message that an operator moved here from another outgoing queue
-pub(super) fn addressed(
+pub(crate) fn addressed(
     frame: &Bytes,
     message: &UserMessage,
     place: Option<SequencePosition>,

@@ -1,0 +1,133 @@
+//! Takes the next delivery from a consumer's backlog: as a new message, as a repeat, or to resend it for another bridge.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use connector_api::Delivery;
+
+use super::sharing::Resend;
+use super::{Action, Consumer, Lookahead, MAX_BACKLOG_BYTES, Sharing, TranslationJob, deduct_waiting, size};
+use crate::bridge::deliveries::ledger::{Admission, DeliveryLedger, Evidence};
+use crate::bridge::deliveries::shared::SentMessage;
+use crate::mqqb::Moment;
+
+/// A broker sends its redeliveries together, so a pause ends them.
+const REDELIVERY_PAUSE: Duration = Duration::from_secs(2);
+
+/// Whether the broker has more deliveries for a consumer that needs one to decide about those that it has. If it stops
+/// waiting too early, these are sent twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Inflow {
+    /// The time of the last delivery.
+    Since(Moment),
+    /// A round trip has to show that the pause is not a failure of the connection.
+    Paused,
+    Ended,
+}
+
+impl<P> Consumer<P> {
+    pub(super) fn admit_next(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<Action<P>> {
+        if self.backlog.is_empty() || self.sharing.as_ref().is_some_and(|sharing| !sharing.is_active()) {
+            return None;
+        }
+        let is_complete = self.inflow == Inflow::Ended || self.backlog_bytes >= MAX_BACKLOG_BYTES;
+        let is_taking_over = self.sharing.as_ref().is_some_and(Sharing::is_taking_over);
+        let first = self.backlog.front().map(|(_, identity, _)| identity);
+        if is_taking_over && !matches!(ledger.evidence(self.channel, first?), Evidence::Elsewhere(..)) {
+            return None;
+        }
+        let identities = self.backlog.iter().map(|(_, identity, _)| identity);
+        let Some(evidence) = self.lookahead.next((ledger, self.channel), identities, is_complete) else {
+            return self.wait_for_delivery(now);
+        };
+        let mut resend = None;
+        if let (Evidence::Elsewhere(number, id), Some(sharing)) = (evidence, &mut self.sharing) {
+            match sharing.resend((id, self.options.channel.source), (ledger, self.channel), now) {
+                Resend::At(position) => resend = Some((number, id, position)),
+                Resend::After(earlier) => return self.admit_earlier(&earlier, is_complete, ledger, now),
+                Resend::Wait => return None,
+            }
+        }
+        let (Delivery { message, receipt }, identity, since) = self.backlog.pop_front()?;
+        self.backlog_bytes -= size(&message);
+        let is_unknown = evidence == Evidence::New
+            && identity.attempt.redelivered == Some(true)
+            && self.sharing.as_ref().is_some_and(Sharing::is_first);
+        let admission = ledger.admit(self.channel, (identity, evidence), receipt, now);
+        let job = |message, number, may_be_duplicate| {
+            deduct_waiting(Box::new(TranslationJob { number, message, may_be_duplicate, since }), now)
+        };
+        Some(match (admission, resend) {
+            (Admission::New { number, may_be_duplicate }, _) => {
+                Action::Prepare(job(message, number, may_be_duplicate || is_unknown))
+            }
+            (Admission::Repeat, Some((number, id, position))) => {
+                Action::Resend(job(message, number, false), id, position)
+            }
+            (Admission::Repeat, None) => Action::ReportRepeat(message.message_id),
+        })
+    }
+
+    fn wait_for_delivery(&mut self, now: Moment) -> Option<Action<P>> {
+        self.waits_for_delivery = true;
+        if self.pause_begins().is_none_or(|at| now < at) {
+            return None;
+        }
+        (self.inflow, self.is_in_round_trip) = (Inflow::Paused, true);
+        Some(Action::RoundTrip)
+    }
+
+    /// Returns when a consumer that waits for a delivery begins to check for a pause.
+    pub(super) fn pause_begins(&self) -> Option<Moment> {
+        let Inflow::Since(since) = self.inflow else { return None };
+        (self.waits_for_delivery && !self.is_in_round_trip).then_some(since + REDELIVERY_PAUSE)
+    }
+
+    /// Restores the recorded order, which a queue with priorities does not keep. Messages that do not come have left the
+    /// broker, or come too late for their position.
+    fn admit_earlier(
+        &mut self,
+        earlier: &[SentMessage],
+        is_complete: bool,
+        ledger: &mut DeliveryLedger,
+        now: Moment,
+    ) -> Option<Action<P>> {
+        let delivered_id = |identity| match ledger.evidence(self.channel, identity) {
+            Evidence::Elsewhere(_, id) => Some(id),
+            _ => None,
+        };
+        let first = earlier.first()?;
+        let mut identities = self.backlog.iter().map(|(_, identity, _)| identity);
+        if let Some(index) =
+            identities.position(|it| it.fingerprint == first.fingerprint && delivered_id(it) == Some(first.id))
+        {
+            let delivery = self.backlog.remove(index)?;
+            self.backlog.push_front(delivery);
+            return self.admit_next(ledger, now);
+        }
+        if !is_complete {
+            return self.wait_for_delivery(now);
+        }
+        let delivered: HashSet<_> = self.backlog.iter().filter_map(|(_, identity, _)| delivered_id(identity)).collect();
+        let missing = earlier.iter().map(|sent| sent.id).take_while(|id| !delivered.contains(id));
+        self.sharing.as_mut()?.make_void(missing, (ledger, self.channel));
+        None
+    }
+
+    /// Passes the deliveries of a draining channel to the ledger, which acknowledges the repeats and requeues the others.
+    pub(super) fn admit_rest(&mut self, ledger: &mut DeliveryLedger, now: Moment) {
+        let overflow = self.overflow.take().into_iter().flat_map(|overflow| overflow.deliveries);
+        let backlog = self.backlog.drain(..).map(|(delivery, identity, _)| (delivery.receipt, identity));
+        let (receipts, identities): (Vec<_>, Vec<_>) = overflow.chain(backlog).unzip();
+        let is_active = self.sharing.as_ref().is_none_or(Sharing::is_active);
+        let mut lookahead = Lookahead::default();
+        for (index, (receipt, identity)) in receipts.into_iter().zip(&identities).enumerate() {
+            match lookahead.next((ledger, self.channel), identities.iter().skip(index), true) {
+                Some(evidence @ (Evidence::New | Evidence::Requeued | Evidence::Repeat(_))) if is_active => {
+                    ledger.admit(self.channel, (*identity, evidence), receipt, now);
+                }
+                _ => ledger.requeue(self.channel, receipt),
+            }
+        }
+    }
+}

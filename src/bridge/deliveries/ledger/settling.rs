@@ -1,0 +1,111 @@
+//! Settles deliveries in a way that lets the ledger recognise them if the settlement is lost.
+//!
+//! A redelivery without an id looks like an equal message that was in transit. But messages in transit come behind all that
+//! were received, so one certain redelivery proves that those before it are redeliveries too. The last open delivery is
+//! therefore withheld until a round trip shows that the earlier settlements have reached the broker. That leaves one
+//! message in doubt when a connection fails, instead of a whole prefetch window.
+
+use super::{Action, Channel, ChannelId, DeliveryLedger, EntryNumber, SendOutcome};
+use crate::bridge::deliveries::shared::Change;
+use crate::mqqb::Moment;
+use crate::store::DeliveryRecord;
+
+const UNDELIVERED: &str = "it expired or was refused on its way to the MSMQ queue; see the log of mqbridge";
+
+/// Whether deliveries without an id were settled since a channel's last round trip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RoundTrip {
+    NotNeeded,
+    Needed,
+    Started,
+}
+
+impl Channel {
+    /// A round trip is needless while an open delivery can serve as the proof.
+    fn is_round_trip_due(&self) -> bool {
+        self.round_trip == RoundTrip::Needed
+            && self.settling.is_empty()
+            && (self.withheld.is_some() || self.open.is_empty())
+    }
+}
+
+impl DeliveryLedger {
+    /// Whether the consumer has to make a round trip now, and then call [`Self::on_round_trip`].
+    pub(crate) fn begin_round_trip(&mut self, id: ChannelId) -> bool {
+        let channel = self.channels.get_mut(&id).filter(|channel| channel.is_round_trip_due());
+        channel.map(|channel| channel.round_trip = RoundTrip::Started).is_some()
+    }
+
+    pub(crate) fn on_round_trip(&mut self, id: ChannelId, now: Moment) {
+        if let Some(channel) = self.channels.get_mut(&id).filter(|channel| channel.round_trip == RoundTrip::Started) {
+            channel.round_trip = RoundTrip::NotNeeded;
+            self.release_withheld(id, now);
+        }
+    }
+
+    pub(super) fn release_withheld(&mut self, id: ChannelId, now: Moment) {
+        if let Some(number) = self.channels.get(&id).and_then(|channel| channel.withheld) {
+            self.settle(number, now);
+        }
+    }
+
+    /// Begins to settle an open delivery. Its message is gone, or is from now on the bridge's responsibility.
+    pub(super) fn settle(&mut self, number: EntryNumber, now: Moment) {
+        let Some(entry) = self.entries.get(&number) else { return };
+        let Some((id, channel)) = entry.channel.and_then(|id| Some((id, self.channels.get_mut(&id)?))) else { return };
+        if !channel.open.contains(&number) || channel.settling.contains(&number) {
+            return;
+        }
+        let has_row = entry.row.key().is_some();
+        if !entry.has_id() && channel.options.has_round_trips {
+            // A later delivery can serve as the proof once its record is on disk.
+            let next = channel.open.range(number + 1..).find(|next| !channel.settling.contains(next));
+            let is_last = next.and_then(|next| self.entries.get(next)).is_none_or(|next| !next.row.is_recorded());
+            let is_alone = channel.withheld.is_none_or(|withheld| withheld == number);
+            if is_last && is_alone && !entry.is_settled && channel.round_trip != RoundTrip::NotNeeded {
+                channel.withheld = Some(number);
+                return self.actions.push_back(Action::WakeConsumer(id));
+            }
+            channel.round_trip = RoundTrip::Needed;
+        }
+        channel.withheld.take_if(|withheld| *withheld == number);
+        channel.settling.insert(number);
+        if let Some(logged_id) = entry.logged_id.filter(|_| channel.options.is_shared) {
+            let changes = [Change::Finished(entry.outcome), Change::Settled].map(|change| (logged_id, change));
+            self.log_changes(id, changes);
+        } else if !entry.is_owned() && (has_row || entry.record.has(DeliveryRecord::OPEN_UNTIL_OWNED)) {
+            self.set_flag(number, DeliveryRecord::OWNED);
+        } else {
+            self.end_settling(number, now);
+        }
+    }
+
+    /// Sends the settlement that [`Self::settle`] has begun.
+    pub(super) fn end_settling(&mut self, number: EntryNumber, now: Moment) {
+        let Some(entry) = self.entries.get_mut(&number) else { return };
+        let Some((id, channel)) = entry.channel.and_then(|id| Some((id, self.channels.get_mut(&id)?))) else { return };
+        if !channel.settling.remove(&number) {
+            return;
+        }
+        channel.open.remove(&number);
+        channel.progress_at = now;
+        (entry.is_settled, entry.changed_at) = (true, now);
+        if let Some(logged_id) = entry.logged_id.take() {
+            self.by_logged_id.remove(&logged_id);
+        }
+        // With "confirmed" the disk may be lost, so a local dead letter is not enough.
+        let rejects = entry.outcome == SendOutcome::DeadLetter && channel.options.settle_after.is_none();
+        let action =
+            |receipt| if rejects { Action::Reject(receipt, UNDELIVERED.to_owned()) } else { Action::Accept(receipt) };
+        self.actions.extend(std::mem::take(&mut entry.receipts).into_iter().map(action));
+        if channel.is_round_trip_due() {
+            self.actions.push_back(Action::WakeConsumer(id));
+        }
+        let source = self.sources.entry(channel.options.source).or_default();
+        source.unconfirmed.push_back(number);
+        if source.unconfirmed.len() > source.prefetch.into() {
+            source.unconfirmed.pop_front();
+        }
+        self.wake();
+    }
+}

@@ -1,0 +1,207 @@
+//! The state that every bridge derives from the entries of a shared ledger.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::Bound;
+
+use super::{Change, Entry, EntryKind, SentMessage};
+use crate::bridge::deliveries::ledger::SendOutcome;
+use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
+
+/// The number of records in memory. It exceeds the largest `from.prefetch`.
+const MAX_RECORDS: usize = 70_000;
+/// The number of time stamps that are remembered, the latest ones.
+const MAX_STAMPS: usize = 4096;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LoggedMessage {
+    pub(crate) sent: SentMessage,
+    pub(crate) outcome: Option<SendOutcome>,
+    pub(crate) is_settled: bool,
+    pub(crate) is_void: bool,
+}
+
+impl LoggedMessage {
+    /// Whether it may or may not have arrived, and can still be sent at its position.
+    pub(crate) const fn is_open(&self) -> bool {
+        self.outcome.is_none() && !self.is_void
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Term {
+    /// The broker may have deleted the `Join` of the current term.
+    #[default]
+    Unknown,
+    /// One update of this writer was read. A writer appends one entry at a time and stops when its term has ended, so a
+    /// second update will show that the term is its own.
+    Assumed(u64),
+    Held(Guid, u64),
+    Vacant,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SharedLog {
+    term: Term,
+    records: HashMap<MessageId, LoggedMessage>,
+    by_age: VecDeque<MessageId>,
+    open: BTreeMap<(Guid, TxSequenceId, u32), MessageId>,
+    /// The bridge that has first used each time stamp.
+    stamps: BTreeMap<u32, Guid>,
+}
+
+impl SharedLog {
+    /// Applies the next entry. Returns those of its changes that count.
+    pub(crate) fn apply(&mut self, entry: &Entry) -> Vec<(MessageId, Change)> {
+        for stamp in entry.sent.first().map(|sent| sent.sequence.timestamp).into_iter().chain([entry.stamp]) {
+            self.stamps.entry(stamp).or_insert(entry.bridge);
+        }
+        while self.stamps.len() > MAX_STAMPS {
+            self.stamps.pop_first();
+        }
+        let held = Term::Held(entry.bridge, entry.writer);
+        let has_records = !entry.sent.is_empty();
+        self.term = match (entry.kind, self.term) {
+            (EntryKind::Join, _) => held,
+            (EntryKind::Hello, Term::Held(bridge, _)) if bridge == entry.bridge => Term::Vacant,
+            // An update without records can also come from a standby.
+            (EntryKind::Update, Term::Assumed(writer)) if has_records && writer == entry.writer => held,
+            (EntryKind::Update, Term::Unknown | Term::Assumed(_)) if has_records => Term::Assumed(entry.writer),
+            (_, term) => term,
+        };
+        let is_in_term = self.term == held;
+        if is_in_term {
+            entry.sent.iter().for_each(|sent| self.insert(*sent));
+        }
+        let mut changes = entry.changes.clone();
+        changes.retain(|(id, change)| self.change(*id, *change, is_in_term, id.source == entry.bridge));
+        changes
+    }
+
+    /// Returns the bridge and writer whose term it is.
+    pub(crate) const fn active(&self) -> Option<(Guid, u64)> {
+        match self.term {
+            Term::Held(bridge, writer) => Some((bridge, writer)),
+            Term::Unknown | Term::Assumed(_) | Term::Vacant => None,
+        }
+    }
+
+    /// Whether a bridge has ever been active.
+    pub(crate) fn is_used(&self) -> bool {
+        self.term != Term::Unknown
+    }
+
+    /// Whether another bridge has used a time stamp first. An order acknowledgment names only the sequence, so the
+    /// sequences of two bridges must differ.
+    pub(crate) fn is_stamp_taken(&self, stamp: u32, own: Guid) -> bool {
+        self.stamps.get(&stamp).is_some_and(|bridge| *bridge != own)
+    }
+
+    pub(crate) fn get(&self, id: MessageId) -> Option<&LoggedMessage> {
+        self.records.get(&id)
+    }
+
+    /// Returns the records, oldest first.
+    pub(crate) fn records(&self) -> impl Iterator<Item = &LoggedMessage> {
+        self.by_age.iter().filter_map(|id| self.records.get(id))
+    }
+
+    /// Returns the open records of a message's bridge that precede it, and follow `after` in its sequence.
+    pub(crate) fn open_before(&self, sent: &SentMessage, after: Option<u32>) -> impl Iterator<Item = MessageId> {
+        let start = match after.filter(|after| *after < sent.number) {
+            Some(after) => Bound::Excluded((sent.id.source, sent.sequence, after)),
+            None => Bound::Included((sent.id.source, TxSequenceId::default(), 0)),
+        };
+        self.open.range((start, Bound::Excluded(position(sent)))).map(|(_, id)| *id)
+    }
+
+    fn change(&mut self, id: MessageId, change: Change, is_in_term: bool, is_own: bool) -> bool {
+        let Some(record) = self.records.get_mut(&id) else { return false };
+        match change {
+            // A former active bridge still learns what has become of its messages.
+            Change::Finished(outcome) if record.is_open() && (is_in_term || is_own) => record.outcome = Some(outcome),
+            Change::Void if record.is_open() && (is_in_term || is_own) => record.is_void = true,
+            Change::Settled if record.outcome.is_some() && is_in_term => record.is_settled = true,
+            _ => return false,
+        }
+        self.open.remove(&position(&record.sent));
+        true
+    }
+
+    fn insert(&mut self, sent: SentMessage) {
+        if self.records.contains_key(&sent.id) {
+            return;
+        }
+        self.records.insert(sent.id, LoggedMessage { sent, outcome: None, is_settled: false, is_void: false });
+        self.open.insert(position(&sent), sent.id);
+        self.by_age.push_back(sent.id);
+        if self.by_age.len() > MAX_RECORDS
+            && let Some(oldest) = self.by_age.pop_front().and_then(|id| self.records.remove(&id))
+        {
+            self.open.remove(&position(&oldest.sent));
+        }
+    }
+}
+
+const fn position(sent: &SentMessage) -> (Guid, TxSequenceId, u32) {
+    (sent.id.source, sent.sequence, sent.number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(bridge: u8, ordinal: u32) -> MessageId {
+        MessageId { source: Guid::from_wire([bridge; 16]), ordinal }
+    }
+
+    fn entry(kind: EntryKind, bridge: u8) -> Entry {
+        let (writer, bridge) = (bridge.into(), id(bridge, 0).source);
+        Entry { kind, queue: 0, bridge, writer, stamp: 1, changes: Vec::new(), sent: Vec::new() }
+    }
+
+    fn sends(bridge: u8, number: u32) -> Entry {
+        let (id, sequence) = (id(bridge, number), TxSequenceId::default());
+        let sent = SentMessage { id, sequence, number, destination: 0, fingerprint: [0; 16], flags: 0, record: 0 };
+        Entry { sent: vec![sent], ..entry(EntryKind::Update, bridge) }
+    }
+
+    fn after(entries: impl IntoIterator<Item = Entry>) -> SharedLog {
+        let mut log = SharedLog::default();
+        entries.into_iter().for_each(|entry| drop(log.apply(&entry)));
+        log
+    }
+
+    fn numbers(log: &SharedLog) -> Vec<u32> {
+        log.records().map(|record| record.sent.number).collect()
+    }
+
+    #[test]
+    fn only_records_from_within_a_term_count() {
+        let [join, hello] = [EntryKind::Join, EntryKind::Hello].map(|kind| move |bridge| entry(kind, bridge));
+        let log = after([join(1), sends(1, 1), join(2), sends(1, 2), hello(1), sends(2, 3), hello(2), sends(2, 4)]);
+        assert_eq!((numbers(&log), log.active()), (vec![1, 3], None));
+    }
+
+    #[test]
+    fn the_term_is_found_after_the_broker_has_deleted_its_beginning() {
+        let log = after([sends(1, 1), sends(2, 2), sends(2, 3), sends(1, 4), sends(2, 5)]);
+        assert_eq!(numbers(&log), [3, 5]);
+    }
+
+    #[test]
+    fn a_former_active_bridge_reports_arrivals_but_neither_settles_nor_revives() {
+        let delivered = Change::Finished(SendOutcome::Delivered);
+        let changes = |bridge, changes| Entry { changes, ..entry(EntryKind::Update, bridge) };
+        let mut log = after([entry(EntryKind::Join, 1), sends(1, 1), sends(1, 2), entry(EntryKind::Join, 2)]);
+        log.apply(&changes(2, vec![(id(1, 1), Change::Void)]));
+        let late = changes(1, vec![(id(1, 1), delivered), (id(1, 2), delivered), (id(1, 2), Change::Settled)]);
+        assert_eq!(log.apply(&late), [(id(1, 2), delivered)]);
+    }
+
+    #[test]
+    fn memory_is_bounded() {
+        let many = (0..MAX_RECORDS as u32 + 10).map(|number| Entry { stamp: number, ..sends(1, number) });
+        let log = after(std::iter::once(entry(EntryKind::Join, 1)).chain(many));
+        assert_eq!((log.records.len(), log.open.len(), log.stamps.len()), (MAX_RECORDS, MAX_RECORDS, MAX_STAMPS));
+    }
+}

@@ -1,0 +1,18 @@
+//! The shared ledger: a stream in the broker, in which the bridges of one route record what they send (`from.ledger`).
+//!
+//! Every bridge reads the whole stream and derives the same [`SharedLog`] from it. The rules:
+//!
+//! 1. A bridge that gets a delivery appends a `Join`. Its term lasts until the next `Join`, and only what it appends
+//!    during its term counts. So the stream itself decides which bridge is active, in an order that all of them see.
+//! 2. A message is sent only after its bridge has read back the record with its id and sequence position.
+//! 3. A delivery is acknowledged only after its bridge has read back that it is settled.
+//! 4. A recorded message that is delivered to another bridge is sent under the recorded id and position. The destination
+//!    accepts a position once, whichever bridge sends it first.
+//! 5. Before a position is skipped, its record is made void. An order acknowledgment covers skipped positions too, and
+//!    must not pass for their arrival.
+
+mod entry;
+mod log;
+
+pub(crate) use self::entry::{Change, Entry, EntryKind, InvalidEntry, SentMessage};
+pub(crate) use self::log::{LoggedMessage, SharedLog};

@@ -1,0 +1,55 @@
+//! `from.ledger`: the stream in which the bridges of a route record what they send.
+
+use connector_api::{InletError, QueueDeclaration};
+
+use super::connector::{AnyConnector, Connectors};
+use super::raw::{Located, Section};
+use super::{Acknowledge, Delivery, ReturnRoute};
+
+/// The size of the stream that `declare = true` creates. It holds the last 30,000 messages or more.
+const STREAM_BYTES: u32 = 20_000_000;
+
+/// Checks that a route can have the ledger. Returns its name.
+pub(super) fn check(
+    from: &Section<'_>,
+    ledger: Located<String>,
+    (route, acknowledge): (&ReturnRoute, Acknowledge),
+    connectors: Option<&Connectors>,
+) -> String {
+    let connector = &route.from.connector;
+    let error = if let Some(AnyConnector::Amqp10(_)) = connectors.and_then(|all| all.configs.get(connector)) {
+        format!(
+            "a shared ledger is a RabbitMQ stream and needs a connector of the type \"amqp091\", but {connector} has the \
+             type \"amqp10\"; remove this line, and run the route on one bridge"
+        )
+    } else if ledger.value.is_empty() || ledger.value.len() > 255 || ledger.value.starts_with("amq.") {
+        "the name of a stream has 1 to 255 bytes, and does not begin with \"amq.\"".to_owned()
+    } else if ledger.value == route.from.queue {
+        format!(
+            "the ledger is a stream of its own; write another name, such as {:?}",
+            format!("{}.ledger", ledger.value)
+        )
+    } else if route.to.delivery != Some(Delivery::Transactional) {
+        "a shared ledger records sequence numbers, which only transactional messages have; write to.delivery = \
+         \"transactional\", or remove this line"
+            .to_owned()
+    } else if acknowledge != Acknowledge::Confirmed {
+        "another bridge can take over only what the broker still has; write acknowledge = \"confirmed\"".to_owned()
+    } else {
+        return ledger.value;
+    };
+    from.error("ledger", ledger.line, error);
+    ledger.value
+}
+
+pub(super) fn declaration(name: &str) -> QueueDeclaration {
+    QueueDeclaration::stream(name, STREAM_BYTES)
+}
+
+/// Describes why a ledger can't be opened, with the remedy.
+pub(crate) fn unopened_ledger(name: &str, error: &InletError) -> String {
+    format!(
+        "cannot open the shared ledger {name:?}: {error}; it must be a queue of the type stream that the bridge's user may \
+         read, which declare = true creates if it is missing"
+    )
+}

@@ -1,0 +1,90 @@
+//! `from.ledger` as an operator meets it: the configuration, `check --online`, and the pilot's takeover.
+
+use std::fs;
+
+use test_support::process::{BridgeProcess, NO_BROKER, Setup, mqbridge, return_route, until};
+use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
+use test_support::sender::runtime;
+use testkit::{PortBlock, SharedBroker};
+
+use crate::broker::{Publisher, unique};
+use crate::first_steps::terminal::finish;
+
+const TRANSACTIONAL: &str = "delivery = 'transactional'";
+
+fn shared(queue: &str, ledger: &str) -> String {
+    return_route(queue, DESTINATION, &format!("acknowledge = 'confirmed'\nledger = '{ledger}'"), TRANSACTIONAL)
+}
+
+#[test]
+fn check_says_what_a_ledger_needs() {
+    let amqp10 = "[connectors.bus]\ntype = 'amqp10'\nuris = ['amqp://127.0.0.1:1']";
+    for (text, expected) in [
+        (shared("q", "l").replace("rabbit", "bus"), "is a RabbitMQ stream"),
+        (shared("q", ""), "1 to 255 bytes"),
+        (shared("q", "q"), r#"such as "q.ledger""#),
+        (shared("q", "l").replace(TRANSACTIONAL, ""), r#"to.delivery = "transactional""#),
+        (shared("q", "l").replace("confirmed", "safe"), r#"write acknowledge = "confirmed""#),
+    ] {
+        let setup = Setup::new(NO_BROKER, amqp10, &[("it", &text)]);
+        let (code, said) = finish(mqbridge(&["check", "--config"]).arg(setup.config()));
+        assert!(code == 78 && said.contains("from.ledger: ") && said.contains(expected), "{text}: {said}");
+    }
+}
+
+#[test]
+fn check_online_opens_the_ledger() {
+    let (uri, queue, other) = (SharedBroker::uri().unwrap(), unique("ledger"), unique("ledger"));
+    let declaring = |route| format!("declare = true\n{route}");
+    let check = |route: &str| {
+        let setup = Setup::new(&uri, "[addresses]\nwin01 = '127.0.0.1:1'", &[("it", route)]);
+        finish(mqbridge(&["check", "--online", "--config"]).arg(setup.config())).1
+    };
+    let ledger = format!("{queue}.ledger");
+    assert!(check(&shared(&queue, &ledger)).contains("cannot open the shared ledger"));
+    let said = check(&declaring(shared(&queue, &ledger)));
+    assert!(said.contains("creates if missing: stream") && !said.contains("cannot open the shared"), "{said}");
+
+    let creator = Setup::new(&uri, "", &[("it", &declaring(return_route(&other, DESTINATION, "", "")))]).start();
+    creator.wait_for_event("route_forwarding");
+    assert!(check(&declaring(shared(&queue, &other))).contains("it must be a queue of the type stream"));
+}
+
+/// Follows "A takeover" in `docs/pilot.md`.
+#[test]
+fn the_takeover_of_the_pilot_delivers_each_message_once() {
+    let (uri, queue, folder) = (SharedBroker::uri().unwrap(), unique("takeover"), tempfile::tempdir().unwrap());
+    let (windows, ports) = (ReferenceReceiver::start(OrderAckMode::Withheld), PortBlock::claim().unwrap());
+    let (file, listen) = (|name| folder.path().join(name), format!("127.0.0.1:{}", ports.port(0)));
+    let new =
+        finish(mqbridge(&["new", "--template", "pilot", "--broker", &uri, "--listen", &listen]).arg(folder.path()));
+    assert_eq!(new.0, 0, "{}", new.1);
+    fs::remove_dir_all(file("routes")).unwrap();
+    fs::create_dir(file("routes")).unwrap();
+    let route = fs::read_to_string(file("takeover/pilot-takeover.toml")).unwrap();
+    fs::write(file("routes/takeover.toml"), route.replace("= \"pilot", &format!("= \"{queue}"))).unwrap();
+    fs::write(file("directory.toml"), windows.directory()).unwrap();
+    fs::write(file("mqbridge.toml"), fs::read_to_string(file("mqbridge.toml")).unwrap() + "[log]\nformat = 'json'")
+        .unwrap();
+
+    let bridge = BridgeProcess::start(&file("mqbridge.toml"));
+    bridge.wait_for_event("route_forwarding");
+    runtime().block_on(async {
+        let client = Publisher::connect(&uri).await;
+        for number in 1..=200_u32 {
+            let properties = lapin::BasicProperties::default().with_message_id(number.to_string().into());
+            let (key, options) = (format!("{queue}-takeover").into(), lapin::options::BasicPublishOptions::default());
+            let published =
+                client.channel.basic_publish("".into(), key, options, &number.to_be_bytes(), properties).await;
+            published.unwrap().await.unwrap();
+        }
+    });
+    until("they are sent", || windows.state().highest == 200);
+    bridge.kill();
+    fs::rename(file("state"), file("state.old")).unwrap();
+    windows.state().order_acks = OrderAckMode::Timer;
+    let bridge = BridgeProcess::start(&file("mqbridge.toml"));
+    assert_eq!(bridge.wait_for_event("takeover_finished")["count"], 200);
+    assert!(bridge.stop().success());
+    assert_eq!(windows.state().accepted, (1..=200).collect::<Vec<_>>());
+}
