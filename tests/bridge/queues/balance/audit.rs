@@ -44,6 +44,10 @@ pub(super) struct Model {
     /// The transmissions that got a negative final acknowledgment.
     pub(super) refused_by_machine: BTreeSet<(TxSequenceId, u32)>,
     last_number: u32,
+    /// The messages that were missing at the last audit.
+    audited: BTreeSet<u32>,
+    /// The messages that were discarded as the bridge crashed, perhaps before it counted them.
+    discarded_in_crash: BTreeSet<u32>,
     discards_before_start: u64,
     published_before_start: usize,
 }
@@ -75,12 +79,20 @@ impl Site {
             return Err(format!("{unexplained:?} are gone without a reason; the broker has {in_broker}"));
         }
         let counted = discards_before_start + balances.iter().map(|balance| balance.discarded).sum::<u64>();
-        if counted + (in_broker as u64) < purge_discards + missing.len() as u64 {
+        let countable = missing.difference(&self.model.discarded_in_crash).count();
+        if counted + (in_broker as u64) < purge_discards + countable as u64 {
             return Err(format!(
                 "{counted} discards were counted for {purge_discards} purged messages and {missing:?}"
             ));
         }
+        self.model.audited = missing;
         Ok(())
+    }
+
+    /// Called after a crash. Messages expire on a timer, so a crash can fall between a discard and its count.
+    pub(super) fn allow_uncounted_discards(&mut self) {
+        let vanished = &self.missing() - &self.model.audited;
+        self.model.discarded_in_crash.extend(&vanished & &self.model.discardable);
     }
 
     fn check_figures(&self, balances: &[RouteBalance]) -> Result<(), String> {

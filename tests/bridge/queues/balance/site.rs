@@ -117,6 +117,9 @@ impl Site {
         drop(view);
         configure(&self.setup, &self.machine, self.settings);
         self.running = self.setup.start().await;
+        if is_crash {
+            self.allow_uncounted_discards();
+        }
         self
     }
 
