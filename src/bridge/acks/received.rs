@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use super::settlement::ignore;
+use super::settlement::{ignore, warn_if_negative};
 use super::takeovers::Takeovers;
 use crate::bridge::deliveries::Deliveries;
 use crate::bridge::peers::locator::Locator;
@@ -62,7 +62,7 @@ impl AckReceiver {
         });
         let Some((acknowledgment, queue)) = found else {
             if let Some(Acknowledgment::Final { body, class }) = acknowledgment {
-                self.takeovers.warn_if_refused(body, class, peer);
+                warn_if_negative(body, class, peer);
             }
             ignore(peer, message.properties.class, "it matches no outgoing queue");
             return verdict.rejected();

@@ -166,13 +166,16 @@ impl AckReceiver {
         let Ok(found) = tokio::task::spawn_blocking(find_all).await else { return };
         // A repeated acknowledgment in the same batch must not dispose of its message twice.
         let mut seen = HashSet::new();
-        let found =
-            found.into_iter().map(|(subject, ack)| (subject.map(|it| it.filter(|it| seen.insert(it.position))), ack));
+        let found = found.into_iter().map(|(subject, (body, class, peer, verdict))| {
+            if matches!(subject, Ok(None)) {
+                warn_if_negative(body, class, peer);
+            }
+            (subject.map(|it| it.filter(|it| seen.insert(it.position))), (body, class, peer, verdict))
+        });
         let found: Vec<_> = found.collect();
         join_all(found.into_iter().map(async |(subject, (body, class, peer, verdict))| match subject {
             Ok(Some(subject)) => self.on_final_ack(queue, subject, (body, class), peer, verdict).await,
             Ok(None) => {
-                self.takeovers.warn_if_refused(body, class, peer);
                 ignore(peer, class, "no message is waiting for it");
                 verdict.rejected();
             }
@@ -292,6 +295,18 @@ impl AckReceiver {
                 self.system_queues.dead_letter(row, subject.bytes, true, why, Vec::new()).await.map(drop)
             }
         }
+    }
+}
+
+/// Reports a negative final acknowledgment for a message that is not in the store: another bridge has sent it, the disk
+/// was replaced, or its route keeps no dead letters.
+pub(super) fn warn_if_negative(body: FinalAckBody, class: MessageClass, peer: Peer) {
+    if class != MessageClass::ACK_RECEIVE {
+        tracing::warn!(
+            event = "message_not_delivered", message_id = %body.message, class = %class, peer = %peer,
+            source_machine = %peer.queue_manager, outcome = "no-copy",
+            "the destination has refused or lost a transactional message of which this bridge has no copy"
+        );
     }
 }
 

@@ -6,13 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
-use crate::mqqb::wire::{FinalAckBody, Guid, MessageClass, TxSequenceId};
-use crate::net::{Peer, SettlementHandle};
+use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId};
+use crate::net::SettlementHandle;
 
 /// The acknowledgments that can wait for a route: a negative one for each open delivery, and some more.
 const CAPACITY: usize = 1 << 17;
-/// The number of finished takeovers whose negative final acknowledgments are still recognised.
-const REMEMBERED: usize = 1024;
 
 /// The destination machine and the sequence.
 type Key = (Guid, TxSequenceId);
@@ -36,9 +34,7 @@ impl Takeovers {
     /// is dropped.
     pub(crate) fn subscribe(&self, machine: Guid, sequence: TxSequenceId, is_own: bool) -> mpsc::Receiver<TakenAck> {
         let ((acknowledgments, receiver), mut subscribers) = (mpsc::channel(CAPACITY), self.locked());
-        if subscribers.len() >= REMEMBERED {
-            subscribers.retain(|_, subscriber| !subscriber.acknowledgments.is_closed());
-        }
+        subscribers.retain(|_, subscriber| !subscriber.acknowledgments.is_closed());
         subscribers.insert((machine, sequence), Subscriber { acknowledgments, is_own });
         receiver
     }
@@ -59,19 +55,6 @@ impl Takeovers {
         let (taken, left) = if is_own { (None, Some(verdict)) } else { (Some(verdict), None) };
         permit.send((acknowledgment, taken));
         left
-    }
-
-    /// Logs a negative final acknowledgment that has no stored message, if it is for a sequence that was taken over.
-    pub(super) fn warn_if_refused(&self, body: FinalAckBody, class: MessageClass, peer: Peer) {
-        let is_taken_over = self.locked().get(&(peer.queue_manager, body.sequence_id)).is_some_and(|it| !it.is_own);
-        if is_taken_over && class != MessageClass::ACK_RECEIVE {
-            tracing::warn!(
-                event = "message_not_delivered", message_id = %body.message, class = %class, peer = %peer,
-                source_machine = %peer.queue_manager, outcome = "other-bridge",
-                "the destination has lost a transactional message that was taken over from another bridge, after it had \
-                 acknowledged it; this bridge has no copy"
-            );
-        }
     }
 
     fn locked(&self) -> MutexGuard<'_, BTreeMap<Key, Subscriber>> {

@@ -96,6 +96,7 @@ pub(crate) struct DeliveryLedger {
     sources: BTreeMap<Source, RouteRecord>,
     next_number: EntryNumber,
     next_channel: u64,
+    last_order: u64,
     next_expiry: Moment,
     has_waiters: bool,
     update: DeliveryUpdate,
@@ -110,6 +111,8 @@ struct LedgerEntry {
     receipts: Vec<Receipt>,
     /// The channel of the latest delivery; `None` if that was to an earlier process or to another bridge.
     channel: Option<ChannelId>,
+    /// Increases with each delivery. A repeat keeps its old number, so the numbers do not show this order.
+    order: u64,
     /// When it was last delivered, settled or returned.
     changed_at: Moment,
     /// A settlement may have been sent. Brokers do not confirm settlements.
@@ -139,7 +142,8 @@ enum RowState {
 #[derive(Debug)]
 struct Channel {
     options: ChannelOptions,
-    open: BTreeSet<EntryNumber>,
+    /// The entries with unsettled deliveries, by their `LedgerEntry::order`.
+    open: BTreeMap<u64, EntryNumber>,
     /// Open entries that are settled once the disk or the shared ledger shows that they may be.
     settling: BTreeSet<EntryNumber>,
     /// The open entry that is settled after the next round trip.
@@ -189,6 +193,7 @@ impl LedgerEntry {
             row,
             receipts: Vec::new(),
             channel: None,
+            order: 0,
             changed_at: now,
             is_settled: false,
             attempt: Attempt::default(),
@@ -286,7 +291,7 @@ impl DeliveryLedger {
         let id = ChannelId(self.next_channel);
         let channel = Channel {
             options,
-            open: BTreeSet::new(),
+            open: BTreeMap::new(),
             settling: BTreeSet::new(),
             withheld: None,
             round_trip: RoundTrip::NotNeeded,
@@ -307,7 +312,7 @@ impl DeliveryLedger {
     /// Discards a draining channel's unsent rows in one commit. No store write may be in flight: if a crash left only
     /// that message behind, it would overtake the others.
     pub(crate) fn discard_unsent(&mut self, id: ChannelId) {
-        let open = self.channels.get(&id).into_iter().flat_map(|channel| &channel.open).copied();
+        let open = self.channels.get(&id).into_iter().flat_map(|channel| channel.open.values()).copied();
         let unsent: Vec<_> =
             open.filter(|number| self.entries.get(number).is_some_and(LedgerEntry::is_discardable)).collect();
         for number in unsent {
@@ -321,7 +326,7 @@ impl DeliveryLedger {
         let is_sent = |entry: &LedgerEntry| matches!(entry.row, RowState::Logging(_) | RowState::Sent(_));
         let is_drained = channel.settling.is_empty()
             && channel.withheld.is_none()
-            && !channel.open.iter().any(|number| self.entries.get(number).is_some_and(is_sent));
+            && !channel.open.values().any(|number| self.entries.get(number).is_some_and(is_sent));
         self.has_waiters |= !is_drained;
         is_drained
     }
@@ -343,7 +348,7 @@ impl DeliveryLedger {
     /// Requeues a draining channel's unsettled deliveries at the broker. No store write for them may be in flight.
     pub(crate) fn close_channel(&mut self, id: ChannelId, now: Moment) {
         let Some(mut channel) = self.channels.remove(&id) else { return };
-        for number in channel.open {
+        for number in channel.open.into_values() {
             let Some(entry) = self.entries.get_mut(&number) else { continue };
             channel.to_requeue.append(&mut entry.receipts);
             entry.changed_at = now;
@@ -412,7 +417,7 @@ impl DeliveryLedger {
         for channel in self.channels.values() {
             let Some(settle_after) = channel.options.settle_after else { continue };
             let is_due = |entry: &LedgerEntry| entry.row.key().is_some() && entry.changed_at + settle_after <= now;
-            due.extend(channel.open.iter().filter(|number| self.entries.get(number).is_some_and(is_due)));
+            due.extend(channel.open.values().filter(|number| self.entries.get(number).is_some_and(is_due)));
         }
         for number in due {
             self.settle(number, now);
@@ -468,7 +473,7 @@ impl DeliveryLedger {
             source.entries.remove(&number);
         }
         if let Some(channel) = entry.channel.and_then(|id| self.channels.get_mut(&id)) {
-            channel.open.remove(&number);
+            channel.open.remove(&entry.order);
             channel.settling.remove(&number);
             channel.withheld.take_if(|withheld| *withheld == number);
             channel.to_requeue.append(&mut entry.receipts);

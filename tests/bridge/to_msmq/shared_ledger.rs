@@ -130,7 +130,7 @@ async fn a_message_that_is_refused_during_a_takeover_is_sent_again_as_the_bridge
     assert_eq!((again.id().source, &again.properties.body), (setup.guid, &sent[1].properties.body));
     send_as(machine.guid, bridge.address, &[refusal(&again), refusal(&sent[0])]).await;
     until("it is kept", || depth(&bridge, "system$;deadxact") == 1).await;
-    logged("other-bridge").await;
+    logged("no-copy").await;
     bridge.crash().await;
 }
 

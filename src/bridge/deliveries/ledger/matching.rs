@@ -208,8 +208,9 @@ impl DeliveryLedger {
         entry.attempt = delivery.attempt;
         entry.receipts.push(receipt);
         if entry.receipts.len() == 1 {
-            (entry.channel, entry.changed_at) = (Some(id), now);
-            channel.open.insert(number);
+            self.last_order += 1;
+            (entry.channel, entry.order, entry.changed_at) = (Some(id), self.last_order, now);
+            channel.open.insert(entry.order, number);
             self.release_withheld(id, now);
         }
     }

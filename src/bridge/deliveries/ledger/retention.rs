@@ -40,8 +40,15 @@ impl DeliveryLedger {
     /// Lets the last settlements of a source's earlier channel wait for their redeliveries.
     pub(super) fn await_unconfirmed(&mut self, source: Source, prefetch: u16) {
         let unconfirmed = self.sources.get_mut(&source).map(|source| std::mem::take(&mut source.unconfirmed));
-        for number in unconfirmed.unwrap_or_default().into_iter().rev().take(prefetch.into()) {
-            if let Some(entry) = self.entries.get(&number).filter(|entry| entry.receipts.is_empty()) {
+        let mut room = prefetch;
+        for number in unconfirmed.unwrap_or_default().into_iter().rev() {
+            if room == 0 {
+                break;
+            }
+            let entry = self.entries.get(&number);
+            // After a restart these are in the order of their records, but a refused message was settled before its turn.
+            room -= u16::from(entry.is_none_or(|entry| !entry.record.has(DeliveryRecord::UNDELIVERED)));
+            if let Some(entry) = entry.filter(|entry| entry.receipts.is_empty()) {
                 self.awaited.insert(entry.key());
                 self.set_flag(number, DeliveryRecord::AWAITED);
             }

@@ -53,13 +53,17 @@ impl DeliveryLedger {
     pub(super) fn settle(&mut self, number: EntryNumber, now: Moment) {
         let Some(entry) = self.entries.get(&number) else { return };
         let Some((id, channel)) = entry.channel.and_then(|id| Some((id, self.channels.get_mut(&id)?))) else { return };
-        if !channel.open.contains(&number) || channel.settling.contains(&number) {
+        if !channel.open.contains_key(&entry.order) || channel.settling.contains(&number) {
             return;
         }
         let has_row = entry.row.key().is_some();
         if !entry.has_id() && channel.options.has_round_trips {
             // A later delivery can serve as the proof once its record is on disk.
-            let next = channel.open.range(number + 1..).find(|next| !channel.settling.contains(next));
+            let next = channel
+                .open
+                .range(entry.order + 1..)
+                .map(|(_, next)| next)
+                .find(|next| !channel.settling.contains(next));
             let is_last = next.and_then(|next| self.entries.get(next)).is_none_or(|next| !next.row.is_recorded());
             let is_alone = channel.withheld.is_none_or(|withheld| withheld == number);
             if is_last && is_alone && !entry.is_settled && channel.round_trip != RoundTrip::NotNeeded {
@@ -87,7 +91,7 @@ impl DeliveryLedger {
         if !channel.settling.remove(&number) {
             return;
         }
-        channel.open.remove(&number);
+        channel.open.remove(&entry.order);
         channel.progress_at = now;
         (entry.is_settled, entry.changed_at) = (true, now);
         if let Some(logged_id) = entry.logged_id.take() {

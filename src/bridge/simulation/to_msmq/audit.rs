@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Bridge, Duplicates, Ids, MESSAGES, QUEUES, Unsendable, World};
+use super::{Bridge, Duplicates, Fault, Ids, MESSAGES, QUEUES, Unsendable, World};
 use crate::bridge::simulation::balance::{Place, check_balance};
 
 #[derive(Default)]
@@ -13,6 +13,8 @@ pub(super) struct Audit {
     /// Messages that a bridge has counted as discarded.
     pub(super) discarded: [Vec<u32>; QUEUES],
     pub(super) dead_letters: [Vec<u32>; QUEUES],
+    /// Messages whose refusal a bridge has logged, without having a copy to keep.
+    pub(super) refused_without_copy: [Vec<u32>; QUEUES],
     /// Messages that any bridge has passed to a session.
     pub(super) sent: [BTreeSet<u32>; QUEUES],
     /// Messages that were sent but unsettled when their channel ended.
@@ -31,13 +33,17 @@ pub(super) struct Audit {
 /// Asserts the balance of each route, and that every other message is still in the broker.
 pub(super) fn check_accounts(world: &World, bridges: &[Bridge]) {
     let audit = &world.audit;
+    // A bridge that keeps its identity on an older disk still gets the refusals of what it has forgotten.
+    let forgets = world.scenario.has_shared_ledger && world.scenario.faults.contains(&Fault::Snapshot);
     for queue in 0..QUEUES {
+        let discarded =
+            audit.discarded[queue].iter().chain(audit.refused_without_copy[queue].iter().filter(|_| forgets));
         let disks = || bridges.iter().map(|bridge| &bridge.disk);
         let kept = disks().flat_map(|disk| disk.kept(queue)).chain(audit.dead_letters[queue].iter().copied());
         let found = (world.windows.queues[queue].iter().map(|body| (*body, Place::Delivered)))
             .chain(disks().flat_map(|disk| disk.owned(queue)).map(|body| (body, Place::Waiting)))
             .chain(kept.map(|body| (body, Place::Kept)))
-            .chain(audit.discarded[queue].iter().map(|body| (*body, Place::Discarded)));
+            .chain(discarded.map(|body| (*body, Place::Discarded)));
         let (mut places, mut copies) = ([None; MESSAGES as usize], [0_u32; MESSAGES as usize]);
         for (body, place) in found {
             places[body as usize].get_or_insert(place);

@@ -1,6 +1,6 @@
 //! A simulated Windows receiver, written from MS-MQQB independently of the bridge's own receiver.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use super::{QUEUES, number};
@@ -16,6 +16,7 @@ pub(super) struct Windows {
     pub(super) off_until: Moment,
     answers_obsolete: bool,
     history: HashSet<MessageId>,
+    refused: HashMap<MessageId, u32>,
     sequences: BTreeMap<(Guid, usize), Sequence>,
 }
 
@@ -60,6 +61,7 @@ impl Windows {
             (last.id, last.number) = (place.id, place.number);
             if body % 37 == 36 {
                 last.refusals.push_back((place, message.id()));
+                self.refused.insert(message.id(), body);
             } else {
                 self.queues[queue].push(body);
             }
@@ -69,6 +71,10 @@ impl Windows {
     /// Returns the first negative final acknowledgment for a sender.
     pub(super) fn refusal(&self, sender: Guid, queue: usize, now: Moment) -> Option<(SequencePosition, MessageId)> {
         self.sequences.get(&(sender, queue)).filter(|_| now >= self.off_until)?.refusals.front().copied()
+    }
+
+    pub(super) fn refused_body(&self, id: MessageId) -> u32 {
+        self.refused[&id]
     }
 
     pub(super) fn on_refusal_taken(&mut self, sender: Guid, queue: usize, place: SequencePosition) {

@@ -150,6 +150,8 @@ impl Courier {
             let Some((position, message)) = message.filter(|(_, message)| message.id() == id) else {
                 // A takeover of the bridge's own sequence gets it too.
                 if !intake.is_taking_over() {
+                    let body = io.world.windows.refused_body(id);
+                    io.world.audit.refused_without_copy[queue.0 as usize].push(body);
                     io.world.windows.on_refusal_taken(io.disk.guid, queue.0 as usize, place);
                 }
                 return;
