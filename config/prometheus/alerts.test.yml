@@ -377,6 +377,37 @@ tests:
                 mqbridge queue peek shows the reason of each. Run mqbridge queue replay, or export and purge them.
               runbook_url: docs/monitoring.md#mqbridgedeadletters
 
+  - name: 'MqbridgePossibleDuplicates fires'
+    interval: 1m
+    input_series:
+      - series: 'mqbridge_possible_duplicates_total{instance="bridge01:9180", job="mqbridge", route="receipts"}'
+        values: '0 0 0 1x5'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MqbridgePossibleDuplicates
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              instance: 'bridge01:9180'
+              job: 'mqbridge'
+              route: 'receipts'
+            exp_annotations:
+              summary: 'Route receipts on bridge01:9180 may have sent messages twice'
+              description: >-
+                The bridge could not tell redeliveries from new messages, and has sent them. possible_duplicate in the log
+                names each message. Give messages a unique message-id.
+              runbook_url: docs/monitoring.md#mqbridgepossibleduplicates
+
+  - name: 'MqbridgePossibleDuplicates is quiet'
+    interval: 1m
+    input_series:
+      - series: 'mqbridge_possible_duplicates_total{instance="bridge01:9180", job="mqbridge", route="receipts"}'
+        values: '1x10'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MqbridgePossibleDuplicates
+        exp_alerts: []
+
   - name: 'MqbridgeMessagesDiscarded fires'
     interval: 1m
     input_series:

@@ -145,6 +145,17 @@ groups:
             message. Replay or purge that queue, or raise the quota.
           runbook_url: docs/monitoring.md#mqbridgemessagesdiscarded
 
+      - alert: MqbridgePossibleDuplicates
+        expr: 'increase(mqbridge_possible_duplicates_total[10m]) > 0'
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Route {{ $labels.route }} on {{ $labels.instance }} may have sent messages twice'
+          description: >-
+            The bridge could not tell redeliveries from new messages, and has sent them. possible_duplicate in the log
+            names each message. Give messages a unique message-id.
+          runbook_url: docs/monitoring.md#mqbridgepossibleduplicates
+
       - alert: MqbridgeMessagesRefused
         expr: 'sum by (instance, job, route, reason) (increase(mqbridge_rejected_messages_total{route!=""}[10m])) > 0'
         labels:
