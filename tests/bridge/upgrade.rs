@@ -79,7 +79,9 @@ impl Site {
         let (sequence_id, sequence_number) = (header.sequence_id, header.sequence_number);
         let previous_sequence_number = header.previous_sequence_number;
         let (ordinal, body) = if class == MessageClass::ORDER_ACK {
-            (2, OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] }.encode())
+            let body = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };
+            // The bridge would drop a second acknowledgment with the same id.
+            (!about.id().ordinal, body.encode())
         } else {
             (3, FinalAckBody { sequence_id, sequence_number, previous_sequence_number, message: about.id() }.encode())
         };

@@ -286,6 +286,7 @@ impl DeliveryLedger {
         for source in self.predecessors(options.source).into_iter().chain([options.former_source]) {
             self.await_unconfirmed(source, prefetch);
         }
+        self.mark_returned();
         self.resume_rows_of_other_ledgers(options.source);
         self.next_channel += 1;
         let id = ChannelId(self.next_channel);

@@ -55,6 +55,21 @@ impl DeliveryLedger {
         }
     }
 
+    /// Marks returned deliveries on disk before newer ones arrive. After a crash, an unmarked record without a row looks
+    /// settled, and only the latest of those are awaited.
+    pub(super) fn mark_returned(&mut self) {
+        let returned = self.returned.iter().filter_map(|(_, number)| self.entries.get(number));
+        let records: Vec<_> = returned.map(|entry| entry.record).collect();
+        for record in records.into_iter().filter(|record| !record.has(DeliveryRecord::SHARED)) {
+            // A record without an id lacks its flag only if version 0.2 has written it.
+            let has_id = record.has(DeliveryRecord::HAS_ID);
+            self.set_flag(
+                record.number,
+                if has_id { DeliveryRecord::AWAITED } else { DeliveryRecord::OPEN_UNTIL_OWNED },
+            );
+        }
+    }
+
     pub(super) fn expire(&mut self, now: Moment) {
         if now >= self.next_expiry {
             self.next_expiry = now + EXPIRY_INTERVAL;
