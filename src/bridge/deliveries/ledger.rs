@@ -313,7 +313,9 @@ impl DeliveryLedger {
     /// Discards a draining channel's unsent rows in one commit. No store write may be in flight: if a crash left only
     /// that message behind, it would overtake the others.
     pub(crate) fn discard_unsent(&mut self, id: ChannelId) {
-        let open = self.channels.get(&id).into_iter().flat_map(|channel| channel.open.values()).copied();
+        let Some(channel) = self.channels.get(&id) else { return };
+        // The withheld delivery is about to be settled, and precedes the others.
+        let open = channel.open.values().copied().filter(|number| channel.withheld != Some(*number));
         let unsent: Vec<_> =
             open.filter(|number| self.entries.get(number).is_some_and(LedgerEntry::is_discardable)).collect();
         for number in unsent {
@@ -353,7 +355,7 @@ impl DeliveryLedger {
             let Some(entry) = self.entries.get_mut(&number) else { continue };
             channel.to_requeue.append(&mut entry.receipts);
             entry.changed_at = now;
-            if entry.row.is_recorded() {
+            if entry.row.is_recorded() && !entry.is_discardable() {
                 self.returned.insert(entry.key());
             } else {
                 self.remove_requeued(number);
