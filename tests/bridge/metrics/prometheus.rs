@@ -82,7 +82,7 @@ fn promtool_finds_nothing_wrong_with_alerts_configuration_and_dashboard_and_the_
         return;
     }
     assert!(promtool(&config(), &["check", "config", "prometheus.yml"], None).contains("SUCCESS"));
-    assert!(promtool(&config(), &["check", "rules", "alerts.yml"], None).contains("28 rules found"));
+    assert!(promtool(&config(), &["check", "rules", "alerts.yml"], None).contains("29 rules found"));
     assert!(promtool(&config(), &["test", "rules", "alerts.test.yml"], None).contains("SUCCESS"));
     // Substitute Grafana's variables, then wrap each expression in a rule so that `promtool` parses it.
     let expressions = expressions_of_dashboard().into_iter().filter(|text| !text.starts_with("label_values"));
