@@ -247,15 +247,13 @@ impl<P> Consumer<P> {
     /// Whether to receive another delivery. A blocked or draining consumer keeps receiving, to notice a lost channel
     /// and not stall a shared connection.
     pub(crate) fn wants_delivery(&self) -> bool {
-        match &self.end {
-            Some((end, _)) => !matches!(end, CloseReason::Lost(_)),
-            None => {
-                let is_waiting = self.is_blocked()
-                    || self.waits_for_delivery
-                    || self.sharing.as_ref().is_some_and(|sharing| !sharing.is_active() || sharing.is_taking_over());
-                self.backlog.is_empty() || is_waiting && self.backlog_bytes < MAX_BACKLOG_BYTES
-            }
+        if self.is_draining() {
+            return !self.is_lost();
         }
+        let is_waiting = self.is_blocked()
+            || self.waits_for_delivery
+            || self.sharing.as_ref().is_some_and(|sharing| !sharing.is_active() || sharing.is_taking_over());
+        self.backlog.is_empty() || is_waiting && self.backlog_bytes < MAX_BACKLOG_BYTES
     }
 
     /// Returns the latest time at which to poll again.

@@ -133,7 +133,9 @@ async fn a_redelivery_is_recognised_after_hours_a_second_crash_and_a_rename() {
     std::fs::remove_file(file).unwrap();
     std::fs::write(setup.path().join("routes/renamed.toml"), other_name).unwrap();
     let bridge = setup.start().await;
-    held.into_iter().for_each(|message| setup.system.put("out", message));
+    for message in held {
+        setup.system.put("out", message);
+    }
     assert_eq!(wait_for_arrivals(&setup, &windows, 25).await, (1..=25).collect::<Vec<_>>());
     assert_eq!(bridge.report().return_routes[0].duplicates, 20);
 

@@ -143,11 +143,15 @@ impl Bridge {
         match fault {
             Fault::Crash => self.exit(world),
             Fault::PowerLoss => {
-                channels.iter().for_each(|channel| world.broker.stall(*channel, late));
+                for channel in &channels {
+                    world.broker.stall(*channel, late);
+                }
                 self.exit(world);
             }
             Fault::UnnoticedCut => {
-                channels.iter().for_each(|channel| world.broker.stall(*channel, late));
+                for channel in &channels {
+                    world.broker.stall(*channel, late);
+                }
                 process.consumers.iter_mut().for_each(|intake| intake.cut(world));
             }
             Fault::Stall => channels.iter().for_each(|channel| world.broker.stall(*channel, soon)),
@@ -155,7 +159,9 @@ impl Bridge {
             Fault::Suspended => {
                 self.suspended_until = soon;
                 let until = soon + Duration::from_secs(2);
-                channels.iter().for_each(|channel| world.broker.sever(*channel, until, &mut world.audit));
+                for channel in &channels {
+                    world.broker.sever(*channel, until, &mut world.audit);
+                }
             }
             Fault::Expiry => {
                 process.consumers.iter_mut().for_each(|intake| intake.cut(world));

@@ -49,7 +49,7 @@ enum InTransit {
 
 pub(super) fn place(message: &IncomingMessage) -> u32 {
     let Some(Value::Int(place)) = message.headers.get(PLACE) else { panic!("the header is missing") };
-    *place as u32
+    u32::try_from(*place).unwrap()
 }
 
 impl Broker {
