@@ -31,6 +31,8 @@ pub mod translate;
 pub use crate::config::own_names::{OwnName, OwnNames};
 pub use acks::Acknowledger;
 pub(crate) use acks::consumed::ConsumedAcks;
+#[cfg(any(test, fuzzing))]
+pub use deliveries::shared::oracle::check_ledger;
 pub use encryption::decryptor::{BodyDecryptor, DecryptionStats};
 pub use encryption::protector::{Credentials, MessageProtector};
 pub use encryption::reencryptor::Reencryptor;

@@ -82,6 +82,11 @@ fn actions(ledger: &mut DeliveryLedger) -> Vec<Action> {
     std::iter::from_fn(|| ledger.poll()).filter(|it| !matches!(it, Action::Wake | Action::WakeConsumer(_))).collect()
 }
 
+/// Returns the ledger after a crash that has left the records and no rows.
+fn restart(ledger: &DeliveryLedger) -> DeliveryLedger {
+    DeliveryLedger::recover(ledger.entries.values().map(|entry| (entry.record, None)).collect(), START)
+}
+
 fn record(number: u64, source: Source, flags: u8) -> DeliveryRecord {
     DeliveryRecord { number, source: source.0, fingerprint: first(number.into()).fingerprint, flags, kept_id: None }
 }
@@ -141,7 +146,7 @@ fn a_confirmed_close_leaves_no_doubt() {
     );
     close(ledger, channel);
     ledger.on_close_confirmed(channel, SOURCE);
-    let restarted = &mut DeliveryLedger::recover(ledger.entries.values().map(|it| (it.record, None)).collect(), START);
+    let restarted = &mut restart(ledger);
     for ledger in [ledger, restarted] {
         let channel = open(ledger);
         assert_eq!([again(1), again(2)].map(|identity| ledger.evidence(channel, &identity)), [Evidence::New; 2]);
@@ -156,7 +161,7 @@ fn the_last_delivery_without_an_id_waits_for_a_round_trip_and_then_for_the_disk(
     ledger.on_removed(QUEUE, &rows, SendOutcome::Delivered, START);
     commit(ledger);
     assert!(matches!(actions(ledger)[..], [Action::Accept(_)]));
-    let restarted = &mut DeliveryLedger::recover(ledger.entries.values().map(|it| (it.record, None)).collect(), START);
+    let restarted = &mut restart(ledger);
     let later = open(restarted);
     assert_eq!([0, 1].map(|it| restarted.evidence(later, &again(it))), [Evidence::Candidate(0), Evidence::Repeat(1)]);
 
@@ -165,6 +170,39 @@ fn the_last_delivery_without_an_id_waits_for_a_round_trip_and_then_for_the_disk(
     let [Action::Commit(update)] = &actions(ledger)[..] else { panic!("only a commit is expected") };
     ledger.on_committed(update, START);
     assert!(matches!(actions(ledger)[..], [Action::Accept(_)]));
+}
+
+#[test]
+fn the_withheld_delivery_is_the_one_that_came_last() {
+    let ledger = &mut DeliveryLedger::default();
+    let channel = open(ledger);
+    let late = send(ledger, channel, first(0)).unwrap().1;
+    close(ledger, channel);
+    let channel = open_for(ledger, SOURCE, true);
+    let [one, two] = [1, 2].map(|content| send(ledger, channel, first(content)).unwrap().1);
+    assert_eq!(send(ledger, channel, again(0)), None);
+    ledger.on_removed(QUEUE, &[one, late, two], SendOutcome::Delivered, START);
+    assert_eq!(ledger.channels[&channel].withheld, Some(0));
+}
+
+#[test]
+fn a_returned_message_is_still_awaited_after_later_ones_and_a_crash() {
+    let ledger = &mut DeliveryLedger::default();
+    let channel = open(ledger);
+    send(ledger, channel, with_id(first(0)));
+    let channel = reconnect(ledger, channel);
+    assert!((1..20).all(|content| deliver(ledger, channel, with_id(first(content)))));
+    let ledger = &mut restart(ledger);
+    let channel = open(ledger);
+    assert_eq!(ledger.evidence(channel, &with_id(delivery(0, None))), Evidence::Repeat(0));
+}
+
+#[test]
+fn refused_messages_do_not_displace_an_earlier_one_whose_settlement_may_be_lost() {
+    let flags = |number| DeliveryRecord::HAS_ID | if number == 0 { 0 } else { DeliveryRecord::UNDELIVERED };
+    let ledger = &mut DeliveryLedger::recover((0..20).map(|it| (record(it, SOURCE, flags(it)), None)).collect(), START);
+    let channel = open(ledger);
+    assert_eq!(ledger.evidence(channel, &with_id(delivery(0, None))), Evidence::Repeat(0));
 }
 
 #[test]

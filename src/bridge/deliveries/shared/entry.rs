@@ -167,9 +167,6 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
 
 #[cfg(test)]
 mod tests {
-    use rand::rngs::StdRng;
-    use rand::{RngExt, SeedableRng};
-
     use super::*;
 
     fn entry() -> Entry {
@@ -200,24 +197,6 @@ mod tests {
         assert_eq!(Entry::decode(b"mqbl\x02"), Err(InvalidEntry::Version(2)));
         for length in MAGIC.len()..bytes.len() {
             assert_eq!(Entry::decode(&bytes[..length]), Err(InvalidEntry::Damaged));
-        }
-    }
-
-    /// The checksum is corrected, so that the changes reach the fields.
-    #[test]
-    fn a_mutated_entry_is_refused_or_encodes_to_the_same_bytes() {
-        let random = &mut StdRng::seed_from_u64(0);
-        for _ in 0..20_000 {
-            let mut bytes = entry().encode().to_vec();
-            bytes.truncate(if random.random() { bytes.len() - 4 } else { random.random_range(1..bytes.len()) });
-            for _ in 0..random.random_range(0..4) {
-                let at = random.random_range(0..bytes.len());
-                bytes[at] = random.random();
-            }
-            bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
-            if let Ok(entry) = Entry::decode(&bytes) {
-                assert_eq!(entry.encode(), bytes);
-            }
         }
     }
 }

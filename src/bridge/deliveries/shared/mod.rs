@@ -13,6 +13,8 @@
 
 mod entry;
 mod log;
+#[cfg(any(test, fuzzing))]
+pub(in crate::bridge) mod oracle;
 
 pub(crate) use self::entry::{Change, Entry, EntryKind, InvalidEntry, SentMessage};
 pub(crate) use self::log::{LoggedMessage, SharedLog};

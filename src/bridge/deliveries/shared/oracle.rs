@@ -1,0 +1,56 @@
+//! The checks of the fuzz target `ledger`. They are here because the entries are not public.
+
+use super::{Entry, LoggedMessage, SharedLog};
+
+/// Reads `input` as the entries of a stream. Each has a byte with its length, and gets a correct checksum so that the
+/// input reaches the fields.
+///
+/// # Panics
+///
+/// If an entry does not encode to its bytes, or a record that is not open would be resent.
+pub fn check_ledger(mut input: &[u8]) {
+    let mut log = SharedLog::default();
+    while let Some((content, rest)) = input.split_first().and_then(|(n, rest)| rest.split_at_checked((*n).into())) {
+        input = rest;
+        let bytes = [content, &crc32fast::hash(content).to_be_bytes()].concat();
+        if let Ok(entry) = Entry::decode(&bytes) {
+            assert_eq!(entry.encode(), bytes);
+            log.apply(&entry);
+        }
+    }
+    for record in log.records() {
+        assert!(record.outcome.is_some() || !record.is_settled);
+        for after in [None, Some(record.sent.number), record.sent.number.checked_sub(1)] {
+            assert!(log.open_before(&record.sent, after).all(|id| log.get(id).is_some_and(LoggedMessage::is_open)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+    use test_support::corpus;
+
+    use super::*;
+
+    #[test]
+    fn the_corpus_passes_and_holds_valid_entries() {
+        for input in corpus::read("ledger") {
+            let first = &input[1..=input[0].into()];
+            assert!(Entry::decode(&[first, &crc32fast::hash(first).to_be_bytes()].concat()).is_ok());
+            check_ledger(&input);
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: 5000, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn a_damaged_stream_passes(input in corpus::damaged("ledger")) {
+            check_ledger(&input);
+        }
+    }
+}
