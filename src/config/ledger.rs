@@ -6,7 +6,8 @@ use super::connector::{AnyConnector, Connectors};
 use super::raw::{Located, Section};
 use super::{Acknowledge, Delivery, ReturnRoute};
 
-/// The size of the stream that `declare = true` creates. It holds the last 30,000 messages or more.
+/// The size of the stream that `declare = true` creates. It has to hold the records of the open deliveries,
+/// which take about 100 bytes each and a share of the entry that they are in.
 const STREAM_BYTES: u32 = 20_000_000;
 
 /// Checks that a route can have the ledger. Returns its name.
