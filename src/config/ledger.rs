@@ -1,9 +1,13 @@
 //! `from.ledger`: the stream in which the bridges of a route record what they send.
 
+use std::collections::HashMap;
+
 use connector_api::{InletError, QueueDeclaration};
 
 use super::connector::{AnyConnector, Connectors};
-use super::raw::{Located, Section};
+use super::problem::{Quoted, Severity};
+use super::raw::{Context, Located, Section};
+use super::route::RouteDraft;
 use super::{Acknowledge, Delivery, ReturnRoute};
 
 /// The size of the stream that `declare = true` creates. It has to hold the records of the open deliveries,
@@ -41,6 +45,23 @@ pub(super) fn check(
     };
     from.error("ledger", ledger.line, error);
     ledger.value
+}
+
+/// Reports each route that has the ledger of an earlier one. Its first entry would make the stream unusable for both.
+pub(super) fn check_unique(drafts: &[RouteDraft], context: &Context<'_>) {
+    let mut owners = HashMap::new();
+    for (route, file, ledger) in drafts.iter().filter_map(RouteDraft::ledger) {
+        let owner = *owners.entry((&route.from.connector, ledger)).or_insert(&route.name);
+        if *owner != route.name {
+            let text = format!(
+                "{} is also the ledger of route {}, and each route needs its own; write another name, such as {}",
+                Quoted(ledger),
+                Quoted(owner),
+                Quoted(&format!("{}.ledger", route.name))
+            );
+            context.report(Severity::Error, file, None, Some("from.ledger".to_owned()), text);
+        }
+    }
 }
 
 pub(super) fn declaration(name: &str) -> QueueDeclaration {

@@ -373,6 +373,7 @@ fn read_routes(
     };
     let drafts: Vec<RouteDraft> = files.iter().filter_map(|file| read_route(file, surroundings, context)).collect();
     route::check_all(context, &drafts, surroundings);
+    ledger::check_unique(&drafts, context);
     let pulling: Vec<_> = drafts.iter().filter_map(RouteDraft::pulling).collect();
     machines::source::check_queues(&pulling, context);
     // A file that could not be read may be the one that uses a machine.

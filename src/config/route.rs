@@ -1,5 +1,5 @@
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::mqqb::wire::{FormatName, Guid, QueuePath};
 
@@ -853,6 +853,12 @@ fn check_response_queues(
 impl RouteDraft {
     pub(super) fn pulling(&self) -> Option<PullingRoute<'_>> {
         Some((&self.name, &self.file, self.pull.as_ref()?))
+    }
+
+    /// Returns the route, its file and the name of its shared ledger, if it has one.
+    pub(super) fn ledger(&self) -> Option<(&ReturnRoute, &Path, &str)> {
+        let Some(AnyRoute::ToMsmq(route, options)) = &self.route else { return None };
+        Some((route, &self.file, options.ledger.as_deref()?))
     }
 
     fn pull_source(&self) -> Option<&PullSource> {

@@ -33,6 +33,17 @@ fn check_says_what_a_ledger_needs() {
 }
 
 #[test]
+fn a_copied_route_file_needs_a_ledger_of_its_own() {
+    let check = |ledger| {
+        let setup = Setup::new(NO_BROKER, "", &[("first", &shared("a", "l")), ("second", &shared("b", ledger))]);
+        finish(mqbridge(&["check", "--config"]).arg(setup.config()))
+    };
+    let (code, said) = check("l");
+    assert!(code == 78 && said.contains(r#"from.ledger: "l" is also the ledger of route "first""#), "{said}");
+    assert_eq!(check("other").0, 0);
+}
+
+#[test]
 fn check_online_opens_the_ledger() {
     let (uri, queue, other) = (SharedBroker::uri().unwrap(), unique("ledger"), unique("ledger"));
     let declaring = |route| format!("declare = true\n{route}");
