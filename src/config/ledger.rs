@@ -72,6 +72,6 @@ pub(super) fn declaration(name: &str) -> QueueDeclaration {
 pub(crate) fn unopened_ledger(name: &str, error: &InletError) -> String {
     format!(
         "cannot open the shared ledger {name:?}: {error}; it must be a queue of the type stream that the bridge's user may \
-         read, which declare = true creates if it is missing"
+         read, so give it a name that no other queue has, and let declare = true create it"
     )
 }
