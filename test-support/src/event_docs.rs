@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::sync::LazyLock;
+
+use serde_json::Value;
 
 pub const DOCUMENT: &str = "docs/events.md";
 pub const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
@@ -42,6 +45,38 @@ pub fn events_of_document() -> BTreeMap<String, LogEventSchema> {
     events
 }
 
+/// Asserts that a line of the JSON log has the level and the fields of its event's row.
+pub fn assert_documented(line: &Value) {
+    static EVENTS: LazyLock<BTreeMap<String, LogEventSchema>> = LazyLock::new(events_of_document);
+    let name = line["event"].as_str().unwrap();
+    let faults = compare(name, line, &EVENTS[name]);
+    assert!(faults.is_empty(), "{faults:?}: {line}");
+}
+
+/// Returns the differences between a log line and its documented row.
+pub fn compare(name: &str, line: &Value, row: &LogEventSchema) -> Vec<String> {
+    let mut faults = Vec::new();
+    let level = line["level"].as_str().unwrap();
+    if !row.levels.contains(level) {
+        faults.push(format!("{name} is {level}"));
+    }
+    let ours = ["ts", "level", "event", "message"];
+    let fields: BTreeSet<String> =
+        line.as_object().unwrap().keys().filter(|field| !ours.contains(&field.as_str())).cloned().collect();
+    for field in row.always.difference(&fields) {
+        faults.push(format!("{name} may lack {field}: write it in parentheses"));
+    }
+    for field in fields.difference(&row.fields()) {
+        faults.push(format!("{name} has {field}"));
+    }
+    for (field, value) in line.as_object().unwrap() {
+        if value.as_str() == Some("") {
+            faults.push(format!("{name}: {field} is empty, and should be left out"));
+        }
+    }
+    faults
+}
+
 /// Returns the field names that the glossary defines.
 pub fn glossary() -> BTreeSet<String> {
     let names =
@@ -51,7 +86,7 @@ pub fn glossary() -> BTreeSet<String> {
 
 /// Returns the rows of all tables with this header.
 fn rows(head: &str) -> Vec<String> {
-    let text = fs::read_to_string(DOCUMENT).unwrap();
+    let text = fs::read_to_string(crate::root().join(DOCUMENT)).unwrap();
     let mut rows = Vec::new();
     let mut lines = text.lines();
     while let Some(line) = lines.next() {

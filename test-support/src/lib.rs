@@ -21,6 +21,7 @@ pub mod body_encoders;
 pub mod bridge;
 pub mod corpus;
 pub mod event_docs;
+pub mod event_log;
 #[cfg(feature = "bridge")]
 pub mod flaky_directory;
 #[cfg(feature = "connector")]
