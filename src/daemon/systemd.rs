@@ -115,20 +115,29 @@ impl SystemdNotifier {
         let Some(every) = self.0.as_ref().and_then(|_| watchdog()).map(|limit| limit / 2) else {
             return std::future::pending().await;
         };
+        self.ping_while_alive(every, clock, || (view.pulse(), view.liveness())).await;
+    }
+
+    /// `sample` returns the state of the store's writer and the result of the liveness check.
+    async fn ping_while_alive(
+        &self,
+        every: Duration,
+        clock: Clock,
+        mut sample: impl FnMut() -> (WriterLiveness, Result<(), String>),
+    ) {
         let mut before = None;
         let mut was_slow = false;
         loop {
-            let pulse = view.pulse();
-            let heart = WatchdogState::of(before, pulse, view.liveness());
-            match &heart {
+            let (pulse, liveness) = sample();
+            match WatchdogState::of(before, pulse, liveness) {
                 WatchdogState::Healthy => {
-                    if was_slow {
+                    if std::mem::take(&mut was_slow) {
                         tracing::info!(event = "store_answers", "the disk is responding again");
                     }
                     self.tell("WATCHDOG=1");
                 }
                 WatchdogState::WaitsForDisk => {
-                    if !was_slow {
+                    if !std::mem::replace(&mut was_slow, true) {
                         tracing::error!(
                             event = "store_stalled",
                             wait_s = every.as_secs(),
@@ -143,7 +152,6 @@ impl SystemdNotifier {
                     "the bridge is stuck; this is a bug, please report it; systemd will restart it"
                 ),
             }
-            was_slow = heart == WatchdogState::WaitsForDisk;
             before = Some(pulse);
             clock.sleep(every).await;
         }
@@ -250,7 +258,47 @@ impl Drop for ReloadGuard {
 
 #[cfg(test)]
 mod tests {
+    use test_support::event_log::{EventLog, assert_reason};
+
     use super::*;
+
+    /// Runs the watchdog on samples of the writer's turns and disk waits, and returns the number of pings.
+    async fn pings_for(samples: &[(u64, bool)]) -> usize {
+        const EVERY: Duration = Duration::from_secs(30);
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("notify");
+        let systemd = UnixDatagram::bind(&path).unwrap();
+        systemd.set_nonblocking(true).unwrap();
+        let service = SystemdNotifier(Some(Arc::new(NotifySocket::at(&path.into_os_string()).unwrap())));
+        let time = EVERY * samples.len() as u32 - EVERY / 2;
+        let mut samples = samples.iter().map(|&(turns, is_at_disk)| (WriterLiveness { turns, is_at_disk }, Ok(())));
+        let watching = service.ping_while_alive(EVERY, Clock::start(), || samples.next().unwrap());
+        tokio::time::timeout(time, watching).await.unwrap_err();
+        std::iter::from_fn(|| systemd.recv(&mut [0; 16]).ok()).count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_disk_is_logged_once_and_does_not_stop_the_pings() {
+        let log = EventLog::capture();
+        assert_eq!(pings_for(&[(1, true), (1, true), (1, true), (2, false), (3, false)]).await, 5);
+        assert_eq!(log.only("store_stalled")["wait_s"], 30);
+        log.only("store_answers");
+        assert!(log.lines("bridge_stuck").is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stuck_writer_is_logged_and_stops_the_pings() {
+        let log = EventLog::capture();
+        assert_eq!(pings_for(&[(1, false), (1, false)]).await, 1);
+        assert_reason(&log.only("bridge_stuck"), "no progress");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_end_of_a_stall_is_logged_even_if_the_bridge_seemed_stuck_meanwhile() {
+        let log = EventLog::capture();
+        pings_for(&[(1, true), (1, true), (1, false), (2, false)]).await;
+        log.only("store_answers");
+    }
 
     #[test]
     fn a_failed_ready_notification_stays_pending() {
