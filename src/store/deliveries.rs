@@ -220,6 +220,8 @@ pub(super) fn apply(notes: &mut Notes<'_>, update: &DeliveryUpdate) -> Result<()
 mod tests {
     use std::time::Duration;
 
+    use test_support::event_log::EventLog;
+
     use super::*;
     use crate::store::StoreOptions;
 
@@ -263,6 +265,31 @@ mod tests {
         let owned = DeliveryRecord { flags: DeliveryRecord::HAS_ID | DeliveryRecord::OWNED, ..record(2) };
         assert_eq!(store.deliveries().unwrap(), [(record(1), None), (owned, Some(rows[1]))]);
         assert_eq!(store.depth(queue).messages, 1);
+    }
+
+    #[tokio::test]
+    async fn a_record_that_is_damaged_on_disk_is_logged_and_ignored() {
+        let (log, folder) = (EventLog::capture(), tempfile::tempdir().unwrap());
+        let path = folder.path().join("store.redb");
+        let options = StoreOptions { quota: 1 << 20, history_lifetime: Duration::from_mins(1), history_rows: 1 };
+        let store = Store::open(&path, options).unwrap();
+        let queue = store.queue("q").unwrap();
+        let damaged = DeliveryRecord { fingerprint: *b"will be damaged.", ..record(1) };
+        for record in [damaged, record(2)] {
+            let (done, outcome) = answer();
+            store.submit_delivery(NewMessage::plain(queue, 0, "x".into(), 0), record, None, false, done);
+            store.end_burst();
+            outcome.await.unwrap();
+        }
+        store.close(true).await.unwrap();
+        let mut file = std::fs::read(&path).unwrap();
+        while let Some(at) = file.windows(16).position(|bytes| bytes == b"will be damaged.") {
+            file[at] ^= 1;
+        }
+        std::fs::write(&path, file).unwrap();
+        let records = Store::open(&path, options).unwrap().deliveries().unwrap();
+        assert_eq!(records.iter().map(|(record, _)| record.number).collect::<Vec<_>>(), [2]);
+        assert_eq!(log.only("delivery_records_damaged")["count"], 1);
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Accounts for every log event. Most are triggered here and compared with their rows in `docs/events.md`; the others
-//! are listed with the test that covers them or the reason why none does.
+//! are listed with the file of the test that covers them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixStream;
@@ -11,8 +11,9 @@ use mqbridge::mqqb::wire::{
     WideText,
 };
 use mqbridge::net::{Clock, dial};
+use proc_macro2::{TokenStream, TokenTree};
 use serde_json::Value;
-use test_support::event_docs::{LogEventSchema, events_of_document};
+use test_support::event_docs::{compare, events_of_document};
 use test_support::machine::FakeQueueManager;
 use test_support::orders_route::{FAILED, ORDERS, message, orders, send, to, transactional, treat};
 use test_support::sender;
@@ -88,63 +89,53 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("modes_repaired", "tests/e2e/kubernetes.rs"),
     ("modes_not_repaired", "tests/e2e/kubernetes.rs"),
     ("machine_moved", "tests/bridge/to_msmq/address_discovery.rs"),
+    ("final_ack_not_sent", "tests/logging/disk_events.rs"),
+    ("report_not_sent", "tests/logging/disk_events.rs"),
+    ("order_ack_not_stored", "tests/logging/disk_events.rs"),
+    ("companion_not_stored", "tests/logging/disk_events.rs"),
+    ("ordinals_not_taken", "tests/logging/disk_events.rs"),
+    ("history_not_expired", "tests/logging/disk_events.rs"),
+    ("expiry_check_failed", "tests/logging/disk_events.rs"),
+    ("delivery_records_not_written", "tests/logging/disk_events.rs"),
+    ("outgoing_queue_dropped", "tests/logging/disk_events.rs"),
+    ("outgoing_queue_not_dropped", "tests/logging/disk_events.rs"),
+    ("message_unreadable", "tests/logging/disk_events.rs"),
+    ("queue_unreadable", "tests/logging/disk_events.rs"),
+    ("outgoing_queue_unreadable", "tests/logging/disk_events.rs"),
+    ("messages_sent_again", "tests/logging/bridge_events.rs"),
+    ("packet_unreadable", "tests/logging/bridge_events.rs"),
+    ("ports_closed", "tests/logging/bridge_events.rs"),
+    ("keys_slowed", "tests/logging/bridge_events.rs"),
+    ("number_taken", "tests/logging/bridge_events.rs"),
+    ("directory_unavailable", "tests/logging/bridge_events.rs"),
+    ("connector_not_closed", "tests/logging/bridge_events.rs"),
+    ("memory_unshielded", "tests/logging/process_events.rs"),
+    ("file_limit", "tests/logging/process_events.rs"),
+    ("queue_names_not_written", "tests/logging/process_events.rs"),
+    ("store_spare_not_filled", "tests/logging/process_events.rs"),
+    ("control_failed", "tests/logging/process_events.rs"),
+    ("connector_blocked", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
+    ("connector_unblocked", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
+    ("outlet_failed", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
+    ("outlet_retry", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
+    ("inlet_retry", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
+    ("declare_failed", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
+    ("declared", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
+    ("settlements_unconfirmed", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
+    ("directory_ambiguous", "tests/directory/ldap/lookups.rs"),
+    ("directory_damaged", "tests/directory/ldap/lookups.rs"),
+    ("directory_connected", "tests/directory/ldap/failover.rs"),
+    ("directory_lost", "tests/directory/ldap/failover.rs"),
+    ("acknowledgments_overdue", "src/bridge/acks/delivery_wait.rs"),
+    ("delivery_records_damaged", "src/store/deliveries.rs"),
+    ("store_stalled", "src/daemon/systemd.rs"),
+    ("store_answers", "src/daemon/systemd.rs"),
+    ("bridge_stuck", "src/daemon/systemd.rs"),
+    ("no_ipv6", "msmq/src/net/ports.rs"),
+    ("ping_failed", "msmq/src/net/ping.rs"),
     ("route_added", "tests/bridge/reload/events.rs"),
     ("route_changed", "tests/bridge/reload/events.rs"),
     ("route_removed", "tests/bridge/reload/events.rs"),
-];
-
-/// Events that no test waits for, with the reason. Their causes may still be tested.
-const UNTESTED_EVENTS: &[(&str, &str)] = &[
-    ("final_ack_not_sent", "needs as many destinations as there may be"),
-    ("report_not_sent", "needs as many destinations as there may be"),
-    ("companion_not_stored", "needs a quota that is reached by an acknowledgment and by nothing before"),
-    ("order_ack_not_stored", "needs a disk that fails between two commits"),
-    (
-        "connector_blocked",
-        "needs a broker that runs out of disk; connectors/amqp091/tests has the state without its log",
-    ),
-    ("connector_unblocked", "as connector_blocked"),
-    ("connector_not_closed", "needs a broker that answers a goodbye never"),
-    ("control_failed", "needs a client that breaks off within a line, and then it is a matter of time"),
-    ("ports_closed", "tests/bridge/reload/ports.rs"),
-    ("no_ipv6", "needs a machine without IPv6: src/net/ports.rs has the case without its log"),
-    ("number_taken", "tests/security/admission has the case without its log"),
-    ("packet_unreadable", "tests/bridge/queues/unreadable.rs has the case without its log"),
-    ("ping_failed", "needs a UDP socket that fails"),
-    ("file_limit", "needs a process that may not read its own limits"),
-    ("memory_unshielded", "needs a filter for system calls"),
-    ("directory_ambiguous", "tests/directory/ldap has the case without its log"),
-    ("directory_connected", "tests/directory/ldap has the case without its log"),
-    ("directory_damaged", "tests/directory/ldap has the case without its log"),
-    ("directory_lost", "tests/directory/ldap has the case without its log"),
-    ("directory_unavailable", "a directory that is away just while the process starts"),
-    ("history_not_expired", "needs a disk that fails for this commit alone"),
-    ("keys_slowed", "tests/security/admission/mod.rs has the case without its log"),
-    ("message_unreadable", "a defect, or a damaged disk: tests/store has the reader's side"),
-    (
-        "messages_sent_again",
-        "half a minute without an acknowledgment: tests/bridge/to_msmq/transactional.rs has the sending",
-    ),
-    ("ordinals_not_taken", "needs a disk that fails for this commit alone"),
-    ("outgoing_queue_dropped", "an hour without use: tests/bridge/to_msmq/idle.rs has it in virtual time"),
-    ("outgoing_queue_not_dropped", "as outgoing_queue_dropped, with a disk that fails"),
-    ("outgoing_queue_unreadable", "a defect"),
-    ("outlet_failed", "connectors/amqp091/tests has the case without its log"),
-    ("declared", "needs a real broker: tests/e2e/first_steps/declare.rs has it"),
-    ("declare_failed", "as declared"),
-    ("outlet_retry", "as outlet_failed"),
-    ("inlet_retry", "as outlet_failed"),
-    ("acknowledgments_overdue", "tests/bridge/transactional has the case without its log"),
-    ("delivery_records_damaged", "needs a damaged disk: src/store/deliveries.rs tests the checksum"),
-    ("delivery_records_not_written", "needs a disk that fails for this commit alone"),
-    ("settlements_unconfirmed", "needs a quorum queue that stalls while its channel still answers"),
-    ("expiry_check_failed", "needs a disk that fails while it is read"),
-    ("queue_unreadable", "needs a disk that fails while it is read"),
-    ("queue_names_not_written", "needs a file system that takes one file and not another"),
-    ("store_spare_not_filled", "needs a file system that takes one file and not another"),
-    ("store_stalled", "a disk that hangs for longer than a test may take: src/daemon/service.rs has what decides it"),
-    ("store_answers", "as store_stalled"),
-    ("bridge_stuck", "a defect: src/daemon/service.rs has what decides it"),
 ];
 
 /// Triggers all events that this test covers.
@@ -341,6 +332,10 @@ async fn twice(running: &RunningBridge, machine: &FakeQueueManager) {
 fn of_the_process() -> Vec<Value> {
     let mut lines = Vec::new();
     let setup = ProcessSite::new("shutdown_timeout = \"1s\"\n[http]\nlisten = \"127.0.0.1:0\"\n");
+    // Only the classic style summarises a route that has no traffic.
+    let file = setup.path().join("mqbridge.toml");
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("[log]", "[log]\nstyle = \"classic\""))
+        .unwrap();
     let mut process = setup.start(&[("NOTIFY_SOCKET", "/nonexistent/notify")]);
     process.wait_for_event("notify_failed");
     process.wait_for_events("listening", 2);
@@ -418,42 +413,63 @@ async fn every_event_is_logged_as_documented() {
     }
     assert!(faults.is_empty(), "{faults:#?}");
     let elsewhere: BTreeSet<&str> = TESTED_ELSEWHERE.iter().map(|(name, _)| *name).collect();
-    let not_seen: BTreeSet<&str> = UNTESTED_EVENTS.iter().map(|(name, _)| *name).collect();
-    let missing: Vec<_> = document
-        .keys()
-        .filter(|name| {
-            !seen.contains_key(*name) && !elsewhere.contains(name.as_str()) && !not_seen.contains(name.as_str())
-        })
-        .collect();
+    let missing: Vec<_> =
+        document.keys().filter(|name| !seen.contains_key(*name) && !elsewhere.contains(name.as_str())).collect();
     assert!(missing.is_empty(), "these happen in no test: {missing:?}");
-    for (name, file) in TESTED_ELSEWHERE {
-        let text = std::fs::read_to_string(file).unwrap();
-        assert!(text.contains(name), "{file} does not name {name}");
-        assert!(document.contains_key(*name), "{name}");
-    }
-    assert!(not_seen.iter().all(|name| document.contains_key(*name)), "{not_seen:?}");
 }
 
-/// Returns the differences between a log line and its documented row.
-fn compare(name: &str, line: &Value, row: &LogEventSchema) -> Vec<String> {
+#[test]
+fn each_event_that_is_tested_elsewhere_is_named_by_the_test_code_of_its_file() {
+    let document = events_of_document();
     let mut faults = Vec::new();
-    let level = line["level"].as_str().unwrap();
-    if !row.levels.contains(level) {
-        faults.push(format!("{name} is {level}"));
-    }
-    let ours = ["ts", "level", "event", "message"];
-    let fields: BTreeSet<String> =
-        line.as_object().unwrap().keys().filter(|field| !ours.contains(&field.as_str())).cloned().collect();
-    for field in row.always.difference(&fields) {
-        faults.push(format!("{name} may lack {field}: write it in parentheses"));
-    }
-    for field in fields.difference(&row.fields()) {
-        faults.push(format!("{name} has {field}"));
-    }
-    for (field, value) in line.as_object().unwrap() {
-        if value.as_str() == Some("") {
-            faults.push(format!("{name}: {field} is empty, and should be left out"));
+    for (name, file) in TESTED_ELSEWHERE {
+        assert!(document.contains_key(*name), "{name} is not documented");
+        if !words_of_tests(file, &std::fs::read_to_string(file).unwrap()).contains(*name) {
+            faults.push(format!("the tests in {file} do not name {name}"));
         }
     }
-    faults
+    assert!(faults.is_empty(), "{faults:#?}");
+}
+
+#[test]
+fn comments_identifiers_and_log_statements_do_not_count_as_naming_an_event() {
+    let text = r#"
+        const PRODUCT: &str = "product";
+        #[cfg(test)]
+        mod tests {
+            /// "documentation"
+            fn identifier() {
+                // "comment"
+                tracing::warn!(event = "statement");
+                assert!(line.contains("event=asserted"));
+            }
+        }"#;
+    assert_eq!(words_of_tests("src/a.rs", text), ["asserted", "event"].map(str::to_owned).into());
+}
+
+/// Returns the words in the literals of a file's test code.
+fn words_of_tests(file: &str, text: &str) -> BTreeSet<String> {
+    let is_all_tests = file.split(['/', '.']).any(|part| part == "tests");
+    let tests = if is_all_tests { text } else { text.split_once("#[cfg(test)]").unwrap_or_default().1 };
+    let mut words = BTreeSet::new();
+    let mut streams = vec![tests.parse::<TokenStream>().unwrap()];
+    while let Some(stream) = streams.pop() {
+        let mut tokens = stream.into_iter();
+        while let Some(token) = tokens.next() {
+            match token {
+                // Skip attributes, which include documentation comments, and the arguments of log statements.
+                TokenTree::Punct(_) | TokenTree::Ident(_) if ["#", "tracing"].contains(&&*token.to_string()) => {
+                    tokens.find(|token| matches!(token, TokenTree::Group(_)));
+                }
+                TokenTree::Group(group) => streams.push(group.stream()),
+                TokenTree::Literal(literal) => {
+                    let text = literal.to_string();
+                    let pieces = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+                    words.extend(pieces.filter(|word| !word.is_empty()).map(str::to_owned));
+                }
+                _ => {}
+            }
+        }
+    }
+    words
 }

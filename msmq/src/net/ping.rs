@@ -113,3 +113,52 @@ async fn question(socket: &UdpSocket, request: &Ping) -> io::Result<Ping> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::Shutdown;
+
+    use serde_json::Value;
+    use test_support::event_log::{EventLog, assert_reason};
+
+    use super::*;
+    use crate::net::{SessionLimits, StopSwitch};
+
+    /// Returns a responder and a requester that has sent it a ping. Only a connected socket is told of errors.
+    async fn pinged() -> (PingResponder, UdpSocket) {
+        let responder = PingResponder::bind((Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
+        let requester = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        responder.socket.connect(requester.local_addr().unwrap()).await.unwrap();
+        requester.send_to(&Ping::request(Guid::NULL, 1).encode(), responder.address).await.unwrap();
+        (responder, requester)
+    }
+
+    async fn first_failure(responder: PingResponder) -> Value {
+        let (log, (_switch, stop)) = (EventLog::capture(), StopSwitch::new());
+        tokio::spawn(responder.run(Clock::start(), Guid::NULL, Sessions::new(SessionLimits::new(1)), stop));
+        let logged = async {
+            while log.lines("ping_failed").is_empty() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(120), logged).await.unwrap();
+        log.only("ping_failed")
+    }
+
+    #[tokio::test]
+    async fn a_failure_to_receive_is_logged() {
+        let (responder, requester) = pinged().await;
+        // The requester now takes only its own datagrams, so the answer causes "port unreachable".
+        requester.connect(requester.local_addr().unwrap()).await.unwrap();
+        let line = first_failure(responder).await;
+        assert!(line.get("peer").is_none(), "{line}");
+        assert_reason(&line, "refused");
+    }
+
+    #[tokio::test]
+    async fn a_failure_to_answer_is_logged() {
+        let (responder, requester) = pinged().await;
+        socket2::SockRef::from(&responder.socket).shutdown(Shutdown::Write).unwrap();
+        assert_eq!(first_failure(responder).await["peer"], requester.local_addr().unwrap().to_string());
+    }
+}

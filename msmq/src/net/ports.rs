@@ -140,6 +140,8 @@ fn socket(address: SocketAddr, families: AddressFamilies, kind: Type, protocol: 
 
 #[cfg(test)]
 mod tests {
+    use test_support::event_log::EventLog;
+
     use super::*;
 
     type Bound = (SocketAddr, AddressFamilies);
@@ -179,6 +181,19 @@ mod tests {
             assert_eq!(opened(&both), [vec![both[0], "[::]:1801 only"], vec![both[0]]]);
         }
         assert_eq!(opened(&["[::]:1801", "10.0.0.1:1802"])[0], ["[::]:1801", "10.0.0.1:1802"]);
+    }
+
+    #[test]
+    fn the_lack_of_ipv6_is_logged() {
+        let log = EventLog::capture();
+        let without = |address: SocketAddr, _| match address {
+            SocketAddr::V4(_) => Ok(((), address)),
+            SocketAddr::V6(_) => Err(Errno::AFNOSUPPORT.into()),
+        };
+        open_all(&addresses(&["[::]:1801"]), without, log_no_ipv6).unwrap();
+        let line = log.only("no_ipv6");
+        assert_eq!(line["address"], "[::]:1801");
+        assert_eq!(line["reason"], io::Error::from(Errno::AFNOSUPPORT).to_string());
     }
 
     #[test]

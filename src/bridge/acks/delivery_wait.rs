@@ -92,6 +92,8 @@ impl PendingAckSnapshot {
 
 #[cfg(test)]
 mod tests {
+    use test_support::event_log::EventLog;
+
     use super::*;
     use crate::bridge::acks::companion;
     use crate::mqqb::wire::{Guid, MessageId, QueueField, UserMessage};
@@ -99,6 +101,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_outage_costs_one_timeout() {
+        let log = EventLog::capture();
         let folder = tempfile::tempdir().unwrap();
         let options = StoreOptions { quota: 1 << 20, history_lifetime: TIMEOUT, history_rows: 1 };
         let store = Store::open(&folder.path().join("store.redb"), options).unwrap();
@@ -120,6 +123,7 @@ mod tests {
         };
         assert_eq!(add_and_wait().await, 5);
         assert_eq!(add_and_wait().await, 0);
+        assert_eq!(log.only("acknowledgments_overdue")["queue"], "acks");
         deliver(1);
         assert_eq!(add_and_wait().await, 5, "the overdue message has left");
         deliver(1);

@@ -6,6 +6,7 @@ use mqbridge::config::PasswordSource;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::directory::{Directory as _, Unavailable};
 use mqbridge::net::Clock;
+use test_support::event_log::EventLog;
 use test_support::wait::{TIMEOUT, pass, until};
 
 use super::fake_domain::{PASSWORD, alice, but, config, domain, pki, search_of_domain};
@@ -89,11 +90,13 @@ async fn a_first_server_that_is_back_and_refuses_the_login_is_tried_once_in_five
 
 #[tokio::test]
 async fn a_silently_closed_connection_is_replaced_transparently() {
+    let log = EventLog::capture();
     let server = FakeServer::new(domain);
     let directory = server.directory();
     for round in 1..=3 {
         assert!(is_found(&directory).await);
         assert_eq!(server.logins(), round);
+        assert_eq!([log.lines("directory_connected").len(), log.lines("directory_lost").len()], [round, round - 1]);
         server.set_down(true);
         server.set_down(false);
     }

@@ -9,6 +9,7 @@ use mqbridge::directory::{Directory as _, Host, MachineAddress, PrivacyLevel, Pu
 use mqbridge::mqqb::wire::{Guid, SenderId};
 use mqbridge::net::Clock;
 use mqbridge::security::Groups;
+use test_support::event_log::{EventLog, assert_reason};
 use test_support::wait::{pass, until};
 
 use super::ber::{self, entry};
@@ -135,11 +136,13 @@ async fn alice_of(found: Vec<Vec<u8>>) -> Result<Option<(usize, bool)>, String> 
 
 #[tokio::test]
 async fn an_ambiguous_identity_matches_neither_object() {
+    let log = EventLog::capture();
     let certificates = write_sign_certificates(&[certificate("alice")]);
     let twin = "CN=Mallory,CN=Users,DC=corp,DC=example";
     let reason =
         alice_of(vec![user(ALICE_DN, &alice(), &certificates), user(twin, &alice(), &certificates)]).await.unwrap_err();
     assert!(reason.contains(ALICE_DN) && reason.contains(twin), "{reason}");
+    assert_eq!(log.only("directory_ambiguous")["reason"], reason);
 
     let other = "CN=msmq,CN=WIN02,CN=Computers,DC=corp,DC=example";
     let server = FakeServer::new(but(move |search| {
@@ -155,6 +158,7 @@ async fn an_ambiguous_identity_matches_neither_object() {
 
 #[tokio::test]
 async fn valid_certificates_in_a_damaged_list_are_used() {
+    let log = EventLog::capture();
     let mut certificates = write_sign_certificates(&[certificate("alice"), certificate("alice2")]);
     *certificates.last_mut().unwrap() = 0;
     certificates.extend([1, 2, 3]);
@@ -162,6 +166,9 @@ async fn valid_certificates_in_a_damaged_list_are_used() {
     certificates[0] = 3;
     assert_eq!(alice_of(vec![user(ALICE_DN, &alice(), &certificates)]).await, Ok(Some((2, true))));
     assert_eq!(alice_of(Vec::new()).await, Ok(None));
+    let line = log.only("directory_damaged");
+    assert!(line["object"] == ALICE_DN && line["attribute"] == "mSMQSignCertificates", "{line}");
+    assert_reason(&line, "1 unreadable certificate");
 }
 
 /// Users write this attribute themselves. A user with an invalid value must still be found, or the messages behind that
@@ -185,12 +192,15 @@ async fn a_user_with_damaged_certificates_is_found_without_them() {
 /// A machine whose published keys are damaged is still found, with its signing certificates.
 #[tokio::test]
 async fn a_machine_with_damaged_keys_is_found_without_them() {
+    let log = EventLog::capture();
     let server = FakeServer::new(but(|search| {
         search.is_about("mSMQConfiguration").then(|| ScriptedResponse::Entries(vec![manager(&win01(), &[9])]))
     }));
     let machine = server.directory().machine_by_guid(win01()).await.unwrap().unwrap();
     assert_eq!((&machine.keys, machine.has_damaged_keys), (&PublicKeys::default(), true));
     assert_eq!(machine.certificates, [certificate("win01")]);
+    let line = log.only("directory_damaged");
+    assert!(line["object"] == MANAGER_DN && line["attribute"] == "mSMQEncryptKey", "{line}");
 }
 
 #[tokio::test]

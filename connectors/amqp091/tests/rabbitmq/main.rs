@@ -13,6 +13,7 @@ mod peer;
 mod raw;
 mod refusals;
 mod scripted;
+mod scripted_events;
 mod streams;
 mod tls;
 mod under_load;
