@@ -118,7 +118,8 @@ pub(crate) fn check_spelling(text: &str) -> Result<(), Misspelling> {
 /// machine part is not one: `bridge01\orders@2` is a public queue.
 fn framework_meant(text: &str) -> Option<(&'static str, String)> {
     if let Some(rest) = after(text, "msmq.formatname:").or_else(|| after(text, "FormatName:")) {
-        return Some(("System.Messaging or WCF", rest.to_owned()));
+        // Before a format name the prefix is accepted.
+        return (!rest.contains('=')).then(|| ("System.Messaging or WCF", rest.to_owned()));
     }
     if let Some(path) = after(text, "net.msmq://") {
         let (machine, queue) = path.split_once('/')?;

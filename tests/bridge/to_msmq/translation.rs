@@ -179,6 +179,23 @@ async fn each_message_can_name_its_destination() {
     bridge.bridge.stop().await.unwrap();
 }
 
+#[tokio::test]
+async fn a_format_name_in_a_delivery_may_have_the_prefix_of_dotnet() {
+    let mut machine = FakeQueueManager::new("win01");
+    machine.switch_on().await;
+    let setup = Setup::new("", &[("back", route("{reply_to}", "", ""))]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
+    let [a, b] = ["a", "b"].map(|queue| machine.queue(queue));
+    let header = || with_headers([("msmq-response-queue", Value::Text(format!("formatname:{b}")))]);
+    setup.system.put("out", IncomingMessage { reply_to: Some(format!("FormatName:{a}")), ..header() });
+    let first = machine.wait_for(1).await.remove(0);
+    assert_eq!((first.destination(), first.response_queue()), (a.parse().ok(), b.parse().ok()));
+    setup.system.put("out", header());
+    assert_eq!(machine.wait_for(2).await[1].destination(), b.parse().ok());
+    bridge.bridge.stop().await.unwrap();
+}
+
 /// The reply address of a request is translated, in either direction, to the queue of the route that leads back to the
 /// requester.
 #[tokio::test]

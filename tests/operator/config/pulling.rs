@@ -102,7 +102,7 @@ fn mistakes_in_the_queue_name_are_explained() {
     for (queue, expected) in [
         (r#""private$\orders""#, "write 'private$\\orders' or 'CORP\\alice' in single quotes"),
         (r#""private$\test""#, "write the name in single quotes: 'private$\\test'"),
-        (r"'FormatName:DIRECT=OS:win01\private$\q'", "write 'DIRECT=OS:win01\\private$\\q'"),
+        (r"'FormatName:win01\private$\q'", "write 'win01\\private$\\q'"),
         (r"'private$\\q'", "did you mean 'private$\\q'?"),
         (r"'win02\private$\q'", "is a queue of \"win02\", but from.machine is \"win01\""),
         (r"'DIRECT=OS:win02\q'", "is a queue of \"win02\""),

@@ -43,8 +43,8 @@ fn queues_that_this_machine_can_not_have_are_refused() {
         ),
         (r"MULTICAST=234.1.1.1:8001", "does not name one queue"),
         (
-            r"FormatName:DIRECT=OS:bridge01\private$\orders",
-            r"is how System.Messaging or WCF writes the name of a queue; write 'DIRECT=OS:bridge01\private$\orders'",
+            r"FormatName:bridge01\private$\orders",
+            r"is how System.Messaging or WCF writes the name of a queue; write 'bridge01\private$\orders'",
         ),
     ] {
         let lines = wrong_in_route(&ROUTE.replace(r"private$\orders", queue));

@@ -188,6 +188,7 @@ impl FormatName {
     }
 }
 
+/// Skips the prefix `FormatName:` of System.Messaging or `msmq.formatname:` of WCF.
 impl FromStr for FormatName {
     type Err = FormatNameError;
 

@@ -12,6 +12,9 @@ type ParseProblem = &'static str;
 /// The maximum length of a sub-queue name (MS-MQMQ 2.1.1).
 const MAX_SUB_QUEUE_CHARACTERS: usize = 32;
 
+/// What System.Messaging and WCF put before a format name. Neither is part of the name.
+const DOTNET_PREFIXES: [&str; 2] = ["FormatName:", "msmq.formatname:"];
+
 pub(super) const ONE_WANTED: ParseProblem = "it is a list of several queues, and one queue is expected";
 
 pub(super) fn list(text: &str) -> Result<Vec<FormatName>, FormatNameError> {
@@ -32,6 +35,8 @@ pub(super) fn format_name(text: &str) -> Result<FormatName, ParseProblem> {
     const WANTED: ParseProblem = "DIRECT=, PUBLIC=, PRIVATE=, DL=, MACHINE=, CONNECTOR= or MULTICAST= is expected at its start, \
                          such as DIRECT=OS:host\\private$\\orders";
     let (kind, rest) = text.split_once('=').ok_or(WANTED)?;
+    let kind = kind.trim_ascii_start();
+    let kind = DOTNET_PREFIXES.iter().find_map(|prefix| strip_prefix(kind, prefix)).unwrap_or(kind);
     let is = |keyword: &str| kind.trim_ascii_start().eq_ignore_ascii_case(keyword);
     if is("DIRECT") {
         direct(rest).map(FormatName::Direct)

@@ -43,6 +43,9 @@ fn every_spelling_parses_and_prints_in_canonical_form() {
         let name: FormatName = written.parse().unwrap();
         assert_eq!(name.to_string(), *printed, "{written}");
         assert_eq!(printed.parse::<FormatName>().unwrap(), name, "{printed} means the same");
+        for prefix in ["FormatName:", "FORMATNAME:", "msmq.formatname:"] {
+            assert_eq!(format!("{prefix}{written}").parse::<FormatName>().unwrap(), name, "{prefix}{written}");
+        }
     }
 }
 
