@@ -3,7 +3,8 @@
 use std::any::Any;
 use std::cell::Cell;
 use std::io::{self, Write};
-use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
+use std::panic::{AssertUnwindSafe, Location, catch_unwind, set_hook, take_hook};
+use std::path::Path;
 use std::sync::Once;
 
 /// Advice appended to every error that reports a damaged store.
@@ -46,17 +47,20 @@ thread_local! {
 /// Runs `work` and converts a panic into an error, because redb may panic on a damaged file.
 pub(super) fn catch_engine_panic<T>(work: impl FnOnce() -> Result<T, DatabaseFailure>) -> Result<T, DatabaseFailure> {
     static HOOKED: Once = Once::new();
-    HOOKED.call_once(exit_on_second_panic);
+    HOOKED.call_once(install_hook);
     let outer = HAS_PANICKED.replace(Some(false));
     let outcome = catch_unwind(AssertUnwindSafe(work));
     HAS_PANICKED.set(outer);
     outcome.unwrap_or_else(|panic| Err(DatabaseFailure::new(describe_panic(&*panic))))
 }
 
-/// Installs a panic hook that prints the cause and exits on a double panic. With a damaged free-page list, redb panics
+/// Installs a panic hook that is silent about a panic of redb that becomes an error. Any other panic is a bug, and is
+/// printed.
+///
+/// On a double panic the hook prints the cause and exits. With a damaged free-page list, redb panics
 /// again while unwinding; that cannot be caught, and Rust would abort without explanation. redb's integrity check is no
 /// alternative: one bad message would make all others inaccessible.
-fn exit_on_second_panic() {
+fn install_hook() {
     let former = take_hook();
     set_hook(Box::new(move |panic| {
         match HAS_PANICKED.get() {
@@ -65,11 +69,23 @@ fn exit_on_second_panic() {
                 let _ = writeln!(io::stderr(), "mqbridge: store.redb: {}", describe_panic(panic.payload()));
                 std::process::exit(1);
             }
-            Some(false) => HAS_PANICKED.set(Some(true)),
+            Some(false) => {
+                HAS_PANICKED.set(Some(true));
+                if panic.location().is_some_and(is_in_engine) {
+                    return;
+                }
+            }
             None => {}
         }
         former(panic);
     }));
+}
+
+/// Cargo keeps redb's sources in a folder `redb-VERSION`, or `redb` if they are vendored.
+fn is_in_engine(location: &Location<'_>) -> bool {
+    let mut folders = Path::new(location.file()).ancestors();
+    let package = folders.find(|folder| folder.ends_with("src")).and_then(|src| src.parent()?.file_name()?.to_str());
+    package.is_some_and(|name| name == "redb" || name.starts_with("redb-"))
 }
 
 fn describe_panic(panic: &(dyn Any + Send)) -> String {

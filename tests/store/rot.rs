@@ -37,6 +37,8 @@ fn a_rotten_file_is_an_error_and_nothing_worse() {
         {
             (seed, intact) = (seed + 1, intact + count.parse::<usize>().unwrap());
         }
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(!said.contains("panicked at"), "{said}");
         if output.status.success() {
             break;
         }
@@ -123,5 +125,8 @@ fn a_second_panic_of_the_engine_exits_with_the_remedy() {
     if env::var_os(FIRST_SEED).is_some() {
         return drop(Store::open_on(Arc::new(PanickingMedium), options()));
     }
-    assert_exits_with_the_remedy(&child("rot::a_second_panic_of_the_engine_exits_with_the_remedy", 0));
+    let output = child("rot::a_second_panic_of_the_engine_exits_with_the_remedy", 0);
+    assert_exits_with_the_remedy(&output);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("panicked at tests/store/rot.rs"), "a panic outside the engine is a bug: {said}");
 }
