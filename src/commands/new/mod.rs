@@ -27,7 +27,7 @@ const MSMQ_PORT: u16 = 1801;
 
 /// Write a working configuration, and show the next commands
 ///
-/// The default has one route each way, listens on 127.0.0.1 only, and expects RabbitMQ on this machine. Other templates may
+/// The default has routes in both directions, listens on 127.0.0.1 only, and expects RabbitMQ on this machine. Other templates may
 /// listen on all addresses. If one of the files exists already, the command writes none.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  mqbridge new\n  \

@@ -91,12 +91,12 @@ fn every_template_is_written_completely_and_passes_check() {
 }
 
 #[test]
-fn the_default_has_one_route_each_way_on_loopback_and_no_warning() {
+fn the_default_has_routes_each_way_on_loopback_and_no_warning() {
     let folder = tempfile::tempdir().unwrap();
     assert_eq!(run_in(folder.path(), &["new"]).0, 0);
     let (_, said) = run_in(folder.path(), &["check"]);
     assert!(said.starts_with("queue manager bridge01\n  listens on 127.0.0.1:1801\n  answers no pings\n"), "{said}");
-    for line in [r"route orders: DIRECT=OS:bridge01\private$\orders", "route to-win01: queue \"orders\" of rabbit"] {
+    for line in [r"route orders: DIRECT=OS:bridge01\private$\orders", "route to-win01: queue \"echo\" of rabbit"] {
         assert!(said.contains(line), "{said}");
     }
 }
@@ -122,7 +122,7 @@ fn a_failed_write_leaves_no_file() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("routes"), "mine").unwrap();
     let (code, said) = run_in(folder.path(), &["new"]);
-    assert!(code == 1 && said.contains("routes/orders.toml can't be written: not a directory"), "{said}");
+    assert!(code == 1 && said.contains("routes/echo.toml can't be written: not a directory"), "{said}");
     assert_eq!(tree(folder.path()), [("routes".into(), "mine".to_owned())].into());
 }
 
