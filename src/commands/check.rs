@@ -8,19 +8,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use connector_api::{BrokerEntity, Connector, InletError};
+use connector_api::{BrokerEntity, Connector, InletError, QueueDeclaration};
 use serde_json::{Map, Value, json};
 
 use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::directory::domain::check_domain_with;
 use super::output::{said_as_json, write_escaped};
-use crate::config::{AmqpTarget, Config, DirectoryConfig, Problem, Problems, Settings, Severity};
+use crate::config::{Config, DirectoryConfig, Problem, Problems, Route, Settings, Severity};
 use crate::daemon::configuration::read;
 use crate::daemon::configuration::references;
 use crate::daemon::{MakeConnector, STORE_FILE, connectors};
 use crate::identity::inspect_state;
 use crate::store::recovery::{self, Compatibility};
+
+/// Replaces the advice to declare: RabbitMQ would refuse an endpoint whose queue the bridge has created.
+const FRAMEWORK_ADVICE: &str = ": start its endpoint, or for an endpoint on Windows run \"rabbitmqctl import_definitions\" \
+                                with the definitions.json of the framework's template";
 
 /// Arguments of `check`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
@@ -193,6 +197,12 @@ async fn broker_problems(
     timeout: Duration,
 ) -> Result<(Vec<String>, Option<String>), String> {
     let mut broker_problems = connector.missing(&places(config, name), timeout).await?;
+    for place in places_of_frameworks(config, name) {
+        let subject = format!("{place}: ");
+        for problem in broker_problems.iter_mut().filter(|problem| problem.starts_with(&subject)) {
+            *problem = problem.replace(QueueDeclaration::ADVICE, FRAMEWORK_ADVICE);
+        }
+    }
     broker_problems.extend(connector.unfit(&sources(config, name), timeout).await?);
     broker_problems.extend(ledger_problems(connector, config, name, timeout).await);
     broker_problems.extend(connector.unwritable(&addresses(config, name), timeout).await?);
@@ -221,8 +231,8 @@ async fn ledger_problems(connector: &dyn Connector, config: &Settings, name: &st
 
 /// Returns the AMQP 1.0 addresses that routes send to.
 fn addresses(config: &Config, connector: &str) -> Vec<String> {
-    let targets = config.routes.iter().map(|route| &route.to).filter(|to| to.connector == connector && to.is_address);
-    targets.filter_map(AmqpTarget::fixed_node).collect::<BTreeSet<_>>().into_iter().collect()
+    let routes = config.routes.iter().filter(|route| route.to.connector == connector);
+    routes.filter_map(Route::fixed_node).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Returns the broker queues that routes consume from.
@@ -231,19 +241,32 @@ fn sources(config: &Config, connector: &str) -> Vec<String> {
     sources.map(|from| from.queue.clone()).collect()
 }
 
+/// Returns the exchange or queue that a route publishes to. The default exchange always exists and treats the routing key
+/// as a queue name.
+fn target(route: &Route) -> Option<BrokerEntity> {
+    match route.to.exchange.as_str() {
+        "" => route.fixed_queue().map(BrokerEntity::Queue),
+        exchange => Some(BrokerEntity::Exchange(exchange.to_owned())),
+    }
+}
+
+/// Returns the exchanges and queues of the routes with `to.unpack` or `to.pack`.
+fn places_of_frameworks(config: &Config, connector: &str) -> impl Iterator<Item = BrokerEntity> {
+    let from_msmq =
+        config.routes.iter().filter(move |route| route.to.connector == connector && route.to.unpack.is_some());
+    let to_msmq =
+        config.return_routes.iter().filter(move |route| route.from.connector == connector && route.to.pack.is_some());
+    from_msmq.filter_map(target).chain(to_msmq.map(|route| BrokerEntity::Queue(route.from.queue.clone())))
+}
+
 /// Returns the exchanges and queues that must exist on a connector's broker, except those that routes declare
-/// themselves. The default exchange always exists and treats the routing key as a queue name.
+/// themselves.
 fn places(config: &Settings, connector: &str) -> Vec<BrokerEntity> {
-    let targets = config.routes.iter().map(|route| &route.to).filter(|to| to.connector == connector);
     let sources = config.return_routes.iter().map(|route| &route.from).filter(|from| from.connector == connector);
     let routes = config.routes.iter().filter(|route| route.to.connector == connector);
-    let refusals = routes.flat_map(crate::config::Route::refusal_exchanges);
-    let mut places: BTreeSet<_> = targets
-        .filter_map(|to| match to.exchange.as_str() {
-            _ if to.is_address => None,
-            "" => to.routing_key.fixed().map(BrokerEntity::Queue),
-            exchange => Some(BrokerEntity::Exchange(exchange.to_owned())),
-        })
+    let refusals = routes.clone().flat_map(Route::refusal_exchanges);
+    let mut places: BTreeSet<_> = routes
+        .filter_map(target)
         .chain(refusals.map(|exchange| BrokerEntity::Exchange(exchange.to_owned())))
         .chain(sources.map(|from| BrokerEntity::Queue(from.queue.clone())))
         .collect();

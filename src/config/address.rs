@@ -36,6 +36,12 @@ pub(super) fn parse(text: &str) -> Result<RoutingKeyTemplate, AddressError> {
     Ok(RoutingKeyTemplate::of_route(text)?)
 }
 
+/// Returns the address of the exchange, if the `beginning` of an address names one in full.
+pub(super) fn exchange_of(beginning: &str) -> Option<String> {
+    let (exchange, _) = beginning.strip_prefix(EXCHANGES)?.split_once('/')?;
+    Some(format!("{EXCHANGES}{exchange}"))
+}
+
 impl AmqpTarget {
     /// Returns whether an address has RabbitMQ's path form, whose parts are percent-encoded. Encoding also prevents a
     /// label from producing this form and so choosing an exchange.
@@ -46,14 +52,6 @@ impl AmqpTarget {
     /// Percent-encodes a placeholder's value for an address in path form.
     pub(crate) fn escape(value: &str) -> String {
         utf8_percent_encode(value, RESERVED).collect()
-    }
-
-    /// Returns the node that all of the route's messages go to, if it is fixed.
-    pub(crate) fn fixed_node(&self) -> Option<String> {
-        self.routing_key.fixed().or_else(|| {
-            let (exchange, _) = self.routing_key.beginning().strip_prefix(EXCHANGES)?.split_once('/')?;
-            Some(format!("{EXCHANGES}{exchange}"))
-        })
     }
 
     /// Returns the `reply_to` value that directs replies to this route's target.

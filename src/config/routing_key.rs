@@ -81,11 +81,6 @@ impl RoutingKeyTemplate {
         self.0.iter().any(|part| matches!(part, TemplatePart::Value(_))).then(|| self.render(|_| "x".to_owned()))
     }
 
-    /// Returns the text before the first placeholder.
-    pub(super) fn beginning(&self) -> &str {
-        if let Some(TemplatePart::Text(text)) = self.0.first() { text } else { "" }
-    }
-
     /// Builds the key for one message. A long label can make it exceed [`RoutingKeyTemplate::MAX_LENGTH`].
     pub fn render(&self, mut value: impl FnMut(Placeholder) -> String) -> String {
         let mut key = String::new();

@@ -2,10 +2,11 @@
 
 use connector_api::QueueDeclaration;
 
+use super::address::exchange_of;
 use super::connector::{AnyConnector, Connectors};
 use super::problem::Quoted;
 use super::route::AnyRoute;
-use super::{Placeholder, ReturnRoute, Route, RoutingKeyTemplate, Settings};
+use super::{AmqpTarget, Placeholder, ReturnRoute, Route, RoutingKeyTemplate, Settings};
 use crate::mqqb::wire::QueuePath;
 
 /// Suffix for the names of a queue's dead-letter exchange and dead-letter queue.
@@ -31,10 +32,35 @@ impl Route {
         self.to.reply_key().or_else(|| Some(self.key_pattern()).filter(|key| !key.contains(VARIABLE)))
     }
 
+    /// Returns the broker's queue that all messages go to, if the route publishes to the default exchange.
+    pub(crate) fn fixed_queue(&self) -> Option<String> {
+        let names_queue = !self.to.is_address && self.to.exchange.is_empty() && !self.to.routing_key.is_reply_to();
+        self.fixed_key().filter(|_| names_queue)
+    }
+
+    /// Returns the AMQP 1.0 node that all messages go to, if it is fixed.
+    pub(crate) fn fixed_node(&self) -> Option<String> {
+        if !self.to.is_address || self.to.routing_key.is_reply_to() {
+            return None;
+        }
+        let mut address = self.key_pattern();
+        if self.to.is_path(&address) {
+            address = self.pattern_with(AmqpTarget::escape);
+        }
+        match address.split_once(VARIABLE) {
+            Some((beginning, _)) => exchange_of(beginning),
+            None => Some(address),
+        }
+    }
+
     /// Returns the routing key with [`VARIABLE`] in place of per-message values.
     fn key_pattern(&self) -> String {
+        self.pattern_with(str::to_owned)
+    }
+
+    fn pattern_with(&self, spell_queue: fn(&str) -> String) -> String {
         self.to.routing_key.render(|placeholder| match (placeholder, &self.from.queue) {
-            (Placeholder::Queue, QueuePath::Private { name, .. } | QueuePath::Public { name, .. }) => name.clone(),
+            (Placeholder::Queue, QueuePath::Private { name, .. } | QueuePath::Public { name, .. }) => spell_queue(name),
             _ => VARIABLE.to_string(),
         })
     }
@@ -123,6 +149,28 @@ pub(super) fn describe(queue: &QueueDeclaration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_name_of_the_queue_is_part_of_a_fixed_address() {
+        let folder = tempfile::tempdir().unwrap();
+        let main = folder.path().join("mqbridge.toml");
+        let bus = "[queue_manager]\nname = 'b'\n[connectors.bus]\ntype = 'amqp10'\nuris = ['amqp://127.0.0.1:1']";
+        std::fs::write(&main, bus).unwrap();
+        std::fs::create_dir(folder.path().join("routes")).unwrap();
+        for (address, node) in [
+            ("{queue}", Some("a/b")),
+            ("/queues/{queue}", Some("/queues/a%2Fb")),
+            ("/exchanges/{queue}/{label}", Some("/exchanges/a%2Fb")),
+            ("/exchanges/x{label}/key", None),
+            ("{queue}.{label}", None),
+            ("{reply_to}", None),
+        ] {
+            let route = format!("[from]\nqueue = 'a/b'\n[to]\nconnector = 'bus'\naddress = '{address}'");
+            std::fs::write(folder.path().join("routes/it.toml"), route).unwrap();
+            let settings = Settings::load(&main, |_| None).unwrap();
+            assert_eq!(settings.routes[0].fixed_node().as_deref(), node, "{address}");
+        }
+    }
 
     #[test]
     fn a_word_with_a_placeholder_matches_any_number_of_words() {

@@ -1,7 +1,7 @@
 use std::io;
 use std::time::Duration;
 
-use connector_api::BrokerUri;
+use connector_api::{BrokerUri, QueueDeclaration};
 use lapin::ErrorKind;
 use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
 
@@ -163,7 +163,7 @@ pub(crate) fn describe(error: &lapin::Error) -> String {
             let said = format!("{} {}", refusal.get_id(), without_user(refusal.get_message().as_str()));
             let what = ["exchange", "queue"].into_iter().find(|what| said.contains(&format!("NOT_FOUND - no {what} ")));
             match what {
-                Some(what) => format!("{said}; create the {what} in RabbitMQ, or set declare = true in the route"),
+                Some(what) => format!("{said}; create the {what} in RabbitMQ{}", QueueDeclaration::ADVICE),
                 None => said,
             }
         }

@@ -21,6 +21,9 @@ impl QueueDeclaration {
     /// The binding key that matches every routing key.
     pub const ANY_KEY: &str = "#";
 
+    /// Ends the remedy for a missing exchange or queue. A caller that knows the route may replace it.
+    pub const ADVICE: &str = ", or set declare = true in the route unless another program declares it";
+
     /// Creates a declaration without a binding or dead-lettering.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), binding: None, dead_letters: None, single_active_consumer: false, stream_bytes: None }

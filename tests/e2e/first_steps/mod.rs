@@ -5,6 +5,7 @@ mod addresses;
 mod config_file;
 mod declare;
 mod new;
+mod online;
 pub(crate) mod terminal;
 mod walkthrough;
 

@@ -61,7 +61,7 @@ async fn a_missing_exchange_fails_its_route_only_and_costs_little() {
             let Err(DeliveryError::Retry { reason }) = outcome else { panic!("{outcome:?}") };
             assert!(reason.contains("404") && reason.contains(&missing.exchange), "{reason}");
             assert!(
-                reason.ends_with("; create the exchange in RabbitMQ, or set declare = true in the route"),
+                reason.contains("; create the exchange in RabbitMQ, or set declare = true in the route"),
                 "{reason}"
             );
         }
