@@ -9,5 +9,5 @@ mod preparation;
 pub(super) mod pulled;
 mod reading;
 mod refusal_exchange;
-mod reply_attempts;
+pub(super) mod reply_attempts;
 pub(super) mod set_aside;

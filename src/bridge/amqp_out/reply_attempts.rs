@@ -7,7 +7,7 @@ use connector_api::DeliveryError;
 
 use crate::store::Position;
 
-const MAX_ATTEMPTS: u8 = 3;
+pub(in crate::bridge) const MAX_ATTEMPTS: u8 = 3;
 /// More than a route has in flight. It is reached only if counted messages expire or are purged.
 const MAX_COUNTED: usize = 1 << 17;
 

@@ -3,12 +3,13 @@
 use connector_api::{GROUP_ID, Headers, Message, Value};
 
 use super::{ExampleOutcome, ExplainedProperty, ExplanationRow, RouteDescription};
+use crate::bridge::amqp_out::reply_attempts::MAX_ATTEMPTS;
 use crate::bridge::routes::rejection::{AccessListSource, Rejection};
 use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{
-    Accepts, Acknowledge, Authenticate, BodyReading, Destination, ExtensionPolicy, FailureDestination, OnQuota,
-    Placeholder, Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route, RoutingKeyTemplate, SecurityMode,
-    Senders, Unroutable,
+    Accepts, Acknowledge, AmqpTarget, Authenticate, BodyReading, Destination, ExtensionPolicy, FailureDestination,
+    OnQuota, Placeholder, Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route, RoutingKeyTemplate,
+    SecurityMode, Senders, Unroutable,
 };
 use crate::mqqb::wire::FormatName;
 use crate::security::{AccessDenied, BadSignature, Cipher, DecryptError, HashAlgorithm};
@@ -50,6 +51,9 @@ const fn mode(mode: SecurityMode) -> &'static str {
 }
 
 fn placeholders(key: &RoutingKeyTemplate) -> Vec<ExplanationRow> {
+    if key.is_reply_to() {
+        return vec![line(&key.to_string(), "the reply-to of the request that the message correlates with")];
+    }
     let mut lines: Vec<ExplanationRow> = Vec::new();
     // Render the template only to collect its placeholders.
     let _ = key.render(|placeholder| {
@@ -202,16 +206,24 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
         Unroutable::Retry => "the route retries; later messages wait behind it".to_owned(),
         Unroutable::SetAside(aside) => place(aside),
     };
-    vec![
+    let is_for_replies = route.to.routing_key.is_reply_to();
+    let mut rows = vec![
         line("the broker has no queue for it (on_failure.unroutable)", unroutable),
         line(
             "it cannot be translated to AMQP, or the broker refuses this message (on_failure.refused)",
             place(&route.refused),
         ),
-        line(
-            "the broker queue is full, or the exchange or a permission is missing",
-            "the route retries; later messages wait behind it",
-        ),
+        if is_for_replies {
+            line(
+                "the requester's queue is full, or a permission is missing (on_failure.refused)",
+                format!("later replies wait during {MAX_ATTEMPTS} attempts; then {}", place(&route.refused)),
+            )
+        } else {
+            line(
+                "the broker queue is full, or the exchange or a permission is missing",
+                "the route retries; later messages wait behind it",
+            )
+        },
         line(
             "the broker can't be reached",
             match route.from.acknowledge {
@@ -232,7 +244,12 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
                 }
             },
         ),
-    ]
+    ];
+    if is_for_replies {
+        let what = "it correlates with no remembered request that has a reply-to (on_failure.refused)";
+        rows.insert(0, line(what, place(&route.refused)));
+    }
+    rows
 }
 
 /// Describes route settings whose effect the example message does not show.
@@ -242,9 +259,7 @@ pub(super) fn notes(route: &Route, reading: &BodyReading) -> Vec<String> {
         notes.push(reading.describe(body));
     }
     if route.to.routing_key.is_reply_to() {
-        notes.push(
-            "a message goes to the reply-to of the request that it correlates with; others are refused".to_owned(),
-        );
+        notes.push("the example is a reply to a request that the bridge remembers".to_owned());
     }
     if let Some(unpack) = route.to.unpack {
         notes.push(format!(
@@ -290,15 +305,22 @@ pub(super) fn protection(protection: Protection) -> String {
 }
 
 /// Lists the AMQP properties and headers of a published message, each with the source of its value.
-pub(super) fn published(message: &Message, is_amqp10: bool) -> ExampleOutcome {
+pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
+    let is_amqp10 = to.is_address;
     let mut properties = Vec::new();
     let mut property = |name: &str, value: Option<String>, from: &str| {
         let value = value.map(|value| ExplainedProperty { name: name.to_owned(), value, from: from.to_owned() });
         properties.extend(value);
     };
     property("message-id", Some(message.message_id.clone()), "the message's identifier");
-    property("correlation-id", message.correlation_id.clone(), "the message's correlation id");
-    property("reply-to", message.reply_to.clone(), "from.queue of the route whose to.queue is the response queue");
+    let correlation = if to.routing_key.is_reply_to() {
+        "the request's correlation-id, else its message-id"
+    } else {
+        "the message's correlation id"
+    };
+    property("correlation-id", message.correlation_id.clone(), correlation);
+    let reply_to = "from.queue of the route whose to.queue is the response queue, else {reply_to}";
+    property("reply-to", message.reply_to.clone(), reply_to);
     let (timestamp, expiration) = if is_amqp10 { ("creation-time", "ttl") } else { ("timestamp", "expiration") };
     property(timestamp, message.timestamp.map(|time| time.to_string()), "the sent time, by the sender's clock");
     property("priority", Some(message.priority.to_string()), "the message's priority");
@@ -344,6 +366,7 @@ fn origin(header: &str) -> &'static str {
         "msmq-label" => "the label",
         "msmq-app-specific" => "the application-specific number",
         "msmq-class" => "the class",
+        "msmq-correlation-id" => "the correlation id that the reply had in MSMQ",
         "msmq-destination" => "the destination queue, as the sender names it",
         "msmq-response-queue" => "the response queue, as the sender names it",
         "msmq-admin-queue" => "the administration queue, as the sender names it",

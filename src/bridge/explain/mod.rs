@@ -33,7 +33,7 @@ use crate::bridge::security_checks::{NotAdmitted, SecurityChecker, SessionLivene
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::PulledMessage;
-use crate::bridge::translate::{ForwardedBody, ProcessedBody, add_pulled_headers, to_amqp};
+use crate::bridge::translate::{ForwardedBody, ProcessedBody, add_pulled_headers, address_reply, to_amqp};
 use crate::config::{Accepts, BodyPolicy, Config, Destination, Options, ReturnRoute, Settings, check_sendable};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{
@@ -42,7 +42,7 @@ use crate::mqqb::wire::{
 };
 use crate::net::Clock;
 use crate::security::{ClearBody, Keyring, SendKeyCache};
-use crate::store::{Store, StoreError, StoreOptions};
+use crate::store::{Requester, Store, StoreError, StoreOptions};
 
 /// Explains how messages would be routed under a configuration.
 pub struct Explainer {
@@ -473,6 +473,9 @@ impl Explainer {
         message.user.response = response.unwrap_or(QueueField::None);
         message.properties.label = example.label.as_deref().map(WideText::from_text);
         message.properties.app_specific = example.app_specific;
+        if route.config.to.routing_key.is_reply_to() {
+            message.properties.correlation_id = MessageId { source: self.own, ordinal: 1 }.to_wire();
+        }
         message.properties.set_body(bytes::Bytes::new(), example.body_type);
         if let Some(sid) = &example.sender {
             message.security.get_or_insert_default().set_user(sid);
@@ -531,7 +534,12 @@ impl Explainer {
                 if let Some(pulled) = pulled {
                     add_pulled_headers(pulled, &mut published.headers);
                 }
-                descriptions::published(&published, route.config.to.is_address)
+                let to = &route.config.to;
+                let requester = Requester::new(Some("{reply_to}"), Some("{correlation_id}"));
+                match address_reply(&mut published, to, requester.filter(|_| to.routing_key.is_reply_to())) {
+                    Ok(()) => descriptions::published(&published, to),
+                    Err(unmatched) => ExampleOutcome::SetAside { why: unmatched.to_string() },
+                }
             }
             Err(untranslatable) => ExampleOutcome::SetAside { why: untranslatable.to_string() },
         }
@@ -554,7 +562,9 @@ impl Explainer {
                     }
                     (to, format!("its to.queue is {to}, which is the same queue according to the directory"))
                 }
-                Destination::ReplyTo => (name, "it sends each message to the queue named in reply-to".to_owned()),
+                Destination::ReplyTo => {
+                    (name, "it sends each message to the queue named in reply-to or msmq-response-queue".to_owned())
+                }
             };
             called.get_or_insert(to);
             routes.push(RemoteRoute {
