@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::context::{CommandContext, Exit};
-use crate::config::{self, Problems, Settings};
+use crate::config::{self, Problems, Secret, Settings};
 use crate::daemon::configuration::read;
 use crate::telemetry::text::counted;
 
@@ -39,7 +39,22 @@ pub(crate) fn load(path: &Path, context: &mut CommandContext<'_>) -> Result<Sett
 /// Loads a configuration without checking the directory, for commands that do not use it: a directory error must not
 /// prevent a key from being replaced.
 pub(crate) fn load_without_directory(path: &Path, context: &mut CommandContext<'_>) -> Result<Settings, Exit> {
-    let loaded = Settings::load(path, context.environment).map(|config| (config.inspect(), config));
+    load_using(Secret::ALL, path, context)
+}
+
+/// Loads a configuration for a command that works on the identity and the keys, and logs in nowhere.
+pub(crate) fn load_for_keys(path: &Path, context: &mut CommandContext<'_>) -> Result<Settings, Exit> {
+    load_using(&[Secret::PrivateKeys], path, context)
+}
+
+/// Like [`load_without_directory`], for a command that uses only `secrets`.
+pub(crate) fn load_using(
+    secrets: &[Secret<'_>],
+    path: &Path,
+    context: &mut CommandContext<'_>,
+) -> Result<Settings, Exit> {
+    let loaded = config::load_for(path, context.environment, secrets);
+    let loaded = loaded.map(|config| (config.inspect_for(secrets), config));
     let (problems, config) = match loaded {
         Ok((problems, config)) => (problems, Some(config)),
         Err(problems) => (problems, None),
@@ -63,7 +78,8 @@ pub(crate) fn load_to_run(path: &Path, context: &mut CommandContext<'_>) -> Resu
 /// # Errors
 /// The path can't be determined. The problems have already been printed.
 pub fn control_socket(path: &Path, context: &mut CommandContext<'_>) -> Result<PathBuf, Exit> {
-    let problems = match Settings::load(path, context.environment) {
+    let without_secrets = |problems| config::load_for(path, context.environment, &[]).map_err(|_| problems);
+    let problems = match Settings::load(path, context.environment).or_else(without_secrets) {
         Ok(settings) => return Ok(settings.config.admin.socket),
         Err(problems) => problems,
     };

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use serde_json::json;
 
-use super::configuration::{JsonArgs, load_without_directory as load};
+use super::configuration::{JsonArgs, load_for_keys as load};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use crate::identity::{Identity, IdentityCard, IdentityError, PrivateKeys};

@@ -8,7 +8,7 @@ use clap::Args;
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::configuration::{ConfigArgs, load_without_directory as load};
+use super::configuration::{ConfigArgs, load_for_keys as load};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use crate::config::Config;

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::json;
 
-use super::configuration::{ConfigArgs, JsonArgs, load_without_directory as load};
+use super::configuration::{ConfigArgs, JsonArgs, load_for_keys as load};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use crate::config::Config;

@@ -21,9 +21,9 @@ use crate::bridge::{
     Example, ExampleDelivery, ExampleOutcome, ExplainedProperty, Explainer, ExplanationRow, NameExplanation,
     QueueStatus, RefusalCode, StatusReport, StoredNames, Verdict,
 };
-use crate::config::{Config, DirectoryConfig, Settings};
+use crate::config::{Config, DirectoryConfig, Secret, Settings};
 use crate::daemon::STORE_FILE;
-use crate::daemon::configuration::read;
+use crate::daemon::configuration::read_for;
 use crate::directory::Directory;
 use crate::directory::file::{FileDirectory, Snapshot};
 use crate::directory::ldap::LdapDirectory;
@@ -140,7 +140,7 @@ pub async fn run(args: RouteArgs, context: &mut CommandContext<'_>) -> Exit {
         RouteCommand::Explain(args) => args,
         RouteCommand::Import(args) => return import::run(&args, import::RouteKind::Listening, context),
     };
-    let (config, snapshot, problems) = read(&args.config.config, context.environment);
+    let (config, snapshot, problems) = read_for(&args.config.config, context.environment, &[Secret::Directory]);
     show(&problems, context.err);
     let Some(config) = config.filter(|_| problems.is_fine()) else { return Exit::Configuration };
     match explain(config, snapshot, &args).await {

@@ -32,6 +32,9 @@ fn canonical(machine: &str) -> String {
 
 pub(super) fn read(section: &Section<'_>, own: &QueueManagerConfig) -> Addresses {
     let mut table = BTreeMap::new();
+    for (name, line) in section.names() {
+        section.doubt_name(name, line);
+    }
     for (machine, line, texts) in section.named_texts() {
         let mut addresses = Vec::new();
         for text in &texts {

@@ -103,7 +103,7 @@ fn read_application(entra: &Section<'_>) -> Option<Application> {
 
 fn required(entra: &Section<'_>, key: &'static str, variable: &str) -> Option<Located<String>> {
     let text = entra.text_or_variable(key, variable);
-    if text.is_none() && !entra.has(key) {
+    if text.is_none() && !entra.has(key) && !entra.is_unused_secret(key) {
         entra.missing(key, &format!("write it, or set the environment variable {variable}"));
     }
     text

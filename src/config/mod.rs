@@ -24,9 +24,11 @@ pub(crate) mod files;
 mod foreign;
 mod framework;
 mod ledger;
+pub(crate) mod log_options;
 pub(crate) mod login;
 pub(crate) mod machine_address;
 pub(crate) mod machines;
+mod misplaced;
 pub(crate) mod own_names;
 pub(crate) mod problem;
 mod process;
@@ -37,6 +39,7 @@ mod replies;
 mod return_route;
 mod route;
 mod routing_key;
+mod secrets;
 mod senders;
 mod settings;
 mod strength;
@@ -60,6 +63,7 @@ pub use files::{FileUse, NamedFile, private_key, read_trust};
 pub(crate) use foreign::{ForeignComputer, ForeignComputers};
 pub use framework::{Framework, Unpack};
 pub(crate) use ledger::unopened_ledger;
+pub(crate) use log_options::{LogOptions, LogStyle};
 pub use problem::{Problem, Problems, Severity};
 pub use process::{
     AdminConfig, HttpConfig, KeyCacheConfig, KeysConfig, LogConfig, LogFormat, LogLevel, ParseLogLevelError,
@@ -75,6 +79,7 @@ pub use route::{
     Reseal, ResealForm, Route, SecurityMode, Unroutable,
 };
 pub use routing_key::{BadRoutingKey, Placeholder, RoutingKeyTemplate};
+pub(crate) use secrets::Secret;
 pub use senders::Senders;
 pub use settings::{Options, Settings};
 pub(crate) use settings::{ReturnOptions, RouteOptions};
@@ -165,11 +170,7 @@ impl Config {
     /// Checks the files that the configuration refers to. A missing file, or a secret that other users can read, is an
     /// error. The result includes the warnings from loading.
     pub fn inspect(&self) -> Problems {
-        let state_dir = Some(self.queue_manager.state_dir.as_path());
-        let mut found: Vec<_> = self.named_files.iter().filter_map(|file| file.inspect_with(state_dir)).collect();
-        found.append(&mut files::without_root(self.named_files.iter()));
-        found.extend_from_slice(&self.warnings);
-        Problems::sorted(found, &self.source_files)
+        self.inspect_for(Secret::ALL)
     }
 }
 
@@ -182,8 +183,17 @@ pub fn load(path: &Path, environment: impl Fn(&str) -> Option<String>) -> Result
 }
 
 fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Result<Settings, Problems> {
+    load_for(path, environment, Secret::ALL)
+}
+
+/// [`Settings::load`] for a command that uses only `secrets`. The other logins in the result may be placeholders.
+pub(crate) fn load_for(
+    path: &Path,
+    environment: &dyn Fn(&str) -> Option<String>,
+    secrets: &[Secret<'_>],
+) -> Result<Settings, Problems> {
     let directory = path.parent().unwrap_or_else(|| Path::new("")).to_owned();
-    let context = Context::new(directory, environment);
+    let context = Context { secrets, ..Context::new(directory, environment) };
     let mut source_files = vec![path.to_owned()];
     let text = match files::read(path) {
         Ok(text) => text,
@@ -205,7 +215,14 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
         }
     };
     let main = read_main(path, &text, &context);
+    let (unset_in_main, strays_of_main) = (context.unset.take(), context.strays.take());
     let (routes, return_routes, options) = read_routes(path, main.as_ref(), &context, &mut source_files);
+    for stray in strays_of_main {
+        stray.point_into("a route file", &context.unset.borrow(), &mut context.problems.borrow_mut());
+    }
+    for stray in context.strays.take() {
+        stray.point_into("the main file", &unset_in_main, &mut context.problems.borrow_mut());
+    }
     if main.as_ref().is_some_and(|main| main.process.directory.is_none()) {
         warn_without_directory(&routes, path, &context);
     }
@@ -235,7 +252,9 @@ fn read_files(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Resu
         warnings: problems.warnings().cloned().collect(),
     };
     let refused_quota = process.refused_quota;
-    Ok(Settings { config, options: Options { addresses, connectors: connectors.options, refused_quota, ..options } })
+    let log = LogOptions { routes: options.log.routes, ..process.log_options };
+    let options = Options { addresses, connectors: connectors.options, refused_quota, log, ..options };
+    Ok(Settings { config, options })
 }
 
 /// Returns the control socket's path from a main file, ignoring unrelated errors. Returns `None` if the key that sets
@@ -394,6 +413,7 @@ fn read_routes(
     for (route, computer) in drafts.iter().filter_map(RouteDraft::foreign_computer) {
         options.foreign.assign(route, computer);
     }
+    options.log.routes = drafts.iter().filter_map(RouteDraft::log_level).collect();
     for route in drafts.into_iter().filter_map(RouteDraft::into_route) {
         match route {
             AnyRoute::ToAmqp(route, own) => {

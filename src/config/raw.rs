@@ -14,9 +14,11 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::connection_string::is_connection_string;
-use super::environment::substitute;
+use super::environment::{SubstitutionError, substitute};
 use super::files::{FileUse, NamedFile};
+use super::misplaced::{StrayKey, StrayReport, UnsetKeys};
 use super::problem::{Escaped, Problem, Quoted, Severity, suggestion};
+use super::secrets::{self, Secret};
 use super::values::{self, Size, Time};
 
 /// Maximum number of syntax errors shown for one file; later ones usually follow from the first.
@@ -34,6 +36,12 @@ pub(crate) struct Context<'a> {
     pub(crate) named_files: RefCell<Vec<NamedFile>>,
     /// Every key that the code has tried to read.
     pub(crate) known: RefCell<BTreeSet<String>>,
+    /// The secrets that the command uses. The variables of the others need not be set.
+    pub(super) secrets: &'a [Secret<'a>],
+    /// The keys that the finished files could have set.
+    pub(super) unset: RefCell<UnsetKeys>,
+    /// The keys of the finished files that belong to no table of their own file.
+    pub(super) strays: RefCell<Vec<StrayKey>>,
 }
 
 /// One configuration file.
@@ -46,6 +54,8 @@ pub(crate) struct Document<'a> {
     pub(crate) context: &'a Context<'a>,
     /// Byte offsets of the line feeds.
     line_feeds: Vec<usize>,
+    unset: RefCell<UnsetKeys>,
+    strays: RefCell<Vec<StrayKey>>,
 }
 
 /// A configuration value with its line number.
@@ -72,6 +82,9 @@ impl<'a> Context<'a> {
             problems: RefCell::default(),
             named_files: RefCell::default(),
             known: RefCell::default(),
+            secrets: Secret::ALL,
+            unset: RefCell::default(),
+            strays: RefCell::default(),
         }
     }
 
@@ -83,7 +96,7 @@ impl<'a> Context<'a> {
 impl<'a> Document<'a> {
     pub(crate) fn new(path: &'a Path, text: &'a str, context: &'a Context<'a>) -> Self {
         let line_feeds = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| at).collect();
-        Self { path, text, context, line_feeds }
+        Self { path, text, context, line_feeds, unset: RefCell::default(), strays: RefCell::default() }
     }
 
     /// Parses the text. Returns `None` on a syntax error, because the rest of the file can't be trusted.
@@ -141,7 +154,16 @@ impl<'a> Document<'a> {
 
     /// Returns the file's root section.
     pub(crate) fn root<'s>(&'s self, table: &'s DeTable<'s>) -> Section<'s> {
-        Section { document: self, path: String::new(), table: Some(table), line: None, asked: RefCell::default() }
+        let (path, header) = (String::new(), String::new());
+        Section { document: self, path, header, table: Some(table), line: None, asked: RefCell::default() }
+    }
+
+    /// Says where the stray keys belong, which is known only when all tables have been read.
+    fn place_strays(&self) {
+        let (unset, mut strays) = (self.unset.take(), self.strays.take());
+        strays.retain(|stray| !stray.point_within(&unset, &mut self.context.problems.borrow_mut()));
+        self.context.strays.borrow_mut().append(&mut strays);
+        self.context.unset.borrow_mut().merge(unset);
     }
 
     fn line(&self, offset: usize) -> u32 {
@@ -155,6 +177,8 @@ pub(crate) struct Section<'a> {
     document: &'a Document<'a>,
     /// `connectors.rabbit`; empty for the root.
     path: String,
+    /// `[connectors.rabbit]` or `[[user]]`; empty for the root.
+    header: String,
     table: Option<&'a DeTable<'a>>,
     line: Option<u32>,
     asked: RefCell<BTreeSet<&'static str>>,
@@ -196,7 +220,7 @@ impl<'a> Section<'a> {
     /// Returns a nested section. An absent one behaves as empty.
     pub(crate) fn section(&self, key: &'static str) -> Section<'a> {
         let path = self.path_of(key);
-        let found = self.value(key).and_then(|value| match value.get_ref() {
+        let found = self.ask(key).and_then(|value| match value.get_ref() {
             DeValue::Table(table) => Some((table, self.line_of(value))),
             other => {
                 self.wrong_type(key, value, "a section", other);
@@ -244,16 +268,35 @@ impl<'a> Section<'a> {
         entries
     }
 
+    /// Warns if `name`, a user-defined key of this section, is also a key of another table.
+    pub(super) fn doubt_name(&self, name: &str, line: u32) {
+        let (file, key) = (self.document.path.to_owned(), Some(self.path_of(name)));
+        let warning = Problem { severity: Severity::Warning, file, line: Some(line), key, text: String::new() };
+        self.note_stray(name, StrayReport::Name(warning));
+    }
+
+    fn note_stray(&self, name: &str, report: StrayReport) {
+        self.document.strays.borrow_mut().push(StrayKey { name: name.to_owned(), header: self.header.clone(), report });
+    }
+
+    /// Returns the keys of this section with their lines.
+    pub(super) fn names(&self) -> impl Iterator<Item = (&'a str, u32)> {
+        self.table.into_iter().flatten().map(|(name, value)| (&**name.get_ref(), self.line_of(value)))
+    }
+
     /// Reads an array of tables, such as `[[user]]`.
     pub(crate) fn tables(&self, key: &'static str) -> Vec<Section<'a>> {
-        let Some(value) = self.value(key) else { return Vec::new() };
+        let Some(value) = self.ask(key) else { return Vec::new() };
         let expected = format!("a list of sections, [[{}]],", self.path_of(key));
         let DeValue::Array(items) = value.get_ref() else {
             self.wrong_type(key, value, &expected, value.get_ref());
             return Vec::new();
         };
         let table = |item: &'a Spanned<DeValue<'a>>| match item.get_ref() {
-            DeValue::Table(table) => Some(self.inner(self.path_of(key), Some((table, self.line_of(item))))),
+            DeValue::Table(table) => {
+                let section = self.inner(self.path_of(key), Some((table, self.line_of(item))));
+                Some(Section { header: format!("[{}]", section.header), ..section })
+            }
             other => {
                 self.wrong_type(key, item, &expected, other);
                 None
@@ -269,7 +312,8 @@ impl<'a> Section<'a> {
 
     fn inner(&self, path: String, found: Option<(&'a DeTable<'a>, u32)>) -> Section<'a> {
         let (table, line) = found.unzip();
-        Section { document: self.document, path, table, line, asked: RefCell::default() }
+        let header = format!("[{path}]");
+        Section { document: self.document, path, header, table, line, asked: RefCell::default() }
     }
 
     /// Reads a string.
@@ -284,6 +328,11 @@ impl<'a> Section<'a> {
             return self.text(key);
         }
         Some(Located { value: self.variable(variable)?, line: self.line?, from_environment: true })
+    }
+
+    /// Returns whether the key holds a secret that the command does not use.
+    pub(super) fn is_unused_secret(&self, key: &str) -> bool {
+        secrets::is_unused(self.document.context.secrets, &self.path, key)
     }
 
     /// Returns an environment variable, unless it is empty.
@@ -513,7 +562,7 @@ impl<'a> Section<'a> {
         self.report(Severity::Error, self.line, self.path.clone(), text);
     }
 
-    /// Reports all keys that were never read as unknown.
+    /// Reports all keys that were never read as unknown. The root must be the last section to finish.
     pub(crate) fn finish(&self) {
         let asked = self.asked.borrow();
         for key in self.table.into_iter().flat_map(|table| table.keys()) {
@@ -522,15 +571,16 @@ impl<'a> Section<'a> {
                 continue;
             }
             let place = if self.path.is_empty() { "this file".to_owned() } else { format!("[{}]", self.path) };
-            let text = if TOP_LEVEL_OF_ROUTES.contains(&name)
-                && ["from", "to", "security", "on_failure"].contains(&&*self.path)
-            {
-                format!("unknown key in {place}; move this line to the top of the file, above the first section")
-            } else {
-                format!("unknown key{}", suggestion(name, asked.iter().copied(), &format!("{place} may have")))
-            };
+            let text = format!("unknown key{}", suggestion(name, asked.iter().copied(), &format!("{place} may have")));
+            if !self.has_section(name) {
+                let index = self.document.context.problems.borrow().len();
+                self.note_stray(name, StrayReport::Unknown(index, asked.iter().copied().collect()));
+            }
             let line = self.document.line(key.span().start);
             self.report(Severity::Error, Some(line), self.path_of(name), text);
+        }
+        if self.path.is_empty() {
+            self.document.place_strays();
         }
     }
 
@@ -538,7 +588,16 @@ impl<'a> Section<'a> {
         self.table.and_then(|table| table.get(key))
     }
 
+    /// Like [`Self::ask`], for a key that is not a table.
     fn value(&self, key: &'static str) -> Option<&'a Spanned<DeValue<'a>>> {
+        let value = self.ask(key);
+        if value.is_none() {
+            self.document.unset.borrow_mut().insert(&self.header, self.is_present(), key);
+        }
+        value
+    }
+
+    fn ask(&self, key: &'static str) -> Option<&'a Spanned<DeValue<'a>>> {
         self.asked.borrow_mut().insert(key);
         self.document.context.known.borrow_mut().insert(self.path_of(key));
         self.lookup(key)
@@ -552,6 +611,10 @@ impl<'a> Section<'a> {
         };
         match substitute(text, self.document.context.environment) {
             Ok((value, from_environment)) => Some(Located { value, line, from_environment }),
+            Err(SubstitutionError::NotSet(_) | SubstitutionError::UnusualNameNotSet) if self.is_unused_secret(key) => {
+                let value = secrets::placeholder(key)?.to_owned();
+                Some(Located { value, line, from_environment: true })
+            }
             Err(why) => {
                 self.error(key, line, why.to_string());
                 None
@@ -636,9 +699,6 @@ impl<'a> Section<'a> {
         if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
     }
 }
-
-/// Top-level keys that end up in the last section when they are appended to a route file.
-const TOP_LEVEL_OF_ROUTES: [&str; 2] = ["declare", "required"];
 
 fn with_article(kind: &str) -> String {
     let article = if kind.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };

@@ -151,6 +151,9 @@ pub(super) fn read(
     required: bool,
 ) -> Option<(ReturnRoute, ReturnOptions)> {
     let (from, to) = (root.section("from"), root.section("to"));
+    for section in [&from, &to] {
+        section.refuse("transactional", "is for routes from MSMQ; write delivery = \"transactional\" in [to]");
+    }
     let acknowledge = from.choice("acknowledge", &[("safe", Acknowledge::Safe), ("confirmed", Acknowledge::Confirmed)]);
     let acknowledge = acknowledge.map_or(Acknowledge::Safe, |choice| choice.value);
     let is_confirmed = acknowledge == Acknowledge::Confirmed;

@@ -223,10 +223,11 @@ fn read(config: &Path, context: &mut CommandContext<'_>) -> Result<(Snapshot, Pa
 
 /// Returns the path of the directory file.
 fn file_of(config_file: &Path, context: &mut CommandContext<'_>) -> Result<PathBuf, Exit> {
-    let config = config::Settings::load(config_file, context.environment).map_err(|problems| {
-        show(&problems, context.err);
-        Exit::Configuration
-    })?;
+    let config =
+        config::load_for(config_file, context.environment, &[config::Secret::Directory]).map_err(|problems| {
+            show(&problems, context.err);
+            Exit::Configuration
+        })?;
     let why = match &config.directory {
         Some(DirectoryConfig::File(path)) => return Ok(path.clone()),
         Some(DirectoryConfig::Ldap(_)) => {

@@ -66,7 +66,7 @@ pub async fn run_directory(command: &DirectoryFileCommand, context: &mut Command
         _ => return directory(command, context),
     };
     // `directory` loads the configuration again and reports its errors.
-    let Ok(config) = config::Settings::load(&args.config.config, context.environment) else {
+    let Ok(config) = config::load_for(&args.config.config, context.environment, &[config::Secret::Directory]) else {
         return directory(command, context);
     };
     match (&config.directory, shows, args.json) {

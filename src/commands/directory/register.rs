@@ -12,11 +12,11 @@ use super::registration::{
     LoginArgs, ObjectArgs, PreparedRegistration, choices, computer_dn, default_computer_dn, head, open, permit,
     prepare, unread, warn,
 };
-use crate::commands::configuration::{ConfigArgs, load_without_directory};
+use crate::commands::configuration::{ConfigArgs, load_using};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::init::adopt;
 use crate::commands::output::{said_as_json, write_escaped};
-use crate::config::{Config, DirectoryConfig, Settings};
+use crate::config::{Config, DirectoryConfig, Secret, Settings};
 use crate::directory::ldap::Registrar;
 use crate::directory::published::read_public_keys;
 use crate::directory::registration::{Change, ExistingObjects, Finding, Object, changes, render, report};
@@ -149,7 +149,7 @@ fn ldif(
 
 /// Runs `mqbridge directory register`.
 pub async fn run(args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit {
-    let config = match load_without_directory(&args.config.config, context) {
+    let config = match load_using(&[Secret::Directory, Secret::PrivateKeys], &args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,
     };

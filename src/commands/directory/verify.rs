@@ -8,10 +8,10 @@ use super::foreign::ForeignRegistrationOptions;
 use super::registration::{
     LoginArgs, ObjectArgs, PreparedRegistration, choices, computer_dn, needs_reader, open, prepare, unread, warn,
 };
-use crate::commands::configuration::{ConfigArgs, load_without_directory};
+use crate::commands::configuration::{ConfigArgs, load_using};
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::{print_json, write_escaped};
-use crate::config::{Settings, admissibility};
+use crate::config::{Secret, Settings, admissibility};
 use crate::directory::registration::{Finding, report, signing};
 
 /// Arguments of `directory verify`.
@@ -33,7 +33,7 @@ pub struct VerifyArgs {
 
 /// Runs `mqbridge directory verify`.
 pub async fn run(args: &VerifyArgs, context: &mut CommandContext<'_>) -> Exit {
-    let config = match load_without_directory(&args.config.config, context) {
+    let config = match load_using(&[Secret::Directory, Secret::PrivateKeys], &args.config.config, context) {
         Ok(config) => config,
         Err(exit) => return exit,
     };

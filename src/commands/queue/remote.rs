@@ -10,12 +10,12 @@ use serde_json::json;
 
 use super::PeekArgs;
 use crate::bridge::{PeekedMessage, QueueProbe};
-use crate::commands::configuration::load_without_directory;
+use crate::commands::configuration::load_using;
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::CommandOutput;
-use crate::config::Settings;
 use crate::config::machines::PullSource;
 use crate::config::problem::{Escaped, Quoted, suggestion};
+use crate::config::{self, Secret, Settings};
 use crate::identity::Identity;
 use crate::mqqb::wire::Guid;
 use crate::net::Clock;
@@ -51,7 +51,12 @@ impl RemotePeekArgs {
     }
 
     pub(in crate::commands) async fn run(&self, context: &mut CommandContext<'_>) -> Exit {
-        let config = match load_without_directory(&self.peek.config.config, context) {
+        // Only the configuration tells whose login is needed. The second reading reports its errors.
+        let path = &self.peek.config.config;
+        let first = config::load_for(path, context.environment, &[]).ok();
+        let route = first.as_ref().and_then(|config| find_route(config, self.peek.queue.trim()).ok());
+        let login = route.map(|(_, source)| Secret::Machine(&source.machine.name));
+        let config = match load_using(login.as_slice(), path, context) {
             Ok(config) => config,
             Err(exit) => return exit,
         };

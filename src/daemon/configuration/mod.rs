@@ -4,7 +4,7 @@ pub(crate) mod references;
 
 use std::path::Path;
 
-use crate::config::{Config, DirectoryConfig, LdapConfig, Problem, Problems, Settings, Severity};
+use crate::config::{Config, DirectoryConfig, LdapConfig, Problem, Problems, Secret, Settings, Severity, load_for};
 use crate::directory::file::{self, Snapshot};
 use crate::directory::ldap;
 use crate::directory::registration::{has_too_long_a_name, too_long_a_name};
@@ -14,11 +14,20 @@ pub(crate) fn read(
     path: &Path,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> (Option<Settings>, Option<Snapshot>, Problems) {
-    let mut config = match Settings::load(path, environment) {
+    read_for(path, environment, Secret::ALL)
+}
+
+/// Like [`read`], for a command that uses only `secrets`. They must include [`Secret::Directory`].
+pub(crate) fn read_for(
+    path: &Path,
+    environment: &dyn Fn(&str) -> Option<String>,
+    secrets: &[Secret<'_>],
+) -> (Option<Settings>, Option<Snapshot>, Problems) {
+    let mut config = match load_for(path, environment, secrets) {
         Ok(settings) => settings,
         Err(problems) => return (None, None, problems),
     };
-    let mut problems = config.inspect();
+    let mut problems = config.inspect_for(secrets);
     let path = match &config.directory {
         Some(DirectoryConfig::File(path)) => path,
         Some(DirectoryConfig::Ldap(ldap)) => {

@@ -94,7 +94,7 @@ fn errors_in_the_main_file_are_reported_with_line_and_remedy() {
         ),
         (
             "[keys.enhanced]\nformer_key_files = [\"x\"]\nprivate_key_file = \"y\"",
-            "mqbridge.toml:5: keys.enhanced.former_key_files: unknown key; [keys.enhanced] may have private_key_file",
+            "mqbridge.toml:5: keys.enhanced.former_key_files: unknown key in [keys.enhanced]; move it to [keys]",
         ),
         (
             "[keys]\nformer_key_files = [\"a\", \"b\", \"c\", \"d\"]",

@@ -20,8 +20,7 @@ fn all_files_are_checked_at_once() {
     assert_eq!(
         files.problems(),
         [
-            "mqbridge.toml:1: name: unknown key; this file may have addresses, admin, connectors, directory, foreign_computers, \
-         http, key_cache, keys, log, machines, queue_manager, routes_dir, store",
+            "mqbridge.toml:1: name: unknown key at the top of the file; move it to [queue_manager]",
             "mqbridge.toml:2: queue_manager.name: is missing; write the computer name that senders use, such as name = \
          \"bridge01\"",
             "mqbridge.toml:3: queue_manager.nmae: unknown key; did you mean \"name\"?",

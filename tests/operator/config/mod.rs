@@ -6,6 +6,7 @@ mod bodies;
 mod destinations;
 mod errors;
 mod files;
+mod misplaced;
 mod options;
 mod pulling;
 mod queues;
