@@ -53,11 +53,14 @@ impl DefaultFile {
         map_config_arguments(command, &|argument| argument.default_value(path.as_os_str()))
     }
 
+    /// Returns whether the command line uses the system-wide file although nothing names it.
+    pub(super) fn is_assumed(&self, matches: &ArgMatches) -> bool {
+        *self == Self::System && relies_on_default(matches)
+    }
+
     /// Returns a hint if the command line relies on this default and the user may have meant another file.
     pub(super) fn hint(&self, matches: &ArgMatches) -> Option<String> {
-        let leaf = std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1));
-        let mut with_config = leaf.filter(|matches| matches.try_contains_id(ARGUMENT).is_ok_and(|is_there| is_there));
-        if with_config.next()?.value_source(ARGUMENT) != Some(ValueSource::DefaultValue) {
+        if !relies_on_default(matches) {
             return None;
         }
         let local = Path::new(FILE_NAME);
@@ -69,6 +72,12 @@ impl DefaultFile {
             Self::Variable(_) | Self::System | Self::Local => None,
         }
     }
+}
+
+fn relies_on_default(matches: &ArgMatches) -> bool {
+    let mut commands = std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1));
+    let with_config = commands.find(|matches| matches.try_contains_id(ARGUMENT).is_ok_and(|is_there| is_there));
+    with_config.is_some_and(|matches| matches.value_source(ARGUMENT) == Some(ValueSource::DefaultValue))
 }
 
 /// Explains the default in the help of every `--config`.
@@ -113,6 +122,17 @@ mod tests {
         std::fs::write(&system, "").unwrap();
         assert_eq!(choose(None), DefaultFile::System);
         assert_eq!(choose(Some("missing.toml")), DefaultFile::Variable("missing.toml".into()));
+    }
+
+    #[test]
+    fn the_system_file_is_assumed_only_if_nothing_names_a_file() {
+        let is_assumed = |default: DefaultFile, flags: &[&str]| {
+            let words = [&["mqbridge", "store", "restore", "b.tar"], flags].concat();
+            default.is_assumed(&default.apply(crate::commands::Invocation::definition()).get_matches_from(words))
+        };
+        assert!(is_assumed(DefaultFile::System, &[]));
+        assert!(!is_assumed(DefaultFile::System, &["--config", SYSTEM_FILE]));
+        assert!(!is_assumed(DefaultFile::Variable(SYSTEM_FILE.into()), &[]));
     }
 
     /// Permissions do not stop root, so a symlink loop simulates a folder that can't be searched.

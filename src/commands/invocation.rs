@@ -81,7 +81,8 @@ impl Invocation {
             Some((NEW, matches)) => NewArgs::from_arg_matches(matches).map(Action::New),
             Some((RECEIVE, matches)) => ReceiveArgs::from_arg_matches(matches).map(Action::Receive),
             Some((TAP, matches)) => TapArgs::from_arg_matches(matches).map(Action::Tap),
-            Some((STORE, matches)) => StoreArgs::from_arg_matches(matches).map(Action::Store),
+            Some((STORE, matches)) => StoreArgs::from_arg_matches(matches)
+                .map(|args| Action::Store(args.with_assumed_config(default_file.is_assumed(matches)))),
             _ => Command::from_arg_matches(&matches).map(Action::Released),
         };
         Ok(Self { action: action.map_err(|error| report(&error.format(&mut definition)))? })

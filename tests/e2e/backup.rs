@@ -321,7 +321,7 @@ fn only_a_backup_needs_the_whole_configuration_and_half_a_restore_does_not_start
     succeeds(&config, &["init"]);
     succeeds(&config, &["store", "backup", text(&file)]);
     let main = fs::read_to_string(&config).unwrap();
-    fs::write(&config, main.replace("guest@", "${MQBRIDGE_UNSET}@")).unwrap();
+    fs::write(&config, main.replace("\"json\"", "\"${MQBRIDGE_UNSET}\"")).unwrap();
     assert_eq!(run(&config, &["store", "backup", text(&file)]).0, 78);
     succeeds(&config, &["store", "verify"]);
     succeeds(&config, &["store", "salvage"]);

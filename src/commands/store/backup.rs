@@ -14,7 +14,7 @@ use super::{StoreCommandError, StoreCommandResult, load};
 use crate::commands::configuration::JsonArgs;
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::CommandOutput;
-use crate::config::{Config, StatePaths};
+use crate::config::{Config, Secret, StatePaths};
 use crate::daemon::{DIRECTORY_SEEN, STORE_FILE};
 use crate::directory;
 use crate::identity::{self, IDENTITY_FILE, KeyLock};
@@ -23,7 +23,7 @@ use crate::telemetry::text::counted;
 use crate::version::VERSION;
 
 pub(super) async fn run(path: &Path, args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
-    let config = load(args, context)?;
+    let config = load(args, &[Secret::Paths], context)?;
     if path == Path::new("-") {
         return Err(StoreCommandError::Refused("a backup can't be written to standard output; name a file".to_owned()));
     }

@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 use super::configuration::{JsonArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
-use crate::config::{Config, Problems, Settings, StatePaths};
+use crate::config::{self, Config, Problems, Secret, StatePaths};
 
 /// Back up, restore, verify and salvage the state of this queue manager
 #[derive(Args, Debug)]
@@ -24,6 +24,15 @@ use crate::config::{Config, Problems, Settings, StatePaths};
 pub(super) struct StoreArgs {
     #[command(subcommand)]
     command: StoreCommand,
+    /// Whether the system-wide configuration is used only because nothing names another.
+    #[arg(skip)]
+    is_config_assumed: bool,
+}
+
+impl StoreArgs {
+    pub(super) fn with_assumed_config(self, is_config_assumed: bool) -> Self {
+        Self { is_config_assumed, ..self }
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -38,6 +47,8 @@ enum StoreCommand {
     ///
     /// The command refuses a state directory that is in use or not empty. It restores the configuration files that are missing.
     /// Where a file differs from the backup, it stays, and the backup's version is written beside it as NAME.from-backup.
+    /// Without a configuration on this machine, --config must name the main file to write, unless the backup is of
+    /// /etc/mqbridge/mqbridge.toml.
     #[command(after_help = "Example:\n  mqbridge store restore /var/backups/mqbridge.tar")]
     Restore(FileArgs),
     /// Check every page and message of the store, and list the damaged queues
@@ -88,7 +99,9 @@ type StoreCommandResult = Result<(CommandOutput, Exit), StoreCommandError>;
 pub(super) async fn run(args: StoreArgs, context: &mut CommandContext<'_>) -> Exit {
     let (outcome, args) = match &args.command {
         StoreCommand::Backup(FileArgs { file, common }) => (backup::run(file, common, context).await, common),
-        StoreCommand::Restore(FileArgs { file, common }) => (restore::run(file, common, context).await, common),
+        StoreCommand::Restore(FileArgs { file, common }) => {
+            (restore::run(file, common, args.is_config_assumed, context).await, common)
+        }
         StoreCommand::Verify(common) => (repair::verify(common, context).await, common),
         StoreCommand::Salvage(common) => (repair::salvage(common, context).await, common),
     };
@@ -105,14 +118,15 @@ pub(super) async fn run(args: StoreArgs, context: &mut CommandContext<'_>) -> Ex
     }
 }
 
-/// Finds the state paths even if the configuration has other errors, such as an unset password variable, so that these
-/// do not prevent a salvage or a restore.
+/// Finds the state paths even if the configuration has other errors, so that these do not prevent a salvage or a
+/// restore.
 fn locate(args: &JsonArgs, context: &CommandContext<'_>) -> Result<StatePaths, StoreCommandError> {
-    load(args, context)
+    load(args, &[], context)
         .map(|config| StatePaths::of(&config))
         .or_else(|failure| StatePaths::read(&args.config.config, context.environment).ok_or(failure))
 }
 
-fn load(args: &JsonArgs, context: &CommandContext<'_>) -> Result<Config, StoreCommandError> {
-    Ok(Settings::load(&args.config.config, context.environment).map_err(StoreCommandError::Configuration)?.config)
+fn load(args: &JsonArgs, secrets: &[Secret<'_>], context: &CommandContext<'_>) -> Result<Config, StoreCommandError> {
+    let settings = config::load_for(&args.config.config, context.environment, secrets);
+    Ok(settings.map_err(StoreCommandError::Configuration)?.config)
 }

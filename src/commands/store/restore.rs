@@ -10,9 +10,10 @@ use serde_json::json;
 use super::archive::{Backup, BackupOrigin, FileOwner, Member, MemberLocation, normalized};
 use super::reading::with_progress;
 use super::{StoreCommandError, StoreCommandResult, locate};
+use crate::commands::config_file::FILE_NAME;
 use crate::commands::configuration::JsonArgs;
 use crate::commands::context::{CommandContext, Exit};
-use crate::commands::output::CommandOutput;
+use crate::commands::output::{CommandOutput, write_escaped};
 use crate::config::StatePaths;
 use crate::daemon::{RESTORING, STORE_FILE};
 use crate::identity::IDENTITY_FILE;
@@ -20,9 +21,18 @@ use crate::store::StoreError;
 use crate::store::recovery::StoreFile;
 use crate::telemetry::text::counted;
 
-pub(super) async fn run(path: &Path, args: &JsonArgs, context: &CommandContext<'_>) -> StoreCommandResult {
+/// `is_config_assumed` is set if the user has not chosen the configuration in `args`.
+pub(super) async fn run(
+    path: &Path,
+    args: &JsonArgs,
+    is_config_assumed: bool,
+    context: &mut CommandContext<'_>,
+) -> StoreCommandResult {
     let Backup { origin, members, store } = Backup::open(path)?;
     let main = normalized(&args.config.config)?;
+    if is_config_assumed {
+        announce_target(&main, &origin, context)?;
+    }
     let config_files: Vec<_> = members.iter().filter_map(|it| Some((config_path(it, &origin, &main)?, it))).collect();
     // Check first, so that a running bridge never sees a restored route.
     if main.exists() {
@@ -75,6 +85,29 @@ pub(super) async fn run(path: &Path, args: &JsonArgs, context: &CommandContext<'
         "differing_files": differing,
     });
     Ok((CommandOutput::new(lines.join("\n") + "\n", json), Exit::Done))
+}
+
+/// Says where the restore goes. Refuses to make the backup of another configuration the system-wide one, which all later
+/// commands would prefer to the file in their folder.
+fn announce_target(
+    main: &Path,
+    origin: &BackupOrigin,
+    context: &mut CommandContext<'_>,
+) -> Result<(), StoreCommandError> {
+    let (shown, former) = (main.display(), origin.config.display());
+    let notice = match (main.exists(), main == origin.config) {
+        (true, true) => return Ok(()),
+        (true, false) => format!("restoring the backup of {former} for the bridge of {shown}"),
+        (false, true) => format!("restoring {shown}, which commands without --config will read from now on"),
+        (false, false) => {
+            return Err(StoreCommandError::Refused(format!(
+                "nothing was restored, because there is no configuration and the backup is of {former}; add --config \
+                 {FILE_NAME} to restore it into this folder, or --config {shown} to make it this machine's default"
+            )));
+        }
+    };
+    let _ = write_escaped!(context.err, "mqbridge: {notice}");
+    Ok(())
 }
 
 /// Returns where to restore a configuration file. Files beside and below the main file move with it.
@@ -226,6 +259,42 @@ impl Drop for CreatedFiles {
         for (path, _) in self.0.iter().rev() {
             // The failure that led here is the one to report.
             let _ = fs::remove_file(path).or_else(|_| fs::remove_dir(path));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::configuration::ConfigArgs;
+    use crate::commands::init::{self, InitArgs};
+
+    /// A temporary folder stands for `/etc/mqbridge`.
+    #[tokio::test]
+    async fn a_default_configuration_is_not_created_unasked() {
+        let folder = tempfile::tempdir().unwrap();
+        let [first, system, backup] = ["first", "etc", "b.tar"].map(|name| folder.path().join(name));
+        let args = |folder: &Path| JsonArgs { config: ConfigArgs { config: folder.join(FILE_NAME) }, json: false };
+        fs::create_dir(&first).unwrap();
+        fs::write(first.join(FILE_NAME), "[queue_manager]\nname = 'bridge01'\nstate_dir = 'state'").unwrap();
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let now = jiff::Timestamp::UNIX_EPOCH;
+        let context = &mut CommandContext { out: &mut out, err: &mut err, environment: &|_| None, now };
+        assert_eq!(init::run(&InitArgs { config: args(&first).config, id: None, json: false }, context), Exit::Done);
+        assert!(super::super::backup::run(&backup, &args(&first), context).await.is_ok());
+
+        let refusal = run(&backup, &args(&system), true, context).await.err().unwrap().to_string();
+        assert!(refusal.contains("add --config mqbridge.toml") && !system.exists(), "{refusal}");
+        assert!(run(&backup, &args(&system), false, context).await.is_ok());
+        for target in [&system.join("state"), &first] {
+            fs::remove_dir_all(target).unwrap();
+        }
+        for target in [&system, &first] {
+            assert!(run(&backup, &args(target), true, context).await.is_ok());
+        }
+        let said = String::from_utf8(err).unwrap();
+        for notice in ["restoring the backup of", "will read from now on"] {
+            assert_eq!(said.matches(notice).count(), 1, "{said}");
         }
     }
 }
