@@ -181,6 +181,7 @@ impl Process {
         make_connector: MakeConnector,
     ) -> Result<(), DaemonError> {
         let Self { runtime, hangup } = self;
+        log.apply(&settings.config, &settings.options);
         let places = places(settings.queue_manager.max_sessions);
         let result = runtime.block_on(serve(settings, places, hangup, log, make_connector));
         // A pending DNS lookup must not delay the exit.
@@ -262,6 +263,7 @@ async fn serve(
         keys: source,
         slots: bridge.keys(),
         refit: bridge.refit(),
+        view: bridge.view(),
         log: log.clone(),
         make_connector,
         service: service.clone(),

@@ -69,7 +69,7 @@ pub use services::live::Reloadable;
 pub(crate) use services::pulled::PulledPacket;
 pub use services::route_state::{RouteState, RouteStates};
 pub(crate) use status::balances::Discards;
-pub(crate) use status::problems::{FullStatus, Problem};
+pub(crate) use status::problems::{Audience, FullStatus, Problem};
 pub(crate) use status::pulls::PullStatus;
 pub(crate) use status::refusals::{RecentRefusal, explain_refusal};
 pub use status::report::{

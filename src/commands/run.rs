@@ -44,6 +44,7 @@ pub(super) fn run(
         Ok(log) => log,
         Err(error) => return report_failure(context, &error),
     };
+    log.apply(&config.config, &config.options);
     if let Err(error) = shielded {
         tracing::warn!(
             event = "memory_unshielded", reason = %error,

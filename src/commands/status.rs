@@ -39,16 +39,13 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
     };
     match ask_full_status(&socket).await {
         Ok(status) => {
-            let (out, report) = (&mut *context.out, &status.report);
+            let out = &mut *context.out;
             // A closed pipe is not an error.
             let _ = match (args.json, args.keys) {
-                (true, true) => print_json(&report.key_cache, out),
+                (true, true) => print_json(&status.report.key_cache, out),
                 (true, false) => print_json(&status, out),
-                (false, true) => out.write_all(render_keys(&report.key_cache).as_bytes()),
-                (false, false) => out.write_all(
-                    (render_problems(&status.problems) + &render_with(report, &status.pulls, &status.balances))
-                        .as_bytes(),
-                ),
+                (false, true) => out.write_all(render_keys(&status.report.key_cache).as_bytes()),
+                (false, false) => out.write_all(render_full(status).as_bytes()),
             };
             Exit::Done
         }
@@ -59,6 +56,14 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
 async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
     let answer = ask(socket, Request::Status).await?;
     serde_json::from_value(answer).map_err(|_| ControlError::Unknown { socket: socket.display().to_string() })
+}
+
+fn render_full(FullStatus { mut report, problems, pulls, balances }: FullStatus) -> String {
+    // The report has a reason for each route, where the problems have one for each cause.
+    if !report.not_ready.is_empty() && !problems.is_empty() {
+        report.not_ready = vec!["see the problems above".to_owned()];
+    }
+    render_problems(&problems) + &render_with(&report, &pulls, &balances)
 }
 
 /// Formats the problems. Empty if there are none, so that the output for a healthy bridge begins with its name.

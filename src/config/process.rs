@@ -12,6 +12,7 @@ use crate::security::{Keyring, Provider, PublicKey};
 
 use super::directory::{self, DirectoryConfig};
 use super::files::FileUse;
+use super::log_options::LogOptions;
 use super::problem::Quoted;
 use super::raw::{Located, Section};
 
@@ -233,6 +234,7 @@ pub(super) struct ProcessSections {
     pub(super) admin: AdminConfig,
     pub(super) http: Option<HttpConfig>,
     pub(super) log: LogConfig,
+    pub(super) log_options: LogOptions,
     pub(super) routes_dir: Option<Located<PathBuf>>,
     /// The line of a password that is written in the file itself.
     pub(super) secret_line: Option<u32>,
@@ -251,6 +253,8 @@ pub(super) fn read(root: &Section<'_>) -> ProcessSections {
     let admin = read_admin(&root.section("admin"), &queue_manager);
     let (directory, secret_line) = directory::read(&root.section("directory"));
     let (store, refused_quota) = read_store(&root.section("store"));
+    let log = root.section("log");
+    let log_options = LogOptions::read(&log);
     ProcessSections {
         store,
         refused_quota,
@@ -260,7 +264,8 @@ pub(super) fn read(root: &Section<'_>) -> ProcessSections {
         has_directory: root.has("directory"),
         admin,
         http: read_http(&root.section("http")),
-        log: read_log(&root.section("log")),
+        log: read_log(&log),
+        log_options,
         routes_dir: root.path("routes_dir", FileUse::OurOwn),
         queue_manager,
         secret_line,

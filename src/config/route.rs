@@ -13,6 +13,7 @@ use super::machines::PullSource;
 use super::machines::section::Machines;
 use super::machines::source::{self, PullDraft, PullingRoute};
 use super::problem::{Escaped, Quoted, Severity, suggestion};
+use super::process::LogLevel;
 use super::process::QueueManagerConfig;
 use super::queue_name;
 use super::raw::{Context, Document, Located, Section};
@@ -309,6 +310,7 @@ pub(super) struct RouteDraft {
     guid: Option<Located<Guid>>,
     /// `Some` if the route has `from.machine`.
     pull: Option<PullDraft>,
+    log_level: Option<LogLevel>,
 }
 
 /// The parts of the main file that a route is checked against; all `None` if it could not be read.
@@ -360,6 +362,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         private_id: None,
         guid: None,
         pull: None,
+        log_level: root.choice("log_level", &LogLevel::WORDS).map(|level| level.value),
     };
     // If `from.connector` is missing, `[to]` shows the route's direction.
     if from.has("connector") || (to.has("queue") && !to.has("connector")) {
@@ -851,6 +854,11 @@ fn check_response_queues(
 }
 
 impl RouteDraft {
+    /// Returns the route's name and its own log level, if it has one.
+    pub(super) fn log_level(&self) -> Option<(String, LogLevel)> {
+        self.log_level.map(|level| (self.name.clone(), level))
+    }
+
     pub(super) fn pulling(&self) -> Option<PullingRoute<'_>> {
         Some((&self.name, &self.file, self.pull.as_ref()?))
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use super::addresses::Addresses;
 use super::connector_options::ConnectorOptions;
+use super::log_options::LogOptions;
 use super::machines::PullSource;
 use super::replies::ReplyOptions;
 use super::{Acknowledge, BodyReading, BodyWriting, Config, ForeignComputers, Problem, Problems, Route, Severity};
@@ -29,6 +30,7 @@ pub struct Options {
     pub(crate) foreign: ForeignComputers,
     /// `[store] refused_quota`, if it is set.
     pub(crate) refused_quota: Option<u64>,
+    pub(crate) log: LogOptions,
 }
 
 /// Options of a route from MSMQ.
@@ -91,7 +93,8 @@ impl Settings {
         let Self { mut config, options } = self;
         let from_msmq = options.routes.iter().map(|(route, options)| (route, options.changed_keys()));
         let to_msmq = options.return_routes.iter().map(|(route, options)| (route, options.changed_keys()));
-        let of_routes = from_msmq.chain(to_msmq).map(|(route, keys)| (config.route_file(route), keys));
+        let levels = options.log.routes.keys().map(|route| (route, vec!["log_level"]));
+        let of_routes = from_msmq.chain(to_msmq).chain(levels).map(|(route, keys)| (config.route_file(route), keys));
         let main_file = config.source_files.first().cloned().unwrap_or_default();
         let has_foreign = options.foreign.iter().next().is_some();
         let keys = [
@@ -99,7 +102,7 @@ impl Settings {
             ("foreign_computers", has_foreign),
             ("store.refused_quota", options.refused_quota.is_some()),
         ];
-        let of_process = (main_file, selected(&keys));
+        let of_process = (main_file, selected(&[&keys[..], &options.log.changed_keys()].concat()));
         let problem = |file: &Path, key: String| Problem {
             severity: Severity::Error,
             file: file.to_owned(),

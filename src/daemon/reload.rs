@@ -13,7 +13,7 @@ use super::keys::KeySource;
 use super::systemd::SystemdNotifier;
 use super::{MakeConnector, configuration, environment};
 use crate::admin::reload::{ReloadReply, ReloadReport, ReloadRequests};
-use crate::bridge::{Credentials, KeySlots, ReloadInput, ReloadPlan, Reloader, Stopping};
+use crate::bridge::{BridgeView, Credentials, KeySlots, ReloadInput, ReloadPlan, Reloader, Stopping};
 use crate::config::{
     ActiveConfig, Config, FileFingerprints, LdapConfig, Options, Problem, Problems, Settings, Severity,
 };
@@ -23,6 +23,7 @@ use crate::directory::file::FileDirectory;
 use crate::directory::ldap::LdapDirectory;
 use crate::net::Clock;
 use crate::security::Keyring;
+use crate::telemetry::ReloadFailure;
 use crate::telemetry::log::LogHandle;
 
 /// The reload task, with handles to everything that a reload can change.
@@ -39,6 +40,7 @@ pub(super) struct ReloadTask {
     pub(super) slots: KeySlots,
     /// Applies changes to routes and connectors.
     pub(super) refit: Reloader,
+    pub(super) view: Arc<BridgeView>,
     /// The log, whose level may change.
     pub(super) log: LogHandle,
     /// The connector factory.
@@ -123,6 +125,7 @@ impl ReloadTask {
             Ok(next) => next,
             Err(problems) => {
                 self.refit.counters().reloaded(false);
+                self.refit.counters().set_reload_failure(problems.errors().next().map(reload_failure));
                 for problem in problems.errors() {
                     tracing::error!(
                         event = "config_not_reloaded", file = %problem.file.display(), key = problem.key.as_deref(),
@@ -140,6 +143,8 @@ impl ReloadTask {
             keyring,
             credentials,
         } = next;
+        // Refusals must be noted with the keys and the directory that caused them.
+        self.view.open_refusals();
         self.keys = keys;
         for warning in warnings.warnings() {
             tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not work as intended");
@@ -166,6 +171,7 @@ impl ReloadTask {
         waiting.extend((options.refused_quota != refused_quota).then_some("store.refused_quota"));
         self.options = options;
         self.options.refused_quota = refused_quota;
+        self.log.apply(&self.in_force.config, &self.options);
         self.log.change_level(level);
         for key in &waiting {
             tracing::warn!(
@@ -174,6 +180,7 @@ impl ReloadTask {
                 "this setting has changed, but takes effect only at the next start"
             );
         }
+        self.refit.counters().set_reload_failure(None);
         self.refit.counters().reloaded(true);
         let routes = &changes.routes;
         tracing::info!(
@@ -294,6 +301,12 @@ impl LoadedConfig {
         });
         Ok(Self { next, options, directory, connectors, warnings: problems })
     }
+}
+
+fn reload_failure(error: &Problem) -> ReloadFailure {
+    let file = error.file.file_name().unwrap_or_default().to_string_lossy();
+    let place = error.line.map_or_else(|| file.to_string(), |line| format!("{file}:{line}"));
+    ReloadFailure { place, reason: error.to_string() }
 }
 
 /// Builds an error located in the main configuration file.

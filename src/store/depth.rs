@@ -361,6 +361,15 @@ impl Queues {
         names
     }
 
+    pub(super) fn occupied(&self) -> Vec<(String, QueueId)> {
+        let mut names: Vec<_> = self.read(|directory| {
+            let occupied = directory.by_id.values().filter(|queue| queue.depth().messages > 0);
+            occupied.map(|queue| (queue.name.clone(), queue.id)).collect()
+        });
+        names.sort_unstable();
+        names
+    }
+
     /// Returns the total depth of all queues.
     pub(super) fn depth(&self) -> Depth {
         self.read(|directory| directory.by_id.values().map(|queue| queue.depth()).fold(Depth::default(), Depth::plus))

@@ -88,4 +88,9 @@ impl Store {
     pub fn queues(&self) -> Vec<(String, QueueId)> {
         self.writer.shared.queues.names()
     }
+
+    /// Like [`Store::queues`], without the empty ones.
+    pub(crate) fn occupied_queues(&self) -> Vec<(String, QueueId)> {
+        self.writer.shared.queues.occupied()
+    }
 }

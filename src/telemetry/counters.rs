@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use super::pull::PullCounters;
+use super::refusal_causes::RefusalCauses;
 use super::tap::Taps;
 use super::{LabelCounters, Latency, Skew};
 use crate::mqqb::wire::MessageClass;
@@ -204,8 +205,11 @@ impl OutwardCounters {
 /// The bridge-wide counters since startup.
 #[derive(Debug)]
 pub struct Counters {
-    /// The count of each kind of refusal, and the advice for its latest message.
-    rejected: Mutex<BTreeMap<Refusal, (u64, Option<RefusalAdvice>)>>,
+    /// The count of each kind of refusal.
+    rejected: Mutex<BTreeMap<Refusal, u64>>,
+    pub(crate) refusal_causes: RefusalCauses,
+    /// Why the last reload failed, if it did.
+    reload_failure: Mutex<Option<ReloadFailure>>,
     /// The numbers of successful and of failed reloads.
     reloads: [AtomicU64; 2],
     /// Signature checks, by result.
@@ -226,6 +230,8 @@ impl Default for Counters {
     fn default() -> Self {
         Self {
             rejected: Mutex::default(),
+            refusal_causes: RefusalCauses::default(),
+            reload_failure: Mutex::default(),
             reloads: Default::default(),
             signatures: LabelCounters::new([GENUINE, "bad-signature", "untrusted", "wrong-owner"]).and_later([UNREAD]),
             bodies: LabelCounters::new([OPENED, UNOPENED]),
@@ -262,39 +268,32 @@ pub struct Refusal {
     pub class: MessageClass,
 }
 
-/// The cause of a refusal and what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RefusalAdvice {
-    pub(crate) cause: String,
-    pub(crate) remedy: String,
+/// The first error of a failed reload.
+#[derive(Clone, Debug)]
+pub(crate) struct ReloadFailure {
+    /// The name of the file, and the line.
+    pub(crate) place: String,
+    pub(crate) reason: String,
 }
 
 impl Counters {
     /// Counts a refused message.
     pub fn rejected(&self, route: &str, reason: &'static str, class: MessageClass) {
-        self.rejected_with(route, reason, class, None);
-    }
-
-    pub(crate) fn rejected_with(
-        &self,
-        route: &str,
-        reason: &'static str,
-        class: MessageClass,
-        advice: Option<RefusalAdvice>,
-    ) {
         let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
-        let entry = rejected.entry(Refusal { route: route.to_owned(), reason, class }).or_default();
-        *entry = (entry.0 + 1, advice);
+        *rejected.entry(Refusal { route: route.to_owned(), reason, class }).or_default() += 1;
     }
 
     /// Returns the count of each kind of refusal.
     pub fn refusals(&self) -> BTreeMap<Refusal, u64> {
-        self.advised_refusals().into_iter().map(|(refusal, (count, _))| (refusal, count)).collect()
+        self.rejected.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns the count of each kind of refusal, with the advice for its latest message.
-    pub(crate) fn advised_refusals(&self) -> BTreeMap<Refusal, (u64, Option<RefusalAdvice>)> {
-        self.rejected.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn set_reload_failure(&self, failure: Option<ReloadFailure>) {
+        *self.reload_failure.lock().unwrap_or_else(PoisonError::into_inner) = failure;
+    }
+
+    pub(crate) fn reload_failure(&self) -> Option<ReloadFailure> {
+        self.reload_failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Counts a reload, as applied or as failed.
@@ -310,7 +309,7 @@ impl Counters {
     /// Returns the number of messages that a route has refused.
     pub fn rejected_by(&self, route: &str) -> u64 {
         let rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
-        rejected.iter().filter(|(refusal, _)| refusal.route == route).map(|(_, (count, _))| count).sum()
+        rejected.iter().filter(|(refusal, _)| refusal.route == route).map(|(_, count)| count).sum()
     }
 }
 

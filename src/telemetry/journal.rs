@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustix::fs::fstat;
 use tracing::Level;
 
-use super::line::{LogLine, Value};
+use super::line::{Layout, LogLine, Value};
 
 /// The path of the journal's socket.
 pub const SOCKET: &str = "/run/systemd/journal/socket";
@@ -60,9 +60,9 @@ pub(super) fn is_there(path: &Path) -> bool {
 }
 
 /// Encodes a log line for the journal, which adds the time stamp itself.
-pub(super) fn datagram(line: &LogLine) -> Vec<u8> {
+pub(super) fn datagram(line: &LogLine, layout: Layout) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
-    put(&mut out, "MESSAGE", &line.sentence());
+    put(&mut out, "MESSAGE", &line.journal_text(layout));
     put(&mut out, "PRIORITY", priority(line.level));
     put(&mut out, "SYSLOG_IDENTIFIER", IDENTIFIER);
     put(&mut out, &name("event"), &line.event);

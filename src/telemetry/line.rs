@@ -16,6 +16,29 @@ const MAX_VALUE: usize = 2048;
 /// bodies and credentials into them.
 const LIBRARY_TEXTS: [&str; 5] = ["error", "err", "reason", "cause", "channel"];
 
+/// The prefix of the events that open, repeat and close a problem.
+pub(super) const PROBLEM_EVENTS: &str = "problem_";
+
+/// The fields of a problem that its sentence consists of. Readable text does not repeat them.
+const PARTS_OF_SENTENCE: [&str; 3] = ["cause", "effect", "remedy"];
+
+const RED: &str = "\x1b[1;31m";
+const YELLOW: &str = "\x1b[1;33m";
+const GREEN: &str = "\x1b[32m";
+const DIM: &str = "\x1b[2m";
+const RESET: &str = "\x1b[0m";
+
+/// The layout of a line of text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// Time, level, route, sentence, fields.
+    Plain,
+    /// The same for a terminal.
+    Coloured,
+    /// Time, level, event, fields, sentence.
+    Classic,
+}
+
 /// One line of the log.
 #[derive(Debug)]
 pub(super) struct LogLine {
@@ -60,43 +83,71 @@ impl LogLine {
     }
 
     /// Renders the line, including its line feed.
-    pub(super) fn render(&self, format: LogFormat, now: Timestamp) -> String {
+    pub(super) fn render(&self, format: LogFormat, layout: Layout, now: Timestamp) -> String {
         let mut out = String::with_capacity(256);
         let written = match format {
             LogFormat::Json => self.write_json(&mut out, now),
             // With journald, this text is the fallback that goes to stderr.
-            LogFormat::Text | LogFormat::Auto | LogFormat::Journald => self.write_text(&mut out, now),
+            LogFormat::Text | LogFormat::Auto | LogFormat::Journald => self.write_text(&mut out, layout, now),
         };
         debug_assert!(written.is_ok(), "writing to a String cannot fail");
         out.push('\n');
         out
     }
 
-    /// Renders the event, fields and message, without time stamp and level.
-    pub(super) fn sentence(&self) -> String {
+    /// Renders the text for the journal, which shows the time itself.
+    pub(super) fn journal_text(&self, layout: Layout) -> String {
         let mut out = String::with_capacity(256);
-        let written = self.write_sentence(&mut out);
+        let written = match layout {
+            Layout::Classic => self.write_classic(&mut out),
+            Layout::Plain | Layout::Coloured => {
+                out.extend([self.level.as_str(), " "]);
+                self.write_sentence(&mut out).and_then(|()| self.write_event(&mut out))
+            }
+        };
         debug_assert!(written.is_ok(), "writing to a String cannot fail");
         out
     }
 
-    /// `2026-11-30T06:22:23.123Z  WARN message_refused route=orders reason="no such queue"  refused a message`
-    fn write_text(&self, out: &mut String, now: Timestamp) -> fmt::Result {
-        write!(out, "{} {:>5} ", Millis(now), self.level.as_str())?;
-        self.write_sentence(out)
+    fn write_text(&self, out: &mut String, layout: Layout, now: Timestamp) -> fmt::Result {
+        let [colour, dim, reset] = match (layout, self.level) {
+            (Layout::Classic | Layout::Plain, _) => [""; 3],
+            (Layout::Coloured, Level::ERROR) => [RED, DIM, RESET],
+            (Layout::Coloured, Level::WARN) => [YELLOW, DIM, RESET],
+            (Layout::Coloured, Level::INFO) => [GREEN, DIM, RESET],
+            (Layout::Coloured, _) => [DIM, DIM, RESET],
+        };
+        write!(out, "{dim}{}{reset} {colour}{:>5}{reset} ", Millis(now), self.level.as_str())?;
+        if layout == Layout::Classic {
+            return self.write_classic(out);
+        }
+        self.write_sentence(out)?;
+        out.push_str(dim);
+        self.write_event(out)?;
+        out.write_str(reset)
     }
 
+    /// `route orders: message refused`
     fn write_sentence(&self, out: &mut String) -> fmt::Result {
+        let route = self.text("route").map(|route| format!("route {route}: "));
+        // The text of a problem already begins with its route.
+        write_plain(out, &route.filter(|route| !self.message.starts_with(route)).unwrap_or_default())?;
+        write_plain(out, &self.message)
+    }
+
+    /// `  event=message_refused route=orders reason="no such queue"`
+    fn write_event(&self, out: &mut String) -> fmt::Result {
+        out.push_str("  event=");
         write_plain(out, &self.event)?;
-        for (name, value) in &self.fields {
-            write!(out, " {name}=")?;
-            match value {
-                Value::Text(text) if is_bare(text) => out.push_str(text),
-                Value::Text(text) => write_quoted(out, text)?,
-                Value::Number(number) => out.push_str(number),
-                Value::Bool(flag) => write!(out, "{flag}")?,
-            }
-        }
+        let is_problem = self.event.starts_with(PROBLEM_EVENTS);
+        let is_in_sentence = |name: &str| is_problem && PARTS_OF_SENTENCE.contains(&name);
+        write_fields(out, self.fields.iter().filter(|(name, _)| !is_in_sentence(name)))
+    }
+
+    /// `message_refused route=orders reason="no such queue"  message refused`
+    fn write_classic(&self, out: &mut String) -> fmt::Result {
+        write_plain(out, &self.event)?;
+        write_fields(out, self.fields.iter())?;
         if !self.message.is_empty() {
             out.push_str("  ");
             write_plain(out, &self.message)?;
@@ -124,6 +175,19 @@ impl LogLine {
         out.push('}');
         Ok(())
     }
+}
+
+fn write_fields<'a>(out: &mut String, fields: impl Iterator<Item = &'a (String, Value)>) -> fmt::Result {
+    for (name, value) in fields {
+        write!(out, " {name}=")?;
+        match value {
+            Value::Text(text) if is_bare(text) => out.push_str(text),
+            Value::Text(text) => write_quoted(out, text)?,
+            Value::Number(number) => out.push_str(number),
+            Value::Bool(flag) => write!(out, "{flag}")?,
+        }
+    }
+    Ok(())
 }
 
 /// RFC 3339 in UTC, with milliseconds.

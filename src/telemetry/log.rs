@@ -8,9 +8,11 @@
 //! comes out as
 //!
 //! ```text
-//! 2026-11-30T06:22:23.123Z  WARN message_refused route=orders class=NACK_BAD_DST_Q reason="no such queue"  refused a message
+//! 2026-11-30T06:22:23.123Z  WARN route orders: refused a message  event=message_refused route=orders class=NACK_BAD_DST_Q reason="no such queue"
 //! {"ts":"2026-11-30T06:22:23.123Z","level":"warn","event":"message_refused","route":"orders",…,"message":"refused a message"}
 //! ```
+//!
+//! Until [`LogHandle::apply`] is called, the log has `[log] style = "classic"`, which puts the sentence last.
 //!
 //! `event` is the stable name of what happened. Lines without one come from libraries: they are named after their
 //! target, are logged only from WARN up unless the level is `debug` or `trace`, and keep only the fields that cannot
@@ -22,17 +24,18 @@
 //! others are counted. The count follows as one line with `suppressed` once the ten seconds are over and anything else
 //! is logged or [`LogHandle::settle`] is called. The same applies to the INFO lines that a peer can trigger at will:
 //! sessions being opened and closed. Other INFO lines are state changes or summaries, and are not limited. Neither are
-//! DEBUG lines.
+//! DEBUG lines, nor the lines that open and close problems. In the readable style, a warning that each retry repeats is
+//! logged once, unless the level is `debug`.
 //!
 //! # Cost
 //! A line is formatted by the thread that logs it, and written by a dedicated thread. If stderr blocks until 4 MiB of
 //! lines are waiting, further lines are dropped and counted; the caller never blocks.
 
 use std::fmt;
-use std::io;
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -40,12 +43,14 @@ use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-use crate::config::{LogConfig, LogFormat, LogLevel};
+use crate::config::{Config, LogConfig, LogFormat, LogLevel, LogStyle, Options};
 
 pub use super::journal::SOCKET as JOURNAL_SOCKET;
 use super::journal::{self, Journal};
 use super::limit::{LogRateLimiter, RateLimitKey, SuppressedLines};
-use super::line::{LogLine, Value};
+use super::line::{Layout, LogLine, PROBLEM_EVENTS, Value};
+use super::repeats::Repeats;
+use super::route_levels::{RouteLevels, Subject};
 use super::sink::BackgroundSink;
 pub use super::sink::{Record, Sink};
 
@@ -74,10 +79,17 @@ pub fn init(config: &LogConfig, quiet: &'static [&'static str], journal: &Path) 
     // If the socket cannot be created, fall back to stderr.
     let journal = (format == LogFormat::Journald).then(|| Journal::at(journal).ok()).flatten();
     let sink = BackgroundSink::start(io::stderr(), journal).map_err(LogError::Thread)?;
-    let (layer, handle) = layer(&LogConfig { format, ..*config }, quiet, sink, Timestamp::now);
+    let readable = if wants_colour() { Layout::Coloured } else { Layout::Plain };
+    let (layer, handle) = layer_with(&LogConfig { format, ..*config }, quiet, readable, sink, Timestamp::now);
     let subscriber = tracing_subscriber::registry().with(layer);
     tracing::subscriber::set_global_default(subscriber).map_err(|_| LogError::AlreadyStarted)?;
     Ok(handle)
+}
+
+fn wants_colour() -> bool {
+    let is_refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
+        || std::env::var_os("TERM").is_some_and(|terminal| terminal == "dumb");
+    io::stderr().is_terminal() && !is_refused
 }
 
 fn is_read_by(journal: &Path) -> bool {
@@ -92,8 +104,21 @@ pub fn layer(
     sink: impl Sink + 'static,
     clock: impl Fn() -> Timestamp + Send + Sync + 'static,
 ) -> (LogLayer, LogHandle) {
+    layer_with(config, quiet, Layout::Plain, sink, clock)
+}
+
+fn layer_with(
+    config: &LogConfig,
+    quiet: &'static [&'static str],
+    readable: Layout,
+    sink: impl Sink + 'static,
+    clock: impl Fn() -> Timestamp + Send + Sync + 'static,
+) -> (LogLayer, LogHandle) {
     let log = Arc::new(Log {
         format: config.format,
+        readable,
+        rules: RwLock::new(Rules { style: LogStyle::Classic, routes: None, most_verbose: LogLevel::Error }.into()),
+        repeats: Mutex::default(),
         level: AtomicU8::new(rank(config.level)),
         quiet,
         limiter: Mutex::new(LogRateLimiter::new(config.repeat_limit)),
@@ -109,6 +134,17 @@ pub fn layer(
 pub struct LogHandle(Arc<Log>);
 
 impl LogHandle {
+    /// Applies `[log] style` and the levels of the routes, starting with the next line.
+    pub fn apply(&self, config: &Config, options: &Options) {
+        let (style, routes) = (options.log.style, RouteLevels::of(config, &options.log));
+        let of_style = if style == LogStyle::Readable { LogLevel::Info } else { LogLevel::Error };
+        let most_verbose =
+            routes.as_ref().and_then(RouteLevels::most_verbose).map_or(of_style, |own| own.max(of_style));
+        *self.0.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(Rules { style, routes, most_verbose });
+        self.0.repeats().set_routes(config.routes.len() + config.return_routes.len());
+        tracing::callsite::rebuild_interest_cache();
+    }
+
     /// Returns the current log level.
     pub fn level(&self) -> LogLevel {
         self.0.level()
@@ -180,18 +216,44 @@ impl<S: Subscriber> Layer<S> for LogLayer {
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(LevelFilter::from_level(level_of(self.0.level())))
+        Some(LevelFilter::from_level(level_of(self.0.level().max(self.0.rules().most_verbose))))
     }
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        // Formatted before any lock is taken: printing a value may log something itself.
-        let line = LogLine::of(event, is_ours(event.metadata()));
-        self.0.put(&line);
+        // Values are formatted while no lock is held: printing one may log something itself.
+        let (rules, general, metadata) = (self.0.rules(), self.0.level(), event.metadata());
+        let level = rules.routes.as_ref().map_or(general, |routes| routes.level(Subject::of(event), general));
+        let is_shown = *metadata.level() <= level_of(level);
+        let is_readable = rules.style == LogStyle::Readable;
+        if !is_shown && *metadata.level() > Level::INFO {
+            return;
+        }
+        let line = LogLine::of(event, is_ours(metadata));
+        let is_wanted = if is_shown {
+            !is_readable || level >= LogLevel::Debug || !self.0.repeats().is_repeat(&line, (self.0.clock)())
+        } else {
+            is_readable && AT_EVERY_LEVEL.contains(&line.event.as_str())
+        };
+        if is_wanted {
+            self.0.put(&line);
+        }
     }
+}
+
+/// What a reload can change, besides the level.
+struct Rules {
+    style: LogStyle,
+    routes: Option<RouteLevels>,
+    /// Lines up to this level may be logged even if the general level excludes them.
+    most_verbose: LogLevel,
 }
 
 struct Log {
     format: LogFormat,
+    /// The layout of the readable style.
+    readable: Layout,
+    rules: RwLock<Arc<Rules>>,
+    repeats: Mutex<Repeats>,
     level: AtomicU8,
     quiet: &'static [&'static str],
     limiter: Mutex<LogRateLimiter>,
@@ -210,7 +272,10 @@ impl Log {
     fn shows(&self, metadata: &Metadata<'_>) -> bool {
         let level = self.level();
         // In `tracing`, a more verbose level compares as greater.
-        *metadata.level() <= level_of(level) && (is_ours(metadata) || self.shows_library_event(metadata, level))
+        if is_ours(metadata) {
+            return *metadata.level() <= level_of(level.max(self.rules().most_verbose));
+        }
+        *metadata.level() <= level_of(level) && self.shows_library_event(metadata, level)
     }
 
     /// Whether a library's event is logged.
@@ -224,7 +289,9 @@ impl Log {
         let mut limiter = self.limiter();
         let due = limiter.take_over(now);
         let is_info = line.level == Level::INFO;
-        let is_limited = line.level <= Level::WARN || (is_info && PEER_TRIGGERED_EVENTS.contains(&line.event.as_str()));
+        // Each problem has few lines, and its last one must never be lost.
+        let is_warning = line.level <= Level::WARN && !line.event.starts_with(PROBLEM_EVENTS);
+        let is_limited = is_warning || (is_info && PEER_TRIGGERED_EVENTS.contains(&line.event.as_str()));
         let is_shown = !is_limited || {
             let route = line.text("route").map(str::to_owned);
             let subject = RateLimitKey { event: line.event.clone(), route, is_info };
@@ -267,14 +334,26 @@ impl Log {
     }
 
     fn record(&self, line: &LogLine, now: Timestamp) -> Record {
-        let datagram = (self.format == LogFormat::Journald).then(|| journal::datagram(line));
-        Record { line: line.render(self.format, now), datagram }
+        let layout = if self.rules().style == LogStyle::Classic { Layout::Classic } else { self.readable };
+        let datagram = (self.format == LogFormat::Journald).then(|| journal::datagram(line, layout));
+        Record { line: line.render(self.format, layout, now), datagram }
+    }
+
+    fn rules(&self) -> Arc<Rules> {
+        Arc::clone(&self.rules.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn repeats(&self) -> std::sync::MutexGuard<'_, Repeats> {
+        self.repeats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn limiter(&self) -> std::sync::MutexGuard<'_, LogRateLimiter> {
         self.limiter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+/// The INFO events without which a reader of warnings could not tell a healthy bridge from a dead or restarted one.
+const AT_EVERY_LEVEL: [&str; 2] = ["heartbeat", "starting"];
 
 /// The INFO events that a peer can trigger without limit, and that are therefore rate-limited.
 const PEER_TRIGGERED_EVENTS: [&str; 2] = ["session_opened", "session_closed"];

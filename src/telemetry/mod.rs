@@ -11,13 +11,16 @@ mod limit;
 mod line;
 pub mod log;
 pub(crate) mod pull;
+pub(crate) mod refusal_causes;
+mod repeats;
+mod route_levels;
 mod sink;
 mod skew;
 pub(crate) mod tap;
 pub(crate) mod text;
 
 pub use crate::net::LabelCounters;
-pub(crate) use counters::RefusalAdvice;
+pub(crate) use counters::ReloadFailure;
 pub use counters::{
     Counters, GAP, GENUINE, Kind, Metric, OPENED, OutwardCounter, OutwardCounters, OutwardReading, Refusal,
     RouteCounter, RouteCounters, RouteReading, STALE, UNOPENED, UNREAD,

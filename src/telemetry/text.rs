@@ -22,3 +22,21 @@ pub(crate) fn shell_quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);
     if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
+
+/// Removes the counts and sizes from a reason, so that two reports of one cause compare equal. Digits in names,
+/// addresses and quoted text stay.
+pub(crate) fn without_numbers(reason: &str) -> String {
+    let words = reason.split(' ').filter(|word| !word.bytes().all(|byte| byte.is_ascii_digit()));
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// Formats a duration in its two largest units.
+pub(crate) fn exact_span(seconds: u64) -> String {
+    let rest = match seconds {
+        0..60 => 0,
+        60..3600 => seconds % 60,
+        3600..172_800 => seconds % 3600 / 60 * 60,
+        _ => seconds % 86_400 / 3600 * 3600,
+    };
+    if rest == 0 { span(seconds) } else { format!("{} {}", span(seconds), span(rest)) }
+}

@@ -125,13 +125,20 @@ struct TextLogLine {
 }
 
 impl TextLogLine {
-    /// Parses `TIME LEVEL EVENT FIELD=VALUE …`, followed by two spaces and the message. Values with spaces are quoted.
+    /// Parses `TIME LEVEL SENTENCE  event=EVENT FIELD=VALUE …`. Values with spaces are quoted.
     fn read(line: &str) -> Option<Self> {
         let (time, rest) = line.split_once(' ')?;
         let is_time = time.len() == "2026-11-30T19:26:48.820Z".len() && time.ends_with('Z') && time.contains('T');
         let (level, rest) = is_time.then(|| rest.trim_start().split_once(' ')).flatten()?;
+        // A line in another layout has no known event.
+        let rest = rest.split_once("  event=").map_or("?", |(_, rest)| rest);
         let (event, mut rest) = rest.split_once(' ').unwrap_or((rest, ""));
-        let mut fields = BTreeSet::new();
+        let in_sentence: &[&str] = match event {
+            "problem_opened" | "problem_continues" => &["cause", "effect", "remedy"],
+            "problem_closed" => &["cause"],
+            _ => &[],
+        };
+        let mut fields: BTreeSet<_> = in_sentence.iter().map(|field| (*field).to_owned()).collect();
         while let Some((name, value)) = rest.split_once('=').filter(|(name, _)| !name.contains(' ')) {
             fields.insert(name.to_owned());
             let mut is_quoted = false;
@@ -149,7 +156,7 @@ impl TextLogLine {
 
 #[test]
 fn a_text_log_line_is_parsed() {
-    let line = r#"2026-11-30T19:27:29.840Z  WARN x a=b=c;d reason="a \"b c=\\" z=1  the sentence has e=f"#;
+    let line = r#"2026-11-30T19:27:29.840Z  WARN the sentence has e=f  event=x a=b=c;d reason="a \"b c=\\" z=1"#;
     let TextLogLine { level, event, fields } = TextLogLine::read(line).unwrap();
     let fields: Vec<_> = fields.iter().map(String::as_str).collect();
     assert_eq!((level.as_str(), event.as_str(), fields), ("warn", "x", vec!["a", "reason", "z"]));

@@ -25,11 +25,13 @@ fn status_begins_with_the_problems_without_an_http_port() {
     eventually("the refusal is counted", || (status(&setup)["rejected_without_route"] == 1).then_some(()));
     let (code, text, errors) = run(&["status", "--config", setup.config().to_str().unwrap()]);
     assert_eq!((code, errors.as_str()), (0, ""));
-    assert!(text.starts_with("problem: route orders: connector rabbit is not connected\n"), "{text}");
-    assert!(text.contains("\n\nbridge01 (") && text.contains("\nnot ready: route orders: "), "{text}");
+    assert!(text.starts_with("problem: connector rabbit is not connected"), "{text}");
+    assert!(text.contains("; messages of route orders wait\n  -> "), "{text}");
+    assert!(text.contains("\n\nbridge01 (") && text.contains("\nnot ready: see the problems above\n"), "{text}");
     let report = status(&setup);
     let kinds: Vec<_> = report["problems"].as_array().unwrap().iter().map(|problem| &problem["kind"]).collect();
-    assert_eq!(kinds, ["not-ready", "connector", "refused", "refused-kept"]);
+    assert_eq!(kinds, ["connector", "refused", "refused-kept"]);
+    assert_eq!(report["not_ready"], json!(["route orders: connector rabbit is not connected"]));
 }
 
 /// Returns the output of `status` for a mock bridge that sends `answer`.
@@ -60,7 +62,9 @@ fn status_reads_older_and_newer_bridges_and_prints_no_control_characters() {
         "connectors": [{ "name": "rabbit", "state": "blocked", "reason": forged, "attempt": 0 }]
     });
     let older = status_text(&answer);
-    let problems = format!("problem: connector rabbit is blocked: {escaped}\nproblem: 2 dead letters\n");
+    let problems = format!(
+        "problem: connector rabbit is blocked: {escaped}\n  -> free memory or disk on the broker\nproblem: 2 dead letters\n"
+    );
     assert!(older.starts_with(&problems), "{older}");
 
     answer["problems"] = json!([{ "kind": "not-known-yet", "text": forged, "remedy": forged, "more": 1 }]);

@@ -15,6 +15,7 @@ mod command_output;
 mod commands;
 mod crash_recovery;
 mod credentials;
+mod drill;
 mod duplicates;
 mod encryption;
 mod first_steps;

@@ -56,7 +56,7 @@ fn rc2_is_refused_with_the_line_that_allows_it() {
     let reason = bridge.wait_for_event("message_refused")["reason"].as_str().unwrap().to_owned();
     assert!(reason.contains("encrypted with rc2") && reason.contains(RC2_LINE), "{reason}");
     let remedies = remedies(&setup, &bridge);
-    assert!(remedies.contains(RC2_LINE) && !remedies.contains("compare the keys"), "{remedies}");
+    assert!(remedies.contains(RC2_LINE) && !remedies.contains("current key"), "{remedies}");
 }
 
 #[test]

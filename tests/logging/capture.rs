@@ -7,6 +7,8 @@ use jiff::Timestamp;
 use mqbridge::config::{LogConfig, LogFormat, LogLevel};
 use mqbridge::telemetry::log::{self, Record, Sink};
 use serde_json::Value;
+use test_support::bridge::settings;
+use test_support::setup::Setup;
 use tracing_subscriber::layer::SubscriberExt;
 
 #[derive(Clone, Default)]
@@ -32,7 +34,10 @@ fn both() -> &'static CapturedLogs {
         let both = CapturedLogs { json: MemoryLogSink::default(), text: MemoryLogSink::default() };
         let layer = |format, memory: &MemoryLogSink| {
             let config = LogConfig { format, level: LogLevel::Debug, repeat_limit: u32::MAX };
-            log::layer(&config, &[], memory.clone(), Timestamp::now).0
+            let (layer, handle) = log::layer(&config, &[], memory.clone(), Timestamp::now);
+            let (config, options) = settings(Setup::new("", &[]).path());
+            handle.apply(&config, &options);
+            layer
         };
         let subscriber = tracing_subscriber::registry()
             .with(layer(LogFormat::Json, &both.json))

@@ -26,6 +26,11 @@ use super::{capture, message_tracing, pulling};
 /// Events that other tests trigger and check, with the test file.
 const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("message_held", "tests/e2e/full_disk.rs"),
+    ("problem_opened", "tests/logging/volume.rs"),
+    ("problem_continues", "tests/logging/volume.rs"),
+    ("problem_closed", "tests/logging/volume.rs"),
+    ("heartbeat", "tests/logging/volume.rs"),
+    ("message_ordered", "tests/logging/route_levels.rs"),
     ("tap_attached", "tests/e2e/tools/tapping.rs"),
     ("accept_failed", "tests/e2e/bad_input.rs"),
     ("sessions_limited", "tests/e2e/bad_input.rs"),

@@ -73,20 +73,12 @@ struct TextLogLine {
 
 impl TextLogLine {
     fn parse(line: &str) -> Self {
-        let (head, sentence) = line
-            .split_once("  ")
-            .and_then(|(time, rest)| {
-                // `INFO` and `WARN` are padded by one column.
-                let (head, sentence) = rest.rsplit_once("  ")?;
-                Some((format!("{time} {head}"), sentence))
-            })
-            .unwrap_or_else(|| {
-                let (head, sentence) = line.rsplit_once("  ").expect("a sentence");
-                (head.to_owned(), sentence)
-            });
-        let mut words = head.split(' ');
-        let (time, level, event) = (words.next().unwrap(), words.next().unwrap(), words.next().unwrap());
+        let (head, fields) = line.split_once("  event=").expect(line);
+        let (time, rest) = head.split_once(' ').unwrap();
+        let (level, sentence) = rest.trim_start().split_once(' ').unwrap();
         assert!(time.parse::<jiff::Timestamp>().is_ok(), "{line}");
+        let mut words = fields.split(' ');
+        let event = words.next().unwrap();
         let mut fields: Vec<(String, String)> = Vec::new();
         for word in words {
             match word.split_once('=') {

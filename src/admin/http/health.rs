@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 
 use crate::admin::read_gate::BlockingReadGate;
-use crate::bridge::{BridgeView, Readiness};
+use crate::bridge::{Audience, BridgeView, Problem, Readiness};
 
 /// The shared state of the health endpoints: the bridge, and a gate that runs one disk read at a time.
 #[derive(Clone)]
@@ -30,13 +30,26 @@ async fn alive(State(HealthState { view, .. }): State<HealthState>) -> (StatusCo
     }
 }
 
-/// Handles `/readyz`, which fails if a required route cannot forward.
+/// Handles `/readyz`, which fails if a required route cannot forward, and then lists the problems.
 async fn ready(State(HealthState { view, turn }): State<HealthState>) -> (StatusCode, String) {
-    match turn.read(move || view.readiness()).await {
-        Ok(Readiness::Ready) => (StatusCode::OK, "ready\n".to_owned()),
-        Ok(Readiness::NotReady(reasons)) => (StatusCode::SERVICE_UNAVAILABLE, reasons.join("\n") + "\n"),
+    let read = move || match view.readiness() {
+        Readiness::Ready => None,
+        Readiness::NotReady(reasons) => Some((reasons, view.problems(Audience::Anyone))),
+    };
+    match turn.read(read).await {
+        Ok(None) => (StatusCode::OK, "ready\n".to_owned()),
+        // The bridge has become ready between the two reads.
+        Ok(Some((reasons, problems))) if problems.is_empty() => {
+            (StatusCode::SERVICE_UNAVAILABLE, reasons.join("\n") + "\n")
+        }
+        Ok(Some((_, problems))) => (StatusCode::SERVICE_UNAVAILABLE, problems.iter().map(lines).collect()),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
     }
+}
+
+fn lines(problem: &Problem) -> String {
+    let reason = problem.reason.as_ref().map(|reason| format!("  {reason}\n"));
+    format!("{}\n{}", problem.sentence(), reason.unwrap_or_default())
 }
 
 #[cfg(test)]

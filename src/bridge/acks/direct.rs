@@ -114,7 +114,7 @@ impl Acknowledger {
 
     fn on_ack_received(&self, way: &DirectAckTarget, acknowledgment: &NewMessage, began: Moment) {
         self.outgoing.count_sent(&way.queue, 1);
-        if tracing::enabled!(tracing::Level::DEBUG)
+        if tracing::enabled!(tracing::Level::DEBUG, event)
             && let Ok(message) = read_packet(&acknowledgment.frame)
         {
             way.queue.log_sent(message.id(), way.session_handle.peer(), self.clock.now() - began);

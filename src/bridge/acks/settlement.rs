@@ -97,6 +97,7 @@ impl AckReceiver {
         let (mut removed, mut kept) = (Vec::new(), Vec::new());
         for acknowledged in done {
             let position = Position::of_lowest_priority(acknowledged.arrival);
+            self.log_ordered(queue, position, peer);
             match sent_queue.filter(|_| acknowledged.awaits_final) {
                 Some(sent_queue) => kept.push((position, sent_queue)),
                 None => removed.push(position),
@@ -123,6 +124,19 @@ impl AckReceiver {
         self.deliveries.removed(queue.id, &gone, SendOutcome::Delivered);
         if let Some(verdict) = verdict {
             verdict.stored();
+        }
+    }
+
+    /// An order acknowledgment has only a number, so the id is read from the store.
+    fn log_ordered(&self, queue: &OutgoingQueue, position: Position, peer: Peer) {
+        if tracing::enabled!(tracing::Level::DEBUG, event)
+            && let Ok(Some(stored)) = self.store.message(queue.id, position)
+            && let Ok(message) = read_packet(&stored.frame)
+        {
+            tracing::debug!(
+                event = "message_ordered", queue = %queue.name, message_id = %message.id(), peer = %peer,
+                "the destination has stored a transactional message in order"
+            );
         }
     }
 

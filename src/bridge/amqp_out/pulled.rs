@@ -9,6 +9,7 @@ use crate::bridge::services::stored_packet::PulledMessage;
 use crate::bridge::translate::sender_id;
 use crate::mqqb::wire::MessageId;
 use crate::telemetry::Counters;
+use crate::telemetry::refusal_causes::Fate;
 
 /// The checks that a session runs on arrival, as far as they apply to a message that is already in a queue.
 #[derive(Clone, Debug)]
@@ -70,7 +71,8 @@ impl PulledRefusal {
     /// Logs and counts the refusal.
     pub(super) fn report(&self, route: &RouteEntry, counters: &Counters) {
         let Self { terms, diagnosis, id, sender } = self;
-        counters.rejected_with(&route.config.name, terms.reason, terms.class, diagnosis.advice.clone());
+        counters.refusal_causes.note(&route.config.name, &diagnosis.cause, None, Fate::Kept);
+        counters.rejected(&route.config.name, terms.reason, terms.class);
         tracing::warn!(
             event = "message_refused", route = %route.config.name, queue = %route.queue_name, source_machine = %id.source,
             message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,

@@ -90,7 +90,9 @@ impl OfferCallback for OfferedMessage {
         };
         route.counters.received(kind, size);
         route.counters.latency.stored(position.arrival(), services.clock.now());
-        if tracing::enabled!(tracing::Level::DEBUG) {
+        let age = || services.clock.unix_now().abs_diff(u64::from(message.user.sent_time));
+        services.counters.refusal_causes.note_arrival(peer.address.ip(), age);
+        if tracing::enabled!(tracing::Level::DEBUG, event) {
             MessageLogFields::of(&message, peer).stored(&route.config.name);
         }
         if let Some(sequence) = &self.reply.sequence

@@ -9,6 +9,7 @@ use super::refusal_report::{Keeping, RefusalReport};
 use crate::bridge::peers::order_queue::order_queue;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
+use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
 use crate::bridge::security_checks::diagnosis::shortened;
 use crate::bridge::services::queue_names::{DEAD_LETTERS, REFUSED};
 use crate::mqqb::sequence::OrderCheck;
@@ -17,6 +18,7 @@ use crate::net::{ReceivedMessage, SettlementHandle};
 use crate::store::{
     Enqueued, InSequence, Letter, LetterOutcome, NewMessage, OverflowAction, Refusal, SetAside, StoreError, Stream,
 };
+use crate::telemetry::refusal_causes::Fate;
 
 impl Ingress {
     /// Refuses a message, notifies its sender, and keeps a copy. A refused transactional message consumes its sequence
@@ -61,6 +63,8 @@ impl Ingress {
         let ReceivedMessage { message, peer, .. } = arrival;
         let MessageLogFields { peer, id, destination, .. } = MessageLogFields::of(message, *peer);
         let terms = rejection.terms();
+        let cause = RefusalDiagnosis::of(rejection, message, None).cause;
+        self.services.counters.refusal_causes.note("", &cause, Some(peer), Fate::LeftWithSender);
         self.services.counters.rejected("", terms.reason, terms.class);
         if self.admission.left_behind.note(peer, &destination, || verdict.session_end()) {
             tracing::warn!(

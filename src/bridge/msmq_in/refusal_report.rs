@@ -14,6 +14,7 @@ use crate::bridge::tap;
 use crate::mqqb::wire::UserMessage;
 use crate::net::Peer;
 use crate::store::{LetterOutcome, StoreError};
+use crate::telemetry::refusal_causes::Fate;
 
 /// Where a refused message goes.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +59,9 @@ impl RefusalReport {
         let kept_in = (letter != LetterOutcome::NotStored).then_some(keeping.queue);
         let replay = kept_in.map(|queue| services.replay.of(queue));
         let counters = &services.counters;
-        counters.rejected_with(route.unwrap_or_default(), terms.reason, terms.class, diagnosis.advice.clone());
+        let fate = if kept_in.is_some() { Fate::Kept } else { Fate::Discarded };
+        counters.refusal_causes.note(route.unwrap_or_default(), &diagnosis.cause, Some(*peer), fate);
+        counters.rejected(route.unwrap_or_default(), terms.reason, terms.class);
         counters.taps.offer(route.unwrap_or_default(), || tap::refused(*id, destination, rejection.to_string()));
         tracing::warn!(
             event = "message_refused", route, queue = %destination, peer = %peer, source_machine = %id.source,

@@ -153,6 +153,18 @@ fn row(stored: &StoredMessage, disclosure: Disclosure, routes: &RouteTable) -> S
     row
 }
 
+/// Whether a class is one of the checks of security and delivery mode. Their reasons quote only settings.
+fn is_refusal_on_arrival(class: u16) -> bool {
+    [
+        MessageClass::NACK_ACCESS_DENIED,
+        MessageClass::NACK_BAD_ENCRYPTION,
+        MessageClass::NACK_BAD_SIGNATURE,
+        MessageClass::NACK_NOT_TRANSACTIONAL_MSG,
+        MessageClass::NACK_NOT_TRANSACTIONAL_Q,
+    ]
+    .contains(&MessageClass(class))
+}
+
 /// Returns why a message was set aside, with message content removed as `disclosure` requires.
 fn reason(
     why: &SetAside,
@@ -161,7 +173,7 @@ fn reason(
     disclosure: Disclosure,
     routes: &RouteTable,
 ) -> String {
-    if disclosure == Disclosure::Nothing {
+    if disclosure == Disclosure::Nothing && !is_refusal_on_arrival(why.class) {
         let label = message.and_then(|message| message.properties.label.as_ref()).map(ToString::to_string);
         let route = routes.of_path(&why.origin.to_lowercase());
         return conceal_stored(&why.reason, label.as_deref(), route.map(|route| &route.config));

@@ -16,7 +16,7 @@ use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::routes::{DirectoryAccess, RouteServices, RouteTable, RouteTableError, listed_access};
 use crate::bridge::services::live::Reloadable;
 use crate::config::own_names::OwnNames;
-use crate::config::{Addresses, Config, Options, Problem, Protection, Route, Severity};
+use crate::config::{Addresses, Config, LogOptions, Options, Problem, Protection, Route, Severity};
 use crate::directory::Directory;
 use crate::telemetry::Counters;
 
@@ -36,6 +36,7 @@ pub(crate) struct Inner {
     pub(crate) operations: RouteSupervisor,
     pub(crate) routes: Reloadable<RouteTable>,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) log_options: Reloadable<LogOptions>,
 }
 
 /// The input of a reload: the new configuration and the objects built from it.
@@ -60,6 +61,7 @@ pub struct ReloadPlan {
     own_queues: OwnQueues,
     names: OwnNames,
     addresses: Addresses,
+    log: LogOptions,
     changes: ReloadChanges,
 }
 
@@ -177,8 +179,8 @@ impl Reloader {
         };
         let own_queues = OwnQueues::from_config(config, options);
         let names = OwnNames::new(name, config.queue_manager.accept_as.iter().map(String::as_str));
-        let addresses = options.addresses.clone();
-        Ok(ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, changes })
+        let (addresses, log) = (options.addresses.clone(), options.log.clone());
+        Ok(ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, log, changes })
     }
 
     /// Applies a plan. Stopped routes may still be finishing their messages in flight when this returns.
@@ -186,13 +188,14 @@ impl Reloader {
     /// # Errors
     /// Fails if the bridge is stopping.
     pub async fn carry_out(&self, plan: ReloadPlan) -> Result<ReloadChanges, Stopping> {
-        let Inner { route_services, locator, operations, routes, admission, .. } = &*self.0;
-        let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, changes } = plan;
+        let Inner { route_services, locator, operations, routes, admission, log_options, .. } = &*self.0;
+        let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, log, changes } = plan;
         let configs: Vec<_> = return_routes.iter().map(|entry| entry.config.clone()).collect();
         let replies = reply_addresses(&configs, &own_queues, locator).await;
         let table = Arc::new(table);
         table.list(&listed);
         locator.set_addresses(addresses);
+        log_options.replace(log);
         route_services.replies.replace(replies);
         operations.own_queues().replace(own_queues);
         let has_other_computers = !routes.now().foreign().is_same(table.foreign());

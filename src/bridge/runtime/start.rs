@@ -48,7 +48,7 @@ use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::services::route_state::RouteStates;
 use crate::bridge::status::reconnects::Reconnects;
-use crate::bridge::status::{BridgeView, BridgeViewParts, summary};
+use crate::bridge::status::{BridgeView, BridgeViewParts, expiry, monitor};
 use crate::config::{Config, Options, QueueManagerConfig};
 use crate::directory::Directory;
 use crate::mqqb::session::SessionSettings;
@@ -107,6 +107,7 @@ impl Bridge {
         let (active_routes, reconnects) = (Reloadable::<ActiveRoutes>::default(), Reconnects::default());
         let consumers = queues.consumers(&services, connections, &keys, own_queues, manager);
         let internal = queues.admin(&config, consumers.clone(), checker.clone(), active_routes.clone(), stop);
+        let log_options = Reloadable::new(options.log.clone());
         let view = Arc::new(BridgeView::new(BridgeViewParts {
             name: manager.name.clone(),
             guid,
@@ -118,11 +119,13 @@ impl Bridge {
             reconnects: reconnects.clone(),
             opener: keys.opener.clone(),
             directory: directory.clone(),
+            log_options: log_options.clone(),
         }));
         internal.drop_orphaned_queues().await;
         internal.warn_of_orphaned_queues(|_| true);
         background.spawn(Arc::clone(&view).keep(drain.clone()));
-        background.spawn(summary::run(Arc::clone(&view), drain.clone()));
+        background.spawn(monitor::run(Arc::clone(&view), drain.clone()));
+        background.spawn(expiry::run(Arc::clone(&view), drain.clone()));
         background.spawn(write_overdue(services.store.clone(), routes.clone(), clock, drain.clone()));
         if let Some(objects) = DirectoryPoller::of(directory, &routes, &manager.name, guid, clock) {
             background.spawn(objects.run(drain.clone()));
@@ -150,8 +153,15 @@ impl Bridge {
         let (settings, name, shared) = (link_settings(manager, guid), manager.name.clone(), operations.clone());
         let listener = ListenerContext { clock, settings, reception: Arc::clone(&reception), sessions };
         let net = ports.serve(listener, active_routes, stop);
-        let refit =
-            Reloader::new(reload::Inner { name, route_services, locator, operations: shared, routes, admission });
+        let refit = Reloader::new(reload::Inner {
+            name,
+            route_services,
+            locator,
+            operations: shared,
+            routes,
+            admission,
+            log_options,
+        });
         let StopSignals { close: (close, _), drain: (drain, _), hang_up: (hang_up, _) } = switches;
         Ok(Self {
             view,

@@ -4,14 +4,14 @@ use crate::bridge::routes::rejection::Rejection;
 use crate::config::{CipherChoice, Route, SecurityMode, ciphers_line};
 use crate::mqqb::wire::UserMessage;
 use crate::security::{BadSignature, Cipher, DecryptError, Provider, WrongOwner};
-use crate::telemetry::RefusalAdvice;
+use crate::telemetry::refusal_causes::{Dependency, RefusalAdvice, RefusalCause, RouteSetting};
 
 /// The explanation of a refusal for the operator.
 pub(crate) struct RefusalDiagnosis {
     /// Text for the log and for dead letters.
     pub(crate) reason: String,
-    /// For `status` and the page, in place of the general text of the outcome. Contains no text from the message.
-    pub(crate) advice: Option<RefusalAdvice>,
+    /// For the list of problems.
+    pub(crate) cause: RefusalCause,
 }
 
 impl RefusalDiagnosis {
@@ -23,7 +23,83 @@ impl RefusalDiagnosis {
             (Some(advice), Rejection::WrongOwner { .. }) => format!("{rejection}; {}", advice.remedy),
             (Some(RefusalAdvice { cause, remedy }), _) => format!("{cause}; {remedy}"),
         };
-        Self { reason, advice }
+        let cause = RefusalCause {
+            outcome: rejection.terms().reason,
+            advice: brief(rejection, advice),
+            setting: route.and_then(|route| setting(rejection, route)),
+            dependency: dependency(rejection, message, route),
+        };
+        Self { reason, cause }
+    }
+}
+
+/// Returns the advice for the list of problems, which has room for few words.
+fn brief(rejection: &Rejection, advice: Option<RefusalAdvice>) -> Option<RefusalAdvice> {
+    let name_of = |name: &str| name.chars().take(160).collect::<String>();
+    let (cause, remedy) = match (rejection, advice) {
+        (Rejection::UnknownQueue { name, nearest, registered }, _) => {
+            let remedy = match (registered, nearest) {
+                (Some((path, guid)), _) => format!("set from.guid = \"{guid}\" in the route of {path}"),
+                (None, Some(nearest)) => format!("let the sender use {nearest}, or add a route"),
+                (None, None) => "correct the name in the sending program, or add a route".to_owned(),
+            };
+            (format!("no route has the queue {}", name_of(name)), remedy)
+        }
+        (Rejection::OtherHost { host, .. }, _) => {
+            let text = rejection.to_string();
+            let remedy = match text.rsplit_once("is not a queue of this machine; ") {
+                Some((_, remedy)) if !text.ends_with("accept_as and reload") => remedy,
+                _ => "if that is this machine, add the name to accept_as",
+            };
+            (format!("messages are addressed to the host {}", name_of(host)), remedy.to_owned())
+        }
+        (Rejection::Unopened(DecryptError::Cipher(cipher)), Some(advice)) if advice.cause == rejection.to_string() => {
+            (format!("the cipher {cipher} is not allowed"), advice.remedy)
+        }
+        (_, advice) => return advice,
+    };
+    Some(RefusalAdvice { cause, remedy })
+}
+
+/// Returns the keys of the route that decide whether such a message is refused.
+fn setting(rejection: &Rejection, route: &Route) -> Option<RouteSetting> {
+    let read: fn(&Route) -> String = match rejection {
+        Rejection::NotTransactionalMessage { .. } | Rejection::NotTransactionalQueue { .. } => {
+            |route| format!("{:?}", route.from.accepts)
+        }
+        Rejection::Expired { .. } => |route| route.from.ignore_expiry.to_string(),
+        Rejection::Unopened(DecryptError::Cipher(_) | DecryptError::ShortKey { .. })
+        | Rejection::BadSignature(BadSignature::ShortKey { .. }) => {
+            |route| format!("{:?}", (&route.from.ciphers, route.mode))
+        }
+        Rejection::Unopened(_) => |route| format!("{:?}", route.mode),
+        Rejection::BadSignature(_) => |route| format!("{:?}", (route.from.min_hash, route.from.min_signature)),
+        Rejection::WrongOwner { .. } | Rejection::Untrusted { .. } | Rejection::Unproven { .. } => {
+            |route| format!("{:?}", (route.from.authenticate, &route.from.trust, route.mode))
+        }
+        Rejection::AccessDenied { .. } => |route| format!("{:?}", route.from.senders),
+        Rejection::NotEncrypted | Rejection::NotPrivate => |route| format!("{:?}", route.from.privacy),
+        Rejection::QueueFull(_) => |route| format!("{:?}", (route.from.quota, route.from.on_quota)),
+        _ => return None,
+    };
+    Some(RouteSetting::of(route, read))
+}
+
+fn dependency(rejection: &Rejection, message: &UserMessage, route: Option<&Route>) -> Dependency {
+    let is_allowed = |cipher| route.is_some_and(|route| route.from.ciphers.contains(&CipherChoice::of(cipher)));
+    match rejection {
+        Rejection::UnknownQueue { .. } | Rejection::OtherHost { .. } | Rejection::OtherQueueManager { .. } => {
+            message.destination().map_or(Dependency::Nothing, Dependency::Destination)
+        }
+        Rejection::Unopened(DecryptError::Cipher(cipher)) if !is_allowed(*cipher) => Dependency::Nothing,
+        Rejection::Unopened(_) => Dependency::Keys,
+        Rejection::WrongOwner { .. }
+        | Rejection::Untrusted { .. }
+        | Rejection::Unproven { .. }
+        | Rejection::AccessDenied { .. }
+        | Rejection::NotEncrypted
+        | Rejection::NotPrivate => Dependency::Directory,
+        _ => Dependency::Nothing,
     }
 }
 

@@ -1,15 +1,18 @@
 //! Status, health and statistics of a running bridge.
 
 pub(super) mod balances;
+pub(super) mod expiry;
 pub(super) mod heartbeat;
+pub(super) mod monitor;
 pub(super) mod problems;
 pub(super) mod pulls;
 pub(super) mod reconnects;
 mod redaction;
 pub(super) mod refusals;
 pub(super) mod report;
+mod route_health;
 pub(super) mod snapshot;
-pub(super) mod summary;
+mod summary;
 
 use std::sync::{Arc, Mutex};
 
@@ -27,6 +30,7 @@ use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::route_state::{RouteState, RouteStates};
+use crate::config::LogOptions;
 use crate::directory::Directory;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
@@ -57,6 +61,7 @@ pub struct BridgeView {
     reconnects: Reconnects,
     heartbeat: Heartbeat,
     refusal_times: Mutex<RefusalTimes>,
+    log_options: Reloadable<LogOptions>,
 }
 
 /// The dependencies of the status view.
@@ -71,6 +76,7 @@ pub(super) struct BridgeViewParts<'a> {
     pub(super) reconnects: Reconnects,
     pub(super) opener: BodyDecryptor,
     pub(super) directory: Option<Arc<dyn Directory>>,
+    pub(super) log_options: Reloadable<LogOptions>,
 }
 
 /// Whether a bridge can forward messages, for `/readyz`.
@@ -95,6 +101,7 @@ impl BridgeView {
             reconnects,
             opener,
             directory,
+            log_options,
         } = parts;
         let Services { counters, states, .. } = services;
         let QueueAdmin { store, admission, outgoing, clock, .. } = internal.clone();
@@ -104,6 +111,7 @@ impl BridgeView {
             reconnects,
             heartbeat: Heartbeat::new(clock.now()),
             refusal_times: Mutex::default(),
+            log_options,
             name,
             guid,
             ports,
@@ -233,15 +241,20 @@ impl BridgeView {
         self.figures().into()
     }
 
+    /// Returns the age of a queue's first message, in seconds.
+    fn oldest_age(&self, queue: QueueId, now: u64) -> Option<u64> {
+        // Read the disk only if the queue has a message whose age is needed.
+        let oldest = (self.store.depth(queue).messages > 0).then(|| self.store.oldest(queue).ok().flatten()).flatten();
+        oldest.map(|came| now.saturating_sub(came))
+    }
+
     fn queue_status(&self, name: String, queue: QueueId, now: u64) -> QueueStatus {
         let depth = self.store.depth(queue);
-        // Read the disk only if the queue has a message whose age is needed.
-        let oldest = (depth.messages > 0).then(|| self.store.oldest(queue).ok().flatten()).flatten();
         QueueStatus {
             kind: QueueKind::of(&name, &self.admission).word().to_owned(),
             messages: depth.messages,
             bytes: depth.bytes,
-            oldest_age_s: oldest.map(|came| now.saturating_sub(came)),
+            oldest_age_s: self.oldest_age(queue, now),
             name,
         }
     }

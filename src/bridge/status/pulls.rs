@@ -3,9 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::BridgeView;
-use super::snapshot::RouteStats;
 use crate::bridge::routes::RouteEntry;
-use crate::bridge::services::route_state::RouteState;
 use crate::telemetry::pull::{PullReading, PullState};
 
 /// The status of a pulling route's queue on Windows.
@@ -44,30 +42,7 @@ impl BridgeView {
     }
 }
 
-fn state_of(route: &RouteEntry) -> Option<PullState> {
-    route.options.pull.is_some().then(|| route.counters.pull.read().state)
-}
-
 /// Returns whether the route pulls, and cannot.
 pub(super) fn is_failing(route: &RouteEntry) -> bool {
-    matches!(state_of(route), Some(PullState::Failing { .. }))
-}
-
-/// Makes a route that cannot pull count as failing and not ready. A standby is ready.
-pub(super) fn with_pull_state(mut stats: RouteStats, route: &RouteEntry) -> RouteStats {
-    let reason = match state_of(route) {
-        Some(PullState::Failing { reason, since }) => {
-            if stats.state.reason().is_none() {
-                stats.state = RouteState::Failing { reason: reason.clone(), since };
-            }
-            reason
-        }
-        Some(state) if stats.is_ready && (state == PullState::Opening || stats.state == RouteState::Waiting) => {
-            "the queue on Windows is not open yet".to_owned()
-        }
-        _ => return stats,
-    };
-    stats.not_ready.push(format!("route {}: {reason}", stats.name));
-    stats.is_ready = false;
-    stats
+    route.options.pull.is_some() && matches!(route.counters.pull.read().state, PullState::Failing { .. })
 }

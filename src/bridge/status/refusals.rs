@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::mqqb::Moment;
-use crate::telemetry::{Refusal, RefusalAdvice};
+use crate::telemetry::Refusal;
 
 /// How long a refusal counts as a problem. It matches the range of the charts on the status page.
 pub(super) const RECENT: Duration = Duration::from_hours(1);
@@ -19,20 +19,20 @@ const EXPLANATIONS: [(&str, &str, &str); 20] = [
     ("other-host", "the queue name is for another host", "if that host is this machine, add its name to accept_as"),
     ("other-queue-manager", "addressed to another queue manager", "if the bridge lost its state, restore it or run mqbridge init --id"),
     ("not-a-destination", "addressed to a journal, dead-letter queue or sub-queue", "send to the queue itself"),
-    ("not-transactional-queue", "the route accepts no transactional messages", "set from.transactional to true or \"both\""),
-    ("not-transactional-message", "the route accepts only transactional messages", "send in a transaction, or set from.transactional = \"both\""),
+    ("not-transactional-queue", "the queue is not transactional", "set from.transactional to true or \"both\""),
+    ("not-transactional-message", "the queue is transactional", "send in a transaction, or set from.transactional = \"both\""),
     ("hop-count", "routing loop", "check the routing links"),
-    ("expired", "expired before arrival", "compare the clocks, or raise the time to reach the queue"),
+    ("expired", "messages expire before they arrive", "synchronise both clocks, or raise the sender's time limit"),
     ("too-large", "larger than max_message", "raise max_message, up to 4 MiB"),
     ("bad-signature", "invalid signature", "see message_refused in the log"),
     ("wrong-owner", "the certificate is not registered for the sender", "if the sender is genuine, register the certificate"),
     ("untrusted", "from.trust rejects the certificate", "renew the certificate, or add its authority"),
     ("unproven", "not signed by a known sender", "sign the messages, or set from.authenticate = \"optional\""),
-    ("access-denied", "the sender may not send to the queue", "add the sender to from.senders, or to the queue's access list"),
-    ("unopened", "the body can't be decrypted", "compare the keys: mqbridge status --keys"),
-    ("not-encrypted", "the route accepts only encrypted messages", "encrypt the messages, or change from.privacy"),
-    ("privacy", "the route accepts no encrypted messages", "send without encryption, or change from.privacy"),
-    ("queue-full", "the queue has no room within from.quota", "raise the quota if one message exceeds it; otherwise find out why the queue does not drain"),
+    ("access-denied", "the sender has no permission", "add it to from.senders, or to the queue's access list"),
+    ("unopened", "bodies are encrypted for another key", "give the sender the current key; see mqbridge status --keys"),
+    ("not-encrypted", "encryption is required", "encrypt the messages, or change from.privacy"),
+    ("privacy", "encryption is forbidden", "send without encryption, or change from.privacy"),
+    ("queue-full", "the queue has no room within from.quota", "raise the quota, or find out why the queue does not drain"),
     ("unsendable", "not convertible to an MSMQ message", "see delivery_refused in the log"),
 ];
 
@@ -55,26 +55,19 @@ pub(crate) struct RecentRefusal {
     pub(super) messages: u64,
     /// Seconds since the latest refusal.
     pub(super) ago_s: u64,
-    /// Specific advice for the latest refusal, if the outcome alone is not enough.
-    #[serde(skip)]
-    pub(super) advice: Option<RefusalAdvice>,
 }
 
 impl RefusalTimes {
     /// Samples the counters. Returns the recent kinds, the latest first.
-    pub(super) fn sample(
-        &mut self,
-        now: Moment,
-        counts: BTreeMap<Refusal, (u64, Option<RefusalAdvice>)>,
-    ) -> Vec<RecentRefusal> {
+    pub(super) fn sample(&mut self, now: Moment, counts: BTreeMap<Refusal, u64>) -> Vec<RecentRefusal> {
         let before = std::mem::take(&mut self.0);
         let mut recent = Vec::new();
-        for (refusal, (messages, advice)) in counts {
+        for (refusal, messages) in counts {
             let at = before.get(&refusal).filter(|(known, _)| *known == messages).map_or(now, |(_, at)| *at);
             let ago = now.saturating_since(at);
             if messages > 0 && ago < RECENT {
                 let (route, outcome) = (refusal.route.clone(), refusal.reason);
-                recent.push(RecentRefusal { route, outcome, messages, ago_s: ago.as_secs(), advice });
+                recent.push(RecentRefusal { route, outcome, messages, ago_s: ago.as_secs() });
             }
             self.0.insert(refusal, (messages, at));
         }
@@ -94,7 +87,7 @@ mod tests {
         let mut times = RefusalTimes::default();
         let mut sample = |minutes, counts: &[(&'static str, u64)]| -> Vec<_> {
             let kind = |reason| Refusal { route: "orders".to_owned(), reason, class: MessageClass::NACK_BAD_DST_Q };
-            let counts = counts.iter().map(|&(reason, messages)| (kind(reason), (messages, None))).collect();
+            let counts = counts.iter().map(|&(reason, messages)| (kind(reason), messages)).collect();
             let recent = times.sample(Moment::from_start(Duration::from_mins(minutes)), counts);
             recent.into_iter().map(|refusal| (refusal.outcome, refusal.messages, refusal.ago_s / 60)).collect()
         };

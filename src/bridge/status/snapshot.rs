@@ -1,17 +1,16 @@
-//! A snapshot of the state of a running bridge. It is the single source for `/metrics`, `mqbridge status`, the status
-//! page, `/readyz` and the log summaries.
+//! A snapshot of the state of a running bridge. It is the source of the figures in `/metrics`, `mqbridge status` and
+//! the status page.
 
 use std::collections::BTreeMap;
 
 use connector_api::Status;
 
 use super::BridgeView;
-use super::pulls::with_pull_state;
 use super::report::{ConnectorStatus, DirectoryStatus, QueueManagerStatus, QueueStatus, SessionStatus};
+use super::route_health::RouteHealth;
 use crate::bridge::encryption::decryptor::DecryptionStats;
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
-use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::rejection::RefusalCode;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
@@ -271,38 +270,25 @@ impl BridgeView {
         let by_name: BTreeMap<_, _> = stored.iter().map(|queue| (queue.name.as_str(), queue)).collect();
         let figures = active_routes.routes.entries().iter().map(|route| {
             let (config, path) = (&route.config, route.path());
-            let status = active_routes.outlet(&config.to.connector);
             let prefix = route.sub_queue("");
             let below = by_name.range(prefix.as_str()..).take_while(|(name, _)| name.starts_with(&prefix));
-            let stats = RouteStats {
+            RouteStats {
                 queue: route.queue_name.clone(),
                 format_names: route.format_names(self.guid).iter().map(ToString::to_string).collect(),
                 is_required: config.required,
                 latency: Some(route.counters.latency.read()),
                 waiting: by_name.get(path.as_str()).copied().cloned().unwrap_or_default(),
                 set_aside: messages_of(below.map(|(_, queue)| *queue), QueueKind::SubQueue),
-                ..self.route(active_routes, (&config.name, &config.to.connector), status, &route.counters)
-            };
-            with_pull_state(self.with_space(stats, route), route)
+                ..self.route(&config.name, &config.to.connector, self.health_of(active_routes, route), &route.counters)
+            }
         });
         figures.collect()
-    }
-
-    /// Makes a route that a quota blocks count as failing and not ready.
-    fn with_space(&self, mut stats: RouteStats, route: &RouteEntry) -> RouteStats {
-        let Some(reason) = route.lack_of_space(&self.internal.services) else { return stats };
-        stats.not_ready.push(format!("route {}: {reason}", stats.name));
-        stats.is_ready = false;
-        if stats.state.reason().is_none() {
-            stats.state = RouteState::Failing { reason, since: self.clock.unix_now() };
-        }
-        stats
     }
 
     fn return_routes(&self, active_routes: &ActiveRoutes) -> Vec<RouteStats> {
         let figures = active_routes.return_routes.iter().map(|route| {
             let config = &route.config;
-            let status = active_routes.inlet(&config.from.connector);
+            let health = self.health_of_return(active_routes, route);
             RouteStats {
                 queue: config.from.queue.clone(),
                 destination: match &config.to.queue {
@@ -310,32 +296,16 @@ impl BridgeView {
                     Destination::ReplyTo => "{reply_to}".to_owned(),
                 },
                 is_required: config.required,
-                ..self.route(active_routes, (&config.name, &config.from.connector), status, &route.counters)
+                ..self.route(&config.name, &config.from.connector, health, &route.counters)
             }
         });
         figures.collect()
     }
 
     /// Collects the statistics that routes of both directions have.
-    fn route(
-        &self,
-        active_routes: &ActiveRoutes,
-        (name, connector): (&str, &str),
-        status: Option<Status>,
-        counters: &RouteCounters,
-    ) -> RouteStats {
-        let state = self.states.of(name);
-        let held_up = match status {
-            Some(Status::Up { .. }) => {
-                active_routes.connectors.get(connector).and_then(|connector| connector.held_up(name))
-            }
-            Some(Status::Blocked { reason, .. }) => {
-                Some(format!("the broker of connector {connector} is blocking publishers: {reason}"))
-            }
-            _ => Some(format!("connector {connector} is not connected")),
-        };
-        let not_ready: Vec<_> =
-            held_up.as_deref().into_iter().chain(state.reason()).map(|why| format!("route {name}: {why}")).collect();
+    fn route(&self, name: &str, connector: &str, health: RouteHealth, counters: &RouteCounters) -> RouteStats {
+        let RouteHealth { state, obstacles } = health;
+        let not_ready: Vec<_> = obstacles.iter().map(|(_, why)| format!("route {name}: {why}")).collect();
         RouteStats {
             name: name.to_owned(),
             queue: String::new(),

@@ -1,22 +1,27 @@
 //! Periodic statistics in the log.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use super::BridgeView;
-use super::snapshot::{BridgeSnapshot, RouteStats};
-use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptionStats};
+use super::problems::Problem;
+use super::problems::lifecycle::ProblemTracker;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
-use crate::net::Stop;
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::active_routes::ActiveRoutes;
+use crate::bridge::services::route_state::RouteState;
+use crate::config::LogStyle;
+use crate::store::Depth;
+use crate::telemetry::RouteReading;
+use crate::telemetry::text::counted;
 
-const EVERY: Duration = Duration::from_secs(10);
+pub(super) const EVERY: Duration = Duration::from_secs(10);
 
-/// The counter values at the previous summary, used to compute rates and detect changes.
-#[derive(Default)]
-struct PreviousTotals {
-    /// Messages forwarded, by route.
-    routes: HashMap<String, u64>,
+/// The totals at the previous summary, used to compute rates and detect changes.
+#[derive(Debug, Default)]
+pub(super) struct Summaries {
+    /// Only routes that have had a message.
+    routes: HashMap<String, RouteTotals>,
     /// Messages sent, by destination.
     sent: HashMap<String, u64>,
     /// Messages refused because they matched no route.
@@ -25,34 +30,61 @@ struct PreviousTotals {
     opened: u64,
 }
 
-/// Every ten seconds, logs a summary of each route and each active destination, so that the log alone is enough for
-/// monitoring. Also expires the key cache and the duplicate history.
-pub(in crate::bridge) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
-    let mut before = PreviousTotals::default();
-    loop {
-        let is_over = tokio::select! {
-            () = view.clock.sleep(EVERY) => false,
-            () = shutdown.requested() => true,
-        };
-        view.opener.sweep();
-        let figures = view.figures();
-        before.log_unrouted(&figures);
-        before.log_routes(&figures);
-        before.log_destinations(&figures.outgoing);
-        if is_over {
-            return;
-        }
-        before.log_keys(&figures.opener, &view.opener);
-        if let Err(error) = view.store.expire_history(view.clock.unix_now()).await {
-            tracing::warn!(event = "history_not_expired", reason = %error, "cannot remove old message ids from the duplicate history");
-        }
-    }
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct RouteTotals {
+    reading: RouteReading,
+    refused: u64,
+    waiting: u64,
 }
 
-impl PreviousTotals {
+/// The queue of a route from MSMQ.
+#[derive(Clone, Copy, Debug)]
+struct RouteQueue {
+    depth: Depth,
+    set_aside: u64,
+    oldest_seconds: u64,
+}
+
+impl Summaries {
+    /// Summarises the routes and destinations that have traffic or a backlog. Those that a problem stops are left to
+    /// its reminders. The classic style summarises every route.
+    pub(super) fn log(&mut self, view: &BridgeView, style: LogStyle, problems: &ProblemTracker) {
+        let is_classic = style == LogStyle::Classic;
+        let blocking = || problems.blocking().filter(move |_| !is_classic);
+        let mut refused = BTreeMap::<String, u64>::new();
+        for (refusal, count) in view.counters.refusals() {
+            *refused.entry(refusal.route).or_default() += count;
+        }
+        self.log_unrouted(refused.get("").copied().unwrap_or(0));
+        self.log_routes(view, is_classic, &refused, &blocking().flat_map(|problem| &problem.routes).collect());
+        self.log_destinations(view, &blocking().flat_map(|problem| &problem.facts.destinations).collect());
+        self.log_keys(view);
+    }
+
+    /// Summarises the route and the destination that a problem has stopped for the longest time, so that alerts on the
+    /// age of messages fire.
+    pub(super) fn log_longest_wait(view: &BridgeView, problem: &Problem) {
+        if !problem.facts.stops_messages {
+            return;
+        }
+        let active = view.active_routes.now();
+        let routes = problem.routes.iter().filter_map(|name| active.routes.by_name(name));
+        let waiting = routes.map(|route| (route, view.queue_of(route))).filter(|(_, queue)| queue.depth.messages > 0);
+        if let Some((route, queue)) = waiting.max_by_key(|(_, queue)| queue.oldest_seconds) {
+            let name = &route.config.name;
+            let totals =
+                RouteTotals { reading: route.counters.read(), refused: view.counters.rejected_by(name), waiting: 0 };
+            log_route(name, &view.health_of(&active, route).state, &totals, Some(queue), 0);
+        }
+        if !problem.facts.destinations.is_empty() {
+            let outgoing = view.outgoing.report(view.clock.unix_now()).into_iter();
+            let outgoing = outgoing.filter(|queue| problem.facts.destinations.contains(&queue.destination));
+            outgoing.max_by_key(|queue| queue.queue_oldest_seconds).inspect(|queue| log_destination(queue, 0));
+        }
+    }
+
     /// Logs the number of messages that matched no route, if it has changed.
-    fn log_unrouted(&mut self, figures: &BridgeSnapshot) {
-        let nowhere = figures.refused_without_route;
+    fn log_unrouted(&mut self, nowhere: u64) {
         if std::mem::replace(&mut self.nowhere, nowhere) != nowhere {
             tracing::info!(
                 event = "refusals_without_route",
@@ -62,65 +94,57 @@ impl PreviousTotals {
         }
     }
 
-    fn log_routes(&mut self, figures: &BridgeSnapshot) {
+    fn log_routes(
+        &mut self,
+        view: &BridgeView,
+        is_classic: bool,
+        refused: &BTreeMap<String, u64>,
+        stopped: &HashSet<&String>,
+    ) {
+        let active: &ActiveRoutes = &view.active_routes.now();
         // Forget removed routes, so that one that is added again starts from zero.
         let last = std::mem::take(&mut self.routes);
-        let routes = figures.routes.iter().map(|route| (route, true));
-        for (route, is_from_msmq) in routes.chain(figures.return_routes.iter().map(|route| (route, false))) {
-            let RouteStats { name, reading, waiting, .. } = route;
-            let done = if is_from_msmq { reading.confirmed } else { reading.received() };
-            let before = last.get(name).copied().unwrap_or(0);
-            // Omit the fields that routes to MSMQ do not have.
-            let there = |number: u64| is_from_msmq.then_some(number);
-            tracing::info!(
-                event = "route_summary",
-                route = %name,
-                state = route.state.word(),
-                received_messages = reading.received(),
-                confirmed_messages = there(reading.confirmed),
-                retried_messages = there(reading.retried),
-                rejected_messages = route.refused,
-                held_messages = there(reading.held),
-                duplicates = reading.duplicates,
-                dead_lettered_messages = there(reading.dead_lettered),
-                set_aside_messages = there(route.set_aside),
-                queue_messages = there(waiting.messages),
-                queue_bytes = there(waiting.bytes),
-                queue_oldest_seconds = there(waiting.oldest_age_s.unwrap_or(0)),
-                rate = done.saturating_sub(before) / EVERY.as_secs(),
-                "route statistics"
-            );
-            self.routes.insert(name.clone(), done);
+        // Returns the totals now and before, if the route is to be summarised.
+        let mut advance = |name: &String, reading, waiting| {
+            let totals = RouteTotals { reading, refused: refused.get(name).copied().unwrap_or(0), waiting };
+            let before = last.get(name).copied().unwrap_or_default();
+            if totals != RouteTotals::default() {
+                self.routes.insert(name.clone(), totals);
+            }
+            (is_classic || (totals != before || waiting > 0) && !stopped.contains(name)).then_some((totals, before))
+        };
+        for route in active.routes.entries() {
+            let (name, waiting) = (&route.config.name, view.store.depth(route.queue).messages);
+            if let Some((totals, before)) = advance(name, route.counters.read(), waiting) {
+                let done = totals.reading.confirmed.saturating_sub(before.reading.confirmed);
+                log_route(name, &view.health_of(active, route).state, &totals, Some(view.queue_of(route)), done);
+            }
+        }
+        for route in &active.return_routes {
+            let name = &route.config.name;
+            if let Some((totals, before)) = advance(name, route.counters.read(), 0) {
+                let done = totals.reading.received().saturating_sub(before.reading.received());
+                log_route(name, &view.states.of(name), &totals, None, done);
+            }
         }
     }
 
-    fn log_destinations(&mut self, outgoing: &[OutgoingStatus]) {
+    fn log_destinations(&mut self, view: &BridgeView, stopped: &HashSet<&String>) {
         let last = std::mem::take(&mut self.sent);
-        for queue in outgoing {
+        for queue in view.outgoing.report(view.clock.unix_now()) {
             // A queue that was dropped and recreated counts from zero again.
             let sent = last.get(&queue.destination).and_then(|last| queue.sent_messages.checked_sub(*last));
             let sent = sent.unwrap_or(queue.sent_messages);
-            self.sent.insert(queue.destination.clone(), queue.sent_messages);
-            if sent == 0 && queue.queue_messages == 0 {
-                continue;
+            if (sent > 0 || queue.queue_messages > 0) && !stopped.contains(&queue.destination) {
+                log_destination(&queue, sent);
             }
-            tracing::info!(
-                event = "outgoing_summary",
-                queue = %queue.destination,
-                state = %queue.state,
-                sent_messages = queue.sent_messages,
-                expired = queue.expired_messages,
-                queue_messages = queue.queue_messages,
-                queue_bytes = queue.queue_bytes,
-                queue_oldest_seconds = queue.queue_oldest_seconds,
-                rate = sent / EVERY.as_secs(),
-                "outgoing queue statistics"
-            );
+            self.sent.insert(queue.destination, queue.sent_messages);
         }
     }
 
     /// Logs the key cache statistics, if they have changed.
-    fn log_keys(&mut self, figures: &DecryptionStats, opener: &BodyDecryptor) {
+    fn log_keys(&mut self, view: &BridgeView) {
+        let figures = view.opener.figures();
         let cache = &figures.cache;
         let opened = cache.hits + cache.joined + cache.misses + cache.rsa_operations;
         if std::mem::replace(&mut self.opened, opened) != opened {
@@ -133,9 +157,65 @@ impl PreviousTotals {
                 rsa_seconds = figures.rsa_time.as_secs_f64(),
                 key_cache_machines = cache.machines,
                 key_cache_keys = cache.keys,
-                most_misses = opener.most_misses(),
+                most_misses = view.opener.most_misses(),
                 "key cache statistics since startup"
             );
         }
     }
+}
+
+impl BridgeView {
+    fn queue_of(&self, route: &RouteEntry) -> RouteQueue {
+        RouteQueue {
+            depth: self.store.depth(route.queue),
+            set_aside: self.store.sub_queue_depth(route.queue).messages,
+            oldest_seconds: self.oldest_age(route.queue, self.clock.unix_now()).unwrap_or(0),
+        }
+    }
+}
+
+/// `done` is the number of messages forwarded since the last summary. A route to MSMQ has no `queue`.
+fn log_route(name: &str, state: &RouteState, totals: &RouteTotals, queue: Option<RouteQueue>, done: u64) {
+    let reading = &totals.reading;
+    let from_msmq = |number: u64| queue.map(|_| number);
+    tracing::info!(
+        event = "route_summary",
+        route = %name,
+        state = state.word(),
+        received_messages = reading.received(),
+        confirmed_messages = from_msmq(reading.confirmed),
+        retried_messages = from_msmq(reading.retried),
+        rejected_messages = totals.refused,
+        held_messages = from_msmq(reading.held),
+        duplicates = reading.duplicates,
+        dead_lettered_messages = from_msmq(reading.dead_lettered),
+        set_aside_messages = queue.map(|queue| queue.set_aside),
+        queue_messages = queue.map(|queue| queue.depth.messages),
+        queue_bytes = queue.map(|queue| queue.depth.bytes),
+        queue_oldest_seconds = queue.map(|queue| queue.oldest_seconds),
+        rate = done / EVERY.as_secs(),
+        "{} {} in {} s{}",
+        counted(done, "message"),
+        if queue.is_some() { "forwarded" } else { "taken from the broker" },
+        EVERY.as_secs(),
+        queue.map(|queue| format!(", {} waiting", queue.depth.messages)).unwrap_or_default()
+    );
+}
+
+fn log_destination(queue: &OutgoingStatus, sent: u64) {
+    tracing::info!(
+        event = "outgoing_summary",
+        queue = %queue.destination,
+        state = %queue.state,
+        sent_messages = queue.sent_messages,
+        expired = queue.expired_messages,
+        queue_messages = queue.queue_messages,
+        queue_bytes = queue.queue_bytes,
+        queue_oldest_seconds = queue.queue_oldest_seconds,
+        rate = sent / EVERY.as_secs(),
+        "{} sent to a destination in {} s, {} waiting",
+        counted(sent, "message"),
+        EVERY.as_secs(),
+        queue.queue_messages
+    );
 }

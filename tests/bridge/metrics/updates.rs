@@ -428,10 +428,14 @@ async fn a_broker_outage_affects_readiness_but_not_liveness() {
     setup.system.disconnect("the broker is down");
     served.wait_for(&[("mqbridge_ready", 0.0)]).await;
     let (head, body) = served.ask("/readyz").await;
-    assert!(head.starts_with("HTTP/1.1 503 ") && body.contains("route in: connector memory"), "{head} {body}");
-    assert!(!body.contains("notes"), "{body}");
+    let problem = "connector memory is not connected: the broker is down; messages of routes in and notes wait -> ";
+    assert!(head.starts_with("HTTP/1.1 503 ") && body.starts_with(problem), "{head} {body}");
     let report = bridge.report();
-    assert!(!report.ready && report.not_ready.iter().all(|reason| body.contains(reason)), "{:?}", report.not_ready);
+    assert!(
+        !report.ready && report.not_ready == ["route in: connector memory is not connected"],
+        "{:?}",
+        report.not_ready
+    );
     let status = mqbridge::admin::status::render(&report);
     assert!(status.contains("\nnot ready: route in: connector memory is not connected\n"), "{status}");
     assert!(served.ask("/livez").await.0.starts_with("HTTP/1.1 200 "));

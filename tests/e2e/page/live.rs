@@ -126,13 +126,14 @@ fn the_page_and_the_command_show_the_same_problems() {
     let command = command.replace("\n     ", "\n");
     // Ignore ages, because the page and the command were queried at different times.
     let without_age = |text: &str| {
-        let (before, rest) = text.split_once(", the last ").unwrap();
+        let Some((before, rest)) = text.split_once(", the last ") else { return text.to_owned() };
         before.to_owned() + rest.split_once(" ago").unwrap().1
     };
     let config = running.setup.config();
     let replay = |queue: &str| format!("mqbridge queue replay '{queue}' --config {}", config.display());
     let expected = [
-        "1 message refused: no route has the queue → correct the queue name in the sending program, or add a route",
+        "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 refused and kept → correct \
+         the name in the sending program, or add a route",
         "1 refused message kept → remove the cause, then replay the messages; or purge them",
         &replay("system$;refused"),
         "1 dead letter → replay or purge the messages",

@@ -20,6 +20,7 @@ use crate::bridge::tap;
 use crate::config::Protection;
 use crate::mqqb::wire::FormatName;
 use crate::store::{BrokerMessageKey, Change, Enqueued, NewMessage, Position, Requeue, SetAside, StoreError};
+use crate::telemetry::refusal_causes::{Dependency, Fate, RefusalCause};
 
 /// What became of the copy of a delivery.
 #[derive(Clone, Copy)]
@@ -98,6 +99,9 @@ impl ConsumerTask {
             services.balances.kept(account(), 1);
         }
         let RefusalCode { reason: word, class } = RefusalCode::UNSENDABLE;
+        let cause = RefusalCause { outcome: word, advice: None, setting: None, dependency: Dependency::ReturnRoute };
+        let fate = if matches!(copy, CopyOutcome::NotStored(_)) { Fate::Discarded } else { Fate::Kept };
+        services.counters.refusal_causes.note(&config.name, &cause, None, fate);
         services.counters.rejected(&config.name, word, class);
         let kept_in = (!matches!(copy, CopyOutcome::NotStored(_))).then_some(UNSENDABLE);
         let replay = kept_in.map(|queue| services.replay.of(queue));

@@ -60,6 +60,19 @@ impl OutgoingQueues {
         report
     }
 
+    /// Like `report`, for the queues that are failing or that `also` selects by destination.
+    pub(crate) fn report_failing(&self, now: u64, also: impl Fn(&str) -> bool) -> Vec<OutgoingStatus> {
+        let mut queues = self.all();
+        queues.retain(|queue| {
+            matches!(queue.state.get(), OutgoingState::Failing { .. }) || also(&queue.name.to_string())
+        });
+        let mut report: Vec<_> = queues.iter().map(|queue| self.status_of(queue, now)).collect();
+        // A queue may have recovered meanwhile.
+        report.retain(|queue| queue.reason.is_some() || also(&queue.destination));
+        report.sort_by_cached_key(|queue| queue.destination.to_lowercase());
+        report
+    }
+
     /// Returns the number of acknowledgments waiting to be sent to the senders of transactional messages.
     pub(crate) fn final_acks_owed(&self) -> u64 {
         let queues = self.all();

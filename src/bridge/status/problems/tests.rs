@@ -1,64 +1,66 @@
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
+use super::diagnosis::Diagnosis;
+use super::lifecycle::{Ending, ProblemTracker, Step};
 use super::*;
+use crate::bridge::queues::outgoing::stall::Stall;
 
-/// A report without problems, with these fields replaced.
-fn report(fields: &Value) -> StatusReport {
+/// What a report without problems shows, with these fields replaced.
+fn seen(fields: &Value) -> Observations {
     let mut report = json!({
         "queue_manager": { "name": "", "guid": "", "version": "", "listen": [], "uptime_s": 0 },
         "rejected_without_route": 0, "routes": [], "queues": [], "sessions": [], "connectors": []
     });
     report.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    serde_json::from_value(report).unwrap()
+    Observations::of_report(&serde_json::from_value(report).unwrap())
 }
 
-fn outgoing(name: &str, reason: Option<&str>, unacknowledged: u64) -> Value {
+fn outgoing(name: &str, reason: &str) -> Value {
     json!({
-        "queue": "", "destination": name, "state": if reason.is_some() { "failing" } else { "connected" },
-        "reason": reason, "attempt": 0, "sent_messages": 0, "expired_messages": 0, "queue_messages": 3,
-        "queue_bytes": 0, "queue_oldest_seconds": 0, "unacknowledged_messages": unacknowledged
+        "queue": "", "destination": name, "state": "failing", "reason": reason, "attempt": 0, "sent_messages": 0,
+        "expired_messages": 0, "queue_messages": 3, "queue_bytes": 0, "queue_oldest_seconds": 0
     })
 }
 
-fn lines(problems: &[Problem]) -> Vec<String> {
-    problems.iter().map(|problem| format!("{}: {}", problem.kind, problem.text)).collect()
+fn failing(name: &str, connector: &str, reason: &str) -> Value {
+    json!({
+        "name": name, "queue": "", "connector": connector, "destination": "", "state": "failing", "reason": reason,
+        "received_messages": 0, "duplicates": 0, "rejected_messages": 0
+    })
+}
+
+fn lines(seen: &Observations) -> Vec<String> {
+    grouping::problems(seen).iter().map(|problem| format!("{}: {}", problem.kind, problem.text)).collect()
 }
 
 #[test]
 fn every_kind_is_listed_once_and_in_order() {
-    let route = |name, state| {
-        json!({
-            "name": name, "queue": "", "connector": "", "destination": "", "state": state, "reason": "no queue",
-            "received_messages": 0, "duplicates": 0, "rejected_messages": 0
-        })
-    };
     let queue = |name, kind, messages| json!({ "name": name, "kind": kind, "messages": messages, "bytes": 0 });
-    let report = report(&json!({
+    let seen = seen(&json!({
         "not_ready": ["route required: no queue"],
-        "return_routes": [route("required", "failing"), route("optional", "failing"), route("fine", "forwarding")],
+        "return_routes": [failing("required", "a", "no queue"), failing("optional", "a", "no room")],
         "connectors": [
             { "name": "a", "state": "up", "attempt": 0 },
             { "name": "b", "state": "blocked", "reason": "low on memory", "attempt": 0 }
         ],
-        "outgoing": [outgoing("win01", Some("refused"), 0), outgoing("win02", None, 3)],
+        "outgoing": [outgoing("win01", "refused")],
         "directory": { "kind": "ldap", "state": "unreachable", "reason": "timed out" },
         "queues": [
             queue("old", "no-route", 1), queue("older", "no-route", 0), queue("a;failed", "sub-queue", 2),
             queue("b;failed", "sub-queue", 3), queue("dead", "dead-letter", 1), queue("sent:win02", "sent", 9)
         ]
     }));
-    let refusals =
-        [RecentRefusal { route: "in".to_owned(), outcome: "expired", messages: 2, ago_s: 130, advice: None }];
     assert_eq!(
-        lines(&find(&report, &HashMap::new(), &refusals)),
+        lines(&seen),
         [
-            "not-ready: route required: no queue",
-            "route-failing: route optional: no queue",
             "connector: connector b is blocked: low on memory",
+            "not-ready: route required: no queue; messages wait in the broker",
+            "route-failing: route optional: no room; messages wait in the broker",
             "destination-failing: destination win01 is failing, 3 messages waiting: refused",
-            "directory: the directory is unreachable: timed out",
+            "directory: the directory is unreachable; senders keep messages that need a lookup",
             "no-route: 1 message in queue old, which has no route",
-            "refused: 2 messages refused by route in, the last 2 min ago: expired before arrival",
             "set-aside: 5 messages set aside",
             "dead-letters: 1 dead letter",
         ]
@@ -66,21 +68,121 @@ fn every_kind_is_listed_once_and_in_order() {
 }
 
 #[test]
-fn a_stall_is_a_problem_from_five_minutes_on() {
-    let problems = |queue: Value, seconds| {
-        let stall = Stall { duration: Duration::from_secs(seconds), since: 1_800_000_000 };
-        lines(&find(&report(&json!({ "outgoing": [queue] })), &HashMap::from([("win01".to_owned(), stall)]), &[]))
-    };
+fn symptoms_of_one_cause_are_one_problem() {
+    let off = "cannot connect to 10.1.2.3:1801: Connection refused (os error 111)";
+    let missing = |queue| format!("404 NOT_FOUND - no queue '{queue}' in vhost '/'; create the queue");
+    let seen = seen(&json!({
+        "connectors": [{ "name": "down", "state": "connecting", "reason": "mq:5672 refuses connections", "attempt": 3 }],
+        "return_routes": [
+            failing("a", "down", "connection lost"), failing("b", "down", "the channel is closed"),
+            failing("c", "up", &missing("q1")), failing("d", "up", &missing("q1")), failing("e", "up", &missing("q2")),
+            failing("f", "up", &format!("the destination is unreachable, and messages stay in the broker: {off}"))
+        ],
+        "outgoing": [outgoing("one", off), outgoing("two", off), outgoing("three", &off.replace(".3:", ".4:"))]
+    }));
+    assert_eq!(
+        lines(&seen),
+        [
+            "connector: connector down is not connected: mq:5672 refuses connections; messages of routes a and b wait",
+            "route-failing: routes c and d: the broker has no queue 'q1'; nothing is sent to MSMQ",
+            "route-failing: route e: the broker has no queue 'q2'; nothing is sent to MSMQ",
+            "destination-failing: 2 destinations are failing, 6 messages waiting: cannot connect to 10.1.2.3:1801",
+            "destination-failing: destination three is failing, 3 messages waiting: cannot connect to 10.1.2.4:1801",
+        ]
+    );
+    assert_eq!(grouping::problems(&seen)[3].routes, ["f"]);
+}
+
+#[test]
+fn a_failing_destination_that_stalls_is_the_same_problem() {
+    let mut seen = seen(&json!({ "outgoing": [outgoing("win01", "refused")] }));
+    let before = grouping::problems(&seen).remove(0);
+    seen.destinations[0].stall = Some(Stall { duration: Duration::from_mins(5), since: 1_800_000_000 });
     let stalled = "destination-stalled: destination win01 has made no progress for 5 min (since 2027-01-15T08:00:00Z), \
-                   3 messages waiting";
-    assert_eq!(problems(outgoing("win01", None, 0), 299), [""; 0]);
-    assert_eq!(problems(outgoing("win01", None, 0), 300), [stalled]);
-    assert_eq!(problems(outgoing("win01", Some("refused"), 3), 300), [format!("{stalled}: refused")]);
+                   3 messages waiting: refused";
+    assert_eq!(lines(&seen), [stalled]);
+    assert_eq!(grouping::problems(&seen)[0].facts.key, before.facts.key);
 }
 
 #[test]
 fn control_characters_are_escaped() {
-    let report = report(&json!({ "outgoing": [outgoing("a\nb\u{202e}", Some("\u{1b}[2J"), 0)] }));
-    let problems = find(&report, &HashMap::new(), &[]);
-    assert_eq!(problems[0].text, r"destination a\nb\u{202e} is failing, 3 messages waiting: \u{1b}[2J");
+    let seen = seen(&json!({ "outgoing": [outgoing("a\nb\u{202e}", "\u{1b}[2J; \n")] }));
+    let problem = grouping::problems(&seen).remove(0);
+    assert_eq!(problem.text, r"destination a\nb\u{202e} is failing, 3 messages waiting: \u{1b}[2J");
+    assert!(!format!("{}{:?}", problem.sentence(), problem.reason).contains(['\n', '\u{1b}']));
+}
+
+#[test]
+fn an_unknown_reason_is_split_into_cause_effect_and_remedy() {
+    let found = Diagnosis::of("it broke (code (7)) again, so messages wait; mend it; or not", "ask");
+    assert_eq!((&*found.cause, found.effect.as_deref()), ("it broke again", Some("messages wait")));
+    assert_eq!(found.remedy, "mend it; or not");
+    assert_eq!(Diagnosis::of("it broke (", "ask").remedy, "ask");
+}
+
+fn problem(remedy: &str) -> Problem {
+    Problem::new("kind", "cause", "effect", remedy)
+}
+
+/// Checks once a second, and returns the second, the step and the duration of each line.
+fn follow(seconds: u64, problems_at: impl Fn(u64) -> Vec<Problem>) -> Vec<(u64, Step, u64)> {
+    let mut tracker = ProblemTracker::default();
+    let lines = (0..seconds).flat_map(|second| {
+        let changes = tracker.observe(Moment::from_start(Duration::from_secs(second)), problems_at(second), 0);
+        changes.into_iter().map(move |change| (second, change.step, change.duration.as_secs()))
+    });
+    lines.collect()
+}
+
+fn when(is_present: bool) -> Vec<Problem> {
+    is_present.then(|| problem("remedy")).into_iter().collect()
+}
+
+#[test]
+fn a_problem_opens_once_is_repeated_at_growing_intervals_and_closes_with_its_duration() {
+    let lines = follow(70_000, |second| when(second < 60_000));
+    let reminders = [120, 900, 3600, 14_400, 57_600].map(|second| (second, Step::Continues, second));
+    assert_eq!(lines[0], (1, Step::Opened, 1));
+    assert_eq!(lines[1..6], reminders);
+    assert_eq!(lines[6..], [(60_002, Step::Closed(Ending::Resolved), 60_000)]);
+}
+
+#[test]
+fn a_moment_of_failure_is_no_problem() {
+    assert_eq!(follow(100, |second| when(second % 2 == 0)), []);
+}
+
+#[test]
+fn a_problem_that_comes_and_goes_stays_open() {
+    let lines = follow(3600, |second| when(second % 30 < 10));
+    assert_eq!(lines.iter().filter(|(_, step, _)| *step == Step::Opened).count(), 5, "{lines:?}");
+}
+
+#[test]
+fn a_new_remedy_is_logged_at_once_and_only_once() {
+    let lines = follow(100, |second| vec![problem(if second % 20 < 10 { "start it" } else { "log in" })]);
+    assert_eq!(lines, [(1, Step::Opened, 1), (10, Step::Continues, 10)]);
+}
+
+#[test]
+fn a_problem_that_another_hides_is_not_reported_as_resolved() {
+    let of = |connectors: Value| {
+        grouping::problems(&seen(
+            &json!({ "connectors": connectors, "return_routes": [failing("a", "mq", "no queue")] }),
+        ))
+    };
+    let down = json!([{ "name": "mq", "state": "connecting", "reason": "lost", "attempt": 1 }]);
+    let lines = follow(40, |second| of(if (10..20).contains(&second) { down.clone() } else { json!([]) }));
+    let steps: Vec<_> = lines.iter().map(|(second, step, _)| (*second, *step)).collect();
+    let closed = Step::Closed;
+    assert_eq!(
+        steps,
+        [
+            (1, Step::Opened),
+            (11, Step::Opened),
+            (12, closed(Ending::Replaced)),
+            (22, closed(Ending::Resolved)),
+            (30, Step::Opened)
+        ]
+    );
 }

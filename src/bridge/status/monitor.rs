@@ -1,0 +1,224 @@
+//! The task that reports the state of the bridge in the log: problems, summaries and the heartbeat.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::BridgeView;
+use super::problems::lifecycle::{Change, Ending, Identity, ProblemTracker, Step};
+use super::problems::{Audience, Problem};
+use super::summary::{self, Summaries};
+use crate::bridge::queue_admin::QueueKind;
+use crate::bridge::services::queue_names::PREFIX;
+use crate::config::LogStyle;
+use crate::net::Stop;
+use crate::store::QueueId;
+use crate::telemetry::text::{counted, exact_span, span};
+
+/// A check takes time for each route, so a bridge with thousands checks less often.
+const ROUTES_PER_SECOND: usize = 500;
+
+/// The messages that wait in some queues.
+#[derive(Clone, Copy, Debug, Default)]
+struct Backlog {
+    messages: u64,
+    oldest_seconds: u64,
+}
+
+pub(in crate::bridge) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
+    let (mut tracker, mut summaries) = (ProblemTracker::default(), Summaries::default());
+    let start = view.clock.now();
+    let (mut last_heartbeat, mut next_summary) = (start, start + summary::EVERY);
+    loop {
+        let pause = if tracker.is_changing() { 1 } else { (view.route_count() / ROUTES_PER_SECOND).max(1) };
+        let wake = view.clock.now() + Duration::from_secs(pause as u64);
+        let check = async {
+            view.clock.sleep_until(wake.min(next_summary).min(last_heartbeat + view.log_options.now().heartbeat)).await;
+            // A reload during the check counts as later, so that it gets the credit for what it ends.
+            let (reloads, view) = (view.counters.reloads().0, Arc::clone(&view));
+            tokio::task::spawn_blocking(move || (view.problems(Audience::Operator), reloads)).await
+        };
+        let checked = tokio::select! {
+            checked = check => checked,
+            () = shutdown.requested() => break,
+        };
+        // The check was cancelled with the runtime, or has panicked, which is reported.
+        let Ok((problems, reloads)) = checked else { continue };
+        let (now, options) = (view.clock.now(), view.log_options.now());
+        for change in tracker.observe(now, problems, reloads) {
+            view.log_change(&change);
+            if change.step == Step::Continues && options.style == LogStyle::Readable {
+                Summaries::log_longest_wait(&view, &change.problem);
+            }
+        }
+        if now >= next_summary {
+            summaries.log(&view, options.style, &tracker);
+            next_summary = now + summary::EVERY;
+        }
+        if now >= last_heartbeat + options.heartbeat {
+            view.log_heartbeat(tracker.open_count());
+            last_heartbeat = now;
+        }
+    }
+    summaries.log(&view, view.log_options.now().style, &tracker);
+}
+
+impl BridgeView {
+    fn route_count(&self) -> usize {
+        let active = self.active_routes.now();
+        active.routes.entries().len() + active.return_routes.len()
+    }
+
+    fn log_heartbeat(&self, problems: usize) {
+        let active = self.active_routes.now();
+        let counters = active.routes.entries().iter().map(|route| &route.counters);
+        let counters = counters.chain(active.return_routes.iter().map(|route| &route.counters));
+        let is_on_its_way =
+            |name: &str| matches!(QueueKind::of(name, &self.admission), QueueKind::Route | QueueKind::Outgoing);
+        let queues = self.store.occupied_queues().into_iter().filter(|(name, _)| is_on_its_way(name));
+        let Backlog { messages, oldest_seconds } = self.backlog(queues.map(|(_, queue)| queue));
+        tracing::info!(
+            event = "heartbeat",
+            routes = self.route_count(),
+            problems,
+            received_messages = counters.map(|counters| counters.read().received()).sum::<u64>(),
+            queue_messages = messages,
+            queue_oldest_seconds = oldest_seconds,
+            "running; {}, {} waiting",
+            counted(problems, "problem"),
+            counted(messages, "message")
+        );
+    }
+
+    fn backlog(&self, queues: impl Iterator<Item = QueueId>) -> Backlog {
+        let now = self.clock.unix_now();
+        queues.fold(Backlog::default(), |sum, queue| Backlog {
+            messages: sum.messages + self.store.depth(queue).messages,
+            oldest_seconds: sum.oldest_seconds.max(self.oldest_age(queue, now).unwrap_or(0)),
+        })
+    }
+
+    /// Returns what waits in the bridge because of a problem.
+    fn backlog_of(&self, problem: &Problem) -> Option<Backlog> {
+        let active = self.active_routes.now();
+        let of_routes = problem.routes.iter().filter_map(|name| Some(active.routes.by_name(name)?.queue));
+        let destinations = problem.facts.destinations.iter();
+        let of_destinations = destinations.filter_map(|name| self.store.find(&format!("{PREFIX}{name}")));
+        problem.facts.stops_messages.then(|| self.backlog(of_routes.chain(of_destinations)))
+    }
+
+    fn log_change(&self, Change { identity, problem, step, duration }: &Change) {
+        let (duration_s, prefix) = (duration.as_secs(), &problem.facts.prefix);
+        if let Step::Closed(ending) = step {
+            return log_closed(identity, problem, *ending, duration_s);
+        }
+        let Identity { number, kind, subject, route } = identity;
+        let Problem { cause, effect, remedy, reason, replay, facts, .. } = problem;
+        let (backlog, count, replay, sentence) =
+            (self.backlog_of(problem), facts.count, replay.first(), problem.sentence());
+        let (queue_messages, queue_oldest_seconds) = backlog.map(|it| (it.messages, it.oldest_seconds)).unzip();
+        let text = if *step == Step::Opened {
+            sentence
+        } else {
+            let waiting = backlog.filter(|backlog| backlog.messages > 0).map(|backlog| {
+                format!(
+                    " ({} waiting, the oldest for {})",
+                    counted(backlog.messages, "message"),
+                    span(backlog.oldest_seconds)
+                )
+            });
+            let rest = sentence.strip_prefix(prefix).unwrap_or(&sentence);
+            format!("{prefix}for {} now: {rest}{}", exact_span(duration_s), waiting.unwrap_or_default())
+        };
+        // `tracing` needs the level of a call at compile time.
+        match (*step == Step::Opened, facts.is_error) {
+            (true, false) => tracing::warn!(
+                event = "problem_opened",
+                problem = number,
+                kind,
+                subject,
+                route,
+                cause,
+                effect,
+                remedy,
+                count,
+                queue_messages,
+                queue_oldest_seconds,
+                reason,
+                replay,
+                "{text}"
+            ),
+            (true, true) => tracing::error!(
+                event = "problem_opened",
+                problem = number,
+                kind,
+                cause,
+                effect,
+                remedy,
+                count,
+                reason,
+                "{text}"
+            ),
+            (false, false) => tracing::warn!(
+                event = "problem_continues",
+                problem = number,
+                kind,
+                subject,
+                route,
+                duration_s,
+                cause,
+                effect,
+                remedy,
+                count,
+                queue_messages,
+                queue_oldest_seconds,
+                reason,
+                replay,
+                "{text}"
+            ),
+            (false, true) => tracing::error!(
+                event = "problem_continues",
+                problem = number,
+                kind,
+                duration_s,
+                cause,
+                effect,
+                remedy,
+                count,
+                reason,
+                "{text}"
+            ),
+        }
+    }
+}
+
+/// Closes a problem at the level at which it opened.
+fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s: u64) {
+    let Identity { number, kind, subject, route } = identity;
+    let (prefix, cause, duration) = (&problem.facts.prefix, &problem.cause, exact_span(duration_s));
+    let (outcome, how) = match ending {
+        Ending::Resolved => ("resolved", format!("resolved after {duration}")),
+        // Only the next message shows whether the new setting admits it.
+        Ending::Reloaded if problem.facts.lapses_at.is_some() => {
+            ("reloaded", format!("closed by a reload after {duration}, unless another message is refused"))
+        }
+        Ending::Reloaded => ("reloaded", format!("resolved by a reload after {duration}")),
+        Ending::Quiet => ("quiet", format!("closed after {duration}, as it has not recurred for an hour")),
+        Ending::Replaced => ("replaced", format!("replaced by another problem after {duration}")),
+    };
+    let text = format!("{prefix}{how}; the problem was: {cause}");
+    if problem.facts.is_error {
+        tracing::error!(event = "problem_closed", problem = number, kind, duration_s, outcome, cause, "{text}");
+    } else {
+        tracing::warn!(
+            event = "problem_closed",
+            problem = number,
+            kind,
+            subject,
+            route,
+            duration_s,
+            outcome,
+            cause,
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,297 @@
+//! Makes one problem of all symptoms of one cause.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::diagnosis::{Diagnosis, destination_reason};
+use super::observations::{DestinationFault, Observations, RouteFault, StoreFault};
+use super::{Problem, named_routes, refusals};
+use crate::bridge::queue_admin::QueueKind;
+use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
+use crate::bridge::status::refusals::RECENT;
+use crate::bridge::status::report::{ConnectorStatus, QueueStatus};
+use crate::bridge::status::route_health::Obstacle;
+use crate::mqqb::Moment;
+use crate::telemetry::ReloadFailure;
+use crate::telemetry::text::{counted, span, without_numbers};
+
+/// The most replay commands that one problem shows. `mqbridge queue list` has all queues.
+const MAX_COMMANDS: usize = 10;
+
+const SENDERS_KEEP: &str = "senders keep new messages";
+
+/// Lists the problems, those that block messages first.
+pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    problems.extend(seen.is_damaged.then(damaged_store));
+    problems.extend(seen.discarded.and_then(|discarded| discarded_messages(discarded, seen.now)));
+    problems.extend(seen.store.as_ref().map(store));
+    problems.extend(seen.process.iter().map(|reason| process(reason)));
+    problems.extend(seen.connectors.iter().map(|status| connector(status, &seen.routes)));
+    problems.extend(routes(seen));
+    let by_cause = grouped(&seen.destinations, destination_key);
+    problems.extend(by_cause.into_iter().filter_map(|(key, faults)| destination(&key, &faults, seen)));
+    problems.extend(seen.directory.as_deref().map(directory));
+    problems.extend(seen.reload.as_ref().map(reload));
+    problems.extend(seen.queues.iter().filter(|queue| queue.has_no_route()).map(queue_without_route));
+    problems.extend(seen.refusals.iter().map(|group| refusals::problem(group, seen.now)));
+    problems.extend(["refused-kept", "set-aside", "dead-letters"].into_iter().filter_map(|kind| kept(kind, seen)));
+    problems
+}
+
+fn grouped<'a, T>(items: impl IntoIterator<Item = &'a T>, key: impl Fn(&T) -> String) -> BTreeMap<String, Vec<&'a T>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for item in items {
+        groups.entry(key(item)).or_default().push(item);
+    }
+    groups
+}
+
+fn damaged_store() -> Problem {
+    let remedy = "stop the bridge, check the disk, and run mqbridge store verify, then mqbridge store salvage";
+    Problem::new("store-damaged", "the store is damaged", "some messages may be unreadable", remedy).at_error_level()
+}
+
+/// Reports messages that were lost to a full quota, for as long as refusals are reported.
+fn discarded_messages((messages, ago): (u64, Duration), now: Moment) -> Option<Problem> {
+    let left = RECENT.checked_sub(ago).filter(|left| !left.is_zero())?;
+    let effect = format!("{} discarded", counted(messages, "refused message"));
+    let cause = "[store] refused_quota had no room";
+    let remedy = "replay or purge the refused messages, or raise the quota and restart; message_discarded in the log \
+                  names the messages that must be sent again";
+    let text = format!("{effect}, the last {} ago: {cause}", span(ago.as_secs()));
+    let mut problem = Problem::new("discarded", cause, &effect, remedy).worded(&text).counting(messages);
+    problem.facts.lapses_at = Some(now + left);
+    Some(problem.at_error_level())
+}
+
+fn store(fault: &StoreFault) -> Problem {
+    let problem = match fault {
+        StoreFault::Missing(reason) => {
+            let remedy = "do not stop the bridge; move the file back, or restart once the queues are empty";
+            Problem::new("not-ready", "store.redb has been deleted, moved or replaced", SENDERS_KEEP, remedy)
+                .because(Some(reason))
+        }
+        StoreFault::VolumeFull { free } => Problem::new(
+            "disk-full",
+            "the disk of state_dir is full",
+            "senders keep the messages that do not fit",
+            "free space on it; no restart is needed",
+        )
+        .because(Some(&format!("{free} bytes are free"))),
+        StoreFault::Unwritable => Problem::new(
+            "store-failing",
+            "the store can't be written",
+            SENDERS_KEEP,
+            "check that the disk of state_dir works and is writable; store_failed in the log has the error",
+        ),
+    };
+    problem.at_error_level()
+}
+
+fn process(reason: &str) -> Problem {
+    let Diagnosis { cause, remedy, .. } = Diagnosis::of(reason, "stop the program that has the port");
+    Problem::new("not-ready", &cause, SENDERS_KEEP, &remedy).because(Some(reason)).identified_by(&["process"])
+}
+
+fn connector(status: &ConnectorStatus, faults: &[RouteFault]) -> Problem {
+    let ConnectorStatus { name, state, reason, .. } = status;
+    let (cause, remedy) = match (state.as_str(), reason) {
+        ("blocked", reason) => (
+            format!("is blocked: {}", reason.as_deref().unwrap_or("the broker has an alarm")),
+            "free memory or disk on the broker".to_owned(),
+        ),
+        (_, Some(reason)) => {
+            let Diagnosis { cause, remedy, .. } = Diagnosis::of_connection(reason);
+            (format!("is not connected: {cause}"), remedy)
+        }
+        (_, None) => ("is not connected yet".to_owned(), "if this lasts, check the broker and the network".to_owned()),
+    };
+    let waiting = faults.iter().filter(|fault| fault.obstacle == Obstacle::Connector && fault.connector == *name);
+    let routes: Vec<_> = waiting.map(|fault| fault.route.clone()).collect();
+    let cause = format!("connector {name} {cause}");
+    let problem = if routes.is_empty() {
+        Problem::new("connector", &cause, "no messages wait for it", &remedy).worded(&cause)
+    } else {
+        Problem::new("connector", &cause, &format!("messages of {} wait", named_routes(&routes)), &remedy)
+    };
+    let mut problem = Problem { routes, ..problem.about(name).identified_by(&[name]).because(reason.as_deref()) };
+    (problem.facts.is_transient, problem.facts.stops_messages) = (reason.is_none(), true);
+    problem
+}
+
+/// Returns the problems of routes that no other problem explains.
+fn routes(seen: &Observations) -> impl Iterator<Item = Problem> {
+    let is_own = |fault: &&RouteFault| {
+        let is_about_store =
+            ["the volume of the store", "the store failed"].iter().any(|text| fault.reason.contains(text));
+        fault.obstacle != Obstacle::Connector
+            && !(is_about_store && seen.store.is_some())
+            && !seen.destinations.iter().any(|destination| explains(destination, fault))
+    };
+    let groups = grouped(seen.routes.iter().filter(is_own), |fault| {
+        // Two queues can be full, and then only the remedies tell them apart.
+        let Diagnosis { cause, remedy, .. } = diagnose(fault);
+        let is_unnamed = fault.reason.starts_with("negative confirm");
+        without_numbers(if is_unnamed { &remedy } else { &cause })
+    });
+    groups.into_iter().filter_map(|(key, faults)| route(&key, &faults))
+}
+
+fn diagnose(fault: &RouteFault) -> Diagnosis {
+    match fault.obstacle {
+        Obstacle::Pulling | Obstacle::Opening => Diagnosis::of_pulling(&fault.reason),
+        Obstacle::Connector | Obstacle::Forwarding | Obstacle::Space => Diagnosis::of_route(&fault.reason),
+    }
+}
+
+fn route(key: &str, faults: &[&RouteFault]) -> Option<Problem> {
+    let first = faults.first()?;
+    let Diagnosis { cause, effect, remedy } = diagnose(first);
+    let usual_effect = match first.obstacle {
+        Obstacle::Pulling | Obstacle::Opening => "messages wait on Windows",
+        _ if first.destination.is_some() => "messages wait in the broker",
+        _ => "messages wait in the bridge",
+    };
+    let kind = if faults.iter().any(|fault| fault.is_required) { "not-ready" } else { "route-failing" };
+    let mut problem = Problem::new(kind, &cause, effect.as_deref().unwrap_or(usual_effect), &remedy)
+        .of_routes(faults.iter().map(|fault| fault.route.clone()).collect())
+        .because(Some(&first.reason));
+    // The kind depends on which routes have the problem, and those can change.
+    problem.facts.key = format!("route\n{key}");
+    problem.facts.connector = (first.obstacle == Obstacle::Forwarding).then(|| first.connector.clone());
+    (problem.facts.is_transient, problem.facts.stops_messages) = (first.obstacle == Obstacle::Opening, true);
+    Some(problem)
+}
+
+/// Returns whether a route fails only because a destination does.
+fn explains(destination: &DestinationFault, fault: &RouteFault) -> bool {
+    let is_its_destination =
+        || fault.destination.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(&destination.queue.destination));
+    match destination_reason(&fault.reason) {
+        Some(reason) => destination.queue.reason.as_deref() == Some(reason) || is_its_destination(),
+        None => {
+            ["the outgoing queue is full", "the destination does not"].iter().any(|text| fault.reason.starts_with(text))
+                && is_its_destination()
+        }
+    }
+}
+
+/// The queues of a machine that can't be reached share their cause, because it names the machine.
+fn destination_key(fault: &DestinationFault) -> String {
+    let cause = fault.queue.reason.as_deref().map(|reason| Diagnosis::of_destination(reason).cause);
+    let shared = cause.filter(|cause| cause.starts_with("cannot ") && !fault.is_former);
+    shared.unwrap_or_else(|| fault.queue.destination.clone())
+}
+
+fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> Option<Problem> {
+    // The one that has waited longest, and otherwise the first.
+    let first = faults.iter().rev().max_by_key(|fault| fault.stall.map(|stall| stall.duration))?;
+    let DestinationFault { queue, stall, is_former } = first;
+    let Diagnosis { cause, mut remedy, .. } = match &queue.reason {
+        Some(reason) => Diagnosis::of_destination(reason),
+        None if queue.unacknowledged_messages > 0 => Diagnosis::of(
+            "transactional messages were sent, but no order acknowledgment came back",
+            "check that the machine can reach this bridge on TCP port 1801, and that its queue exists and is transactional",
+        ),
+        None => Diagnosis::of("the machine acknowledges nothing", "check its disk and quotas"),
+    };
+    let mut replay = Vec::new();
+    if *is_former {
+        "its route now has another to.queue; replay the messages to send them there".clone_into(&mut remedy);
+        replay.extend(seen.replay.as_ref().map(|command| command.of(&queue.queue)));
+    } else if queue.reason.is_some() {
+        remedy.push_str("; if the machine is gone for good, purge its outgoing queues");
+    }
+    let messages = faults.iter().fold(0, |sum, fault| fault.queue.queue_messages.saturating_add(sum));
+    let effect = format!("{} waiting", counted(messages, "message"));
+    let (name, is, has) = match faults.len() {
+        1 => (format!("destination {}", queue.destination), "is", "has"),
+        count => (format!("{count} destinations"), "are", "have"),
+    };
+    let (kind, state) = stall.map_or_else(
+        || ("destination-failing", format!("{is} failing")),
+        |stall| {
+            let (duration, since) = (span(stall.duration.as_secs()), timestamp(stall.since));
+            ("destination-stalled", format!("{has} made no progress for {duration} (since {since})"))
+        },
+    );
+    let is_explained = |route: &&RouteFault| faults.iter().any(|fault| explains(fault, route));
+    let routes = seen.routes.iter().filter(is_explained).map(|route| route.route.clone()).collect();
+    let problem = Problem::new(kind, &cause, &effect, &remedy)
+        .worded(&format!("{name} {state}, {effect}: {cause}"))
+        .about(&queue.destination)
+        .because(queue.reason.as_deref());
+    let mut problem = Problem { routes, replay, ..problem };
+    // A destination that has been failing for five minutes is stalled, and is still the same problem.
+    problem.facts.key = format!("destination\n{key}");
+    problem.facts.destinations = faults.iter().map(|fault| fault.queue.destination.clone()).collect();
+    problem.facts.stops_messages = true;
+    Some(problem)
+}
+
+fn directory(reason: &str) -> Problem {
+    let remedy = "check the domain controllers, and the servers and login in [directory]";
+    Problem::new("directory", "the directory is unreachable", "senders keep messages that need a lookup", remedy)
+        .because(Some(reason))
+}
+
+fn reload(failure: &ReloadFailure) -> Problem {
+    Problem::new(
+        "reload-failed",
+        &format!("the reload found an error in {}", failure.place),
+        "messages pass with the previous configuration",
+        "correct it and reload, or the next start fails; mqbridge check lists all errors",
+    )
+    .because(Some(&failure.reason))
+}
+
+fn queue_without_route(queue: &QueueStatus) -> Problem {
+    let (name, messages) = (&queue.name, counted(queue.messages, "message"));
+    let remedy = "restore the route, or move the messages";
+    Problem::new("no-route", &format!("queue {name} has no route"), &format!("{messages} waiting"), remedy)
+        .worded(&format!("{messages} in queue {name}, which has no route"))
+        .about(name)
+        .identified_by(&[name])
+        .counting(queue.messages)
+}
+
+/// Returns the kind of problem that the messages in a queue are, if they are kept for an operator.
+fn kept_as(queue: &QueueStatus) -> Option<&'static str> {
+    match queue.name.as_str() {
+        REFUSED | UNSENDABLE => Some("refused-kept"),
+        _ if queue.kind == QueueKind::SubQueue.word() => Some("set-aside"),
+        _ if queue.kind == QueueKind::DeadLetter.word() => Some("dead-letters"),
+        _ => None,
+    }
+}
+
+/// Reports the refused messages that are kept, the set-aside messages, or the dead letters.
+fn kept(kind: &str, seen: &Observations) -> Option<Problem> {
+    let queues = seen.queues.iter().filter(|queue| kept_as(queue) == Some(kind));
+    let total =
+        Some(queues.clone().fold(0, |sum, queue| queue.messages.saturating_add(sum))).filter(|total| *total > 0)?;
+    let (cause, effect, remedy) = match kind {
+        "refused-kept" => (
+            "refused messages wait for an operator",
+            format!("{} kept", counted(total, "refused message")),
+            "remove the cause, then replay the messages; or purge them",
+        ),
+        "set-aside" => (
+            "messages could not be forwarded",
+            format!("{} set aside", counted(total, "message")),
+            "remove the cause, then replay the messages",
+        ),
+        _ => ("messages could not be delivered", counted(total, "dead letter"), "replay or purge the messages"),
+    };
+    let commands = queues.take(MAX_COMMANDS).filter_map(|queue| Some(seen.replay.as_ref()?.of(&queue.name)));
+    Some(Problem {
+        replay: commands.collect(),
+        ..Problem::new(kind, cause, &effect, remedy).worded(&effect).counting(total)
+    })
+}
+
+fn timestamp(seconds: u64) -> jiff::Timestamp {
+    let at = i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+    at.unwrap_or(jiff::Timestamp::MAX)
+}

@@ -1,0 +1,220 @@
+//! Decides when the log opens, repeats and closes a problem. A state machine without I/O or clock.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+use super::Problem;
+use crate::mqqb::Moment;
+use crate::telemetry::text::without_numbers;
+
+/// A problem opens once it has lasted this long, so that a reconnect or a reload opens none.
+const OPEN_AFTER: Duration = Duration::from_secs(1);
+/// The same for a state that is normal after a start or an outage.
+const OPEN_TRANSIENT_AFTER: Duration = Duration::from_secs(10);
+
+/// A problem closes once it has been gone for this long. The time doubles whenever the problem returns soon, so that
+/// one that comes and goes stays open.
+const CLOSE_AFTER: Duration = Duration::from_secs(2);
+const MAX_CLOSE_AFTER: Duration = Duration::from_mins(2);
+const SOON: Duration = Duration::from_mins(5);
+
+/// The ages at which a problem is repeated, and the interval after the last one.
+const REMINDERS: [Duration; 4] =
+    [Duration::from_mins(2), Duration::from_mins(15), Duration::from_hours(1), Duration::from_hours(4)];
+const LATER_REMINDERS: Duration = Duration::from_hours(12);
+
+/// How often a problem is repeated early because it has a new remedy.
+const MAX_REMEDIES: usize = 8;
+
+#[derive(Debug, Default)]
+pub(crate) struct ProblemTracker {
+    tracked: BTreeMap<String, Tracked>,
+    /// When each recent problem closed, and how long it had to be gone for that.
+    closed: BTreeMap<String, (Moment, Duration)>,
+    opened: u64,
+}
+
+#[derive(Debug)]
+struct Tracked {
+    problem: Problem,
+    since: Moment,
+    open_after: Duration,
+    close_after: Duration,
+    /// The number of reloads when the problem was last seen.
+    reloads: u64,
+    gone_since: Option<Moment>,
+    open: Option<Open>,
+}
+
+#[derive(Debug)]
+struct Open {
+    identity: Identity,
+    next_reminder: Duration,
+    remedies: Vec<String>,
+}
+
+/// What all lines of a problem have in common, so that a collector can match them, and no level shows only some.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) number: u64,
+    pub(crate) kind: String,
+    pub(crate) subject: Option<String>,
+    pub(crate) route: Option<String>,
+}
+
+/// A line for the log.
+#[derive(Debug)]
+pub(crate) struct Change {
+    pub(crate) identity: Identity,
+    pub(crate) problem: Problem,
+    pub(crate) step: Step,
+    pub(crate) duration: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Opened,
+    Continues,
+    Closed(Ending),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Resolved,
+    /// It ended with a reload.
+    Reloaded,
+    /// Nothing more has happened for an hour.
+    Quiet,
+    /// Another problem has taken its place, so messages still wait.
+    Replaced,
+}
+
+impl ProblemTracker {
+    /// Takes the current problems and the number of reloads so far. Returns what to log.
+    pub(crate) fn observe(&mut self, now: Moment, problems: Vec<Problem>, reloads: u64) -> Vec<Change> {
+        self.closed.retain(|_, (at, _)| now.saturating_since(*at) < SOON);
+        let order: Vec<_> = problems.iter().map(|problem| problem.facts.key.clone()).collect();
+        for problem in problems {
+            self.track(now, problem, reloads);
+        }
+        let mut changes = self.close_missing(now, &order.iter().collect(), reloads);
+        for key in &order {
+            changes.extend(self.tracked.get_mut(key).and_then(|tracked| tracked.advance(now, &mut self.opened)));
+        }
+        changes
+    }
+
+    /// Returns whether a problem is about to open or close.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.tracked.values().any(|tracked| tracked.open.is_none() || tracked.gone_since.is_some())
+    }
+
+    pub(crate) fn open_count(&self) -> usize {
+        self.tracked.values().filter(|tracked| tracked.open.is_some()).count()
+    }
+
+    /// Returns the problems that explain a backlog.
+    pub(crate) fn blocking(&self) -> impl Iterator<Item = &Problem> {
+        self.tracked.values().map(|tracked| &tracked.problem).filter(|problem| problem.facts.stops_messages)
+    }
+
+    fn track(&mut self, now: Moment, problem: Problem, reloads: u64) {
+        // Routes report a lost connection for a moment after it is back.
+        let follows_outage = problem.facts.connector.as_ref().is_some_and(|name| self.has_connector_problem(name));
+        let open_after = if problem.facts.is_transient || follows_outage { OPEN_TRANSIENT_AFTER } else { OPEN_AFTER };
+        if let Some(tracked) = self.tracked.get_mut(&problem.facts.key) {
+            if tracked.problem.facts.is_transient {
+                tracked.open_after = open_after;
+            } else if problem.facts.is_transient {
+                // A new attempt, as after a reload, says less than the last failure.
+                tracked.gone_since = None;
+                return;
+            }
+            (tracked.problem, tracked.reloads, tracked.gone_since) = (problem, reloads, None);
+            return;
+        }
+        let before = self.closed.get(&problem.facts.key);
+        let close_after = before.map_or(CLOSE_AFTER, |(_, before)| MAX_CLOSE_AFTER.min(*before * 2));
+        let key = problem.facts.key.clone();
+        let tracked = Tracked { problem, since: now, open_after, close_after, reloads, gone_since: None, open: None };
+        self.tracked.insert(key, tracked);
+    }
+
+    fn has_connector_problem(&self, name: &str) -> bool {
+        let tracked = self.tracked.get(&format!("connector\n{name}"));
+        tracked.is_some_and(|tracked| tracked.open.is_some())
+    }
+
+    fn close_missing(&mut self, now: Moment, present: &HashSet<&String>, reloads: u64) -> Vec<Change> {
+        let is_over = |key: &String, tracked: &mut Tracked| {
+            if present.contains(key) {
+                return false;
+            }
+            let gone_since = *tracked.gone_since.get_or_insert(now);
+            tracked.open.is_none() || now.saturating_since(gone_since) >= tracked.close_after
+        };
+        let over: Vec<_> = self.tracked.extract_if(.., is_over).collect();
+        let mut changes = Vec::new();
+        for (key, Tracked { problem, since, close_after, reloads: reloads_before, gone_since, open, .. }) in over {
+            let (Some(Open { identity, .. }), Some(end)) = (open, gone_since) else { continue };
+            let mut others = self.tracked.values().filter(|other| other.gone_since.is_none());
+            let ending = if problem.facts.stops_messages && others.any(|other| replaces(&other.problem, &problem)) {
+                Ending::Replaced
+            } else if problem.facts.lapses_at.is_some_and(|at| at <= end) {
+                Ending::Quiet
+            } else if reloads == reloads_before {
+                Ending::Resolved
+            } else {
+                Ending::Reloaded
+            };
+            self.closed.insert(key, (now, close_after));
+            changes.push(Change {
+                identity,
+                problem,
+                step: Step::Closed(ending),
+                duration: end.saturating_since(since),
+            });
+        }
+        changes
+    }
+}
+
+/// Returns whether `new` stops the messages that `old` has stopped.
+fn replaces(new: &Problem, old: &Problem) -> bool {
+    let overlap = |one: &[String], other: &[String]| one.first().is_some_and(|name| other.contains(name));
+    // A connector that is back has recovered, whatever its routes meet next.
+    old.kind != "connector"
+        && new.facts.stops_messages
+        && !new.facts.is_transient
+        && (overlap(&old.routes, &new.routes) || overlap(&old.facts.destinations, &new.facts.destinations))
+}
+
+impl Tracked {
+    /// Opens or repeats a problem that is present, if that is due.
+    fn advance(&mut self, now: Moment, opened: &mut u64) -> Option<Change> {
+        let (problem, duration) = (&self.problem, now.saturating_since(self.since));
+        let remedy = without_numbers(problem.remedy.as_deref().unwrap_or_default());
+        let step = match &self.open {
+            None if duration >= self.open_after => Step::Opened,
+            Some(open) if duration >= open.next_reminder => Step::Continues,
+            Some(open) if open.remedies.len() < MAX_REMEDIES && !open.remedies.contains(&remedy) => Step::Continues,
+            _ => return None,
+        };
+        let open = self.open.get_or_insert_with(|| {
+            *opened += 1;
+            let route =
+                problem.subject.clone().filter(|_| problem.routes.len() == 1 && !problem.facts.prefix.is_empty());
+            let identity =
+                Identity { number: *opened, kind: problem.kind.clone(), subject: problem.subject.clone(), route };
+            Open { identity, next_reminder: Duration::ZERO, remedies: Vec::new() }
+        });
+        if duration >= open.next_reminder {
+            open.next_reminder =
+                REMINDERS.into_iter().find(|age| *age > duration).unwrap_or(duration + LATER_REMINDERS);
+        }
+        if open.remedies.len() < MAX_REMEDIES && !open.remedies.contains(&remedy) {
+            open.remedies.push(remedy);
+        }
+        Some(Change { identity: open.identity.clone(), problem: problem.clone(), step, duration })
+    }
+}

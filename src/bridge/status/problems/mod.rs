@@ -1,0 +1,223 @@
+//! The problems that need an operator's attention. The log, `mqbridge status`, the status page and `/readyz` all show
+//! this list.
+//!
+//! `observations` collects what is wrong, `grouping` makes one problem of the symptoms of one cause, `diagnosis`
+//! words it, and `lifecycle` decides when the log opens, repeats and closes it.
+
+mod diagnosis;
+mod grouping;
+pub(super) mod lifecycle;
+mod observations;
+mod refusals;
+#[cfg(test)]
+mod tests;
+
+use std::sync::PoisonError;
+
+use serde::{Deserialize, Serialize};
+
+use self::observations::Observations;
+use super::BridgeView;
+use super::pulls::PullStatus;
+use super::refusals::RecentRefusal;
+use super::report::StatusReport;
+use crate::bridge::services::balance::RouteBalance;
+use crate::bridge::services::replay_command::ReplayCommand;
+use crate::config::problem::Escaped;
+use crate::mqqb::Moment;
+
+/// A problem that needs an operator's attention. Its texts are single lines without control characters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Problem {
+    /// A stable identifier for scripts. Not an enum, because a newer bridge may report kinds that the client does not
+    /// know.
+    pub(crate) kind: String,
+    /// The route, connector, destination or queue concerned; the first one if there are several.
+    pub(crate) subject: Option<String>,
+    /// Cause and effect, as people read them.
+    pub(crate) text: String,
+    #[serde(default)]
+    pub(crate) cause: String,
+    /// What happens to messages.
+    #[serde(default)]
+    pub(crate) effect: String,
+    /// What to do. An older bridge has none for some problems.
+    pub(crate) remedy: Option<String>,
+    /// The whole error of the broker, the peer or the system, if `cause` shortens it.
+    #[serde(default)]
+    pub(crate) reason: Option<String>,
+    /// The routes that have the problem.
+    #[serde(default)]
+    pub(crate) routes: Vec<String>,
+    /// The commands that replay the kept messages which the problem is about, one for each queue.
+    #[serde(default)]
+    pub(crate) replay: Vec<String>,
+    #[serde(skip)]
+    pub(super) facts: Facts,
+}
+
+/// What only the log needs to know of a problem.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Facts {
+    /// Stays the same for as long as the problem lasts.
+    pub(super) key: String,
+    /// How the text names the routes, such as `route orders: `.
+    pub(super) prefix: String,
+    pub(super) is_error: bool,
+    /// Whether the state is normal for a few seconds, as after a start.
+    pub(super) is_transient: bool,
+    /// Whether the problem explains the backlogs of its routes and destinations.
+    pub(super) stops_messages: bool,
+    pub(super) destinations: Vec<String>,
+    /// The connector whose failure would hide the problem.
+    pub(super) connector: Option<String>,
+    /// The number of messages that were refused, discarded or kept.
+    pub(super) count: Option<u64>,
+    /// When the problem ends because nothing more has happened.
+    pub(super) lapses_at: Option<Moment>,
+}
+
+/// Whether reasons may show labels and parts of bodies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// The log and the control socket.
+    Operator,
+    /// HTTP, which has no authentication.
+    Anyone,
+}
+
+/// The answer to a status request: the released report, the problems, the pulled queues and the balances.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(from = "ReceivedStatus")]
+pub(crate) struct FullStatus {
+    #[serde(flatten)]
+    pub(crate) report: StatusReport,
+    pub(crate) problems: Vec<Problem>,
+    pub(crate) pulls: Vec<PullStatus>,
+    pub(crate) balances: Vec<RouteBalance>,
+}
+
+#[derive(Deserialize)]
+struct ReceivedStatus {
+    #[serde(flatten)]
+    report: StatusReport,
+    #[serde(default)]
+    problems: Option<Vec<Problem>>,
+    #[serde(default)]
+    pulls: Vec<PullStatus>,
+    #[serde(default)]
+    balances: Vec<RouteBalance>,
+}
+
+impl From<ReceivedStatus> for FullStatus {
+    /// An older bridge sends no problems, so derive them from its report, which lacks stalls and recent refusals.
+    fn from(ReceivedStatus { report, problems, pulls, balances }: ReceivedStatus) -> Self {
+        let problems = problems.unwrap_or_else(|| grouping::problems(&Observations::of_report(&report)));
+        Self { report, problems, pulls, balances }
+    }
+}
+
+impl BridgeView {
+    /// Returns the status report with its problems. Reads the store.
+    pub(crate) fn full_status(&self) -> FullStatus {
+        self.with_problems(self.report(), Audience::Operator)
+    }
+
+    /// Like `full_status`, but with message content redacted from the reasons, for the status page.
+    pub(crate) fn concealed_status(&self) -> FullStatus {
+        self.with_problems(self.concealed_figures().into(), Audience::Anyone)
+    }
+
+    fn with_problems(&self, report: StatusReport, audience: Audience) -> FullStatus {
+        FullStatus { report, problems: self.problems(audience), pulls: self.pulls(), balances: self.balances() }
+    }
+
+    /// Lists the problems, those that block messages first. Queries the file system.
+    pub(crate) fn problems(&self, audience: Audience) -> Vec<Problem> {
+        grouping::problems(&self.observe(audience))
+    }
+
+    pub(crate) fn replay_command(&self) -> &ReplayCommand {
+        &self.internal.services.replay
+    }
+
+    /// Returns the kinds of refusal that occurred in the last hour, latest first.
+    pub(crate) fn recent_refusals(&self) -> Vec<RecentRefusal> {
+        let mut times = self.refusal_times.lock().unwrap_or_else(PoisonError::into_inner);
+        times.sample(self.clock.now(), self.counters.refusals())
+    }
+}
+
+impl Problem {
+    fn new(kind: &str, cause: &str, effect: &str, remedy: &str) -> Self {
+        let (cause, effect) = (one_line(cause), one_line(effect));
+        Self {
+            kind: kind.to_owned(),
+            subject: None,
+            text: format!("{cause}; {effect}"),
+            cause,
+            effect,
+            remedy: Some(one_line(remedy)),
+            reason: None,
+            routes: Vec::new(),
+            replay: Vec::new(),
+            facts: Facts { key: kind.to_owned(), ..Facts::default() },
+        }
+    }
+
+    /// Returns cause, effect and remedy in one line.
+    pub(crate) fn sentence(&self) -> String {
+        self.remedy.as_ref().map_or_else(|| self.text.clone(), |remedy| format!("{} -> {remedy}", self.text))
+    }
+
+    fn worded(self, text: &str) -> Self {
+        Self { text: one_line(text), ..self }
+    }
+
+    fn about(self, subject: &str) -> Self {
+        Self { subject: Some(subject.to_owned()), ..self }
+    }
+
+    fn because(self, reason: Option<&str>) -> Self {
+        let reason = reason.map(one_line).filter(|reason| !self.text.contains(reason));
+        Self { reason, ..self }
+    }
+
+    /// Tells the problem apart from others of its kind.
+    fn identified_by(mut self, parts: &[&str]) -> Self {
+        self.facts.key = format!("{}\n{}", self.facts.key, parts.join("\n"));
+        self
+    }
+
+    /// Begins the text with the routes, and makes the first one the subject.
+    fn of_routes(mut self, routes: Vec<String>) -> Self {
+        if !routes.is_empty() {
+            self.facts.prefix = format!("{}: ", one_line(&named_routes(&routes)));
+            self.text.insert_str(0, &self.facts.prefix);
+        }
+        Self { subject: routes.first().cloned(), routes, ..self }
+    }
+
+    const fn at_error_level(mut self) -> Self {
+        self.facts.is_error = true;
+        self
+    }
+
+    const fn counting(mut self, messages: u64) -> Self {
+        self.facts.count = Some(messages);
+        self
+    }
+}
+
+fn named_routes(routes: &[String]) -> String {
+    match routes {
+        [route] => format!("route {route}"),
+        [first, second] => format!("routes {first} and {second}"),
+        routes => format!("{} routes", routes.len()),
+    }
+}
+
+/// Escapes control characters: names and reasons come from other machines.
+fn one_line(text: &str) -> String {
+    Escaped(text).to_string()
+}

@@ -1,0 +1,246 @@
+//! Collects what is wrong with a bridge. It runs all the time, so it looks only at counts in memory, and copies
+//! nothing that is healthy.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use connector_api::Status;
+
+use super::Audience;
+use crate::bridge::queue_admin::QueueKind;
+use crate::bridge::queues::outgoing::stall::Stall;
+use crate::bridge::queues::outgoing::status::OutgoingStatus;
+use crate::bridge::routes::active_routes::ActiveRoutes;
+use crate::bridge::routes::redaction::{addresses_by_content, conceal, conceal_body};
+use crate::bridge::services::queue_names::PREFIX;
+use crate::bridge::services::replay_command::ReplayCommand;
+use crate::bridge::status::BridgeView;
+use crate::bridge::status::report::{ConnectorStatus, DirectoryStatus, QueueStatus, StatusReport};
+use crate::bridge::status::route_health::{Obstacle, RouteHealth};
+use crate::config::Destination;
+use crate::mqqb::Moment;
+use crate::store::VolumeSpace;
+use crate::telemetry::ReloadFailure;
+use crate::telemetry::refusal_causes::RefusalGroup;
+
+/// A stall counts as a problem after this long, which covers the first three resends of transactional messages. The
+/// alert `MqbridgeDestinationStalled` has the same threshold.
+const STALL_THRESHOLD: Duration = Duration::from_mins(5);
+
+#[derive(Debug, Default)]
+pub(super) struct Observations {
+    pub(super) now: Moment,
+    pub(super) is_damaged: bool,
+    pub(super) store: Option<StoreFault>,
+    /// How many refused messages found no room, and how long ago the last one.
+    pub(super) discarded: Option<(u64, Duration)>,
+    /// Other reasons why the process is not ready.
+    pub(super) process: Vec<String>,
+    /// The connectors that are not up.
+    pub(super) connectors: Vec<ConnectorStatus>,
+    pub(super) routes: Vec<RouteFault>,
+    pub(super) destinations: Vec<DestinationFault>,
+    /// Why the directory is unreachable.
+    pub(super) directory: Option<String>,
+    pub(super) reload: Option<ReloadFailure>,
+    pub(super) refusals: Vec<RefusalGroup>,
+    /// The queues that have messages.
+    pub(super) queues: Vec<QueueStatus>,
+    pub(super) replay: Option<ReplayCommand>,
+}
+
+#[derive(Debug)]
+pub(super) enum StoreFault {
+    Missing(String),
+    VolumeFull { free: u64 },
+    Unwritable,
+}
+
+#[derive(Debug)]
+pub(super) struct RouteFault {
+    pub(super) route: String,
+    pub(super) connector: String,
+    pub(super) is_required: bool,
+    /// The destination of a route to MSMQ.
+    pub(super) destination: Option<String>,
+    pub(super) obstacle: Obstacle,
+    pub(super) reason: String,
+}
+
+/// A destination that is failing or stalled.
+#[derive(Debug)]
+pub(super) struct DestinationFault {
+    pub(super) queue: OutgoingStatus,
+    pub(super) stall: Option<Stall>,
+    /// Whether the route that sent there now has another destination.
+    pub(super) is_former: bool,
+}
+
+impl BridgeView {
+    pub(super) fn observe(&self, audience: Audience) -> Observations {
+        let (active, now) = (self.active_routes.now(), self.clock.now());
+        let directory = self.directory.as_ref().map(|directory| DirectoryStatus::new(directory.condition(), now));
+        let mut reload = self.counters.reload_failure();
+        // An error can quote the configuration.
+        reload.iter_mut().filter(|_| audience == Audience::Anyone).for_each(|failure| failure.reason.clear());
+        Observations {
+            now,
+            is_damaged: self.store.is_damaged(),
+            store: self.store_fault(),
+            discarded: self.internal.services.balances.overflow(),
+            // Ports that are closed for want of a broker are a symptom.
+            process: self.ports.now().closed.iter().filter(|_| !active.is_cut_off()).cloned().collect(),
+            connectors: connector_faults(&active, audience),
+            routes: self.route_faults(&active, audience),
+            destinations: self.destination_faults(&active),
+            directory: directory.as_ref().and_then(unreachable),
+            reload,
+            refusals: self.open_refusals(),
+            queues: self.occupied_queues(),
+            replay: Some(self.replay_command().clone()),
+        }
+    }
+
+    fn store_fault(&self) -> Option<StoreFault> {
+        if let Err(error) = self.store.look_for_file() {
+            return Some(StoreFault::Missing(error.to_string()));
+        }
+        let condition = self.store.condition();
+        // The store asks for twice the size of a message.
+        let largest = 2 * u64::from(self.admission.max_message());
+        match condition.volume {
+            Some(VolumeSpace { free, reserve, .. }) if free < reserve + largest => {
+                Some(StoreFault::VolumeFull { free })
+            }
+            _ => (!condition.is_writable).then_some(StoreFault::Unwritable),
+        }
+    }
+
+    fn route_faults(&self, active: &ActiveRoutes, audience: Audience) -> Vec<RouteFault> {
+        let mut faults = Vec::new();
+        for entry in active.routes.entries() {
+            let config = &entry.config;
+            faults.extend(causes(self.health_of(active, entry)).map(|(obstacle, mut reason)| {
+                // A lack of space ends in a command, whose quotes enclose no content.
+                if audience == Audience::Anyone && obstacle != Obstacle::Space {
+                    if addresses_by_content(config) {
+                        reason = conceal(&reason, Some(config));
+                    }
+                    conceal_body(&mut reason);
+                }
+                let (route, connector) = (config.name.clone(), config.to.connector.clone());
+                RouteFault { route, connector, is_required: config.required, destination: None, obstacle, reason }
+            }));
+        }
+        for entry in &active.return_routes {
+            let config = &entry.config;
+            faults.extend(causes(self.health_of_return(active, entry)).map(|(obstacle, mut reason)| {
+                if audience == Audience::Anyone {
+                    conceal_body(&mut reason);
+                }
+                let destination = Some(match &config.to.queue {
+                    Destination::Fixed(name) => name.to_string(),
+                    Destination::ReplyTo => String::new(),
+                });
+                let (route, connector) = (config.name.clone(), config.from.connector.clone());
+                RouteFault { route, connector, is_required: config.required, destination, obstacle, reason }
+            }));
+        }
+        faults
+    }
+
+    fn destination_faults(&self, active: &ActiveRoutes) -> Vec<DestinationFault> {
+        let mut stalls: BTreeMap<_, _> = self.outgoing.sample_stalls().into_iter().collect();
+        stalls.retain(|_, stall| stall.duration >= STALL_THRESHOLD);
+        let troubled = self.outgoing.report_failing(self.clock.unix_now(), |name| stalls.contains_key(name));
+        let fault = |queue: OutgoingStatus| DestinationFault {
+            stall: stalls.get(&queue.destination).copied(),
+            is_former: self.is_former_destination(active, &queue.destination),
+            queue,
+        };
+        troubled.into_iter().map(fault).collect()
+    }
+
+    /// Returns whether no route sends to a destination any more, and the last one that did now sends to another.
+    fn is_former_destination(&self, active: &ActiveRoutes, destination: &str) -> bool {
+        // This only refines a remedy. A store that can't be read is a problem of its own.
+        let Ok(Some(former)) = self.store.route_of(&format!("{PREFIX}{destination}")) else { return false };
+        let mut fixed = active.return_routes.iter().filter_map(|route| match &route.config.to.queue {
+            Destination::Fixed(name) => Some((&route.config.name, name)),
+            Destination::ReplyTo => None,
+        });
+        let destination = destination.to_lowercase();
+        fixed.clone().all(|(_, name)| name.to_string().to_lowercase() != destination)
+            && fixed.any(|(route, _)| *route == former)
+    }
+
+    fn occupied_queues(&self) -> Vec<QueueStatus> {
+        let status = |(name, queue): (String, _)| {
+            let (depth, kind) = (self.store.depth(queue), QueueKind::of(&name, &self.admission).word().to_owned());
+            QueueStatus { name, kind, messages: depth.messages, bytes: depth.bytes, oldest_age_s: None }
+        };
+        self.store.occupied_queues().into_iter().map(status).collect()
+    }
+}
+
+/// Leaves out a route's failure if its connector or a missing channel already explains it.
+fn causes(health: RouteHealth) -> impl Iterator<Item = (Obstacle, String)> {
+    let obstacles = health.obstacles.into_iter().enumerate();
+    obstacles.filter(|(index, (obstacle, _))| *index == 0 || *obstacle != Obstacle::Forwarding).map(|(_, cause)| cause)
+}
+
+fn connector_faults(active: &ActiveRoutes, audience: Audience) -> Vec<ConnectorStatus> {
+    let fault = |name: &String| {
+        let connections = [active.outlet(name), active.inlet(name)].into_iter().flatten();
+        let down = connections.filter(|status| !matches!(status, Status::Up { .. }));
+        // Of two connections, the one that knows why it is down.
+        let mut status =
+            down.map(|status| ConnectorStatus::new(name, &status)).min_by_key(|down| down.reason.is_none())?;
+        if let (Audience::Anyone, Some(reason)) = (audience, &mut status.reason) {
+            let mut routes = active.routes.entries().iter().map(|entry| &entry.config);
+            if let Some(route) = routes.find(|route| route.to.connector == *name && addresses_by_content(route)) {
+                *reason = conceal(reason, Some(route));
+            }
+        }
+        Some(status)
+    };
+    active.connectors.keys().filter_map(fault).collect()
+}
+
+fn unreachable(directory: &DirectoryStatus) -> Option<String> {
+    (directory.state == "unreachable").then(|| directory.reason.clone().unwrap_or_default())
+}
+
+impl Observations {
+    /// Reads the report of a bridge that lists no problems itself.
+    pub(super) fn of_report(report: &StatusReport) -> Self {
+        let connectors: Vec<_> =
+            report.connectors.iter().filter(|connector| connector.state != "up").cloned().collect();
+        let from_msmq = report.routes.iter().map(|route| (&route.name, &route.connector, None, &route.reason));
+        let to_msmq = report.return_routes.iter();
+        let to_msmq = to_msmq.map(|route| (&route.name, &route.connector, Some(&route.destination), &route.reason));
+        let routes = from_msmq.chain(to_msmq).filter_map(|(route, connector, destination, reason)| {
+            let prefix = format!("route {route}: ");
+            let listed = report.not_ready.iter().find_map(|reason| reason.strip_prefix(&prefix));
+            let is_down = connectors.iter().any(|down| down.name == *connector);
+            Some(RouteFault {
+                route: route.clone(),
+                connector: connector.clone(),
+                is_required: listed.is_some(),
+                destination: destination.cloned(),
+                obstacle: if is_down { Obstacle::Connector } else { Obstacle::Forwarding },
+                reason: listed.or(reason.as_deref())?.to_owned(),
+            })
+        });
+        let failing = report.outgoing.iter().filter(|queue| queue.state == "failing").cloned();
+        Self {
+            process: report.not_ready.iter().filter(|reason| !reason.starts_with("route ")).cloned().collect(),
+            routes: routes.collect(),
+            connectors,
+            destinations: failing.map(|queue| DestinationFault { queue, stall: None, is_former: false }).collect(),
+            directory: report.directory.as_ref().and_then(unreachable),
+            queues: report.queues.iter().filter(|queue| queue.messages > 0).cloned().collect(),
+            ..Self::default()
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Recent refusals, grouped by what an operator would have to change.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::config::Route;
+use crate::mqqb::Moment;
+use crate::mqqb::wire::FormatName;
+use crate::net::Peer;
+
+/// Senders choose queue names and key lengths. Beyond this many causes for one route and outcome, the rest count as one.
+const MAX_CAUSES: usize = 8;
+
+/// The outcome of a message that has expired on its way.
+const EXPIRED: &str = "expired";
+
+/// A message that is at most this many seconds old shows that its sender's clock is right.
+const ON_TIME: u64 = 60;
+
+/// The cause of a refusal and what to do about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RefusalAdvice {
+    pub(crate) cause: String,
+    pub(crate) remedy: String,
+}
+
+/// Why a message was refused, and what a reload would have to change.
+#[derive(Clone, Debug)]
+pub(crate) struct RefusalCause {
+    pub(crate) outcome: &'static str,
+    /// Replaces the general text of the outcome. Contains no label or body.
+    pub(crate) advice: Option<RefusalAdvice>,
+    pub(crate) setting: Option<RouteSetting>,
+    pub(crate) dependency: Dependency,
+}
+
+/// The keys of a route that decided a refusal, and their values at that time.
+#[derive(Clone, Debug)]
+pub(crate) struct RouteSetting {
+    read: fn(&Route) -> String,
+    value: String,
+}
+
+/// What decided a refusal, besides the keys of a route from MSMQ.
+#[derive(Clone, Debug)]
+pub(crate) enum Dependency {
+    Nothing,
+    /// Whether a route has this queue.
+    Destination(FormatName),
+    /// The private keys, and the forms of keys that the route knows.
+    Keys,
+    /// The directory and the trusted authorities.
+    Directory,
+    /// The configuration of a route to MSMQ.
+    ReturnRoute,
+}
+
+/// What became of a refused message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Kept,
+    Discarded,
+    LeftWithSender,
+}
+
+/// The refusals that have one cause.
+#[derive(Clone, Debug)]
+pub(crate) struct RefusalGroup {
+    /// Empty if the messages matched no route.
+    pub(crate) route: String,
+    pub(crate) cause: RefusalCause,
+    pub(crate) kept: u64,
+    pub(crate) discarded: u64,
+    pub(crate) left_with_sender: u64,
+    /// The latest sender.
+    pub(crate) sender: Option<Peer>,
+    pub(crate) has_other_senders: bool,
+    /// When the latest refusal was first sampled.
+    pub(crate) last: Option<Moment>,
+    /// The state of the dependency when the group was first sampled.
+    pub(crate) dependency_state: Option<String>,
+}
+
+/// By route, outcome and cause.
+type Groups = BTreeMap<(String, &'static str), BTreeMap<String, RefusalGroup>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct RefusalCauses {
+    groups: Mutex<Groups>,
+    /// Spares accepted messages the lock.
+    has_expired: AtomicBool,
+}
+
+impl RouteSetting {
+    pub(crate) fn of(route: &Route, read: fn(&Route) -> String) -> Self {
+        Self { read, value: read(route) }
+    }
+
+    pub(crate) fn is_same_in(&self, route: &Route) -> bool {
+        (self.read)(route) == self.value
+    }
+}
+
+impl RefusalCauses {
+    pub(crate) fn note(&self, route: &str, cause: &RefusalCause, sender: Option<Peer>, fate: Fate) {
+        let mut groups = self.groups();
+        let causes = groups.entry((route.to_owned(), cause.outcome)).or_default();
+        let mut cause = cause.clone();
+        let mut key = cause.advice.as_ref().map(|advice| advice.cause.to_lowercase()).unwrap_or_default();
+        if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
+            (key, cause.advice) = (String::new(), None);
+        }
+        self.has_expired.fetch_or(cause.outcome == EXPIRED, Ordering::Relaxed);
+        let group = causes.entry(key).or_insert_with(|| RefusalGroup {
+            route: route.to_owned(),
+            cause: cause.clone(),
+            kept: 0,
+            discarded: 0,
+            left_with_sender: 0,
+            sender,
+            has_other_senders: false,
+            last: None,
+            dependency_state: None,
+        });
+        *match fate {
+            Fate::Kept => &mut group.kept,
+            Fate::Discarded => &mut group.discarded,
+            Fate::LeftWithSender => &mut group.left_with_sender,
+        } += 1;
+        group.has_other_senders |= group.sender_address() != sender.map(|peer| peer.address.ip());
+        (group.cause, group.sender, group.last) = (cause, sender, None);
+    }
+
+    /// Forgets a sender's expired messages once one of its messages arrives on time. `age` is in seconds.
+    pub(crate) fn note_arrival(&self, sender: IpAddr, age: impl FnOnce() -> u64) {
+        if !self.has_expired.load(Ordering::Relaxed) || age() > ON_TIME {
+            return;
+        }
+        self.retain(|group| {
+            group.cause.outcome != EXPIRED || group.has_other_senders || group.sender_address() != Some(sender)
+        });
+    }
+
+    /// Forgets the groups whose cause is gone, and returns the others.
+    pub(crate) fn sample(&self, mut still_applies: impl FnMut(&mut RefusalGroup) -> bool) -> Vec<RefusalGroup> {
+        let mut open = Vec::new();
+        self.retain(|group| {
+            let applies = still_applies(group);
+            open.extend(applies.then(|| group.clone()));
+            applies
+        });
+        open
+    }
+
+    fn retain(&self, mut keep: impl FnMut(&mut RefusalGroup) -> bool) {
+        let mut groups = self.groups();
+        groups.retain(|_, causes| {
+            causes.retain(|_, group| keep(group));
+            !causes.is_empty()
+        });
+        self.has_expired.store(groups.keys().any(|(_, outcome)| *outcome == EXPIRED), Ordering::Relaxed);
+    }
+
+    fn groups(&self) -> MutexGuard<'_, Groups> {
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl RefusalGroup {
+    pub(crate) fn sender_address(&self) -> Option<IpAddr> {
+        self.sender.map(|peer| peer.address.ip())
+    }
+}

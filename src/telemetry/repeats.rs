@@ -1,0 +1,103 @@
+//! Leaves out the lines that only repeat the symptoms of a problem. The problem's own lines report how it goes on.
+
+use std::collections::HashMap;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::line::LogLine;
+use super::text::without_numbers;
+
+/// The warnings that are logged for each attempt while their cause lasts.
+const SYMPTOMS: [&str; 16] = [
+    "connector_retry",
+    "dead_letter_failed",
+    "declare_failed",
+    "delivery_records_not_written",
+    "directory_unreachable",
+    "expiry_check_failed",
+    "history_not_expired",
+    "inlet_failed",
+    "message_held",
+    "messages_not_written",
+    "outgoing_failing",
+    "outlet_failed",
+    "removal_failed",
+    "route_failing",
+    "store_failed",
+    "watermark_not_written",
+];
+
+/// The lines that every route logs when its connector comes or goes.
+const ROUTE_STATES: [&str; 3] = ["route_forwarding", "route_stopped", "route_waiting"];
+
+/// With more routes, one cause would fill a screen if each route reported it.
+const FEW_ROUTES: usize = 10;
+
+/// A symptom that returns after this long is news. All retries are more frequent by default.
+const EPISODE_GAP: SignedDuration = SignedDuration::from_mins(2);
+
+/// A symptom that goes on is logged again after this long.
+const REPEAT_AFTER: SignedDuration = SignedDuration::from_hours(1);
+
+/// Reasons can contain text from peers. At this many symptoms, all are forgotten.
+const MAX_SYMPTOMS: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(super) struct Repeats {
+    has_many_routes: bool,
+    episodes: HashMap<Symptom, Episode>,
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Symptom {
+    event: String,
+    /// The route, destination or connector.
+    subject: Option<String>,
+    reason: String,
+}
+
+#[derive(Debug)]
+struct Episode {
+    logged: Timestamp,
+    seen: Timestamp,
+}
+
+impl Episode {
+    fn is_over(&self, now: Timestamp) -> bool {
+        // The clock may have been set back.
+        now.duration_since(self.seen).abs() >= EPISODE_GAP || now.duration_since(self.logged) >= REPEAT_AFTER
+    }
+}
+
+impl Repeats {
+    pub(super) const fn set_routes(&mut self, routes: usize) {
+        self.has_many_routes = routes > FEW_ROUTES;
+    }
+
+    /// Returns whether a line tells nothing new.
+    pub(super) fn is_repeat(&mut self, line: &LogLine, now: Timestamp) -> bool {
+        let event = line.event.as_str();
+        if event == "problem_closed" {
+            // The same fault after a recovery is news.
+            self.episodes.clear();
+        }
+        if !SYMPTOMS.contains(&event) {
+            return self.has_many_routes && ROUTE_STATES.contains(&event);
+        }
+        let subject = match line.text("route") {
+            Some(_) if self.has_many_routes => None,
+            route => route.or_else(|| line.text("connector")).or_else(|| line.text("queue")),
+        };
+        let reason = without_numbers(line.text("reason").unwrap_or_default());
+        let symptom = Symptom { event: event.to_owned(), subject: subject.map(str::to_owned), reason };
+        if let Some(episode) = self.episodes.get_mut(&symptom).filter(|episode| !episode.is_over(now)) {
+            episode.seen = now;
+            return true;
+        }
+        if self.episodes.len() >= MAX_SYMPTOMS {
+            self.episodes.clear();
+        }
+        self.episodes.insert(symptom, Episode { logged: now, seen: now });
+        false
+    }
+}

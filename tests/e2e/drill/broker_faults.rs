@@ -1,0 +1,183 @@
+//! Faults of RabbitMQ, and of the way to it.
+
+use std::time::Duration;
+
+use lapin::options::{QueueBindOptions, QueuePurgeOptions};
+use lapin::types::{AMQPValue, FieldTable};
+use test_support::process::{Setup, return_route, route, status, until};
+use test_support::sender::{deliver, message, runtime};
+use testkit::{BrokerOptions, PrivateBroker, SharedBroker, Tls};
+
+use super::{Drill, HTTP};
+use crate::broker::{Publisher, QueueConsumer, declare_durable, unique};
+use crate::pulling::fixture::proxy_to;
+
+/// No test sends a message there.
+const REPLIES: &str = r"DIRECT=OS:win01\private$\replies";
+const WAIT: &str = "messages of route orders wait";
+
+fn orders(exchange: &str) -> String {
+    route("orders", exchange, "new", "", "")
+}
+
+#[test]
+fn a_wrong_password() {
+    let uri = SharedBroker::uri().unwrap().replace(":guest@", ":wrong@");
+    let drill = Drill::start("wrong-password", &uri, &[("orders", &orders("amq.topic"))]);
+    let problem = drill.expect("refuses the login", WAIT, "correct the user name and password");
+    drill.correct("mqbridge.toml", ":wrong@", ":guest@");
+    drill.recovers(problem, "reloaded");
+}
+
+#[test]
+fn a_wrong_virtual_host() {
+    let uri = SharedBroker::uri().unwrap().replace("/%2f", "/prod");
+    let drill = Drill::start("wrong-virtual-host", &uri, &[("orders", &orders("amq.topic"))]);
+    let problem = drill.expect("no access to virtual host \"prod\"", WAIT, "or correct the URI");
+    drill.correct("mqbridge.toml", "/prod", "/%2f");
+    drill.recovers(problem, "reloaded");
+}
+
+#[test]
+fn a_stopped_broker_is_one_problem_for_a_hundred_busy_routes() {
+    let (uri, exchange, runtime) = (SharedBroker::uri().unwrap(), unique("busy"), runtime());
+    let (proxy, client) = (proxy_to(&uri), runtime.block_on(Publisher::connect(&uri)));
+    runtime.block_on(QueueConsumer::declare(&uri, &exchange));
+    let names: Vec<_> = (0..100).map(|number| format!("r{number}")).collect();
+    let (from_msmq, to_msmq) = names.split_at(90);
+    let mut files: Vec<_> = from_msmq.iter().map(|name| (name, route(name, &exchange, "x", "", ""))).collect();
+    for name in to_msmq {
+        let queue = unique(name);
+        runtime.block_on(client.declare(&queue, None));
+        files.push((name, return_route(&queue, REPLIES, "", "")));
+    }
+    let files: Vec<_> = files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
+    let drill = Drill::start("broker-stopped", &proxy.uri(), &files);
+    let is_forwarding = || {
+        let report = status(&drill.setup);
+        let routes = ["routes", "return_routes"].into_iter().flat_map(|list| report[list].as_array().unwrap());
+        routes
+            .filter(|route| route["state"] == "forwarding" && route["queue_messages"].as_u64().unwrap_or(0) == 0)
+            .count()
+            == 100
+    };
+    until("all routes forward", is_forwarding);
+    // The connection breaks while every route has a message in flight.
+    proxy.stall();
+    let messages: Vec<_> = from_msmq.iter().zip(1..).map(|(name, ordinal)| message(name, ordinal)).collect();
+    deliver(drill.bridge.address, &messages);
+    proxy.cut();
+    let problem = drill.expect("connector rabbit is not connected", "messages of 100 routes wait", "the broker");
+    assert_eq!(drill.kinds(), ["connector"]);
+    let shown = drill.command(&["status", "--config", "mqbridge.toml"]);
+    assert_eq!((shown.matches("problem: ").count(), shown.matches("not ready: ").count()), (1, 1), "{shown}");
+    // Long enough for several retries and a round of summaries.
+    std::thread::sleep(Duration::from_secs(11));
+    proxy.heal().unwrap();
+    drill.recovers(problem, "resolved");
+    until("all routes forward again", is_forwarding);
+    let lines = drill.lines();
+    let outage = lines.iter().skip_while(|line| !line.contains(" WARN "));
+    let outage: Vec<_> =
+        outage.filter(|line| !line.contains("event=session_") && !line.contains("_summary ")).collect();
+    // `tests/logging/volume.rs` has the lines that an hour adds.
+    assert!(outage.len() <= 11, "{outage:#?}");
+}
+
+#[test]
+fn a_missing_exchange() {
+    let (uri, exchange) = (SharedBroker::uri().unwrap(), unique("shop"));
+    let drill = Drill::start("missing-exchange", &uri, &[("orders", &orders(&exchange))]);
+    drill.send("orders", 1);
+    let cause = format!("the broker has no exchange '{exchange}'");
+    let problem = drill.expect(&cause, "messages wait in the bridge", "create it, or correct to.exchange");
+    until("several attempts", || super::http(&drill.http, "/metrics").1.lines().any(has_retried_often));
+    runtime().block_on(async { QueueConsumer::declare(&uri, &exchange).await.receive(1).await });
+    drill.recovers(problem, "resolved");
+    assert_eq!((drill.count("event=outlet_failed"), drill.count("event=route_failing")), (1, 1));
+}
+
+fn has_retried_often(metric: &str) -> bool {
+    let count = metric.strip_prefix("mqbridge_retried_messages_total{route=\"orders\"} ");
+    count.is_some_and(|count| count.parse::<u64>().unwrap() >= 3)
+}
+
+#[test]
+fn a_missing_binding() {
+    let (uri, exchange, runtime) = (SharedBroker::uri().unwrap(), unique("shop"), runtime());
+    runtime.block_on(async { QueueConsumer::declare(&uri, &exchange).await.unbind().await });
+    let drill = Drill::start("missing-binding", &uri, &[("orders", &orders(&exchange))]);
+    drill.send("orders", 1);
+    let problem = drill.expect("no queue matches exchange", "messages wait in the bridge", "bind a queue");
+    runtime.block_on(async { QueueConsumer::declare(&uri, &exchange).await.receive(1).await });
+    drill.recovers(problem, "resolved");
+}
+
+#[test]
+fn a_full_queue() {
+    let (uri, queue, runtime) = (SharedBroker::uri().unwrap(), unique("full"), runtime());
+    let client = runtime.block_on(Publisher::connect(&uri));
+    let key = queue.replace("full", "k");
+    runtime.block_on(async {
+        let limit =
+            [("x-max-length", AMQPValue::LongInt(1)), ("x-overflow", AMQPValue::LongString("reject-publish".into()))];
+        declare_durable(&client.channel, &queue, &limit).await;
+        let (options, arguments) = (QueueBindOptions::default(), FieldTable::default());
+        client
+            .channel
+            .queue_bind(queue.as_str().into(), "amq.direct".into(), key.as_str().into(), options, arguments)
+            .await
+            .unwrap();
+    });
+    let drill = Drill::start("full-queue", &uri, &[("orders", &route("orders", "amq.direct", &key, "", ""))]);
+    drill.send("orders", 1);
+    drill.send("orders", 2);
+    let problem = drill.expect("the broker's queue is full", "messages wait in the bridge", "raise its limit");
+    runtime.block_on(client.channel.queue_purge(queue.as_str().into(), QueuePurgeOptions::default())).unwrap();
+    drill.recovers(problem, "resolved");
+}
+
+#[test]
+fn a_missing_queue() {
+    let (uri, queue) = (SharedBroker::uri().unwrap(), unique("replies"));
+    let replies = return_route(&queue, REPLIES, "", "");
+    let drill = Drill::start("missing-queue", &uri, &[("replies", &replies)]);
+    let cause = format!("the broker has no queue '{queue}'");
+    let problem = drill.expect(&cause, "nothing is sent to MSMQ", "create it, or correct from.queue");
+    runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
+    drill.recovers(problem, "resolved");
+    assert_eq!(drill.count("event=inlet_failed"), 1);
+}
+
+#[test]
+fn an_untrusted_certificate_a_missing_permission_and_a_memory_alarm() {
+    let broker = PrivateBroker::new(BrokerOptions { tls: Tls::Plain, ..BrokerOptions::default() }).unwrap();
+    broker.start().unwrap();
+    runtime().block_on(QueueConsumer::declare(&broker.uri(), "shop"));
+
+    let other = tempfile::tempdir().unwrap();
+    let other = testkit::Certificates::make(other.path(), "guest").map(|it| (it.authority_file(), other)).unwrap();
+    let [wrong, right] = [other.0, broker.certificates().unwrap().authority_file()].map(|it| it.display().to_string());
+    let setup = Setup::new(&broker.tls_uri(), HTTP, &[("orders", &orders("shop"))]);
+    let config = std::fs::read_to_string(setup.config()).unwrap();
+    std::fs::write(setup.config(), config.replace("\n[admin]", &format!("tls.ca_file = '{wrong}'\n[admin]"))).unwrap();
+    let drill = Drill::on("untrusted-certificate", setup);
+    let problem = drill.expect("is not trusted", WAIT, "put its CA into tls.ca_file");
+    drill.correct("mqbridge.toml", &wrong, &right);
+    drill.recovers(problem, "reloaded");
+
+    broker.rabbitmqctl(&["set_permissions", "guest", ".*", "^$", ".*"]).unwrap();
+    let drill = Drill::start("missing-permission", &broker.uri(), &[("orders", &orders("shop"))]);
+    drill.send("orders", 1);
+    let problem =
+        drill.expect("access to exchange 'shop'", "messages wait in the bridge", "rabbitmqctl set_permissions");
+    broker.rabbitmqctl(&["set_permissions", "guest", ".*", ".*", ".*"]).unwrap();
+    drill.recovers(problem, "resolved");
+
+    broker.rabbitmqctl(&["set_vm_memory_high_watermark", "0.000001"]).unwrap();
+    let drill = Drill::start("memory-alarm", &broker.uri(), &[("orders", &orders("shop"))]);
+    drill.send("orders", 1);
+    let problem = drill.expect("is blocked: low on memory", WAIT, "free memory or disk on the broker");
+    broker.rabbitmqctl(&["set_vm_memory_high_watermark", "0.8"]).unwrap();
+    drill.recovers(problem, "resolved");
+}

@@ -1,0 +1,46 @@
+//! Faults of the bridge's own machine and files.
+
+use std::fs;
+
+use test_support::process::{Setup, route};
+use testkit::SharedBroker;
+
+use super::{Drill, HTTP};
+use crate::volume::Volume;
+
+fn setup() -> Setup {
+    Setup::new(&SharedBroker::uri().unwrap(), HTTP, &[("orders", &route("orders", "amq.topic", "new", "", ""))])
+}
+
+#[test]
+fn a_full_disk() {
+    let setup = setup();
+    let Some(volume) = Volume::in_memory(&setup.path().join("state"), 64) else { return };
+    let drill = Drill::on("full-disk", setup);
+    let filler = volume.fill_up();
+    let problem = drill.expect("the disk of state_dir is full", "senders keep", "free space on it");
+    drop(filler);
+    drill.recovers(problem, "resolved");
+    // The bridge must end before its volume.
+    drop(drill);
+}
+
+#[test]
+fn a_store_that_was_moved() {
+    let drill = Drill::on("store-moved", setup());
+    let (file, elsewhere) = (drill.setup.path().join("state/store.redb"), drill.setup.path().join("elsewhere"));
+    fs::rename(&file, &elsewhere).unwrap();
+    let problem = drill.expect("store.redb has been deleted", "senders keep new messages", "move the file back");
+    fs::rename(&elsewhere, &file).unwrap();
+    drill.recovers(problem, "resolved");
+}
+
+#[test]
+fn a_typing_error_in_a_route_file() {
+    let drill = Drill::on("invalid-reload", setup());
+    drill.edit("routes/orders.toml", "routing_key", "routing_kye");
+    drill.bridge.signal("HUP");
+    let problem = drill.expect("an error in orders.toml", "the previous configuration", "correct it and reload");
+    drill.correct("routes/orders.toml", "routing_kye", "routing_key");
+    drill.recovers(problem, "reloaded");
+}

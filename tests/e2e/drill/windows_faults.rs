@@ -1,0 +1,178 @@
+//! Faults of Windows machines, and messages that a route refuses.
+
+use std::path::Path;
+
+use lapin::BasicProperties;
+use serde_json::Value;
+use test_support::machine::FakeQueueManager;
+use test_support::process::{RETURNING, Setup, return_route, route, status, until};
+use test_support::sender::{deliver, message, message_to, now, runtime};
+use testkit::{ScapyServer, SharedBroker};
+
+use super::{Drill, HTTP, http};
+use crate::broker::{Publisher, QueueConsumer, unique};
+use crate::pulling::fixture::{Application, PullSetup, WRONG_PASSWORD, pulling, windows};
+
+const KEPT: &str = "1 message from 127.0.0.1 refused and kept";
+
+/// Starts a working route `orders`, with these keys in `[from]`.
+fn orders(name: &'static str, from: &str) -> Drill {
+    let (uri, exchange) = (SharedBroker::uri().unwrap(), unique("shop"));
+    runtime().block_on(QueueConsumer::declare(&uri, &exchange));
+    Drill::start(name, &uri, &[("orders", &route("orders", &exchange, "new", from, ""))])
+}
+
+#[test]
+fn windows_is_off() {
+    let (uri, runtime) = (SharedBroker::uri().unwrap(), tokio::runtime::Runtime::new().unwrap());
+    let (mut machine, queue) = (FakeQueueManager::new("win01"), unique("replies"));
+    runtime.block_on(async {
+        let client = Publisher::connect(&uri).await;
+        client.declare(&queue, None).await;
+        client.publish(&queue, BasicProperties::default(), b"reply").await;
+    });
+    let replies = return_route(&queue, &machine.queue("replies"), "", "");
+    let setup = Setup::new(&uri, &format!("{RETURNING}\n{HTTP}"), &[("replies", &replies)]);
+    setup.know("win01", machine.guid, machine.address);
+    let drill = Drill::on("windows-off", setup);
+    let problem = drill.expect(
+        &format!("cannot connect to {}", machine.address),
+        "1 message waiting",
+        "start the machine and its Message Queuing",
+    );
+    assert_eq!(drill.kinds(), ["destination-failing"]);
+    runtime.block_on(async {
+        machine.switch_on().await;
+        machine.wait_for(1).await
+    });
+    drill.recovers(problem, "resolved");
+}
+
+#[test]
+fn windows_is_off_and_then_refuses_the_password_of_a_pulling_route() {
+    let (uri, windows) = (SharedBroker::uri().unwrap(), windows());
+    let route = pulling(&Application::new(&uri).exchange, "", "");
+    let start = |name, password| {
+        let pull = PullSetup::new(&uri, windows.mapper_port(), &route);
+        pull.edit("level = \"debug\"", "");
+        pull.edit("[http]", "[http]\npage = true");
+        pull.edit(&pull.http.to_string(), "127.0.0.1:0");
+        pull.set_password(password);
+        Drill::on(name, pull.setup)
+    };
+    windows.stop();
+    let drill = start("pulling-windows-off", ScapyServer::PASSWORD);
+    let problem = drill.expect("127.0.0.1", "messages wait on Windows", "check the machine and its firewall");
+    windows.start();
+    drill.recovers(problem, "resolved");
+    drop(drill);
+
+    let drill = start("pulling-wrong-password", WRONG_PASSWORD);
+    let problem = drill.expect("refuses the login", "messages wait on Windows", "correct the user and password");
+    drill.edit("password", WRONG_PASSWORD, ScapyServer::PASSWORD);
+    drill.recovers(problem, "resolved");
+}
+
+#[test]
+fn a_wrong_queue_name() {
+    let drill = orders("wrong-queue-name", "");
+    drill.send("invoices", 1);
+    let cause = r"no route has the queue DIRECT=OS:bridge01\private$\invoices";
+    let problem = drill.expect(cause, KEPT, "or add a route");
+    let kept = drill.expect("1 refused message kept", "kept", "then replay the messages");
+    drill.correct("routes/orders.toml", "[to]", "[to]\nmax_in_flight = 7");
+    assert_eq!(drill.kinds(), ["refused", "refused-kept"], "this reload has not removed the cause");
+    drill.correct("routes/orders.toml", r"$\orders", r"$\invoices");
+    assert_eq!(drill.kinds(), ["refused-kept"]);
+    drill.recovers(problem, "reloaded");
+    drill.command(&["queue", "replay", "system$;refused", "--config", "mqbridge.toml"]);
+    drill.recovers(kept, "resolved");
+}
+
+#[test]
+fn a_wrong_host_name() {
+    let drill = orders("wrong-host-name", "");
+    deliver(drill.bridge.address, &[message_to(r"OS:msmq\private$\orders", 1)]);
+    let problem = drill.expect("addressed to the host msmq", KEPT, "add the name to accept_as");
+    drill.correct("mqbridge.toml", "state_dir =", "accept_as = ['msmq']\nstate_dir =");
+    drill.recovers(problem, "reloaded");
+}
+
+#[test]
+fn a_message_without_a_transaction() {
+    let drill = orders("no-transaction", "transactional = true");
+    drill.send("orders", 1);
+    let problem = drill.expect("the queue is transactional", KEPT, "set from.transactional = \"both\"");
+    drill.correct("routes/orders.toml", "transactional = true", "transactional = 'both'");
+    drill.recovers(problem, "reloaded");
+}
+
+#[test]
+fn a_sender_without_permission() {
+    let drill = orders("sender-denied", "senders = ['S-1-5-21-1-2-3-1104']");
+    drill.send("orders", 1);
+    let problem = drill.expect("the sender has no permission", KEPT, "add it to from.senders");
+    drill.correct("routes/orders.toml", "S-1-5-21-1-2-3-1104", "everyone");
+    drill.recovers(problem, "reloaded");
+}
+
+#[test]
+fn a_clock_that_is_behind() {
+    let drill = orders("clock-skew", "");
+    let mut late = message("orders", 1);
+    (late.user.sent_time, late.base.time_to_reach_queue) = (now() - 7200, 600);
+    deliver(drill.bridge.address, &[late]);
+    let problem =
+        drill.expect("expire before they arrive", "1 message from 127.0.0.1 refused", "synchronise both clocks");
+    // Without a time limit, a message passes although the clock is still wrong.
+    let mut unlimited = message("orders", 2);
+    unlimited.user.sent_time = now() - 7200;
+    deliver(drill.bridge.address, &[unlimited]);
+    until("it is accepted", || status(&drill.setup)["routes"][0]["received_messages"] == 1);
+    assert!(drill.kinds().contains(&"refused".to_owned()));
+    drill.send("orders", 3);
+    drill.recovers(problem, "resolved");
+}
+
+#[test]
+fn a_refused_cipher_and_a_wrong_key_are_two_problems() {
+    let drill = orders("cipher-and-key", "");
+    let id: Value = serde_json::from_str(&drill.command(&["id", "--json", "--config", "mqbridge.toml"])).unwrap();
+    std::fs::write(drill.setup.path().join("bridge.pem"), id["public_keys"][0]["pem"].as_str().unwrap()).unwrap();
+    let former = Setup::new("amqp://127.0.0.1:1", "", &[]);
+    assert!(former.start().stop().success());
+    let id = drill.command(&["id", "--json", "--config", former.config().to_str().unwrap()]);
+    let id: Value = serde_json::from_str(&id).unwrap();
+    std::fs::write(drill.setup.path().join("former.pem"), id["public_keys"][0]["pem"].as_str().unwrap()).unwrap();
+    for encryption in ["rc2,bridge.pem", "aes256,former.pem"] {
+        let (to, port) = (r"DIRECT=TCP:127.0.0.1\private$\orders", drill.bridge.address.port().to_string());
+        // The label occurs in the reason, which makes the page suspect message content there.
+        drill.command(&[
+            "send",
+            "--to",
+            to,
+            "--port",
+            &port,
+            "--label",
+            "body",
+            "--body",
+            "x",
+            "--encrypt",
+            encryption,
+        ]);
+    }
+    let cipher = drill.expect("the cipher rc2 is not allowed", KEPT, "\"rc2\"]");
+    let key = drill.expect("encrypted for another key", KEPT, "give the sender the current key");
+    let page = http(&drill.http, "/set-aside.json").1;
+    assert!(page.contains(r#"\"rc2\"]"#) && !page.contains('…'), "{page}");
+
+    drill.correct("routes/orders.toml", "[to]", "ciphers = ['aes256', 'rc2']\n[to]");
+    let shown = drill.command(&["status", "--config", "mqbridge.toml"]);
+    assert!(!shown.contains("from.ciphers") && shown.contains("another key"), "{shown}");
+    drill.recovers(cipher, "reloaded");
+
+    let state = |setup: &Setup, file| Path::new(setup.path()).join("state").join(file);
+    std::fs::copy(state(&former, "qm.pem"), state(&drill.setup, "qm-key.former-1.pem")).unwrap();
+    drill.command(&["reload", "--config", "mqbridge.toml"]);
+    drill.recovers(key, "reloaded");
+}

@@ -1,0 +1,105 @@
+//! The layout of lines in text and in the journal, and the warnings that are left out as repeats.
+
+use std::process::{Command, Stdio};
+
+use test_support::orders_route::orders;
+use test_support::process::{self, NO_BROKER};
+use test_support::setup::Setup;
+
+use super::thread_log::ThreadLog;
+
+fn configured(log: &str) -> (Setup, ThreadLog) {
+    let setup = Setup::new(&format!("[log]\n{log}"), &[orders("", "")]);
+    let log = ThreadLog::of(setup.path());
+    (setup, log)
+}
+
+fn fail(route: &str, reason: &str) {
+    tracing::warn!(event = "outlet_failed", route, reason, "the broker closed the channel");
+}
+
+#[test]
+fn the_sentence_comes_first_in_text_and_in_the_journal() {
+    let (_setup, log) = configured("format = 'journald'");
+    fail("orders", "no exchange");
+    let record = log.records().remove(0);
+    let line =
+        r#"WARN route orders: the broker closed the channel  event=outlet_failed route=orders reason="no exchange""#;
+    assert_eq!(record.line.split_once("Z  ").unwrap().1, format!("{line}\n"));
+    let fields = String::from_utf8(record.datagram.unwrap()).unwrap();
+    assert!(
+        fields.starts_with(&format!("MESSAGE={line}\n")) && fields.contains("\nMQBRIDGE_ROUTE=orders\n"),
+        "{fields}"
+    );
+}
+
+#[test]
+fn the_classic_style_has_the_sentence_last_and_every_warning() {
+    let (_setup, log) = configured("style = 'classic'");
+    fail("orders", "no exchange");
+    fail("orders", "no exchange");
+    let line = "WARN outlet_failed route=orders reason=\"no exchange\"  the broker closed the channel\n";
+    assert_eq!(log.with(line).len(), 2, "{:?}", log.lines());
+}
+
+#[test]
+fn a_route_name_cannot_forge_a_line() {
+    let (_setup, log) = configured("");
+    fail("a\nb\u{1b}[2J", "x");
+    assert!(!log.lines()[0].trim_end().contains(['\n', '\u{1b}']), "{:?}", log.lines());
+}
+
+#[tokio::test]
+async fn a_repeated_warning_is_logged_again_for_another_cause_after_a_pause_and_after_a_recovery() {
+    let (setup, log) = configured("");
+    let count = || log.with("outlet_failed").len();
+    fail("orders", "full: 10 bytes");
+    fail("orders", "full: 20 bytes");
+    assert_eq!(count(), 1);
+    fail("orders", "no exchange");
+    fail("other", "no exchange");
+    assert_eq!(count(), 3);
+    for _ in 0..59 {
+        log.pass(&setup, 60).await;
+        fail("orders", "no exchange");
+    }
+    assert_eq!(count(), 3, "{:?}", log.lines());
+    fail("other", "no exchange");
+    assert_eq!(count(), 4, "after a pause");
+    log.pass(&setup, 60).await;
+    fail("orders", "no exchange");
+    assert_eq!(count(), 5, "after an hour");
+    tracing::warn!(event = "problem_closed", "resolved");
+    fail("orders", "no exchange");
+    assert_eq!(count(), 6, "after a recovery");
+}
+
+#[test]
+fn the_level_debug_has_every_repeat() {
+    let (_setup, log) = configured("level = 'debug'");
+    fail("orders", "no exchange");
+    fail("orders", "no exchange");
+    assert_eq!(log.lines().len(), 2);
+}
+
+/// Returns what a bridge that can't start writes to a terminal, or through a pipe.
+fn output(redirection: &str, no_color: &str) -> String {
+    let setup = process::Setup::new(NO_BROKER, "", &[]);
+    let config = std::fs::read_to_string(setup.config()).unwrap();
+    std::fs::write(setup.config(), config.replace("format = \"json\"", "")).unwrap();
+    std::fs::write(setup.path().join("state"), "a file").unwrap();
+    // `script` runs a command in a terminal.
+    let mut command = Command::new("script");
+    command.args(["-qc", &format!("\"$PROGRAM\" run --config mqbridge.toml {redirection}"), "/dev/null"]);
+    command.envs([("TERM", "xterm"), ("NO_COLOR", no_color), ("SHELL", "/bin/sh")]).env("PROGRAM", process::program());
+    String::from_utf8(command.current_dir(setup.path()).stdin(Stdio::null()).output().unwrap().stdout).unwrap()
+}
+
+#[test]
+fn only_a_terminal_gets_colours() {
+    let coloured = output("", "");
+    assert!(coloured.contains("\u{1b}[1;31mERROR\u{1b}[0m mqbridge failed"), "{coloured}");
+    for plain in [output("2>&1 | cat", ""), output("", "1")] {
+        assert!(plain.contains("Z ERROR mqbridge failed") && !plain.contains('\u{1b}'), "{plain}");
+    }
+}

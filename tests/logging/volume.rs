@@ -1,0 +1,132 @@
+//! How much the log grows while nothing happens, and while the broker is down.
+
+use serde_json::Value;
+use test_support::event_docs::assert_documented;
+use test_support::orders_route::{self, send, to};
+use test_support::setup::{Setup, inward};
+
+use super::thread_log::ThreadLog;
+use super::until;
+
+const HEARTBEAT: &str = r#""event":"heartbeat""#;
+
+fn setup(routes: usize, log: &str) -> Setup {
+    let names: Vec<_> = (0..routes).map(|number| format!("r{number}")).collect();
+    let files: Vec<_> = names.iter().map(|name| (name.as_str(), inward(name, "shop", ""))).collect();
+    Setup::new(&format!("[log]\nformat = 'json'\n{log}"), &files)
+}
+
+fn events(log: &ThreadLog, event: &str) -> Vec<Value> {
+    log.with(&format!(r#""event":"{event}""#))
+        .iter()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .inspect(assert_documented)
+        .collect()
+}
+
+/// Returns the bytes of a start, of `hours` idle hours extended to a day, and of a stop.
+async fn bytes_of_an_idle_day(routes: usize, hours: usize) -> usize {
+    let setup = setup(routes, "");
+    let log = ThreadLog::of(setup.path());
+    let running = setup.start().await;
+    until("all routes run", || running.report().routes.iter().all(|route| route.state == "forwarding")).await;
+    let size = || log.lines().iter().map(String::len).sum::<usize>();
+    let of_start = size();
+    for _ in 0..hours * 12 {
+        log.pass_until(&setup, 300, HEARTBEAT).await;
+    }
+    let of_hours = size() - of_start;
+    running.bridge.stop().await.unwrap();
+    size() + of_hours * (24 / hours - 1)
+}
+
+#[tokio::test]
+async fn an_idle_day_of_30_routes_takes_less_than_100_kb() {
+    let bytes = bytes_of_an_idle_day(30, 24).await;
+    println!("{bytes} bytes");
+    assert!(bytes < 100_000, "{bytes}");
+}
+
+#[tokio::test]
+async fn an_idle_day_of_5000_routes_takes_less_than_100_kb() {
+    let bytes = bytes_of_an_idle_day(5000, 2).await;
+    println!("{bytes} bytes");
+    assert!(bytes < 100_000, "{bytes}");
+}
+
+#[tokio::test]
+async fn an_hour_without_the_broker_takes_few_lines_and_the_alerts_still_fire() {
+    let setup = setup(100, "");
+    let log = ThreadLog::of(setup.path());
+    let running = setup.start().await;
+    until("all routes run", || running.report().routes.iter().all(|route| route.state == "forwarding")).await;
+    let before = log.lines().len();
+    setup.system.disconnect("the broker is down");
+    until("the problem", || events(&log, "problem_opened").len() == 1).await;
+    for round in 0..12 {
+        send(&running, (0..100).map(|route| to(&format!("r{route}"), round * 100 + route + 1))).await;
+        for _ in 0..29 {
+            log.pass(&setup, 10).await;
+        }
+        log.pass_until(&setup, 10, HEARTBEAT).await;
+    }
+    setup.system.reconnect();
+    until("the recovery", || events(&log, "problem_closed").len() == 1).await;
+
+    // The sender's sessions, and the summaries of the routes that forward again, do not belong to the outage.
+    let is_other = |line: &String| line.contains("\"session_") || line.contains(r#""state":"forwarding""#);
+    let lines: Vec<_> = log.lines().into_iter().skip(before).filter(|line| !is_other(line)).collect();
+    // A real connector adds up to nine lines, as `tests/e2e/drill` shows.
+    assert!(lines.len() <= 20, "{lines:#?}");
+    let reminders = events(&log, "problem_continues");
+    let totals: Vec<_> = reminders.iter().map(|line| line["queue_messages"].as_u64().unwrap()).collect();
+    assert!(totals.len() == 3 && totals.is_sorted() && totals[2] == 1200, "{reminders:#?}");
+    let is_old = |line: &Value| line["queue_oldest_seconds"].as_u64().unwrap() > 60;
+    assert_eq!(
+        events(&log, "route_summary").iter().filter(|line| line["state"] == "waiting" && is_old(line)).count(),
+        3
+    );
+    assert!(events(&log, "heartbeat").iter().all(|line| line["problems"] == 1 && is_old(line)));
+    assert!(events(&log, "problem_closed")[0]["duration_s"].as_u64().unwrap() >= 3600);
+}
+
+#[tokio::test]
+async fn only_a_route_with_traffic_is_summarised() {
+    let setup = setup(2, "heartbeat = '10s'");
+    let log = ThreadLog::of(setup.path());
+    let running = setup.start().await;
+    send(&running, [to("r1", 1)]).await;
+    until("it is confirmed", || running.report().routes[1].confirmed_messages == 1).await;
+    log.pass_until(&setup, 10, HEARTBEAT).await;
+    let busy = events(&log, "route_summary");
+    assert!(!busy.is_empty() && busy.iter().all(|line| line["route"] == "r1"), "{busy:?}");
+    log.pass_until(&setup, 10, HEARTBEAT).await;
+    assert_eq!(events(&log, "route_summary"), busy);
+}
+
+#[tokio::test]
+async fn the_classic_style_summarises_and_reports_every_route() {
+    let setup = setup(11, "style = 'classic'");
+    let log = ThreadLog::of(setup.path());
+    let _running = setup.start().await;
+    for round in 1..=2 {
+        log.pass(&setup, 10).await;
+        until("the summaries", || events(&log, "route_summary").len() >= round * 11).await;
+    }
+    assert_eq!(events(&log, "route_forwarding").len(), 11);
+}
+
+#[tokio::test]
+async fn the_level_warn_shows_the_recovery_and_the_heartbeat() {
+    let setup = Setup::new("[log]\nformat = 'json'\nlevel = 'warn'\nrepeat_limit = 1", &[orders_route::orders("", "")]);
+    let log = ThreadLog::of(setup.path());
+    let _running = setup.start().await;
+    for outage in 1..=2 {
+        setup.system.disconnect("the broker is down");
+        until("the problem", || events(&log, "problem_opened").len() == outage).await;
+        setup.system.reconnect();
+        until("the recovery", || events(&log, "problem_closed").len() == outage).await;
+    }
+    log.pass_until(&setup, 300, HEARTBEAT).await;
+    assert_eq!(log.with(r#""level":"info""#), log.with(HEARTBEAT));
+}
