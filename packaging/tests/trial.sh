@@ -96,6 +96,8 @@ $state mqbridge:mqbridge 700
 /usr/share/doc/mqbridge/config/grafana/mqbridge.json root:root 644
 /usr/share/doc/mqbridge/config/prometheus/alerts.yml root:root 644
 /usr/share/doc/mqbridge/config/prometheus/alerts.test.yml root:root 644
+/usr/share/doc/mqbridge/config/journald/mqbridge-alerts.sh root:root 644
+/usr/share/doc/mqbridge/config/rsyslog/mqbridge.conf root:root 644
 FILES
 is "the list of configuration files" "/etc/default/mqbridge /etc/mqbridge/mqbridge.toml" \
     "$(dpkg-query --show --showformat '${Conffiles}' mqbridge | awk '{ print $1 }' | sort | xargs)"

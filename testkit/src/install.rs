@@ -69,10 +69,17 @@ pub fn install_manual_judges_if_missing() -> Result<(), TestkitError> {
     programs.install_if_missing()
 }
 
-/// Installs systemd's journal and `unshare` if they are missing and this process may do so.
+/// Installs systemd's journal, `unshare` and `nsenter` if they are missing and this process may do so.
 pub fn install_journald_if_missing() -> Result<(), TestkitError> {
-    let programs = &["/lib/systemd/systemd-journald", "journalctl", "unshare"];
+    let programs = &["/lib/systemd/systemd-journald", "journalctl", "unshare", "nsenter"];
     Programs { programs, packages: &["systemd", "util-linux"], instead: "" }.install_if_missing()
+}
+
+/// Installs rsyslog if it is missing and this process may do so. The package's own service is not started.
+pub fn install_rsyslog_if_missing() -> Result<(), TestkitError> {
+    // Without `--no-remove`, the package would replace another syslog daemon of this machine.
+    let packages = &["--no-remove", "rsyslog"];
+    Programs { programs: &["/usr/sbin/rsyslogd"], packages, instead: "" }.install_if_missing()
 }
 
 pub(crate) fn is_root() -> bool {

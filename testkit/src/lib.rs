@@ -38,7 +38,9 @@ pub use certificates::Certificates;
 pub use cluster::PrivateCluster;
 pub use domain::{Domain, PrivateDomain};
 pub use error::TestkitError;
-pub use install::{install_journald_if_missing, install_jq_if_missing, install_manual_judges_if_missing};
+pub use install::{
+    install_journald_if_missing, install_jq_if_missing, install_manual_judges_if_missing, install_rsyslog_if_missing,
+};
 pub use mono::Mono;
 pub use node::node_with_amqplib;
 pub use packaging::PackagingTools;

@@ -9,7 +9,8 @@ use test_support::event_docs::{events_of_document, glossary};
 use super::capture;
 use super::message_tracing::{self, INWARD};
 
-const DOCUMENTS: [&str; 3] = ["docs/events.md", message_tracing::DOCUMENT, "docs/operations.md"];
+const DOCUMENTS: [&str; 4] = ["docs/alerting.md", "docs/events.md", message_tracing::DOCUMENT, "docs/operations.md"];
+const ALERT_FILES: [&str; 2] = ["config/journald/mqbridge-alerts.sh", "config/rsyslog/mqbridge.conf"];
 
 /// Returns the language and text of each fenced code block.
 fn blocks() -> Vec<(String, String)> {
@@ -150,12 +151,14 @@ fn snippets_of_configurations_can_be_read() {
     assert!(count >= 4, "{count}");
 }
 
-/// The field and event names in the snippets for jq, Loki, Vector, Filebeat and the journal all exist.
+/// The field and event names in the snippets for jq, Loki, Vector, Filebeat and the journal all exist, and so do
+/// those in the example files for alerts.
 #[test]
 fn every_name_in_a_snippet_exists() {
     let (fields, events) = (glossary(), events_of_document());
     let mut known = 0;
-    for (kind, body) in blocks() {
+    let files = ALERT_FILES.map(|file| ("sh".to_owned(), std::fs::read_to_string(file).unwrap()));
+    for (kind, body) in blocks().into_iter().chain(files) {
         if !["sh", "yaml", "toml", "logql"].contains(&kind.as_str()) {
             continue;
         }

@@ -81,10 +81,11 @@ fn lint_container_files(linters: &Path) -> Result<(), TaskError> {
     run(check.args(["check", "--config", "packaging/compose/mqbridge.toml"]))
 }
 
-/// Returns the shell scripts in `packaging/`, including the package's maintainer scripts.
+/// Returns the shell scripts in `packaging/` and `config/`, including the package's maintainer scripts.
 fn scripts() -> Result<Vec<PathBuf>, TaskError> {
     let mut found = files(&root().join("packaging"))?;
     found.append(&mut files(&root().join("packaging/tests"))?);
+    found.append(&mut files(&root().join("config/journald"))?);
     found.retain(|file| file.extension().is_some_and(|extension| extension == "sh"));
     found.append(&mut files(&root().join("packaging/debian/scripts"))?);
     Ok(found)
