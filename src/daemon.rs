@@ -28,7 +28,7 @@ use crate::config::{
     ActiveConfig, Config, ConnectorConfig, DirectoryConfig, FileFingerprints, Options, Problems, Settings,
 };
 use crate::directory::file::FileDirectory;
-use crate::identity::{IDENTITY_FILE, Identity, IdentityError};
+use crate::identity::{CreatedParts, IDENTITY_FILE, Identity, IdentityError};
 use crate::net::{Clock, ListenError, SessionLimits, StopSwitch};
 use crate::store::{Store, StoreError, StoreOptions};
 use crate::telemetry::log::LogHandle;
@@ -205,21 +205,7 @@ async fn serve(
     let key_file = config.keys.private_key_file.as_deref();
     let (identity, made) =
         Identity::open_or_create(&manager.state_dir, key_file, &mut rand::rng(), jiff::Timestamp::now())?;
-    tracing::info!(
-        event = "starting", version = VERSION, queue_manager = %manager.name, guid = %identity.guid,
-        state_dir = %manager.state_dir.display(), new_identity = made.identity, routes = config.routes.len() + config.return_routes.len(),
-        "mqbridge is starting"
-    );
-    if made.key && !made.identity {
-        tracing::warn!(
-            event = "key_made", file = %identity.key_file.display(),
-            "the identity had no private key, so a new one was generated; messages encrypted for the old key \
-             cannot be decrypted"
-        );
-    }
-    for warning in config.inspect().warnings() {
-        tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not work as intended");
-    }
+    log_start(&config, &identity, made);
     let store = open_store(&config, made.identity)?;
     if !made.identity {
         // Only a new identity may start at the first message id. An old one may have had another store.
@@ -276,7 +262,7 @@ async fn serve(
     let desk = ControlHandler::new(Arc::clone(&view), reload_asked, log.clone());
     around.spawn(control.run(desk, stop.clone()));
     if let Some((http, options)) = http {
-        tracing::info!(event = "listening", address = %http.address(), protocol = "http", "ready for probes and monitors");
+        tracing::info!(event = "listening", address = %http.address(), protocol = "http", "listening for health checks and monitors");
         let page = options.map(|options| Arc::new(Page::new(Arc::clone(&view), clock, options)));
         around.spawn(http.run(Arc::clone(&view), page, stop.clone()));
     }
@@ -301,6 +287,25 @@ async fn serve(
     let last_answers = async { while around.join_next().await.is_some() {} };
     let _ = tokio::time::timeout(Duration::from_secs(1), last_answers).await;
     Ok(result?)
+}
+
+fn log_start(config: &Config, identity: &Identity, made: CreatedParts) {
+    let manager = &config.queue_manager;
+    tracing::info!(
+        event = "starting", version = VERSION, queue_manager = %manager.name, guid = %identity.guid,
+        state_dir = %manager.state_dir.display(), new_identity = made.identity, routes = config.routes.len() + config.return_routes.len(),
+        "mqbridge is starting"
+    );
+    if made.key && !made.identity {
+        tracing::warn!(
+            event = "key_made", file = %identity.key_file.display(),
+            "the identity had no private key, so a new one was generated; messages encrypted for the old key \
+             cannot be decrypted"
+        );
+    }
+    for warning in config.inspect().warnings() {
+        tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not work as intended");
+    }
 }
 
 fn connectors(

@@ -161,7 +161,7 @@ impl ReloadTask {
             event = "keys_reloaded",
             published,
             former = holdings.len() - published,
-            "reloaded the private keys"
+            "reloaded the keys that decrypt messages"
         );
         let changes = self.refit.carry_out(plan).await?;
         let level = next.config.log.level;

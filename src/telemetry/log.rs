@@ -80,7 +80,7 @@ pub fn init(config: &LogConfig, quiet: &'static [&'static str], journal: &Path) 
     let journal = (format == LogFormat::Journald).then(|| Journal::at(journal).ok()).flatten();
     let sink = BackgroundSink::start(io::stderr(), journal).map_err(LogError::Thread)?;
     let readable = if wants_colour() { Layout::Coloured } else { Layout::Plain };
-    let (layer, handle) = layer_with(&LogConfig { format, ..*config }, quiet, readable, sink, Timestamp::now);
+    let (layer, handle) = layer_with(LogConfig { format, ..*config }, quiet, readable, sink, Timestamp::now);
     let subscriber = tracing_subscriber::registry().with(layer);
     tracing::subscriber::set_global_default(subscriber).map_err(|_| LogError::AlreadyStarted)?;
     Ok(handle)
@@ -104,11 +104,11 @@ pub fn layer(
     sink: impl Sink + 'static,
     clock: impl Fn() -> Timestamp + Send + Sync + 'static,
 ) -> (LogLayer, LogHandle) {
-    layer_with(config, quiet, Layout::Plain, sink, clock)
+    layer_with(*config, quiet, Layout::Plain, sink, clock)
 }
 
 fn layer_with(
-    config: &LogConfig,
+    config: LogConfig,
     quiet: &'static [&'static str],
     readable: Layout,
     sink: impl Sink + 'static,

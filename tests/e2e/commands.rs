@@ -26,7 +26,7 @@ fn status_begins_with_the_problems_without_an_http_port() {
     let (code, text, errors) = run(&["status", "--config", setup.config().to_str().unwrap()]);
     assert_eq!((code, errors.as_str()), (0, ""));
     assert!(text.starts_with("problem: connector rabbit is not connected"), "{text}");
-    assert!(text.contains("; messages of route orders wait\n  -> "), "{text}");
+    assert!(text.contains("; messages of route orders wait, none is lost\n  -> "), "{text}");
     assert!(text.contains("\n\nbridge01 (") && text.contains("\nnot ready: see the problems above\n"), "{text}");
     let report = status(&setup);
     let kinds: Vec<_> = report["problems"].as_array().unwrap().iter().map(|problem| &problem["kind"]).collect();

@@ -3,13 +3,21 @@
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
+mod alerting;
+mod bridge_events;
 mod capture;
+mod disk_events;
 mod event_coverage;
+mod layout;
 mod message_tracing;
 mod process;
+mod process_events;
 mod pulling;
 mod rare_events;
+mod route_levels;
 mod snippets;
 mod systemd;
+mod thread_log;
+mod volume;
 
 use test_support::wait::{TIMEOUT, eventually, until};

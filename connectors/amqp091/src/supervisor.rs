@@ -210,7 +210,14 @@ impl Supervisor {
         let FailedAttempt { number: attempt, reason, is_news } = failed;
         let (connector, purpose) = self.subject();
         if *is_news {
-            tracing::warn!(event = "connector_retry", connector, purpose, attempt, reason, "can't connect");
+            tracing::warn!(
+                event = "connector_retry",
+                connector,
+                purpose,
+                attempt,
+                reason,
+                "cannot connect to the broker"
+            );
         } else {
             tracing::debug!(event = "connector_retry", connector, purpose, attempt, reason, "still can't connect");
         }

@@ -267,7 +267,14 @@ impl Direction {
     fn show_attempt(&self, FailedAttempt { number: attempt, reason, is_news }: FailedAttempt) {
         let (connector, purpose) = self.subject();
         if is_news {
-            tracing::warn!(event = "connector_retry", connector, purpose, attempt, reason, "can't connect");
+            tracing::warn!(
+                event = "connector_retry",
+                connector,
+                purpose,
+                attempt,
+                reason,
+                "cannot connect to the broker"
+            );
         } else {
             tracing::debug!(event = "connector_retry", connector, purpose, attempt, reason, "still can't connect");
         }

@@ -91,7 +91,7 @@ impl Sockets {
         let (switch, closing) = StopSwitch::new();
         let mut tasks = JoinSet::new();
         for listener in self.listeners {
-            tracing::info!(event = "listening", address = %listener.address(), protocol = "tcp", "ready for sessions");
+            tracing::info!(event = "listening", address = %listener.address(), protocol = "tcp", "listening for MSMQ senders");
             tasks.spawn(listener.run(*clock, *settings, Arc::clone(reception), sessions.clone(), closing.clone()));
         }
         for responder in self.responders {

@@ -67,7 +67,7 @@ impl RefusalReport {
             event = "message_refused", route, queue = %destination, peer = %peer, source_machine = %id.source,
             message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
             reason = %diagnosis.reason, kept_in, replay,
-            "message refused{}", if kept_in.is_some() { " and kept" } else { " and not kept" }
+            "message refused and {} ({})", if kept_in.is_some() { "kept" } else { "not kept" }, terms.reason
         );
         match letter {
             LetterOutcome::NotStored => services.balances.discard(account, route, &self.identity, keeping.otherwise),

@@ -9,14 +9,15 @@ use tokio::sync::watch;
 
 use super::RouteTable;
 use super::return_entry::ReturnEntry;
-use crate::config::Acknowledge;
+use crate::config::{Acknowledge, LogOptions};
 
-/// The routes and connectors that a bridge currently runs. A reload replaces the whole set.
+/// The routes and connectors that a bridge currently runs, and how it reports them. A reload replaces the whole set.
 #[derive(Default)]
 pub(crate) struct ActiveRoutes {
     pub(crate) routes: Arc<RouteTable>,
     pub(crate) return_routes: Vec<Arc<ReturnEntry>>,
     pub(crate) connectors: BTreeMap<String, Arc<dyn Connector>>,
+    pub(crate) log: LogOptions,
     /// The status of each connector's publishing connection; `inlets` has that of its consuming connection.
     outlets: BTreeMap<String, watch::Receiver<Status>>,
     inlets: BTreeMap<String, watch::Receiver<Status>>,
@@ -28,6 +29,7 @@ impl ActiveRoutes {
         routes: Arc<RouteTable>,
         return_routes: Vec<Arc<ReturnEntry>>,
         connectors: BTreeMap<String, Arc<dyn Connector>>,
+        log: LogOptions,
     ) -> Self {
         let sends = |name: &str| routes.entries().iter().any(|route| route.config.to.connector == name);
         let receives = |name: &str| return_routes.iter().any(|route| route.config.from.connector == name);
@@ -41,6 +43,7 @@ impl ActiveRoutes {
             routes,
             return_routes,
             connectors,
+            log,
         }
     }
 

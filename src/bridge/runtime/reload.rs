@@ -36,7 +36,6 @@ pub(crate) struct Inner {
     pub(crate) operations: RouteSupervisor,
     pub(crate) routes: Reloadable<RouteTable>,
     pub(crate) admission: Arc<Admission>,
-    pub(crate) log_options: Reloadable<LogOptions>,
 }
 
 /// The input of a reload: the new configuration and the objects built from it.
@@ -188,25 +187,24 @@ impl Reloader {
     /// # Errors
     /// Fails if the bridge is stopping.
     pub async fn carry_out(&self, plan: ReloadPlan) -> Result<ReloadChanges, Stopping> {
-        let Inner { route_services, locator, operations, routes, admission, log_options, .. } = &*self.0;
+        let Inner { route_services, locator, operations, routes, admission, .. } = &*self.0;
         let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, log, changes } = plan;
         let configs: Vec<_> = return_routes.iter().map(|entry| entry.config.clone()).collect();
         let replies = reply_addresses(&configs, &own_queues, locator).await;
         let table = Arc::new(table);
         table.list(&listed);
         locator.set_addresses(addresses);
-        log_options.replace(log);
         route_services.replies.replace(replies);
         operations.own_queues().replace(own_queues);
         let has_other_computers = !routes.now().foreign().is_same(table.foreign());
         routes.replace(Arc::clone(&table));
-        operations.run(ActiveRoutes::new(table, return_routes, connectors))?;
+        operations.run(ActiveRoutes::new(table, return_routes, connectors, log))?;
         // Only after the routes are in place, because senders reconnect and resend held messages at once.
         if let Some(sessions) = admission.rename(names, has_other_computers) {
             tracing::info!(
                 event = "own_names_changed",
                 sessions,
-                "accept_as or the foreign computers have changed; senders of messages for other machines reconnect"
+                "the host names that the bridge accepts have changed; senders that used another name reconnect"
             );
         }
         changes.routes.log();

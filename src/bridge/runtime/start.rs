@@ -48,7 +48,7 @@ use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::services::route_state::RouteStates;
 use crate::bridge::status::reconnects::Reconnects;
-use crate::bridge::status::{BridgeView, BridgeViewParts, expiry, monitor};
+use crate::bridge::status::{BridgeView, BridgeViewParts};
 use crate::config::{Config, Options, QueueManagerConfig};
 use crate::directory::Directory;
 use crate::mqqb::session::SessionSettings;
@@ -107,7 +107,6 @@ impl Bridge {
         let (active_routes, reconnects) = (Reloadable::<ActiveRoutes>::default(), Reconnects::default());
         let consumers = queues.consumers(&services, connections, &keys, own_queues, manager);
         let internal = queues.admin(&config, consumers.clone(), checker.clone(), active_routes.clone(), stop);
-        let log_options = Reloadable::new(options.log.clone());
         let view = Arc::new(BridgeView::new(BridgeViewParts {
             name: manager.name.clone(),
             guid,
@@ -119,13 +118,10 @@ impl Bridge {
             reconnects: reconnects.clone(),
             opener: keys.opener.clone(),
             directory: directory.clone(),
-            log_options: log_options.clone(),
         }));
         internal.drop_orphaned_queues().await;
         internal.warn_of_orphaned_queues(|_| true);
-        background.spawn(Arc::clone(&view).keep(drain.clone()));
-        background.spawn(monitor::run(Arc::clone(&view), drain.clone()));
-        background.spawn(expiry::run(Arc::clone(&view), drain.clone()));
+        view.spawn_tasks(&mut background, drain);
         background.spawn(write_overdue(services.store.clone(), routes.clone(), clock, drain.clone()));
         if let Some(objects) = DirectoryPoller::of(directory, &routes, &manager.name, guid, clock) {
             background.spawn(objects.run(drain.clone()));
@@ -149,19 +145,12 @@ impl Bridge {
         let (operations, losses) = RouteSupervisor::new(dependencies, active_routes.clone());
         let return_routes =
             config.return_routes.into_iter().map(|route| Arc::new(ReturnEntry::new(route, options, &[])));
-        operations.run(ActiveRoutes::new(routes.now(), return_routes.collect(), connectors))?;
+        operations.run(ActiveRoutes::new(routes.now(), return_routes.collect(), connectors, options.log.clone()))?;
         let (settings, name, shared) = (link_settings(manager, guid), manager.name.clone(), operations.clone());
         let listener = ListenerContext { clock, settings, reception: Arc::clone(&reception), sessions };
         let net = ports.serve(listener, active_routes, stop);
-        let refit = Reloader::new(reload::Inner {
-            name,
-            route_services,
-            locator,
-            operations: shared,
-            routes,
-            admission,
-            log_options,
-        });
+        let refit =
+            Reloader::new(reload::Inner { name, route_services, locator, operations: shared, routes, admission });
         let StopSignals { close: (close, _), drain: (drain, _), hang_up: (hang_up, _) } = switches;
         Ok(Self {
             view,

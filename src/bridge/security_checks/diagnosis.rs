@@ -41,7 +41,7 @@ fn brief(rejection: &Rejection, advice: Option<RefusalAdvice>) -> Option<Refusal
             let remedy = match (registered, nearest) {
                 (Some((path, guid)), _) => format!("set from.guid = \"{guid}\" in the route of {path}"),
                 (None, Some(nearest)) => format!("let the sender use {nearest}, or add a route"),
-                (None, None) => "correct the name in the sending program, or add a route".to_owned(),
+                (None, None) => "correct the sender's queue name, or add a route".to_owned(),
             };
             (format!("no route has the queue {}", name_of(name)), remedy)
         }
@@ -49,12 +49,12 @@ fn brief(rejection: &Rejection, advice: Option<RefusalAdvice>) -> Option<Refusal
             let text = rejection.to_string();
             let remedy = match text.rsplit_once("is not a queue of this machine; ") {
                 Some((_, remedy)) if !text.ends_with("accept_as and reload") => remedy,
-                _ => "if that is this machine, add the name to accept_as",
+                _ => "if it means the bridge, add the name to accept_as",
             };
-            (format!("messages are addressed to the host {}", name_of(host)), remedy.to_owned())
+            (format!("the bridge does not know the host name {}", name_of(host)), remedy.to_owned())
         }
         (Rejection::Unopened(DecryptError::Cipher(cipher)), Some(advice)) if advice.cause == rejection.to_string() => {
-            (format!("the cipher {cipher} is not allowed"), advice.remedy)
+            (format!("the cipher {cipher} is not allowed"), advice.remedy.replacen("to allow it,", "use AES, or", 1))
         }
         (_, advice) => return advice,
     };

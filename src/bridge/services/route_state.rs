@@ -74,11 +74,11 @@ impl RouteStates {
                 tracing::info!(event = "route_waiting", route = %route, "the route is waiting for its connector");
             }
             RouteState::Forwarding => {
-                tracing::info!(event = "route_forwarding", route = %route, "the route is forwarding messages");
+                tracing::info!(event = "route_forwarding", route = %route, "the route is ready to forward");
             }
             RouteState::Failing { reason, .. } => tracing::warn!(
                 event = "route_failing", route = %route, reason = %reason,
-                "the route cannot forward; its messages stay queued in order"
+                "the route cannot forward, and retries"
             ),
             RouteState::Stopped => tracing::info!(event = "route_stopped", route = %route, "the route has stopped"),
         }

@@ -8,7 +8,7 @@ use crate::net::Stop;
 
 const EVERY: Duration = Duration::from_secs(10);
 
-pub(in crate::bridge) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
+pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
     loop {
         tokio::select! {
             () = view.clock.sleep(EVERY) => {}

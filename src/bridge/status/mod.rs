@@ -1,9 +1,9 @@
 //! Status, health and statistics of a running bridge.
 
 pub(super) mod balances;
-pub(super) mod expiry;
+mod expiry;
 pub(super) mod heartbeat;
-pub(super) mod monitor;
+mod monitor;
 pub(super) mod problems;
 pub(super) mod pulls;
 pub(super) mod reconnects;
@@ -15,6 +15,8 @@ pub(super) mod snapshot;
 mod summary;
 
 use std::sync::{Arc, Mutex};
+
+use tokio::task::JoinSet;
 
 use self::heartbeat::Heartbeat;
 use self::reconnects::Reconnects;
@@ -30,7 +32,6 @@ use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::route_state::{RouteState, RouteStates};
-use crate::config::LogOptions;
 use crate::directory::Directory;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
@@ -61,7 +62,6 @@ pub struct BridgeView {
     reconnects: Reconnects,
     heartbeat: Heartbeat,
     refusal_times: Mutex<RefusalTimes>,
-    log_options: Reloadable<LogOptions>,
 }
 
 /// The dependencies of the status view.
@@ -76,7 +76,6 @@ pub(super) struct BridgeViewParts<'a> {
     pub(super) reconnects: Reconnects,
     pub(super) opener: BodyDecryptor,
     pub(super) directory: Option<Arc<dyn Directory>>,
-    pub(super) log_options: Reloadable<LogOptions>,
 }
 
 /// Whether a bridge can forward messages, for `/readyz`.
@@ -101,7 +100,6 @@ impl BridgeView {
             reconnects,
             opener,
             directory,
-            log_options,
         } = parts;
         let Services { counters, states, .. } = services;
         let QueueAdmin { store, admission, outgoing, clock, .. } = internal.clone();
@@ -111,7 +109,6 @@ impl BridgeView {
             reconnects,
             heartbeat: Heartbeat::new(clock.now()),
             refusal_times: Mutex::default(),
-            log_options,
             name,
             guid,
             ports,
@@ -178,8 +175,15 @@ impl BridgeView {
         }
     }
 
+    /// Starts the tasks that watch the bridge until `stop`.
+    pub(super) fn spawn_tasks(self: &Arc<Self>, tasks: &mut JoinSet<()>, stop: &Stop) {
+        tasks.spawn(Arc::clone(self).keep(stop.clone()));
+        tasks.spawn(monitor::run(Arc::clone(self), stop.clone()));
+        tasks.spawn(expiry::run(Arc::clone(self), stop.clone()));
+    }
+
     /// Runs the heartbeat, and samples stalls and refusals, until `stop`.
-    pub(super) async fn keep(self: Arc<Self>, stop: Stop) {
+    async fn keep(self: Arc<Self>, stop: Stop) {
         let look = || {
             self.sessions.open();
             self.outgoing.probe_locks();

@@ -24,7 +24,7 @@ struct Backlog {
     oldest_seconds: u64,
 }
 
-pub(in crate::bridge) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
+pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
     let (mut tracker, mut summaries) = (ProblemTracker::default(), Summaries::default());
     let start = view.clock.now();
     let (mut last_heartbeat, mut next_summary) = (start, start + summary::EVERY);
@@ -32,7 +32,9 @@ pub(in crate::bridge) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
         let pause = if tracker.is_changing() { 1 } else { (view.route_count() / ROUTES_PER_SECOND).max(1) };
         let wake = view.clock.now() + Duration::from_secs(pause as u64);
         let check = async {
-            view.clock.sleep_until(wake.min(next_summary).min(last_heartbeat + view.log_options.now().heartbeat)).await;
+            view.clock
+                .sleep_until(wake.min(next_summary).min(last_heartbeat + view.active_routes.now().log.heartbeat))
+                .await;
             // A reload during the check counts as later, so that it gets the credit for what it ends.
             let (reloads, view) = (view.counters.reloads().0, Arc::clone(&view));
             tokio::task::spawn_blocking(move || (view.problems(Audience::Operator), reloads)).await
@@ -43,7 +45,8 @@ pub(in crate::bridge) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
         };
         // The check was cancelled with the runtime, or has panicked, which is reported.
         let Ok((problems, reloads)) = checked else { continue };
-        let (now, options) = (view.clock.now(), view.log_options.now());
+        let (now, active) = (view.clock.now(), view.active_routes.now());
+        let options = &active.log;
         for change in tracker.observe(now, problems, reloads) {
             view.log_change(&change);
             if change.step == Step::Continues && options.style == LogStyle::Readable {
@@ -59,7 +62,7 @@ pub(in crate::bridge) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
             last_heartbeat = now;
         }
     }
-    summaries.log(&view, view.log_options.now().style, &tracker);
+    summaries.log(&view, view.active_routes.now().log.style, &tracker);
 }
 
 impl BridgeView {
@@ -199,13 +202,14 @@ fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s
         Ending::Resolved => ("resolved", format!("resolved after {duration}")),
         // Only the next message shows whether the new setting admits it.
         Ending::Reloaded if problem.facts.lapses_at.is_some() => {
-            ("reloaded", format!("closed by a reload after {duration}, unless another message is refused"))
+            ("reloaded", format!("closed by a reload after {duration}"))
         }
         Ending::Reloaded => ("reloaded", format!("resolved by a reload after {duration}")),
         Ending::Quiet => ("quiet", format!("closed after {duration}, as it has not recurred for an hour")),
         Ending::Replaced => ("replaced", format!("replaced by another problem after {duration}")),
     };
-    let text = format!("{prefix}{how}; the problem was: {cause}");
+    let rest = if problem.facts.has_kept_messages { ", but kept messages need a replay" } else { "" };
+    let text = format!("{prefix}{how}{rest}; the problem was: {cause}");
     if problem.facts.is_error {
         tracing::error!(event = "problem_closed", problem = number, kind, duration_s, outcome, cause, "{text}");
     } else {

@@ -428,7 +428,8 @@ async fn a_broker_outage_affects_readiness_but_not_liveness() {
     setup.system.disconnect("the broker is down");
     served.wait_for(&[("mqbridge_ready", 0.0)]).await;
     let (head, body) = served.ask("/readyz").await;
-    let problem = "connector memory is not connected: the broker is down; messages of routes in and notes wait -> ";
+    let problem =
+        "connector memory is not connected: the broker is down; messages of routes in and notes wait, none is lost -> ";
     assert!(head.starts_with("HTTP/1.1 503 ") && body.starts_with(problem), "{head} {body}");
     let report = bridge.report();
     assert!(

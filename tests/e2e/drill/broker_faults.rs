@@ -14,7 +14,7 @@ use crate::pulling::fixture::proxy_to;
 
 /// No test sends a message there.
 const REPLIES: &str = r"DIRECT=OS:win01\private$\replies";
-const WAIT: &str = "messages of route orders wait";
+const WAIT: &str = "messages of route orders wait, none is lost";
 
 fn orders(exchange: &str) -> String {
     route("orders", exchange, "new", "", "")
@@ -132,7 +132,8 @@ fn a_full_queue() {
     let drill = Drill::start("full-queue", &uri, &[("orders", &route("orders", "amq.direct", &key, "", ""))]);
     drill.send("orders", 1);
     drill.send("orders", 2);
-    let problem = drill.expect("the broker's queue is full", "messages wait in the bridge", "raise its limit");
+    let problem =
+        drill.expect("a queue in the broker is full", "messages wait in the bridge", "let its consumers catch up");
     runtime.block_on(client.channel.queue_purge(queue.as_str().into(), QueuePurgeOptions::default())).unwrap();
     drill.recovers(problem, "resolved");
 }
@@ -143,7 +144,7 @@ fn a_missing_queue() {
     let replies = return_route(&queue, REPLIES, "", "");
     let drill = Drill::start("missing-queue", &uri, &[("replies", &replies)]);
     let cause = format!("the broker has no queue '{queue}'");
-    let problem = drill.expect(&cause, "nothing is sent to MSMQ", "create it, or correct from.queue");
+    let problem = drill.expect(&cause, "the broker may drop what is published", "create it, or correct from.queue");
     runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
     drill.recovers(problem, "resolved");
     assert_eq!(drill.count("event=inlet_failed"), 1);
@@ -162,7 +163,7 @@ fn an_untrusted_certificate_a_missing_permission_and_a_memory_alarm() {
     let config = std::fs::read_to_string(setup.config()).unwrap();
     std::fs::write(setup.config(), config.replace("\n[admin]", &format!("tls.ca_file = '{wrong}'\n[admin]"))).unwrap();
     let drill = Drill::on("untrusted-certificate", setup);
-    let problem = drill.expect("is not trusted", WAIT, "put its CA into tls.ca_file");
+    let problem = drill.expect("is not trusted", WAIT, "set tls.ca_file to its CA's file");
     drill.correct("mqbridge.toml", &wrong, &right);
     drill.recovers(problem, "reloaded");
 

@@ -13,7 +13,7 @@ use super::{Drill, HTTP, http};
 use crate::broker::{Publisher, QueueConsumer, unique};
 use crate::pulling::fixture::{Application, PullSetup, WRONG_PASSWORD, pulling, windows};
 
-const KEPT: &str = "1 message from 127.0.0.1 refused and kept";
+const KEPT: &str = "1 message from 127.0.0.1 refused, kept for replay";
 
 /// Starts a working route `orders`, with these keys in `[from]`.
 fn orders(name: &'static str, from: &str) -> Drill {
@@ -79,7 +79,7 @@ fn a_wrong_queue_name() {
     drill.send("invoices", 1);
     let cause = r"no route has the queue DIRECT=OS:bridge01\private$\invoices";
     let problem = drill.expect(cause, KEPT, "or add a route");
-    let kept = drill.expect("1 refused message kept", "kept", "then replay the messages");
+    let kept = drill.expect("1 refused message kept", "kept", "then run mqbridge queue replay");
     drill.correct("routes/orders.toml", "[to]", "[to]\nmax_in_flight = 7");
     assert_eq!(drill.kinds(), ["refused", "refused-kept"], "this reload has not removed the cause");
     drill.correct("routes/orders.toml", r"$\orders", r"$\invoices");
@@ -93,7 +93,7 @@ fn a_wrong_queue_name() {
 fn a_wrong_host_name() {
     let drill = orders("wrong-host-name", "");
     deliver(drill.bridge.address, &[message_to(r"OS:msmq\private$\orders", 1)]);
-    let problem = drill.expect("addressed to the host msmq", KEPT, "add the name to accept_as");
+    let problem = drill.expect("does not know the host name msmq", KEPT, "add the name to accept_as");
     drill.correct("mqbridge.toml", "state_dir =", "accept_as = ['msmq']\nstate_dir =");
     drill.recovers(problem, "reloaded");
 }
@@ -102,7 +102,7 @@ fn a_wrong_host_name() {
 fn a_message_without_a_transaction() {
     let drill = orders("no-transaction", "transactional = true");
     drill.send("orders", 1);
-    let problem = drill.expect("the queue is transactional", KEPT, "set from.transactional = \"both\"");
+    let problem = drill.expect("messages come without a transaction", KEPT, "set from.transactional = \"both\"");
     drill.correct("routes/orders.toml", "transactional = true", "transactional = 'both'");
     drill.recovers(problem, "reloaded");
 }
@@ -111,7 +111,7 @@ fn a_message_without_a_transaction() {
 fn a_sender_without_permission() {
     let drill = orders("sender-denied", "senders = ['S-1-5-21-1-2-3-1104']");
     drill.send("orders", 1);
-    let problem = drill.expect("the sender has no permission", KEPT, "add it to from.senders");
+    let problem = drill.expect("the sender has no permission", KEPT, "add its SID to from.senders");
     drill.correct("routes/orders.toml", "S-1-5-21-1-2-3-1104", "everyone");
     drill.recovers(problem, "reloaded");
 }
@@ -123,7 +123,7 @@ fn a_clock_that_is_behind() {
     (late.user.sent_time, late.base.time_to_reach_queue) = (now() - 7200, 600);
     deliver(drill.bridge.address, &[late]);
     let problem =
-        drill.expect("expire before they arrive", "1 message from 127.0.0.1 refused", "synchronise both clocks");
+        drill.expect("expire before they arrive", "1 message from 127.0.0.1 refused", "synchronise the sender's clock");
     // Without a time limit, a message passes although the clock is still wrong.
     let mut unlimited = message("orders", 2);
     unlimited.user.sent_time = now() - 7200;

@@ -37,7 +37,7 @@ use super::terminal::{CapturedCommand, finish};
 
 /// Long-running commands, and the text that each prints when it is ready.
 const LONG_RUNNING: [(&str, &str); 3] =
-    [("mqbridge run", "ready for sessions"), ("mqbridge receive", "listening"), ("mqbridge tap", "\n")];
+    [("mqbridge run", "listening for MSMQ senders"), ("mqbridge receive", "listening"), ("mqbridge tap", "\n")];
 /// Read-only commands whose output may lag, and which can therefore be retried.
 const REPEATABLE: [&str; 4] = ["mqbridge status", "mqbridge queue peek", "mqbridge queue list", "rabbitmqctl list_"];
 

@@ -30,7 +30,7 @@ impl Diagnosis {
         let peer = reason.split(' ').next().unwrap_or_default().trim_end_matches(':');
         let has = |words: &[&str]| words.iter().any(|word| reason.contains(word));
         if has(&["UnknownIssuer", "BadSignature"]) {
-            Self::new(format!("the certificate of {peer} is not trusted"), "put its CA into tls.ca_file")
+            Self::new(format!("the certificate of {peer} is not trusted"), "set tls.ca_file to its CA's file")
         } else if has(&["not valid for name", "NotValidForName"]) {
             Self::new(format!("the certificate of {peer} is for another host"), "use its host name in the URI")
         } else if has(&["TLS failed"]) && has(&["xpired", "NotValidYet", "not valid yet"]) {
@@ -40,7 +40,7 @@ impl Diagnosis {
         } else if has(&["refuses the login"]) {
             Self::new(format!("{peer} refuses the login"), "correct the user name and password")
         } else if has(&["refuses connections"]) {
-            Self::new(format!("{peer} refuses connections"), "start the broker, or correct the port in the URI")
+            Self::new(format!("{peer} refuses connections"), "start the broker, or correct its URI")
         } else if has(&["the host name can't be resolved"]) {
             Self::new(format!("the host of {peer} is unknown"), "correct the name in the URI, or DNS")
         } else if let Some(name) = between(reason, "has no virtual host ", " for this user") {
@@ -57,7 +57,7 @@ impl Diagnosis {
         if let Some(name) = between(reason, "NOT_FOUND - no exchange ", " in vhost") {
             Self::new(format!("the broker has no exchange {name}"), "create it, or correct to.exchange")
         } else if let Some(name) = between(reason, "NOT_FOUND - no queue ", " in vhost") {
-            let effect = Some("nothing is sent to MSMQ".to_owned());
+            let effect = Some("the broker may drop what is published for it".to_owned());
             Self { effect, ..Self::new(format!("the broker has no queue {name}"), "create it, or correct from.queue") }
         } else if let Some(access) =
             between(reason, "ACCESS_REFUSED - ", " in vhost").filter(|_| reason.contains("refused"))
@@ -66,8 +66,11 @@ impl Diagnosis {
         } else if reason.contains("312 NO_ROUTE") {
             Self::new(format!("no queue matches {}", address()), "bind a queue, or correct to.routing_key")
         } else if reason.starts_with("negative confirm") {
-            let remedy = format!("empty it or raise its limit; it is bound to {}", address());
-            Self::new("the broker's queue is full or has no leader", &remedy)
+            let remedy = format!(
+                "let its consumers catch up, or raise its limit; start broker nodes that are down; it is bound to {}",
+                address()
+            );
+            Self::new("a queue in the broker is full or has no leader", &remedy)
         } else if reason.contains("neither confirmed nor refused") {
             Self::new("the broker confirms nothing", "check its disk, and the leaders of its quorum queues")
         } else if reason.starts_with(STORE_FULL) || reason.starts_with("the store is full") {

@@ -68,8 +68,9 @@ fn discarded_messages((messages, ago): (u64, Duration), now: Moment) -> Option<P
 fn store(fault: &StoreFault) -> Problem {
     let problem = match fault {
         StoreFault::Missing(reason) => {
-            let remedy = "do not stop the bridge; move the file back, or restart once the queues are empty";
-            Problem::new("not-ready", "store.redb has been deleted, moved or replaced", SENDERS_KEEP, remedy)
+            let effect = "senders keep new messages, and a stop would lose the stored ones";
+            let remedy = "move the file back; if it is gone, restart only once mqbridge queue list shows no messages";
+            Problem::new("not-ready", "store.redb has been deleted, moved or replaced", effect, remedy)
                 .because(Some(reason))
         }
         StoreFault::VolumeFull { free } => Problem::new(
@@ -113,7 +114,7 @@ fn connector(status: &ConnectorStatus, faults: &[RouteFault]) -> Problem {
     let problem = if routes.is_empty() {
         Problem::new("connector", &cause, "no messages wait for it", &remedy).worded(&cause)
     } else {
-        Problem::new("connector", &cause, &format!("messages of {} wait", named_routes(&routes)), &remedy)
+        Problem::new("connector", &cause, &format!("messages of {} wait, none is lost", named_routes(&routes)), &remedy)
     };
     let mut problem = Problem { routes, ..problem.about(name).identified_by(&[name]).because(reason.as_deref()) };
     (problem.facts.is_transient, problem.facts.stops_messages) = (reason.is_none(), true);
@@ -240,7 +241,7 @@ fn reload(failure: &ReloadFailure) -> Problem {
     Problem::new(
         "reload-failed",
         &format!("the reload found an error in {}", failure.place),
-        "messages pass with the previous configuration",
+        "messages still flow with the previous configuration",
         "correct it and reload, or the next start fails; mqbridge check lists all errors",
     )
     .because(Some(&failure.reason))
@@ -275,7 +276,7 @@ fn kept(kind: &str, seen: &Observations) -> Option<Problem> {
         "refused-kept" => (
             "refused messages wait for an operator",
             format!("{} kept", counted(total, "refused message")),
-            "remove the cause, then replay the messages; or purge them",
+            "fix their cause, then run mqbridge queue replay; a purge deletes them for good",
         ),
         "set-aside" => (
             "messages could not be forwarded",

@@ -58,6 +58,7 @@ pub(crate) struct Problem {
 
 /// What only the log needs to know of a problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Facts {
     /// Stays the same for as long as the problem lasts.
     pub(super) key: String,
@@ -73,6 +74,8 @@ pub(super) struct Facts {
     pub(super) connector: Option<String>,
     /// The number of messages that were refused, discarded or kept.
     pub(super) count: Option<u64>,
+    /// Whether its messages need a replay once the cause is gone.
+    pub(super) has_kept_messages: bool,
     /// When the problem ends because nothing more has happened.
     pub(super) lapses_at: Option<Moment>,
 }

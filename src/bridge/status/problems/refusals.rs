@@ -63,7 +63,7 @@ pub(super) fn problem(group: &RefusalGroup, now: Moment) -> Problem {
     let refused = format!("{}{from} refused", counted(kept + discarded, "message"));
     let mut effect = match (*kept, *discarded) {
         (0, 0) => format!("they stay with their sender{}", from.replacen(" from", "", 1)),
-        (_, 0) => format!("{refused} and kept"),
+        (_, 0) => format!("{refused}, kept for replay"),
         (0, _) => format!("{refused} and discarded"),
         (kept, discarded) => format!("{refused}, {kept} kept and {discarded} discarded"),
     };
@@ -77,6 +77,7 @@ pub(super) fn problem(group: &RefusalGroup, now: Moment) -> Problem {
     let routes = if route.is_empty() { Vec::new() } else { vec![route.clone()] };
     let mut problem = Problem::new("refused", why, &effect, remedy).of_routes(routes).identified_by(&[route, why]);
     problem.facts.count = Some(kept + discarded + left_with_sender);
+    problem.facts.has_kept_messages = *kept > 0;
     problem.facts.lapses_at = Some(last + RECENT);
     problem
 }
