@@ -133,6 +133,8 @@ fn check(uri: &str, destination: &str, cases: &[PublishCase]) {
     for line in bridge.log().iter().filter(|line| matches!(line["level"].as_str(), Some("warn" | "error") | None)) {
         *warnings.entry(line["event"].as_str().map_or_else(|| Value::to_string(line), str::to_owned)).or_default() += 1;
     }
+    // The refusals also open problems, a second or more later.
+    warnings.retain(|event, _| !event.starts_with("problem_"));
     let dropped = cases.iter().filter(|case| case.name == "nonsense in reply-to").count();
     assert_eq!(warnings.remove("reply_to_dropped").unwrap_or(0), dropped);
     assert_eq!(warnings, BTreeMap::from([("delivery_refused".to_owned(), refused.len())]), "one line each, no other");

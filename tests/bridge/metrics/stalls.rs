@@ -196,7 +196,8 @@ async fn destinations_that_senders_name_share_one_series() {
     assert_eq!(metrics.series().filter(|series| series.starts_with("mqbridge_outgoing_stalled")).count(), 1);
     let problems = observed.problems().await;
     let kinds: Vec<_> = problems.as_array().unwrap().iter().map(|problem| &problem["kind"]).collect();
-    assert_eq!(kinds, ["destination-stalled"; 2]);
+    assert_eq!(kinds, ["destination-stalled"], "both queues are on one machine");
+    assert!(problems[0]["text"].as_str().unwrap().starts_with("2 destinations have made no progress"), "{problems}");
     assert!(!problems.to_string().contains("secret"), "{problems}");
 }
 

@@ -420,7 +420,7 @@ fn a_key_that_the_running_bridge_has_not_loaded_is_reported() {
     assert!(!verified.out.contains("ok  encrypt"), "{}", verified.out);
 
     bridge.signal("HUP");
-    bridge.wait_for(|line| line["not_json"].as_str().is_some_and(|text| text.contains(" keys_reloaded ")));
+    bridge.wait_for(|line| line["not_json"].as_str().is_some_and(|text| text.contains(" event=keys_reloaded ")));
     let verified = machine.verify();
     assert_eq!(verified.code, Some(0), "{}", verified.out);
     assert_contains(&verified.out, &["ok  encrypt with AES: yes"]);
