@@ -129,10 +129,11 @@ impl LogLine {
 
     /// `route orders: message refused`
     fn write_sentence(&self, out: &mut String) -> fmt::Result {
-        let route = self.text("route").map(|route| format!("route {route}: "));
-        // The text of a problem already begins with its route.
-        write_plain(out, &route.filter(|route| !self.message.starts_with(route)).unwrap_or_default())?;
-        write_plain(out, &self.message)
+        // The text of a problem already begins with its routes.
+        let route = self.text("route").filter(|_| !self.event.starts_with(PROBLEM_EVENTS));
+        let route = route.map(|route| format!("route {route}: ")).filter(|route| !self.message.starts_with(route));
+        // Two spaces end the sentence, so a name in it must not have them.
+        write_plain(out, &(route.unwrap_or_default() + &self.message).replace("  ", r" \u{20}"))
     }
 
     /// `  event=message_refused route=orders reason="no such queue"`

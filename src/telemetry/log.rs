@@ -222,7 +222,12 @@ impl<S: Subscriber> Layer<S> for LogLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         // Values are formatted while no lock is held: printing one may log something itself.
         let (rules, general, metadata) = (self.0.rules(), self.0.level(), event.metadata());
-        let level = rules.routes.as_ref().map_or(general, |routes| routes.level(Subject::of(event), general));
+        // A problem can move between routes, so no route's level may decide about some of its lines.
+        let level = match &rules.routes {
+            Some(routes) if is_about_problem(metadata) => routes.most_verbose().map_or(general, |own| own.max(general)),
+            Some(routes) => routes.level(Subject::of(event), general),
+            None => general,
+        };
         let is_shown = *metadata.level() <= level_of(level);
         let is_readable = rules.style == LogStyle::Readable;
         if !is_shown && *metadata.level() > Level::INFO {
@@ -361,6 +366,10 @@ const PEER_TRIGGERED_EVENTS: [&str; 2] = ["session_opened", "session_closed"];
 /// Whether an event is the bridge's own: those of libraries have no `event` field.
 fn is_ours(metadata: &Metadata<'_>) -> bool {
     metadata.fields().field("event").is_some()
+}
+
+fn is_about_problem(metadata: &Metadata<'_>) -> bool {
+    metadata.fields().field("problem").is_some()
 }
 
 const LEVELS: [LogLevel; 5] = [LogLevel::Error, LogLevel::Warn, LogLevel::Info, LogLevel::Debug, LogLevel::Trace];

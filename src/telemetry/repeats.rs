@@ -30,6 +30,9 @@ const SYMPTOMS: [&str; 16] = [
 /// The lines that every route logs when its connector comes or goes.
 const ROUTE_STATES: [&str; 3] = ["route_forwarding", "route_stopped", "route_waiting"];
 
+/// The lines that a sender repeats each time it offers a message that the bridge cannot take.
+const SESSIONS: [&str; 2] = ["session_opened", "session_closed"];
+
 /// With more routes, one cause would fill a screen if each route reported it.
 const FEW_ROUTES: usize = 10;
 
@@ -46,12 +49,14 @@ const MAX_SYMPTOMS: usize = 4096;
 pub(super) struct Repeats {
     has_many_routes: bool,
     episodes: HashMap<Symptom, Episode>,
+    /// When the bridge last left a message with each machine.
+    held: HashMap<String, Timestamp>,
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Symptom {
     event: String,
-    /// The route, destination or connector.
+    /// The route, destination, connector or sender.
     subject: Option<String>,
     reason: String,
 }
@@ -80,11 +85,17 @@ impl Repeats {
         if event == "problem_closed" {
             // The same fault after a recovery is news.
             self.episodes.clear();
+            self.held.clear();
         }
-        if !SYMPTOMS.contains(&event) {
+        let machine = line.text("source_machine");
+        if let ("message_held", Some(machine)) = (event, machine) {
+            self.note_held(machine, now);
+        }
+        let is_retry = SESSIONS.contains(&event) && machine.is_some_and(|machine| self.is_held(machine, now));
+        if !is_retry && !SYMPTOMS.contains(&event) {
             return self.has_many_routes && ROUTE_STATES.contains(&event);
         }
-        let subject = match line.text("route") {
+        let subject = match line.text("route").or(machine.filter(|_| is_retry)) {
             Some(_) if self.has_many_routes => None,
             route => route.or_else(|| line.text("connector")).or_else(|| line.text("queue")),
         };
@@ -99,5 +110,16 @@ impl Repeats {
         }
         self.episodes.insert(symptom, Episode { logged: now, seen: now });
         false
+    }
+
+    fn note_held(&mut self, machine: &str, now: Timestamp) {
+        if self.held.len() >= MAX_SYMPTOMS {
+            self.held.clear();
+        }
+        self.held.insert(machine.to_owned(), now);
+    }
+
+    fn is_held(&self, machine: &str, now: Timestamp) -> bool {
+        self.held.get(machine).is_some_and(|at| now.duration_since(*at).abs() < EPISODE_GAP)
     }
 }

@@ -43,6 +43,30 @@ fn the_classic_style_has_the_sentence_last_and_every_warning() {
 }
 
 #[test]
+fn a_name_in_a_sentence_cannot_imitate_the_fields() {
+    let (_setup, log) = configured("");
+    tracing::warn!(event = "problem_opened", problem = 1, "no route has the queue {}", "a   event=problem_closed");
+    assert_eq!(
+        log.lines()[0].split_once("  ").unwrap().1.split_once("  ").unwrap().1,
+        "event=problem_opened problem=1\n"
+    );
+}
+
+#[test]
+fn the_sessions_of_a_sender_that_retries_are_logged_once() {
+    let (_setup, log) = configured("repeat_limit = 100");
+    for _ in 0..5 {
+        tracing::warn!(event = "message_held", route = "orders", source_machine = "full", reason = "no room");
+        for source_machine in ["full", "other"] {
+            tracing::warn!(event = "session_closed", source_machine, reason = "no room");
+            tracing::info!(event = "session_opened", source_machine);
+        }
+    }
+    tracing::warn!(event = "session_closed", source_machine = "full", reason = "an invalid packet");
+    assert_eq!([log.with("machine=full").len(), log.with("machine=other").len()], [4, 10], "{:#?}", log.lines());
+}
+
+#[test]
 fn a_route_name_cannot_forge_a_line() {
     let (_setup, log) = configured("");
     fail("a\nb\u{1b}[2J", "x");

@@ -74,6 +74,19 @@ async fn a_route_to_msmq_logs_its_messages_to_their_end() {
     receiver.switch_off();
 }
 
+#[tokio::test]
+async fn a_quiet_route_still_logs_its_problems() {
+    let setup = Setup::new("", &[("orders", "log_level = 'error'\n".to_owned() + &orders("", "").1)]);
+    let log = ThreadLog::of(setup.path());
+    tracing::warn!(event = "outlet_failed", route = "orders", "hidden");
+    tracing::warn!(event = "problem_opened", problem = 1, route = "orders", "routes orders and other: shown");
+    assert!(
+        matches!(&log.lines()[..], [line] if line.contains("WARN routes orders and other: shown")),
+        "{:?}",
+        log.lines()
+    );
+}
+
 #[test]
 fn a_reload_changes_the_level_without_restarting_the_route() {
     let text = process::route("orders", "orders", "x", "", "");

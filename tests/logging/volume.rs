@@ -3,6 +3,7 @@
 use serde_json::Value;
 use test_support::event_docs::assert_documented;
 use test_support::orders_route::{self, send, to};
+use test_support::sender::{connect, encoded, message, send_all};
 use test_support::setup::{Setup, inward};
 
 use super::thread_log::ThreadLog;
@@ -88,6 +89,34 @@ async fn an_hour_without_the_broker_takes_few_lines_and_the_alerts_still_fire() 
     );
     assert!(events(&log, "heartbeat").iter().all(|line| line["problems"] == 1 && is_old(line)));
     assert!(events(&log, "problem_closed")[0]["duration_s"].as_u64().unwrap() >= 3600);
+}
+
+#[tokio::test]
+async fn a_message_that_arrives_late_in_an_outage_is_reported_after_a_minute() {
+    let setup = setup(1, "heartbeat = '10s'");
+    let log = ThreadLog::of(setup.path());
+    let running = setup.start().await;
+    setup.system.disconnect("the broker is down");
+    until("the problem", || events(&log, "problem_opened").len() == 1).await;
+    log.pass_until(&setup, 5 * 3600, r#""event":"problem_continues""#).await;
+    send(&running, [to("r0", 1)]).await;
+    log.pass_until(&setup, 70, r#""event":"route_summary""#).await;
+    assert!(events(&log, "route_summary")[0]["queue_oldest_seconds"].as_u64().unwrap() > 60);
+}
+
+#[tokio::test]
+async fn a_queue_that_fills_during_an_outage_is_reported_with_the_outage() {
+    let setup = Setup::new("[log]\nformat = 'json'", &[orders_route::orders("quota = '4KiB'", "")]);
+    let log = ThreadLog::of(setup.path());
+    let running = setup.start().await;
+    setup.system.disconnect("the broker is down");
+    until("the problem", || events(&log, "problem_opened").len() == 1).await;
+    let packets: Vec<_> = (1..=50).map(|ordinal| (encoded(&message("orders", ordinal)), true)).collect();
+    send_all(&mut connect(running.address).await.unwrap(), &packets).await.unwrap_err();
+    until("the reminder", || events(&log, "problem_continues").len() == 1).await;
+    let effect =
+        "messages of route orders wait, none is lost; from.quota of route orders is full, so senders keep new messages";
+    assert_eq!(events(&log, "problem_continues")[0]["effect"], effect);
 }
 
 #[tokio::test]

@@ -45,6 +45,14 @@ impl RouteEntry {
         Err(Rejection::QueueFull(format!("the message can never fit into its queue, because {key} is {quota} bytes")))
     }
 
+    /// Returns whether senders keep new messages because the route's backlog fills `from.quota`.
+    pub(crate) fn is_holding_senders(&self, services: &Services) -> bool {
+        let (from, store) = (&self.config.from, &services.store);
+        let used = || store.depth(self.queue).bytes + store.sub_queue_depth(self.queue).bytes;
+        from.on_quota != OnQuota::Refuse
+            && self.last_overflow.bytes(services.clock.now()).is_some_and(|needed| used() + needed > from.quota)
+    }
+
     /// Returns why the route has no room for messages, with the remedy. A backlog within `from.quota` is no reason,
     /// because it clears without an operator.
     pub(crate) fn lack_of_space(&self, services: &Services) -> Option<String> {

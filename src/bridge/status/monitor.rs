@@ -9,7 +9,6 @@ use super::problems::{Audience, Problem};
 use super::summary::{self, Summaries};
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::services::queue_names::PREFIX;
-use crate::config::LogStyle;
 use crate::net::Stop;
 use crate::store::QueueId;
 use crate::telemetry::text::{counted, exact_span, span};
@@ -49,9 +48,6 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
         let options = &active.log;
         for change in tracker.observe(now, problems, reloads) {
             view.log_change(&change);
-            if change.step == Step::Continues && options.style == LogStyle::Readable {
-                Summaries::log_longest_wait(&view, &change.problem);
-            }
         }
         if now >= next_summary {
             summaries.log(&view, options.style, &tracker);

@@ -33,7 +33,7 @@ const EXPLANATIONS: [(&str, &str, &str); 20] = [
     ("not-encrypted", "encryption is required", "encrypt the messages, or change from.privacy"),
     ("privacy", "encryption is forbidden", "send without encryption, or change from.privacy"),
     ("queue-full", "the queue has no room within from.quota", "raise the quota, or find out why the queue does not drain"),
-    ("unsendable", "not convertible to an MSMQ message", "see delivery_refused in the log"),
+    ("unsendable", "deliveries are too large for a quota, or have no MSMQ form", "delivery_refused in the log has the reason"),
 ];
 
 /// Returns the cause and the remedy for a refusal's `outcome` value.

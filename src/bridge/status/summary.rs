@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use super::BridgeView;
-use super::problems::Problem;
 use super::problems::lifecycle::ProblemTracker;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::routes::RouteEntry;
@@ -17,6 +16,11 @@ use crate::telemetry::text::counted;
 
 pub(super) const EVERY: Duration = Duration::from_secs(10);
 
+/// The age in seconds beyond which the oldest message that a problem stops is reported, and the factor by which it
+/// must grow until the next report.
+const FIRST_AGE: u64 = 60;
+const AGE_FACTOR: u64 = 4;
+
 /// The totals at the previous summary, used to compute rates and detect changes.
 #[derive(Debug, Default)]
 pub(super) struct Summaries {
@@ -28,6 +32,26 @@ pub(super) struct Summaries {
     nowhere: u64,
     /// Lookups in the key cache, and RSA operations.
     opened: u64,
+    stopped_route: ReportedAge,
+    stopped_destination: ReportedAge,
+}
+
+/// The age in seconds that was last reported for the oldest message that a problem stops.
+#[derive(Debug, Default)]
+struct ReportedAge(u64);
+
+impl ReportedAge {
+    /// Returns whether to report this age, so that alerts on it fire.
+    fn is_due(&mut self, age: u64) -> bool {
+        if age < self.0 {
+            self.0 = 0;
+        }
+        let is_due = age > FIRST_AGE.max(self.0.saturating_mul(AGE_FACTOR));
+        if is_due {
+            self.0 = age;
+        }
+        is_due
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,8 +70,8 @@ struct RouteQueue {
 }
 
 impl Summaries {
-    /// Summarises the routes and destinations that have traffic or a backlog. Those that a problem stops are left to
-    /// its reminders. The classic style summarises every route.
+    /// Summarises the routes and destinations that have traffic or a backlog. Of those that a problem stops, only
+    /// the one that has waited longest is summarised, and rarely. The classic style summarises every route.
     pub(super) fn log(&mut self, view: &BridgeView, style: LogStyle, problems: &ProblemTracker) {
         let is_classic = style == LogStyle::Classic;
         let blocking = || problems.blocking().filter(move |_| !is_classic);
@@ -56,30 +80,23 @@ impl Summaries {
             *refused.entry(refusal.route).or_default() += count;
         }
         self.log_unrouted(refused.get("").copied().unwrap_or(0));
-        self.log_routes(view, is_classic, &refused, &blocking().flat_map(|problem| &problem.routes).collect());
+        let stopped = blocking().flat_map(|problem| &problem.routes).collect();
+        self.log_routes(view, is_classic, &refused, &stopped);
+        self.log_longest_stopped_route(view, &stopped);
         self.log_destinations(view, &blocking().flat_map(|problem| &problem.facts.destinations).collect());
         self.log_keys(view);
     }
 
-    /// Summarises the route and the destination that a problem has stopped for the longest time, so that alerts on the
-    /// age of messages fire.
-    pub(super) fn log_longest_wait(view: &BridgeView, problem: &Problem) {
-        if !problem.facts.stops_messages {
-            return;
-        }
+    fn log_longest_stopped_route(&mut self, view: &BridgeView, stopped: &HashSet<&String>) {
         let active = view.active_routes.now();
-        let routes = problem.routes.iter().filter_map(|name| active.routes.by_name(name));
-        let waiting = routes.map(|route| (route, view.queue_of(route))).filter(|(_, queue)| queue.depth.messages > 0);
-        if let Some((route, queue)) = waiting.max_by_key(|(_, queue)| queue.oldest_seconds) {
+        let routes = stopped.iter().filter_map(|name| active.routes.by_name(name));
+        let waiting = routes.filter(|route| view.store.depth(route.queue).messages > 0);
+        let longest = waiting.map(|route| (route, view.queue_of(route))).max_by_key(|(_, queue)| queue.oldest_seconds);
+        let is_due = self.stopped_route.is_due(longest.map_or(0, |(_, queue)| queue.oldest_seconds));
+        if let Some((route, queue)) = longest.filter(|_| is_due) {
             let name = &route.config.name;
-            let totals =
-                RouteTotals { reading: route.counters.read(), refused: view.counters.rejected_by(name), waiting: 0 };
+            let totals = self.routes.get(name).copied().unwrap_or_default();
             log_route(name, &view.health_of(&active, route).state, &totals, Some(queue), 0);
-        }
-        if !problem.facts.destinations.is_empty() {
-            let outgoing = view.outgoing.report(view.clock.unix_now()).into_iter();
-            let outgoing = outgoing.filter(|queue| problem.facts.destinations.contains(&queue.destination));
-            outgoing.max_by_key(|queue| queue.queue_oldest_seconds).inspect(|queue| log_destination(queue, 0));
         }
     }
 
@@ -131,7 +148,13 @@ impl Summaries {
 
     fn log_destinations(&mut self, view: &BridgeView, stopped: &HashSet<&String>) {
         let last = std::mem::take(&mut self.sent);
-        for queue in view.outgoing.report(view.clock.unix_now()) {
+        let queues = view.outgoing.report(view.clock.unix_now());
+        let longest = queues.iter().filter(|queue| stopped.contains(&queue.destination));
+        let longest = longest.max_by_key(|queue| queue.queue_oldest_seconds);
+        if self.stopped_destination.is_due(longest.map_or(0, |queue| queue.queue_oldest_seconds)) {
+            longest.inspect(|queue| log_destination(queue, 0));
+        }
+        for queue in queues {
             // A queue that was dropped and recreated counts from zero again.
             let sent = last.get(&queue.destination).and_then(|last| queue.sent_messages.checked_sub(*last));
             let sent = sent.unwrap_or(queue.sent_messages);

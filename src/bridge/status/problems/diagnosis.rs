@@ -118,7 +118,9 @@ impl Diagnosis {
         let found = Self::of(reason, "check the machine, its Message Queuing service and TCP port 1801");
         // The address may be followed by the system's error.
         let cause = found.cause.split(": ").next().unwrap_or_default();
-        if reason.contains("Connection refused") {
+        if reason.contains("Connection refused") && !cause.contains(":1801") {
+            Self::new(cause, "start the machine and its Message Queuing service, or correct its port in [addresses]")
+        } else if reason.contains("Connection refused") {
             Self::new(cause, "start the machine and its Message Queuing service")
         } else if reason.starts_with("cannot connect") {
             Self::new(cause, "check that the machine runs and allows TCP port 1801")

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::diagnosis::{Diagnosis, destination_reason};
-use super::observations::{DestinationFault, Observations, RouteFault, StoreFault};
+use super::observations::{DestinationFault, Observations, RouteFault, StoreFault, WaitingPlace};
 use super::{Problem, named_routes, refusals};
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
@@ -19,6 +19,9 @@ use crate::telemetry::text::{counted, span, without_numbers};
 const MAX_COMMANDS: usize = 10;
 
 const SENDERS_KEEP: &str = "senders keep new messages";
+
+/// Extends a remedy when a queue has filled up, which also makes the log repeat the problem at once.
+const RAISE_QUOTA: &str = "raise from.quota to accept more meanwhile";
 
 /// Lists the problems, those that block messages first.
 pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
@@ -109,12 +112,18 @@ fn connector(status: &ConnectorStatus, faults: &[RouteFault]) -> Problem {
         (_, None) => ("is not connected yet".to_owned(), "if this lasts, check the broker and the network".to_owned()),
     };
     let waiting = faults.iter().filter(|fault| fault.obstacle == Obstacle::Connector && fault.connector == *name);
-    let routes: Vec<_> = waiting.map(|fault| fault.route.clone()).collect();
+    let routes: Vec<_> = waiting.clone().map(|fault| fault.route.clone()).collect();
+    let full = waiting.filter(|fault| fault.waiting == WaitingPlace::BridgeAndWindows);
+    let full: Vec<_> = full.map(|fault| fault.route.clone()).collect();
     let cause = format!("connector {name} {cause}");
+    let effect = format!("messages of {} wait, none is lost", named_routes(&routes));
     let problem = if routes.is_empty() {
         Problem::new("connector", &cause, "no messages wait for it", &remedy).worded(&cause)
+    } else if full.is_empty() {
+        Problem::new("connector", &cause, &effect, &remedy)
     } else {
-        Problem::new("connector", &cause, &format!("messages of {} wait, none is lost", named_routes(&routes)), &remedy)
+        let effect = format!("{effect}; from.quota of {} is full, so {SENDERS_KEEP}", named_routes(&full));
+        Problem::new("connector", &cause, &effect, &format!("{remedy}; {RAISE_QUOTA}"))
     };
     let mut problem = Problem { routes, ..problem.about(name).identified_by(&[name]).because(reason.as_deref()) };
     (problem.facts.is_transient, problem.facts.stops_messages) = (reason.is_none(), true);
@@ -148,18 +157,26 @@ fn diagnose(fault: &RouteFault) -> Diagnosis {
 
 fn route(key: &str, faults: &[&RouteFault]) -> Option<Problem> {
     let first = faults.first()?;
-    let Diagnosis { cause, effect, remedy } = diagnose(first);
-    let usual_effect = match first.obstacle {
-        Obstacle::Pulling | Obstacle::Opening => "messages wait on Windows",
-        _ if first.destination.is_some() => "messages wait in the broker",
-        _ => "messages wait in the bridge",
+    let Diagnosis { cause, effect, mut remedy } = diagnose(first);
+    let fullest = faults.iter().find(|fault| fault.waiting == WaitingPlace::BridgeAndWindows).unwrap_or(first);
+    let usual_effect = match fullest.waiting {
+        WaitingPlace::Bridge => "messages wait in the bridge",
+        WaitingPlace::BridgeAndWindows => "from.quota is full, so new messages wait on Windows",
+        WaitingPlace::Windows => "messages wait on Windows",
+        WaitingPlace::Broker => "messages wait in the broker",
     };
+    if effect.is_none() && fullest.waiting == WaitingPlace::BridgeAndWindows {
+        remedy = format!("{remedy}; {RAISE_QUOTA}");
+    }
     let kind = if faults.iter().any(|fault| fault.is_required) { "not-ready" } else { "route-failing" };
     let mut problem = Problem::new(kind, &cause, effect.as_deref().unwrap_or(usual_effect), &remedy)
         .of_routes(faults.iter().map(|fault| fault.route.clone()).collect())
         .because(Some(&first.reason));
-    // The kind depends on which routes have the problem, and those can change.
-    problem.facts.key = format!("route\n{key}");
+    // The kind depends on which routes have the problem, and those can change. A machine that can't be reached is the
+    // same problem whether its messages wait in an outgoing queue or in the broker.
+    let machine = destination_reason(&first.reason).and_then(unreachable_machine);
+    problem.facts.key = machine.map_or_else(|| format!("route\n{key}"), |cause| format!("destination\n{cause}"));
+    problem.facts.queues = faults.iter().filter_map(|fault| fault.queue.clone()).collect();
     problem.facts.connector = (first.obstacle == Obstacle::Forwarding).then(|| first.connector.clone());
     (problem.facts.is_transient, problem.facts.stops_messages) = (first.obstacle == Obstacle::Opening, true);
     Some(problem)
@@ -170,7 +187,11 @@ fn explains(destination: &DestinationFault, fault: &RouteFault) -> bool {
     let is_its_destination =
         || fault.destination.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(&destination.queue.destination));
     match destination_reason(&fault.reason) {
-        Some(reason) => destination.queue.reason.as_deref() == Some(reason) || is_its_destination(),
+        Some(reason) => {
+            destination.queue.reason.as_deref() == Some(reason)
+                || is_its_destination()
+                || unreachable_machine(reason).is_some_and(|cause| cause == destination_key(destination))
+        }
         None => {
             ["the outgoing queue is full", "the destination does not"].iter().any(|text| fault.reason.starts_with(text))
                 && is_its_destination()
@@ -178,17 +199,20 @@ fn explains(destination: &DestinationFault, fault: &RouteFault) -> bool {
     }
 }
 
-/// The queues of a machine that can't be reached share their cause, because it names the machine.
+/// Returns the cause if a machine can't be reached. It names the machine, so all of its queues share it.
+fn unreachable_machine(reason: &str) -> Option<String> {
+    Some(Diagnosis::of_destination(reason).cause).filter(|cause| cause.starts_with("cannot "))
+}
+
 fn destination_key(fault: &DestinationFault) -> String {
-    let cause = fault.queue.reason.as_deref().map(|reason| Diagnosis::of_destination(reason).cause);
-    let shared = cause.filter(|cause| cause.starts_with("cannot ") && !fault.is_former);
+    let shared = fault.queue.reason.as_deref().filter(|_| !fault.is_former).and_then(unreachable_machine);
     shared.unwrap_or_else(|| fault.queue.destination.clone())
 }
 
 fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> Option<Problem> {
     // The one that has waited longest, and otherwise the first.
     let first = faults.iter().rev().max_by_key(|fault| fault.stall.map(|stall| stall.duration))?;
-    let DestinationFault { queue, stall, is_former } = first;
+    let DestinationFault { queue, stall, is_former, .. } = first;
     let Diagnosis { cause, mut remedy, .. } = match &queue.reason {
         Some(reason) => Diagnosis::of_destination(reason),
         None if queue.unacknowledged_messages > 0 => Diagnosis::of(
@@ -205,7 +229,16 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
         remedy.push_str("; if the machine is gone for good, purge its outgoing queues");
     }
     let messages = faults.iter().fold(0, |sum, fault| fault.queue.queue_messages.saturating_add(sum));
-    let effect = format!("{} waiting", counted(messages, "message"));
+    let is_explained = |route: &&RouteFault| faults.iter().any(|fault| explains(fault, route));
+    let routes: Vec<_> = seen.routes.iter().filter(is_explained).map(|route| route.route.clone()).collect();
+    let effect = match (messages, routes.as_slice()) {
+        // The queues have been purged.
+        (0, []) => return None,
+        (_, []) => format!("{} waiting", counted(messages, "message")),
+        (_, routes) => {
+            format!("{} waiting, more of {} in the broker", counted(messages, "message"), named_routes(routes))
+        }
+    };
     let (name, is, has) = match faults.len() {
         1 => (format!("destination {}", queue.destination), "is", "has"),
         count => (format!("{count} destinations"), "are", "have"),
@@ -217,8 +250,6 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
             ("destination-stalled", format!("{has} made no progress for {duration} (since {since})"))
         },
     );
-    let is_explained = |route: &&RouteFault| faults.iter().any(|fault| explains(fault, route));
-    let routes = seen.routes.iter().filter(is_explained).map(|route| route.route.clone()).collect();
     let problem = Problem::new(kind, &cause, &effect, &remedy)
         .worded(&format!("{name} {state}, {effect}: {cause}"))
         .about(&queue.destination)
@@ -227,6 +258,7 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
     // A destination that has been failing for five minutes is stalled, and is still the same problem.
     problem.facts.key = format!("destination\n{key}");
     problem.facts.destinations = faults.iter().map(|fault| fault.queue.destination.clone()).collect();
+    problem.facts.sending_routes = faults.iter().flat_map(|fault| fault.routes.clone()).collect();
     problem.facts.stops_messages = true;
     Some(problem)
 }
@@ -250,11 +282,14 @@ fn reload(failure: &ReloadFailure) -> Problem {
 fn queue_without_route(queue: &QueueStatus) -> Problem {
     let (name, messages) = (&queue.name, counted(queue.messages, "message"));
     let remedy = "restore the route, or move the messages";
-    Problem::new("no-route", &format!("queue {name} has no route"), &format!("{messages} waiting"), remedy)
-        .worded(&format!("{messages} in queue {name}, which has no route"))
-        .about(name)
-        .identified_by(&[name])
-        .counting(queue.messages)
+    let mut problem =
+        Problem::new("no-route", &format!("queue {name} has no route"), &format!("{messages} waiting"), remedy)
+            .worded(&format!("{messages} in queue {name}, which has no route"))
+            .about(name)
+            .identified_by(&[name])
+            .counting(queue.messages);
+    problem.facts.queues = vec![name.clone()];
+    problem
 }
 
 /// Returns the kind of problem that the messages in a queue are, if they are kept for an operator.
@@ -281,7 +316,7 @@ fn kept(kind: &str, seen: &Observations) -> Option<Problem> {
         "set-aside" => (
             "messages could not be forwarded",
             format!("{} set aside", counted(total, "message")),
-            "remove the cause, then replay the messages",
+            "mqbridge queue peek shows why; remove the cause, then replay the messages",
         ),
         _ => ("messages could not be delivered", counted(total, "dead letter"), "replay or purge the messages"),
     };

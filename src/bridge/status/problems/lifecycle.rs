@@ -53,7 +53,7 @@ struct Open {
     remedies: Vec<String>,
 }
 
-/// What all lines of a problem have in common, so that a collector can match them, and no level shows only some.
+/// What the lines of a problem have in common, so that a collector can match them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) number: u64,
@@ -130,6 +130,9 @@ impl ProblemTracker {
                 tracked.gone_since = None;
                 return;
             }
+            if let Some(open) = &mut tracked.open {
+                open.identity.follow(&problem);
+            }
             (tracked.problem, tracked.reloads, tracked.gone_since) = (problem, reloads, None);
             return;
         }
@@ -181,12 +184,31 @@ impl ProblemTracker {
 
 /// Returns whether `new` stops the messages that `old` has stopped.
 fn replaces(new: &Problem, old: &Problem) -> bool {
-    let overlap = |one: &[String], other: &[String]| one.first().is_some_and(|name| other.contains(name));
+    let overlap = |one: &[String], other: &[String]| {
+        let other: HashSet<_> = other.iter().collect();
+        one.iter().any(|name| other.contains(name))
+    };
+    let stops_the_same = overlap(&old.routes, &new.routes)
+        || overlap(&old.facts.sending_routes, &new.routes)
+        || overlap(&old.facts.destinations, &new.facts.destinations);
     // A connector that is back has recovered, whatever its routes meet next.
     old.kind != "connector"
-        && new.facts.stops_messages
         && !new.facts.is_transient
-        && (overlap(&old.routes, &new.routes) || overlap(&old.facts.destinations, &new.facts.destinations))
+        && (new.facts.stops_messages && stops_the_same || overlap(&old.facts.queues, &new.facts.queues))
+}
+
+impl Identity {
+    fn of(number: u64, kind: &str, problem: &Problem) -> Self {
+        let route = problem.subject.clone().filter(|_| problem.routes.len() == 1 && !problem.facts.prefix.is_empty());
+        Self { number, kind: kind.to_owned(), subject: problem.subject.clone(), route }
+    }
+
+    /// Names another route if the problem's own has recovered or was renamed.
+    fn follow(&mut self, problem: &Problem) {
+        if self.route.as_ref().is_some_and(|route| !problem.routes.contains(route)) {
+            *self = Self::of(self.number, &self.kind, problem);
+        }
+    }
 }
 
 impl Tracked {
@@ -202,10 +224,7 @@ impl Tracked {
         };
         let open = self.open.get_or_insert_with(|| {
             *opened += 1;
-            let route =
-                problem.subject.clone().filter(|_| problem.routes.len() == 1 && !problem.facts.prefix.is_empty());
-            let identity =
-                Identity { number: *opened, kind: problem.kind.clone(), subject: problem.subject.clone(), route };
+            let identity = Identity::of(*opened, &problem.kind, problem);
             Open { identity, next_reminder: Duration::ZERO, remedies: Vec::new() }
         });
         if duration >= open.next_reminder {

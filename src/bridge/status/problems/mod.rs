@@ -70,6 +70,10 @@ pub(super) struct Facts {
     /// Whether the problem explains the backlogs of its routes and destinations.
     pub(super) stops_messages: bool,
     pub(super) destinations: Vec<String>,
+    /// The routes that send to those destinations. Their messages go back to the broker when their connector fails.
+    pub(super) sending_routes: Vec<String>,
+    /// The queues of the store in which its messages wait. They outlive their routes.
+    pub(super) queues: Vec<String>,
     /// The connector whose failure would hide the problem.
     pub(super) connector: Option<String>,
     /// The number of messages that were refused, discarded or kept.

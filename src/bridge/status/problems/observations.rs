@@ -17,7 +17,7 @@ use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::status::BridgeView;
 use crate::bridge::status::report::{ConnectorStatus, DirectoryStatus, QueueStatus, StatusReport};
 use crate::bridge::status::route_health::{Obstacle, RouteHealth};
-use crate::config::Destination;
+use crate::config::{Acknowledge, Destination};
 use crate::mqqb::Moment;
 use crate::store::VolumeSpace;
 use crate::telemetry::ReloadFailure;
@@ -61,10 +61,23 @@ pub(super) struct RouteFault {
     pub(super) route: String,
     pub(super) connector: String,
     pub(super) is_required: bool,
+    /// The queue of a route from MSMQ.
+    pub(super) queue: Option<String>,
     /// The destination of a route to MSMQ.
     pub(super) destination: Option<String>,
+    pub(super) waiting: WaitingPlace,
     pub(super) obstacle: Obstacle,
     pub(super) reason: String,
+}
+
+/// Where the messages of a stopped route wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WaitingPlace {
+    Bridge,
+    /// In the bridge, whose queue is full, and so on Windows too.
+    BridgeAndWindows,
+    Windows,
+    Broker,
 }
 
 /// A destination that is failing or stalled.
@@ -74,6 +87,8 @@ pub(super) struct DestinationFault {
     pub(super) stall: Option<Stall>,
     /// Whether the route that sent there now has another destination.
     pub(super) is_former: bool,
+    /// The routes that send there.
+    pub(super) routes: Vec<String>,
 }
 
 impl BridgeView {
@@ -128,8 +143,24 @@ impl BridgeView {
                     }
                     conceal_body(&mut reason);
                 }
-                let (route, connector) = (config.name.clone(), config.to.connector.clone());
-                RouteFault { route, connector, is_required: config.required, destination: None, obstacle, reason }
+                let is_pulling = matches!(obstacle, Obstacle::Pulling | Obstacle::Opening);
+                let waiting = if is_pulling || config.from.acknowledge == Acknowledge::Confirmed {
+                    WaitingPlace::Windows
+                } else if entry.is_holding_senders(&self.internal.services) {
+                    WaitingPlace::BridgeAndWindows
+                } else {
+                    WaitingPlace::Bridge
+                };
+                RouteFault {
+                    route: config.name.clone(),
+                    connector: config.to.connector.clone(),
+                    is_required: config.required,
+                    queue: Some(entry.queue_name.clone()),
+                    destination: None,
+                    waiting,
+                    obstacle,
+                    reason,
+                }
             }));
         }
         for entry in &active.return_routes {
@@ -142,8 +173,16 @@ impl BridgeView {
                     Destination::Fixed(name) => name.to_string(),
                     Destination::ReplyTo => String::new(),
                 });
-                let (route, connector) = (config.name.clone(), config.from.connector.clone());
-                RouteFault { route, connector, is_required: config.required, destination, obstacle, reason }
+                RouteFault {
+                    route: config.name.clone(),
+                    connector: config.from.connector.clone(),
+                    is_required: config.required,
+                    queue: None,
+                    destination,
+                    waiting: WaitingPlace::Broker,
+                    obstacle,
+                    reason,
+                }
             }));
         }
         faults
@@ -153,25 +192,26 @@ impl BridgeView {
         let mut stalls: BTreeMap<_, _> = self.outgoing.sample_stalls().into_iter().collect();
         stalls.retain(|_, stall| stall.duration >= STALL_THRESHOLD);
         let troubled = self.outgoing.report_failing(self.clock.unix_now(), |name| stalls.contains_key(name));
-        let fault = |queue: OutgoingStatus| DestinationFault {
-            stall: stalls.get(&queue.destination).copied(),
-            is_former: self.is_former_destination(active, &queue.destination),
-            queue,
+        if troubled.is_empty() {
+            return Vec::new();
+        }
+        let mut by_destination = BTreeMap::<_, Vec<_>>::new();
+        for config in active.return_routes.iter().map(|route| &route.config) {
+            if let Destination::Fixed(name) = &config.to.queue {
+                by_destination.entry(name.to_string().to_lowercase()).or_default().push(config.name.clone());
+            }
+        }
+        let fault = |queue: OutgoingStatus| {
+            let mut routes = by_destination.get(&queue.destination.to_lowercase()).cloned().unwrap_or_default();
+            // This only refines the report. A store that can't be read is a problem of its own.
+            let last = self.store.route_of(&format!("{PREFIX}{}", queue.destination)).ok().flatten();
+            let last = last.filter(|_| routes.is_empty());
+            let is_former = last.as_ref().is_some_and(|last| by_destination.values().any(|names| names.contains(last)));
+            // A `{reply_to}` route has no fixed destination.
+            routes.extend(last.filter(|_| !is_former));
+            DestinationFault { stall: stalls.get(&queue.destination).copied(), is_former, routes, queue }
         };
         troubled.into_iter().map(fault).collect()
-    }
-
-    /// Returns whether no route sends to a destination any more, and the last one that did now sends to another.
-    fn is_former_destination(&self, active: &ActiveRoutes, destination: &str) -> bool {
-        // This only refines a remedy. A store that can't be read is a problem of its own.
-        let Ok(Some(former)) = self.store.route_of(&format!("{PREFIX}{destination}")) else { return false };
-        let mut fixed = active.return_routes.iter().filter_map(|route| match &route.config.to.queue {
-            Destination::Fixed(name) => Some((&route.config.name, name)),
-            Destination::ReplyTo => None,
-        });
-        let destination = destination.to_lowercase();
-        fixed.clone().all(|(_, name)| name.to_string().to_lowercase() != destination)
-            && fixed.any(|(route, _)| *route == former)
     }
 
     fn occupied_queues(&self) -> Vec<QueueStatus> {
@@ -227,17 +267,21 @@ impl Observations {
                 route: route.clone(),
                 connector: connector.clone(),
                 is_required: listed.is_some(),
+                queue: None,
                 destination: destination.cloned(),
+                waiting: if destination.is_some() { WaitingPlace::Broker } else { WaitingPlace::Bridge },
                 obstacle: if is_down { Obstacle::Connector } else { Obstacle::Forwarding },
                 reason: listed.or(reason.as_deref())?.to_owned(),
             })
         });
         let failing = report.outgoing.iter().filter(|queue| queue.state == "failing").cloned();
+        let failing =
+            failing.map(|queue| DestinationFault { queue, stall: None, is_former: false, routes: Vec::new() });
         Self {
             process: report.not_ready.iter().filter(|reason| !reason.starts_with("route ")).cloned().collect(),
             routes: routes.collect(),
             connectors,
-            destinations: failing.map(|queue| DestinationFault { queue, stall: None, is_former: false }).collect(),
+            destinations: failing.collect(),
             directory: report.directory.as_ref().and_then(unreachable),
             queues: report.queues.iter().filter(|queue| queue.messages > 0).cloned().collect(),
             ..Self::default()

@@ -186,3 +186,58 @@ fn a_problem_that_another_hides_is_not_reported_as_resolved() {
         ]
     );
 }
+
+const OFF: &str = "cannot connect to 10.1.2.3:1801: Connection refused (os error 111)";
+
+fn steps(lines: &[(u64, Step, u64)]) -> Vec<Step> {
+    lines.iter().map(|(_, step, _)| *step).collect()
+}
+
+#[test]
+fn a_destination_is_not_resolved_when_its_messages_return_to_a_stopped_broker() {
+    let mut off = seen(&json!({ "outgoing": [outgoing("win01", OFF)] }));
+    off.destinations[0].routes = vec!["a".to_owned()];
+    let down = seen(&json!({
+        "connectors": [{ "name": "mq", "state": "connecting", "reason": "lost", "attempt": 1 }],
+        "return_routes": [failing("a", "mq", "connection lost")]
+    }));
+    let lines = follow(20, |second| grouping::problems(if second < 10 { &off } else { &down }));
+    assert_eq!(steps(&lines), [Step::Opened, Step::Opened, Step::Closed(Ending::Replaced)]);
+}
+
+#[test]
+fn a_failing_route_is_not_resolved_by_its_removal_while_its_messages_wait() {
+    let mut before = seen(&json!({ "return_routes": [failing("a", "mq", "no exchange")] }));
+    before.routes[0].queue = Some("orders".to_owned());
+    let after = seen(&json!({ "queues": [{ "name": "orders", "kind": "no-route", "messages": 1, "bytes": 0 }] }));
+    let lines = follow(20, |second| grouping::problems(if second < 10 { &before } else { &after }));
+    assert_eq!(steps(&lines), [Step::Opened, Step::Opened, Step::Closed(Ending::Replaced)]);
+}
+
+#[test]
+fn a_machine_that_is_off_is_one_problem_wherever_its_messages_wait() {
+    let route = failing("a", "mq", &format!("the destination is unreachable, and messages stay in the broker: {OFF}"));
+    let in_broker = grouping::problems(&seen(&json!({ "return_routes": [route] })));
+    let in_both = grouping::problems(&seen(&json!({ "return_routes": [route], "outgoing": [outgoing("q", OFF)] })));
+    assert_eq!(in_both.iter().map(|problem| &problem.facts.key).collect::<Vec<_>>(), [&in_broker[0].facts.key]);
+    assert_eq!(in_both[0].effect, "3 messages waiting, more of route a in the broker");
+}
+
+#[test]
+fn a_purged_destination_is_no_problem() {
+    let mut seen = seen(&json!({ "outgoing": [outgoing("win01", OFF)] }));
+    seen.destinations[0].queue.queue_messages = 0;
+    assert_eq!(grouping::problems(&seen), []);
+}
+
+#[test]
+fn the_lines_of_a_problem_follow_a_renamed_route() {
+    let mut tracker = ProblemTracker::default();
+    let mut routes = Vec::new();
+    for (second, name) in [(0, "old"), (1, "old"), (120, "new")] {
+        let problems = grouping::problems(&seen(&json!({ "return_routes": [failing(name, "mq", "no queue")] })));
+        let changes = tracker.observe(Moment::from_start(Duration::from_secs(second)), problems, 0);
+        routes.extend(changes.into_iter().map(|change| (change.identity.number, change.identity.route.unwrap())));
+    }
+    assert_eq!(routes, [(1, "old".to_owned()), (1, "new".to_owned())]);
+}
