@@ -106,12 +106,17 @@ async fn a_message_that_arrives_late_in_an_outage_is_reported_after_a_minute() {
 
 #[tokio::test]
 async fn a_queue_that_fills_during_an_outage_is_reported_with_the_outage() {
-    let setup = Setup::new("[log]\nformat = 'json'", &[orders_route::orders("quota = '4KiB'", "")]);
+    let setup = Setup::new("[log]\nformat = 'json'", &[orders_route::orders("quota = '1MiB'", "")]);
     let log = ThreadLog::of(setup.path());
     let running = setup.start().await;
     setup.system.disconnect("the broker is down");
     until("the problem", || events(&log, "problem_opened").len() == 1).await;
-    let packets: Vec<_> = (1..=50).map(|ordinal| (encoded(&message("orders", ordinal)), true)).collect();
+    let large = |ordinal| {
+        let mut message = message("orders", ordinal);
+        message.properties.set_body(vec![0; 600_000].into(), 8);
+        (encoded(&message), true)
+    };
+    let packets = [1, 2].map(large);
     send_all(&mut connect(running.address).await.unwrap(), &packets).await.unwrap_err();
     until("the reminder", || events(&log, "problem_continues").len() == 1).await;
     let effect =

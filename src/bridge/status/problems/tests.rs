@@ -86,7 +86,7 @@ fn symptoms_of_one_cause_are_one_problem() {
             "connector: connector down is not connected: mq:5672 refuses connections; messages of routes a and b wait, none is lost",
             "route-failing: routes c and d: the broker has no queue 'q1'; the broker may drop what is published for it",
             "route-failing: route e: the broker has no queue 'q2'; the broker may drop what is published for it",
-            "destination-failing: 2 destinations are failing, 6 messages waiting: cannot connect to 10.1.2.3:1801",
+            "destination-failing: 2 destinations are failing, 6 messages waiting, more of route f in the broker: cannot connect to 10.1.2.3:1801",
             "destination-failing: destination three is failing, 3 messages waiting: cannot connect to 10.1.2.4:1801",
         ]
     );
