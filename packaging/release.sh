@@ -104,13 +104,14 @@ say "building the archive"
 name=mqbridge-$version-$target${is_static:+-static}
 tree=target/package/$name
 rm -rf "$tree"
-mkdir -p "$tree/systemd" "$tree/packaging" "$tree/msmq"
+mkdir -p "$tree/systemd" "$tree/packaging" "$tree/msmq" "$tree/crates/msmq"
 install --mode 0755 "$built" "$tree/mqbridge"
 [[ ! $is_trial ]] || strip "$tree/mqbridge"
 cp -r target/package/{man,completions,THIRD-PARTY} "$tree"
 # Keep the repository's layout so that relative links work.
 cp -r CHANGELOG.md LICENSE-MIT LICENSE-APACHE docs config examples windows "$tree"
-cp -r msmq/README.md msmq/examples "$tree/msmq"
+cp -r crates/msmq/README.md crates/msmq/examples "$tree/msmq"
+cp crates/msmq/README.md "$tree/crates/msmq"
 cp -r packaging/compose.yaml packaging/compose packaging/kubernetes "$tree/packaging"
 cp packaging/README-packaged.md "$tree/README.md"
 cp packaging/mqbridge.service "$tree/systemd"

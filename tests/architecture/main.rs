@@ -19,10 +19,18 @@ fn protocol_and_security_code_does_no_io() {
         "std::thread",
     ];
     assert_no_use("src/security", &banned, &[]);
-    assert_no_use("msmq/src", &banned, &["msmq/src/net"]);
-    assert_no_use("msmq/src", &["crate::net", "super::net"], &["msmq/src/net", "msmq/src/compat.rs"]);
-    assert_no_use("msmq/src/wire", &["crate::session", "crate::sequence", "crate::timers", "crate::remote"], &[]);
-    assert_no_use("msmq/src/remote", &["rand::", "crate::session", "crate::sequence"], &[]);
+    assert_no_use("crates/msmq/src", &banned, &["crates/msmq/src/net"]);
+    assert_no_use(
+        "crates/msmq/src",
+        &["crate::net", "super::net"],
+        &["crates/msmq/src/net", "crates/msmq/src/compat.rs"],
+    );
+    assert_no_use(
+        "crates/msmq/src/wire",
+        &["crate::session", "crate::sequence", "crate::timers", "crate::remote"],
+        &[],
+    );
+    assert_no_use("crates/msmq/src/remote", &["rand::", "crate::session", "crate::sequence"], &[]);
 }
 
 #[test]
@@ -46,11 +54,11 @@ fn each_library_is_confined_to_its_module() {
         assert_no_use(folder, &["azure_core", "azure_identity"], &["connectors/entra"]);
     }
     assert_no_use("src", &["ldap3"], &["src/directory/ldap"]);
-    for folder in ["src", "msmq/src"] {
+    for folder in ["src", "crates/msmq/src"] {
         assert_no_use(folder, &["rskrb5", "rasn_kerberos"], &[]);
     }
     // Tickets stay in memory.
-    assert_no_use("kerberos/src", &["ccache", "mqbridge::"], &[]);
+    assert_no_use("crates/kerberos/src", &["ccache", "mqbridge::"], &[]);
     assert_no_use("src", &["rustls::"], &[]);
     assert_no_use(
         "src",
@@ -62,8 +70,8 @@ fn each_library_is_confined_to_its_module() {
     assert_no_use("src", &["indicatif"], &["src/commands/progress.rs"]);
     assert_no_use("src", &["webpki", "rustls_pki_types", "x509_cert"], &["src/security"]);
     assert_no_use("src", &["quick_xml"], &["src/bridge/translate/frameworks"]);
-    assert_no_use("msmq/src", &["redb::", "lapin", "ldap3", "connector_api", "mqbridge::"], &[]);
-    assert_no_use("msmq/src", &["hmac::", "md4::", "md5::", "rc4::"], &["msmq/src/remote/ntlm"]);
+    assert_no_use("crates/msmq/src", &["redb::", "lapin", "ldap3", "connector_api", "mqbridge::"], &[]);
+    assert_no_use("crates/msmq/src", &["hmac::", "md4::", "md5::", "rc4::"], &["crates/msmq/src/remote/ntlm"]);
     assert_no_use("connectors/api/src", &["lapin", "mqbridge::"], &[]);
     assert_no_use("connectors/amqp10/src", &["mqbridge::"], &[]);
     assert_no_use("connectors/amqp091/src", &["mqbridge::"], &[]);
@@ -84,9 +92,7 @@ fn only_translate_knows_both_forms_and_only_the_writer_writes() {
 
 #[test]
 fn nothing_is_left_unfinished() {
-    for root in
-        ["src", "msmq", "bodies", "backoff", "tls", "kerberos", "connectors", "test-support", "testkit", "xtask"]
-    {
+    for root in ["src", "crates", "connectors", "tests/support", "tests/testkit"] {
         for file in files(root) {
             let text = fs::read_to_string(&file).unwrap();
             for word in ["todo!(", "unimplemented!(", "dbg!(", "#[ignore", "FIXME", "XXX"] {

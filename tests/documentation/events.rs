@@ -14,7 +14,7 @@ use super::sources;
 /// The source directories that contain log calls.
 const ROOTS: [&str; 6] = [
     "src",
-    "msmq/src",
+    "crates/msmq/src",
     "connectors/api/src",
     "connectors/amqp091/src",
     "connectors/amqp10/src",

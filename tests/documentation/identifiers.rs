@@ -190,7 +190,8 @@ impl ConfigKeys {
 /// Returns whether `word` occurs as a whole word in the source or configuration files.
 fn occurs_in_code(word: &str) -> bool {
     static WORDS: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
-        let mut files = sources(&["src", "msmq/src", "connectors", "examples", "testkit/src", "xtask/src"]);
+        let mut files =
+            sources(&["src", "crates/msmq/src", "connectors", "examples", "tests/testkit/src", "crates/xtask/src"]);
         files.extend(["config/mqbridge.toml", "config/directory.toml"].map(Into::into));
         let mut words = BTreeSet::new();
         for file in files {

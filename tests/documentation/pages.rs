@@ -6,12 +6,18 @@ use std::path::{Path, PathBuf};
 
 /// Returns all documents that the tests check.
 pub(crate) fn all() -> Vec<MarkdownPage> {
-    let mut files: Vec<PathBuf> =
-        ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "connectors/README.md", "msmq/README.md"]
-            .into_iter()
-            .map(PathBuf::from)
-            .chain(book_files())
-            .collect();
+    let mut files: Vec<PathBuf> = [
+        "README.md",
+        "ARCHITECTURE.md",
+        "CHANGELOG.md",
+        "CONTRIBUTING.md",
+        "connectors/README.md",
+        "crates/msmq/README.md",
+    ]
+    .into_iter()
+    .map(PathBuf::from)
+    .chain(book_files())
+    .collect();
     files.sort();
     files.into_iter().map(|path| MarkdownPage::read(&path)).collect()
 }

@@ -8,7 +8,7 @@ use testkit::SharedBroker;
 use crate::broker::{QueueConsumer, unique};
 
 fn captured() -> Bytes {
-    let text = std::fs::read_to_string("msmq/tests/fixtures/golden/frame7_completed.hex").unwrap();
+    let text = std::fs::read_to_string("crates/msmq/tests/fixtures/golden/frame7_completed.hex").unwrap();
     let digits = text.lines().map(|line| line.split('#').next().unwrap()).flat_map(str::split_whitespace);
     digits.map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect()
 }

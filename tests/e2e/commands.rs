@@ -178,7 +178,7 @@ fn send_decode_and_status_work_together() {
     assert_eq!(code, 1);
     assert!(errors.contains("127.0.0.1:1"), "{errors}");
 
-    let (code, text, errors) = run(&["decode", "--json", "msmq/tests/fixtures/golden/frame7_completed.hex"]);
+    let (code, text, errors) = run(&["decode", "--json", "crates/msmq/tests/fixtures/golden/frame7_completed.hex"]);
     assert_eq!(code, 0, "{errors}");
     assert!(text.contains("mqsender label"), "{text}");
     assert!(bridge.stop().success());

@@ -10,7 +10,7 @@ mod pulled_queues;
 mod pulling;
 mod queue_manager;
 // The example is shipped as one self-contained file, so it cannot move into a library.
-#[path = "../../msmq/examples/receiver.rs"]
+#[path = "../../crates/msmq/examples/receiver.rs"]
 #[expect(dead_code, reason = "its main is not called")]
 mod receiver;
 mod workflow;

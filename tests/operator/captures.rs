@@ -19,7 +19,7 @@ const SERVER: &str = "10.0.0.2:1801";
 
 /// Returns an example frame from the specification.
 fn golden(name: &str) -> Vec<u8> {
-    let text = std::fs::read_to_string(format!("msmq/tests/fixtures/golden/{name}.hex")).unwrap();
+    let text = std::fs::read_to_string(format!("crates/msmq/tests/fixtures/golden/{name}.hex")).unwrap();
     let lines = text.lines().filter_map(|line| line.split('#').next());
     let digits: Vec<u8> =
         lines.flat_map(str::chars).filter_map(|digit| digit.to_digit(16)).map(|digit| digit as u8).collect();

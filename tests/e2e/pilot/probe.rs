@@ -1,10 +1,10 @@
 //! The examples `pull` and `pull_probe` of the msmq crate, against the remote read server.
 
 // Examples are shipped as self-contained programs, so they cannot move into a library.
-#[path = "../../../msmq/examples/pull.rs"]
+#[path = "../../../crates/msmq/examples/pull.rs"]
 #[expect(dead_code, reason = "its main is not called")]
 mod pull;
-#[path = "../../../msmq/examples/pull_probe/main.rs"]
+#[path = "../../../crates/msmq/examples/pull_probe/main.rs"]
 #[expect(dead_code, reason = "its main is not called")]
 mod pull_probe;
 

@@ -12,7 +12,7 @@ const LINKED: [&str; 9] = [
     "ARCHITECTURE.md",
     "CHANGELOG.md",
     "connectors/README.md",
-    "msmq/README.md",
+    "crates/msmq/README.md",
     "config",
     "examples",
     "packaging",

@@ -9,8 +9,8 @@ use crate::report::Report;
 
 const WINDOWS: &str = "x86_64-pc-windows-msvc";
 
-const PROTON_BROKER: &str = "testkit/src/proton_broker";
-const SCAPY_SERVER: &str = "testkit/src/scapy_server";
+const PROTON_BROKER: &str = "tests/testkit/src/proton_broker";
+const SCAPY_SERVER: &str = "tests/testkit/src/scapy_server";
 
 /// The Python scripts that Ruff checks.
 const PYTHON_SCRIPTS: [&str; 3] = ["tests/e2e/replies", PROTON_BROKER, SCAPY_SERVER];

@@ -47,7 +47,7 @@ pub(crate) fn write(arguments: &[String]) -> Result<(), TaskError> {
 
 fn document() -> Result<PathBuf, TaskError> {
     let mut command = cargo_command(&["doc", "--workspace", "--no-deps", "--lib"]);
-    command.env("RUSTDOC", root().join("xtask/unstable-rustdoc.sh"));
+    command.env("RUSTDOC", root().join("crates/xtask/unstable-rustdoc.sh"));
     run(command.env("RUSTDOCFLAGS", "-Zunstable-options --output-format=json --document-hidden-items"))?;
     Ok(target().join("doc"))
 }

@@ -8,7 +8,7 @@ use crate::mono::fixtures;
 /// Parses the table that starts with `head`. Each cell yields its first backquoted span, or its whole text if it has
 /// none.
 fn table(head: &str) -> Vec<Vec<&'static str>> {
-    let lines = include_str!("../../../docs/bodies.md").lines().skip_while(|line| !line.starts_with(head)).skip(2);
+    let lines = include_str!("../../../../docs/bodies.md").lines().skip_while(|line| !line.starts_with(head)).skip(2);
     let code = |cell: &'static str| cell.split('`').nth(1).unwrap_or(cell.trim());
     lines.map_while(|line| line.strip_prefix('|')).map(|line| line.split_terminator('|').map(code).collect()).collect()
 }

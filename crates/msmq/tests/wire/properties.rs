@@ -115,7 +115,7 @@ static VALID_PACKETS: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
         let text = std::fs::read_to_string(file).unwrap();
         text.lines().filter(|line| !line.starts_with('#')).collect()
     });
-    let vectors = files(&home.join("../tests/fixtures/vectors"), "json").into_iter().map(|file| {
+    let vectors = files(&home.join("../../tests/fixtures/vectors"), "json").into_iter().map(|file| {
         let vector: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
         vector["packet"].as_str().unwrap().to_owned()
     });
@@ -247,7 +247,7 @@ fn a_wrong_length_is_refused_or_decodes_consistently() {
 /// Replays the fuzzer's seed inputs and past findings.
 #[test]
 fn the_corpora_satisfy_the_invariants() {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
+    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
     let mut count = 0;
     for (target, oracle) in
         [("frame", wire::frame as fn(&[u8])), ("packet", wire::packet), ("format_name", wire::format_name)]

@@ -67,7 +67,7 @@ impl TestVector {
 }
 
 fn vectors() -> Vec<TestVector> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/vectors");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/vectors");
     let mut vectors: Vec<TestVector> = std::fs::read_dir(folder)
         .unwrap()
         .map(|entry| entry.unwrap().path())
