@@ -15,6 +15,7 @@ use mqbridge::net::Clock;
 use mqbridge::store::StoredMessage;
 use sha2::{Digest, Sha256};
 use test_support::bridge::{message, send_as, store};
+use test_support::hex;
 use test_support::machine::FakeQueueManager;
 use test_support::memory_store::read_all;
 use test_support::orders_route::{ORDERS, ordinal};
@@ -129,7 +130,7 @@ fn received(setup: &Setup, name: &str) -> UserMessage {
 
 /// Formats a message as a line of the manifest.
 fn described(stored: &StoredMessage) -> String {
-    let hash = Sha256::digest(&stored.frame).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+    let hash = hex::encode(&Sha256::digest(&stored.frame));
     let why = stored.reason.as_ref().map(|why| format!("{}\t{:#06x}\t{}", why.origin, why.class, why.reason));
     let (priority, why) = (stored.position.priority(), why.as_deref().unwrap_or("-\t-\t-"));
     format!("{priority}\t{}\t{}\t{hash}\t{why}", stored.received_at, stored.marks)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use mqbridge::mqqb::wire::{EstablishConnection, Guid};
 use serde_json::Value;
+use test_support::hex;
 use test_support::process::{BridgeProcess, Setup, eventually, route, status};
 use test_support::sender::{RawConnection, deliver, encoded, message, source};
 use testkit::SharedBroker;
@@ -43,9 +44,7 @@ fn every_malformed_packet_closes_its_session_with_one_line_that_names_the_field(
             continue;
         }
         let name = vector["name"].as_str().unwrap();
-        let packet = vector["packet"].as_str().unwrap();
-        let bytes: Vec<u8> =
-            (0..packet.len()).step_by(2).map(|at| u8::from_str_radix(&packet[at..at + 2], 16).unwrap()).collect();
+        let bytes = hex::decode(vector["packet"].as_str().unwrap());
         let mut raw = RawConnection::open(bridge.address);
         let local = raw.0.local_addr().unwrap();
         raw.write(&bytes);

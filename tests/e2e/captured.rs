@@ -1,6 +1,7 @@
 //! Replays a message captured from a Windows machine, byte for byte.
 
 use bytes::Bytes;
+use test_support::hex;
 use test_support::process::{Setup, TIMEOUT};
 use test_support::sender::{connect, runtime, send_all};
 use testkit::SharedBroker;
@@ -9,8 +10,7 @@ use crate::broker::{QueueConsumer, unique};
 
 fn captured() -> Bytes {
     let text = std::fs::read_to_string("crates/msmq/tests/fixtures/golden/frame7_completed.hex").unwrap();
-    let digits = text.lines().map(|line| line.split('#').next().unwrap()).flat_map(str::split_whitespace);
-    digits.map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect()
+    hex::decode(&text)
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::process::Command;
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use test_support::hex;
 use test_support::process::{Setup, mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
 use testkit::SharedBroker;
@@ -91,11 +92,11 @@ fn no_line_of_the_log_holds_anything_of_a_body() {
         }
         let log = bridge.log();
         assert!(log.iter().any(|line| line["level"] == "trace"), "the log has everything");
-        let hex = CANARY.bytes().take(8).map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+        let digits = hex::encode(&CANARY.as_bytes()[..8]);
         let numbers = CANARY.bytes().take(8).map(|byte| byte.to_string()).collect::<Vec<_>>().join(", ");
         for line in &log {
             let text = line.to_string();
-            for secret in ["CANARY-4c1d9e", &hex, &numbers] {
+            for secret in ["CANARY-4c1d9e", &digits, &numbers] {
                 assert!(!text.contains(secret), "{text}");
             }
         }

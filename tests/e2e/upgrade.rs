@@ -4,6 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use test_support::hex;
 use test_support::process::{Setup, mqbridge, route};
 use test_support::sender::runtime;
 use test_support::upgrade_fixtures;
@@ -31,7 +32,7 @@ fn json(setup: &Setup, command: &[&str]) -> Value {
 }
 
 fn described(message: &ReceivedDelivery) -> (String, String) {
-    let hash = Sha256::digest(message.body()).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+    let hash = hex::encode(&Sha256::digest(message.body()));
     (message.id(), hash)
 }
 

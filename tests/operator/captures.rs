@@ -12,6 +12,7 @@ use mqbridge::admin::describe::{Looking as DecodeOptions, Piece as DecodedRange,
 use mqbridge::security::{Keyring, PrivateKey};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use test_support::hex;
 use test_support::oracles::captures;
 
 const CLIENT: &str = "10.0.0.1:1050";
@@ -20,10 +21,7 @@ const SERVER: &str = "10.0.0.2:1801";
 /// Returns an example frame from the specification.
 fn golden(name: &str) -> Vec<u8> {
     let text = std::fs::read_to_string(format!("crates/msmq/tests/fixtures/golden/{name}.hex")).unwrap();
-    let lines = text.lines().filter_map(|line| line.split('#').next());
-    let digits: Vec<u8> =
-        lines.flat_map(str::chars).filter_map(|digit| digit.to_digit(16)).map(|digit| digit as u8).collect();
-    digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
+    hex::decode(&text).to_vec()
 }
 
 /// Returns the packets that the client sends in the specification's example session.
@@ -339,12 +337,12 @@ fn dumps_of_all_sorts_are_read() {
     let characters = |row: &[u8]| -> String {
         row.iter().map(|byte| if byte.is_ascii_graphic() { char::from(*byte) } else { '.' }).collect()
     };
-    let pairs = |row: &[u8]| row.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>();
+    let pairs = |row: &[u8]| row.chunks(1).map(hex::encode).collect::<Vec<_>>();
     let xxd: Vec<String> = packet
         .chunks(16)
         .enumerate()
         .map(|(n, row)| {
-            let words: Vec<String> = row.chunks(2).map(|two| pairs(two).concat()).collect();
+            let words: Vec<String> = row.chunks(2).map(hex::encode).collect();
             format!("{:08x}: {:39}  {}\n", n * 16, words.join(" "), characters(row))
         })
         .collect();
@@ -385,8 +383,7 @@ fn dumps_of_all_sorts_are_read() {
 fn vector(name: &str) -> Vec<u8> {
     let text = std::fs::read_to_string(format!("tests/fixtures/vectors/{name}.json")).unwrap();
     let vector: serde_json::Value = serde_json::from_str(&text).unwrap();
-    let digits = vector["packet"].as_str().unwrap().as_bytes();
-    digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
+    hex::decode(vector["packet"].as_str().unwrap()).to_vec()
 }
 
 #[test]

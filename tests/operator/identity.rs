@@ -14,6 +14,7 @@ use mqbridge::daemon;
 use mqbridge::identity::{CreatedParts, Identity, IdentityError};
 use mqbridge::security::PrivateKey;
 use tempfile::TempDir;
+use test_support::hex;
 
 const NOW: Timestamp = Timestamp::constant(1_795_760_543, 123_000_000);
 
@@ -245,7 +246,7 @@ fn commands_make_and_show_the_identity() {
     assert_eq!(exit, Exit::Done);
     assert!(out.starts_with("kept identity ") && out.contains("\nkept key ") && out.contains("\nkept store "), "{out}");
 
-    let blob = identity.key.public().to_blob().iter().fold(String::new(), |hex, byte| format!("{hex}{byte:02x}"));
+    let blob = hex::encode(&identity.key.public().to_blob());
     let pem = identity.key.public().to_pem().unwrap();
     let (exit, out, _) = run(|surroundings| cli::id(&show(false), surroundings));
     assert_eq!(exit, Exit::Done);

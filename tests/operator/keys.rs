@@ -1,12 +1,12 @@
 //! Keys are published in the form that Windows reads.
 
-use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use mqbridge::security::PrivateKey;
 use sha2::{Digest, Sha256};
+use test_support::hex;
 
 #[test]
 fn public_keys_are_written_as_windows_writes_them() {
@@ -18,10 +18,7 @@ fn public_keys_are_written_as_windows_writes_them() {
         let Some(stem) = name.strip_suffix(".publickeyblob.hex") else { continue };
         let pem = fs::read_to_string(blob_file.with_file_name(format!("{stem}.pem"))).unwrap();
         let key = PrivateKey::from_pem(&pem).unwrap();
-        let hex = key.public().to_blob().iter().fold(String::new(), |mut hex, byte| {
-            write!(hex, "{byte:02x}").unwrap();
-            hex
-        });
+        let blob = hex::encode(&key.public().to_blob());
         assert_eq!(
             key.public().fingerprint().unwrap(),
             openssl_fingerprint(&blob_file.with_file_name(format!("{stem}.pem")))
@@ -29,7 +26,7 @@ fn public_keys_are_written_as_windows_writes_them() {
         let expected = fs::read_to_string(&blob_file).unwrap();
         // Queue manager keys are for key exchange, whereas user keys have `CALG_RSA_SIGN` in bytes 4 to 7.
         let compared = if stem.starts_with("qm-") { 0 } else { 16 };
-        assert_eq!(hex[compared..], expected.trim()[compared..], "{stem}");
+        assert_eq!(blob[compared..], expected.trim()[compared..], "{stem}");
         assert_eq!(key.public().bits(), stem.rsplit('-').next().unwrap().parse::<usize>().unwrap());
         seen += 1;
     }
@@ -41,10 +38,5 @@ fn openssl_fingerprint(private_key: &Path) -> String {
     let der =
         Command::new("openssl").args(["pkey", "-pubout", "-outform", "DER", "-in"]).arg(private_key).output().unwrap();
     assert!(der.status.success());
-    let mut hash = Sha256::digest(&der.stdout).iter().fold(String::new(), |mut hex, octet| {
-        write!(hex, "{octet:02x}").unwrap();
-        hex
-    });
-    hash.truncate(16);
-    hash
+    hex::encode(&Sha256::digest(&der.stdout)[..8])
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use mqbridge::admin::describe::{decode_file, packet_to_json, ping_to_json};
 use mqbridge::mqqb::wire::{Frame, Packet, Ping};
 use serde_json::Value;
+use test_support::hex;
 
 /// The fields under `expect` that are not compared with the decoder's output, each with the reason.
 const NOT_DECODED: [(&str, &str); 11] = [
@@ -34,11 +35,9 @@ fn vectors() -> Vec<TestVector> {
     let files = std::fs::read_dir("tests/fixtures/vectors").unwrap().map(|entry| entry.unwrap().path());
     let vector = |path| {
         let mut json: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
-        let digits: Vec<u32> =
-            json["packet"].as_str().unwrap().chars().map(|digit| digit.to_digit(16).unwrap()).collect();
         TestVector {
             name: json["name"].as_str().unwrap().to_owned(),
-            packet: digits.chunks_exact(2).map(|pair| (pair[0] << 4 | pair[1]) as u8).collect(),
+            packet: hex::decode(json["packet"].as_str().unwrap()),
             is_datagram: json["transport"] == "udp",
             expect: json["expect"].take(),
         }

@@ -1,6 +1,5 @@
 //! Cross-checks with the OpenSSL command line, which verifies our signatures and decrypts our bodies.
 
-use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -11,6 +10,7 @@ use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, Jwe, Keyring, PrivateKey, Provider,
     PublicKey, SignatureForm, SignatureVersion, Signer,
 };
+use test_support::hex;
 use test_support::vectors::{key, message, sent};
 
 /// Runs `openssl` in `folder`, which must succeed.
@@ -168,7 +168,7 @@ fn our_encrypted_bodies_decrypt() {
             let key = openssl(folder, &unwrap).stdout;
             assert_eq!(Some(key.len()), provider.key_size(cipher));
             put(folder, "body", &message.properties.body);
-            let key = hex(&key);
+            let key = hex::encode(&key);
             let zeros = "00".repeat(16);
             let iv = &zeros[..if cipher == Cipher::Rc2 { 16 } else { 32 }];
             let mut arguments =
@@ -231,17 +231,10 @@ fn our_jwes_decrypt() {
     let key = openssl(folder, &[&unwrap[..], &oaep].concat()).stdout;
     put(folder, "body", &parts[3]);
     let counter = [&parts[2][..], &[0, 0, 0, 2]].concat();
-    let (key, counter) = (hex(&key), hex(&counter));
+    let (key, counter) = (hex::encode(&key), hex::encode(&counter));
     let opened = openssl(folder, &["enc", "-d", "-aes-256-ctr", "-K", &key, "-iv", &counter, "-in", "body"]);
     assert_eq!(opened.stdout, body);
     assert_eq!((parts.len(), parts[4].len()), (5, 16));
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut hex, byte| {
-        write!(hex, "{byte:02x}").unwrap();
-        hex
-    })
 }
 
 /// Decodes unpadded base64url (RFC 4648, 5), independently of the code under test.

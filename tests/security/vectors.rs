@@ -12,9 +12,8 @@ use mqbridge::security::{
 use rand::{TryCryptoRng, TryRng};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use test_support::vectors::{
-    ANY_HASH, TestVector, VectorDirectory, any_cipher, certificate, from_hex, key, keyring, vectors,
-};
+use test_support::hex;
+use test_support::vectors::{ANY_HASH, TestVector, VectorDirectory, any_cipher, certificate, key, keyring, vectors};
 
 /// The result of the security checks on a message.
 #[derive(Debug)]
@@ -99,8 +98,8 @@ fn is_as_stated(vector: &TestVector, body: &ClearBody) {
     if let Some(plain) = expect.get("plain_body").filter(|plain| !plain.is_null()) {
         assert_eq!(plain["length"], body.plaintext().len(), "{name}");
         match plain["hex"].as_str() {
-            Some(hex) => assert_eq!(body.plaintext(), &from_hex(hex), "{name}"),
-            None => assert_eq!(Sha256::digest(body.plaintext())[..], from_hex(plain["sha256"].as_str().unwrap())),
+            Some(text) => assert_eq!(body.plaintext(), &hex::decode(text), "{name}"),
+            None => assert_eq!(Sha256::digest(body.plaintext())[..], hex::decode(plain["sha256"].as_str().unwrap())),
         }
     }
     let stated = &expect["encryption"];
@@ -204,7 +203,7 @@ fn signatures_are_reproduced() {
             SignatureVersion::V3 => message.multi_queue.unwrap().signature.value,
             _ => message.security.unwrap().signature.data,
         };
-        assert_eq!(value, from_hex(stated["value"].as_str().unwrap()), "{name}");
+        assert_eq!(value, hex::decode(stated["value"].as_str().unwrap()), "{name}");
         made += 1;
     }
     assert_eq!(made, REPRODUCIBLE_SIGNATURES);
@@ -250,7 +249,7 @@ fn encrypted_bodies_are_reproduced() {
         if with.form != KeyForm::AsTransported {
             continue;
         }
-        let (symmetric, block) = (hex(&stated["symmetric_key"]), hex(&stated["rsa_block"]));
+        let (symmetric, block) = (bytes_of(&stated["symmetric_key"]), bytes_of(&stated["rsa_block"]));
         let padding = &block[2..block.len() - symmetric.len() - 1];
         let mut script = ReplayRng([&symmetric, padding].concat().into_iter());
         let receiver = key(&format!("qm-local-{}", with.key_bits));
@@ -288,8 +287,8 @@ fn encrypted_bodies_are_reproduced() {
 /// The number of vectors whose encryption format the bridge can produce.
 const REPRODUCIBLE_BODIES: usize = 39;
 
-fn hex(value: &Value) -> Vec<u8> {
-    from_hex(value.as_str().unwrap()).to_vec()
+fn bytes_of(value: &Value) -> Vec<u8> {
+    hex::decode(value.as_str().unwrap()).to_vec()
 }
 
 /// Replays the key cache vectors in order, starting with an empty cache.
@@ -337,7 +336,7 @@ fn the_keys_of_the_vectors_are_read_in_both_forms() {
         let private = key(&format!("qm-local-{bits}"));
         let public = private.public();
         let blob = test_support::vectors::file(&format!("keys/qm-local-{bits}.publickeyblob.hex"));
-        let blob = from_hex(std::str::from_utf8(&blob).unwrap().trim());
+        let blob = hex::decode(std::str::from_utf8(&blob).unwrap());
         assert_eq!(&PublicKey::from_blob(&blob).unwrap(), public);
         assert_eq!(&PublicKey::from_pem(&public.to_pem().unwrap()).unwrap(), public);
     }
@@ -349,7 +348,7 @@ fn the_keys_of_the_vectors_are_read_in_both_forms() {
 fn the_certificates_of_a_user_are_read_and_written() {
     for user in ["user-a", "user-b"] {
         let bytes = test_support::vectors::file(&format!("keys/{user}.mqusersigncerts.hex"));
-        let bytes = from_hex(std::str::from_utf8(&bytes).unwrap().trim());
+        let bytes = hex::decode(std::str::from_utf8(&bytes).unwrap());
         let all = UserCertificate::decode_all(&bytes).unwrap();
         assert!(all.iter().any(|one| one.certificate == certificate(&format!("{user}-1024-internal")).der()));
         assert_eq!(UserCertificate::encode_all(&all), bytes);

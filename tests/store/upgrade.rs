@@ -8,6 +8,7 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, Frame, Guid, MessageId, Packet, UserMessage};
 use mqbridge::store::{BrokerMessageKey, Enqueued, NewMessage, SequenceKey, Store, StoreOptions, StoredMessage};
 use sha2::{Digest, Sha256};
+use test_support::hex;
 use test_support::memory_store::{MemoryDisk, SeededRng, block_on, message, options, read_all, submit};
 use test_support::upgrade_fixtures::{STATES, manifest, unpack};
 
@@ -36,7 +37,7 @@ fn described(stored: &StoredMessage) -> String {
     };
     let (class, reason) = stored.reason.as_ref().map_or((0, ""), |why| (why.class, why.reason.as_str()));
     let body = &message.properties.body;
-    let hash = Sha256::digest(body).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+    let hash = hex::encode(&Sha256::digest(body));
     let (id, priority) = (message.id(), stored.position.priority());
     format!("{id}\t{priority}\t{delivery}\t{}\t{hash}\t{class:#06x}\t{reason}", body.len())
 }

@@ -26,11 +26,6 @@ pub(crate) fn escaped(bytes: &[u8]) -> String {
     text
 }
 
-/// Formats bytes as hexadecimal, as the test vectors do.
-pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
-    escaped(bytes).replace('\\', "")
-}
-
 /// Returns a placeholder message for `queue`.
 pub(crate) fn message(queue: QueueId) -> NewMessage {
     NewMessage {

@@ -11,9 +11,10 @@ use mqbridge::mqqb::wire::SenderId;
 use mqbridge::net::Clock;
 use mqbridge::security::Groups;
 use mqbridge::store::{Store, StoreOptions};
+use test_support::hex;
 use testkit::Domain;
 
-use super::helpers::{base64, domain, ensure_registered_certificate, hexadecimal};
+use super::helpers::{base64, domain, ensure_registered_certificate};
 use super::machine::{BridgeInstallation, fixture, object_guid, value};
 
 fn assert_contains(text: &str, words: &[&str]) {
@@ -246,7 +247,7 @@ fn the_keys_are_published_in_the_form_of_the_independent_vectors() {
     machine.register(&["--create-computer"]);
     let published = value(&domain, &machine.manager_dn(), "mSMQEncryptKey");
     let expected = fs::read_to_string(fixture("qm-local.mqdspublickeys.hex")).unwrap();
-    assert_eq!(hexadecimal(&published[0]), expected.split_whitespace().collect::<String>());
+    assert_eq!(hex::encode(&published[0]), expected.split_whitespace().collect::<String>());
     let PublicKeys { base, enhanced, aes } = read_public_keys(&published[0]).unwrap().keys;
     assert_eq!([base, enhanced, aes].map(|key| key.unwrap().bits()), [512, 1024, 2048]);
 }
@@ -358,10 +359,7 @@ fn a_foreign_computer_is_published_with_the_keys_of_the_decrypting_party() {
     let Some(domain) = domain() else { return };
     let machine = BridgeInstallation::new(&domain, "brforeign", "Administrator@test.lan");
     let public = fixture("qm-other-1024.publickeyblob.hex");
-    let blob = fs::read_to_string(public).unwrap();
-    let digits: Vec<u8> = blob.bytes().filter(u8::is_ascii_hexdigit).collect();
-    let blob: Vec<u8> =
-        digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect();
+    let blob = hex::decode(&fs::read_to_string(public).unwrap());
     let file = machine.path("other.blob");
     fs::write(&file, blob).unwrap();
     let without = machine.register(&["--create-computer", "--foreign"]);
@@ -383,7 +381,7 @@ fn a_foreign_computer_is_published_with_the_keys_of_the_decrypting_party() {
     assert_contains(&verified.out, &["encrypt with AES: yes, RSA key of 1024 bits"]);
     let published = value(&domain, &machine.manager_dn(), "mSMQEncryptKey");
     let expected = fs::read_to_string(fixture("qm-other.mqdspublickeys.hex")).unwrap();
-    assert_eq!(hexadecimal(&published[0]), expected.split_whitespace().collect::<String>());
+    assert_eq!(hex::encode(&published[0]), expected.split_whitespace().collect::<String>());
 }
 
 #[test]

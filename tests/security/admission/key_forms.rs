@@ -6,7 +6,8 @@ use bytes::Bytes;
 use cbc::cipher::{Array, BlockModeEncrypt, InnerIvInit, KeyInit, StreamCipher};
 use mqbridge::mqqb::wire::{MessageClass, SecurityHeader, UserMessage};
 use mqbridge::security::{Authenticity, ClearBody, EncryptedBody, KeyForm, SignaturePolicy, SignatureVersion};
-use test_support::vectors::{self, TestVector, any_cipher, from_hex, keyring, message};
+use test_support::hex;
+use test_support::vectors::{self, TestVector, any_cipher, keyring, message};
 use test_support::wait::{eventually, until};
 
 use super::fixture::{Setup, asking};
@@ -22,7 +23,7 @@ fn like(vector: &str, plaintext: &[u8]) -> UserMessage {
 
 fn encrypted(vector: &TestVector, mut message: UserMessage) -> UserMessage {
     let (stated, model) = (&vector.expect["encryption"], &vector.message);
-    let (key, mut body) = (from_hex(stated["cipher_key"].as_str().unwrap()), message.properties.body.to_vec());
+    let (key, mut body) = (hex::decode(stated["cipher_key"].as_str().unwrap()), message.properties.body.to_vec());
     if let Some(bits) = stated["rc2_effective_bits"].as_u64() {
         let padding = 8 - body.len() % 8;
         body.resize(body.len() + padding, u8::try_from(padding).unwrap());

@@ -7,6 +7,8 @@ mod properties;
 
 use std::fs;
 
+use test_support::hex;
+
 /// Reads a key file of the test vectors.
 fn key_file(name: &str) -> Vec<u8> {
     fs::read(format!("{}/tests/fixtures/vectors/keys/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
@@ -15,6 +17,5 @@ fn key_file(name: &str) -> Vec<u8> {
 /// Reads and decodes a hexadecimal key file of the test vectors.
 fn hex_file(name: &str) -> Vec<u8> {
     let text = String::from_utf8(key_file(name)).unwrap();
-    let digits = text.trim().as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).unwrap());
-    digits.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect()
+    hex::decode(&text).to_vec()
 }

@@ -12,6 +12,7 @@ use mqbridge::security::{Groups, PublicKey};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use test_support::corpus;
+use test_support::hex;
 use test_support::oracles::published;
 
 fn config(cases: u32) -> ProptestConfig {
@@ -129,9 +130,7 @@ fn framed(content: Vec<u8>) -> Bytes {
 fn key() -> impl Strategy<Value = Option<PublicKey>> {
     let keys = ["qm-local-512", "qm-local-1024", "qm-other-1024", "qm-local-2048"].map(|name| {
         let path = format!("{}/tests/fixtures/vectors/keys/{name}.publickeyblob.hex", env!("CARGO_MANIFEST_DIR"));
-        let hex = fs::read_to_string(path).unwrap();
-        let digits = hex.trim().as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).unwrap());
-        let blob: Vec<u8> = digits.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect();
+        let blob = hex::decode(&fs::read_to_string(path).unwrap());
         PublicKey::from_blob(&blob).unwrap()
     });
     prop::option::of(prop::sample::select(keys.to_vec()))

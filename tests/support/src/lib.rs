@@ -24,6 +24,7 @@ pub mod event_docs;
 pub mod event_log;
 #[cfg(feature = "bridge")]
 pub mod flaky_directory;
+pub mod hex;
 #[cfg(feature = "connector")]
 pub mod inlet_load;
 pub mod json_docs;

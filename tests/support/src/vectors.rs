@@ -36,7 +36,7 @@ pub fn vectors() -> Vec<TestVector> {
             if !["accept", "reject", "either"].contains(&json["expect"]["verdict"].as_str().unwrap()) {
                 return None;
             }
-            let frame = Frame::new(from_hex(json["packet"].as_str().unwrap())).ok()?;
+            let frame = Frame::new(crate::hex::decode(json["packet"].as_str().unwrap())).ok()?;
             let Ok(Packet::User(message)) = Packet::decode(&frame) else { return None };
             let needs = json["needs"].as_array().into_iter().flatten();
             Some(TestVector {
@@ -197,11 +197,6 @@ pub fn certificate_with_exponent(bits: usize, exponent: &[u8], name: &[u8]) -> B
     let version = [0xA0, 0x03, 0x02, 0x01, 0x02];
     let fields = [&version[..], &tagged(0x02, &[1]), &signed_with, name, &validity, &[0x30, 0x00], &info].concat();
     tagged(0x30, &[&tagged(0x30, &fields)[..], &signed_with, &tagged(0x03, &[0, 1])].concat()).into()
-}
-
-pub fn from_hex(text: &str) -> Bytes {
-    let digit = |digit: u8| char::from(digit).to_digit(16).unwrap() as u8;
-    text.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
 }
 
 /// A random number generator with a fixed seed. Wrong keys yield valid padding once in about 62,000 tries, which would

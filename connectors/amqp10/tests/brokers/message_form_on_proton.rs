@@ -1,12 +1,11 @@
 //! The form of messages for each kind of broker, as Qpid Proton decodes it, and the reading of other clients' forms.
 
-use std::fmt::Write;
-
 use bytes::Bytes;
 use connector_amqp10::{Amqp10Connector, BrokerKind, Options, Settings};
 use connector_api::conformance::numbered;
 use connector_api::{Body, DeliveryError, GROUP_ID, Headers, IncomingMessage, Message, Value};
 use serde_json::{Value as Json, json};
+use test_support::hex;
 use testkit::{BrokerProfile, ProtonBroker};
 
 use crate::client::{assert_says, at, config, deliver, inlet, receive};
@@ -57,11 +56,8 @@ impl Rig {
 
     /// Receives a message that another client has encoded.
     async fn read(&self, sections: &[Vec<u8>]) -> IncomingMessage {
-        let hex = sections.concat().iter().fold(String::new(), |mut hex, byte| {
-            write!(hex, "{byte:02x}").unwrap();
-            hex
-        });
-        self.broker.order(&json!({ "queue": "q", "put": [hex] })).unwrap();
+        let encoded = hex::encode(&sections.concat());
+        self.broker.order(&json!({ "queue": "q", "put": [encoded] })).unwrap();
         self.receive().await
     }
 }

@@ -10,6 +10,7 @@ use msmq::wire::{
     ConnectionParameters, EstablishConnection, Guid, Packet, SessionAck, SessionHeader, UserMessage,
     append_session_header,
 };
+use test_support::hex;
 use test_support::packets::{PacketTemplates, frame, guid, start};
 
 pub(crate) const OURS: Guid = guid(1);
@@ -322,10 +323,5 @@ pub(crate) fn ack_bytes(packet: &SessionAck) -> Bytes {
 pub(crate) fn golden(name: &str) -> Bytes {
     let path = format!("{}/tests/fixtures/golden/{name}.hex", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
-    text.lines()
-        .filter(|line| !line.starts_with('#'))
-        .flat_map(str::split_whitespace)
-        .map(|byte| u8::from_str_radix(byte, 16).expect("two hexadecimal digits"))
-        .collect::<Vec<u8>>()
-        .into()
+    hex::decode(&text)
 }

@@ -10,18 +10,12 @@ use msmq::wire::{
     Packet, Padding, Ping, QueueField, SecurityHeader, SecurityItem, SenderId, SessionAck, SessionHeader, Sid,
     UserHeader, UserKind, UserMessage, WideText,
 };
+use test_support::hex;
 
 /// Reads a hex fixture file.
 fn bytes(file: &str) -> Bytes {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/golden").join(file);
-    let text = std::fs::read_to_string(path).unwrap();
-    let digits: Vec<u8> = text
-        .lines()
-        .filter(|line| !line.starts_with('#'))
-        .flat_map(|line| line.chars().filter_map(|character| character.to_digit(16)))
-        .map(|digit| digit as u8)
-        .collect();
-    digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()
+    hex::decode(&std::fs::read_to_string(path).unwrap())
 }
 
 /// Decodes a frame and checks that it encodes to the same bytes.
@@ -43,11 +37,8 @@ fn ping(file: &str) -> Ping {
 
 /// Parses a GUID as section 4.1 prints it: the 16 wire bytes in reverse order.
 fn printed(text: &str) -> Guid {
-    let text = text.replace('-', "");
-    let mut bytes = [0; 16];
-    for (byte, at) in bytes.iter_mut().rev().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(&text[at..at + 2], 16).unwrap();
-    }
+    let mut bytes: [u8; 16] = hex::decode(&text.replace('-', ""))[..].try_into().unwrap();
+    bytes.reverse();
     Guid::from_wire(bytes)
 }
 

@@ -11,6 +11,7 @@ use msmq::wire::{
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::Value;
+use test_support::hex;
 use test_support::length_fields::length_fields;
 use test_support::oracles::wire;
 use test_support::strategies;
@@ -111,16 +112,15 @@ proptest! {
 /// Valid packets: the captures and the vectors that decode.
 static VALID_PACKETS: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let golden = files(&home.join("tests/fixtures/golden"), "hex").into_iter().map(|file| {
-        let text = std::fs::read_to_string(file).unwrap();
-        text.lines().filter(|line| !line.starts_with('#')).collect()
-    });
+    let golden = files(&home.join("tests/fixtures/golden"), "hex")
+        .into_iter()
+        .map(|file| std::fs::read_to_string(file).unwrap());
     let vectors = files(&home.join("../../tests/fixtures/vectors"), "json").into_iter().map(|file| {
         let vector: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
         vector["packet"].as_str().unwrap().to_owned()
     });
     let packets: Vec<Bytes> =
-        golden.chain(vectors).map(|hex| from_hex(&hex)).filter(|packet| decoded(packet).is_ok()).collect();
+        golden.chain(vectors).map(|text| hex::decode(&text)).filter(|packet| decoded(packet).is_ok()).collect();
     assert!(packets.len() > 290, "the fixtures are there");
     packets
 });
@@ -133,11 +133,6 @@ fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
         .collect();
     files.sort();
     files
-}
-
-fn from_hex(text: &str) -> Bytes {
-    let digits: Vec<u8> = text.chars().filter_map(|digit| digit.to_digit(16)).map(|digit| digit as u8).collect();
-    digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
 /// A way to corrupt a packet.

@@ -9,6 +9,7 @@ use msmq::wire::{FrameSplitter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::Value;
+use test_support::hex;
 
 /// The number of vectors with each verdict.
 const VERDICTS: [(&str, usize); 6] =
@@ -74,7 +75,7 @@ fn vectors() -> Vec<TestVector> {
         .filter(|path| path.extension().is_some_and(|extension| extension == "json"))
         .map(|path| {
             let mut json: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-            let packet = from_hex(json["packet"].as_str().unwrap());
+            let packet = hex::decode(json["packet"].as_str().unwrap());
             assert_eq!(json["packet_length"], packet.len(), "{}", path.display());
             TestVector {
                 name: json["name"].as_str().unwrap().to_owned(),
@@ -86,11 +87,6 @@ fn vectors() -> Vec<TestVector> {
         .collect();
     vectors.sort_by(|a, b| a.name.cmp(&b.name));
     vectors
-}
-
-fn from_hex(text: &str) -> Bytes {
-    let digit = |digit: u8| char::from(digit).to_digit(16).unwrap() as u8;
-    text.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
 }
 
 /// The result of splitting and decoding received bytes.
