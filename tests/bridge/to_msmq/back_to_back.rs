@@ -1,5 +1,5 @@
 //! Two bridges back to back: transactional messages travel from one broker to the other exactly once and in order,
-//! despite connection failures and crashes.
+//! despite connection failures and crashes. `MQBRIDGE_FIRST_SEED` selects other moments for the faults.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use connector_api::{Body, IncomingMessage, Message, Value};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 use testkit::PortBlock;
 use tokio::net::{TcpListener, TcpStream};
@@ -85,6 +87,13 @@ impl BridgePair {
     }
 }
 
+/// Returns the generator for the moments of faults. The harness shows the seed if the test fails.
+fn seeded() -> StdRng {
+    let seed = std::env::var("MQBRIDGE_FIRST_SEED").map_or(0, |seed| seed.parse().unwrap());
+    eprintln!("MQBRIDGE_FIRST_SEED={seed}");
+    StdRng::seed_from_u64(seed)
+}
+
 fn number(message: &Message) -> u32 {
     let Body::Clear(body) = &message.body else { panic!("a clear body") };
     std::str::from_utf8(body).unwrap().parse().unwrap()
@@ -130,10 +139,11 @@ async fn order_survives_connection_failures_and_sender_crashes() {
     let pair = BridgePair::new("").await;
     let receiver = pair.receiver.start().await;
     let mut sender = pair.sender.start().await;
+    let mut random = seeded();
     for round in 0..8 {
         pair.put(round * 100..(round + 1) * 100);
         for _ in 0..3 {
-            tokio::time::sleep(Duration::from_millis(rand::random_range(5..120))).await;
+            tokio::time::sleep(Duration::from_millis(random.random_range(5..120))).await;
             pair.line.cut();
         }
         if round % 2 == 1 {
@@ -155,9 +165,10 @@ async fn order_survives_crashes_of_both_bridges() {
     let pair = BridgePair::new("dead_letter = true").await;
     let mut sender = Some(pair.sender.start().await);
     let mut receiver = Some(pair.receiver.start().await);
+    let mut random = seeded();
     for round in 0..8 {
         pair.put(round * 60..(round + 1) * 60);
-        tokio::time::sleep(Duration::from_millis(rand::random_range(20..250))).await;
+        tokio::time::sleep(Duration::from_millis(random.random_range(20..250))).await;
         match round % 3 {
             0 => pair.line.cut(),
             1 => {
@@ -166,7 +177,7 @@ async fn order_survives_crashes_of_both_bridges() {
             }
             _ => {
                 sender.take().unwrap().crash().await;
-                tokio::time::sleep(Duration::from_millis(rand::random_range(0..700))).await;
+                tokio::time::sleep(Duration::from_millis(random.random_range(0..700))).await;
                 sender = Some(pair.sender.start().await);
             }
         }
