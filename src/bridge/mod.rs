@@ -36,11 +36,11 @@ pub use deliveries::shared::oracle::check_ledger;
 pub use encryption::decryptor::{BodyDecryptor, DecryptionStats};
 pub use encryption::protector::{Credentials, MessageProtector};
 pub use encryption::reencryptor::Reencryptor;
-pub(crate) use explain::StoredNames;
 pub use explain::{
     Example, ExampleDelivery, ExampleOutcome, ExplainError, ExplainedProperty, Explainer, ExplanationRow,
     NameExplanation, Verdict,
 };
+pub(crate) use explain::{RouteDescription, StoredNames};
 pub use ids::ordinals::MessageIdAllocator;
 pub use msmq_in::ingress::Ingress;
 pub(crate) use pulling::probe::{ProbeError, QueueProbe};

@@ -19,9 +19,9 @@ use crate::admin::socket::ask_status;
 use crate::admin::stored_names;
 use crate::bridge::{
     Example, ExampleDelivery, ExampleOutcome, ExplainedProperty, Explainer, ExplanationRow, NameExplanation,
-    QueueStatus, RefusalCode, StatusReport, StoredNames, Verdict,
+    QueueStatus, RefusalCode, RouteDescription, StatusReport, StoredNames, Verdict,
 };
-use crate::config::{Config, DirectoryConfig, Secret, Settings};
+use crate::config::{Config, DirectoryConfig, Secret, Settings, TargetForm};
 use crate::daemon::STORE_FILE;
 use crate::daemon::configuration::read_for;
 use crate::directory::Directory;
@@ -309,10 +309,10 @@ fn element_in_words(element: &NameExplanation) -> String {
         let _ = write_escaped!(text, "  {}", element.because);
     }
     if let Some(route) = &element.route {
-        let place = match route.exchange.as_str() {
-            _ if route.is_address => "address".to_owned(),
-            "" => "the default exchange, routing key".to_owned(),
-            exchange => format!("exchange \"{exchange}\", routing key"),
+        let place = match (route.form(), route.exchange.as_str()) {
+            (TargetForm::Address, _) => "address".to_owned(),
+            (TargetForm::RoutingKey, "") => "the default exchange, routing key".to_owned(),
+            (TargetForm::RoutingKey, exchange) => format!("exchange \"{exchange}\", routing key"),
         };
         let _ = write_escaped!(text, "route {}: {}", route.name, route.queue);
         if !route.format_names.is_empty() {
@@ -325,7 +325,11 @@ fn element_in_words(element: &NameExplanation) -> String {
     }
     lines(&mut text, "accepts", &element.admits);
     if let Some(outcome) = &element.example {
-        outcome_in_words(&mut text, outcome, element.route.as_ref().is_some_and(|route| route.is_address));
+        outcome_in_words(
+            &mut text,
+            outcome,
+            element.route.as_ref().map_or(TargetForm::RoutingKey, RouteDescription::form),
+        );
     }
     lines(&mut text, "response queues", &element.replies);
     lines(&mut text, "when it can't be forwarded", &element.failures);
@@ -364,7 +368,7 @@ fn lines(text: &mut String, head: &str, lines: &[ExplanationRow]) {
     }
 }
 
-fn outcome_in_words(text: &mut String, outcome: &ExampleOutcome, is_address: bool) {
+fn outcome_in_words(text: &mut String, outcome: &ExampleOutcome, form: TargetForm) {
     let mut say = |what: &dyn Display| {
         let _ = write_escaped!(text, "{what}");
     };
@@ -382,14 +386,13 @@ fn outcome_in_words(text: &mut String, outcome: &ExampleOutcome, is_address: boo
             say(&format_args!("  {why}"));
         }
         ExampleOutcome::Published { exchange, routing_key, properties, headers } => {
-            if is_address {
-                say(&format_args!("such a message is sent to address \"{routing_key}\""));
-            } else {
-                say(&format_args!(
-                    "such a message is published to exchange \"{exchange}\" with routing key \"{routing_key}\""
-                ));
-            }
-            let further = if is_address { "application properties" } else { "headers" };
+            let (how, further) = match form {
+                TargetForm::RoutingKey => {
+                    (format!("published to exchange \"{exchange}\" with routing key \"{routing_key}\""), "headers")
+                }
+                TargetForm::Address => (format!("sent to address \"{routing_key}\""), "application properties"),
+            };
+            say(&format_args!("such a message is {how}"));
             for (head, origins) in [("properties", properties), (further, headers)] {
                 say(&format_args!("  {head}"));
                 for ExplainedProperty { name, value, from } in origins {

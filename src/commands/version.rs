@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::context::{CommandContext, Exit};
 use super::output::CommandOutput;
+use crate::config::connector::KINDS;
 pub use crate::version::{COMMIT, RELEASE, VERSION};
 
 /// Arguments of `version`.
@@ -15,14 +16,12 @@ pub struct VersionArgs {
     pub json: bool,
 }
 
-/// The connector types that are built in.
-const FEATURES: [&str; 2] = ["amqp091", "amqp10"];
-
 /// Runs `mqbridge version`, which prints the version, commit and features.
 pub fn run(args: &VersionArgs, context: &mut CommandContext<'_>) -> Exit {
     let (version, commit) = (RELEASE, COMMIT);
-    let json = json!({ "version": version, "commit": commit, "features": FEATURES });
-    let text = format!("mqbridge {VERSION}\nfeatures: {}\n", FEATURES.join(", "));
+    let features = KINDS.map(|kind| kind.name);
+    let json = json!({ "version": version, "commit": commit, "features": features });
+    let text = format!("mqbridge {VERSION}\nfeatures: {}\n", features.join(", "));
     CommandOutput::new(text, json).print(args.json, context.out);
     Exit::Done
 }

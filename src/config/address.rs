@@ -1,9 +1,10 @@
-//! `to.address`: the target address of a route to an AMQP 1.0 broker.
+//! The syntax of `to.address`, the target of a route to an AMQP 1.0 broker, including RabbitMQ's paths.
+
+use std::borrow::Cow;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::problem::Quoted;
-use super::route::AmqpTarget;
 use super::routing_key::{BadRoutingKey, RoutingKeyTemplate};
 
 const QUEUES: &str = "/queues/";
@@ -42,22 +43,28 @@ pub(super) fn exchange_of(beginning: &str) -> Option<String> {
     Some(format!("{EXCHANGES}{exchange}"))
 }
 
-impl AmqpTarget {
-    /// Returns whether an address has RabbitMQ's path form, whose parts are percent-encoded. Encoding also prevents a
-    /// label from producing this form and so choosing an exchange.
-    pub(crate) fn is_path(&self, address: &str) -> bool {
-        self.is_address && [QUEUES, EXCHANGES].iter().any(|prefix| address.starts_with(prefix))
-    }
+/// Returns whether an address has RabbitMQ's path form, whose parts are percent-encoded.
+pub(super) fn is_path(address: &str) -> bool {
+    [QUEUES, EXCHANGES].iter().any(|prefix| address.starts_with(prefix))
+}
 
-    /// Percent-encodes a placeholder's value for an address in path form.
-    pub(crate) fn escape(value: &str) -> String {
-        utf8_percent_encode(value, RESERVED).collect()
-    }
+/// Percent-encodes a part of a path.
+pub(super) fn escape(value: &str) -> String {
+    utf8_percent_encode(value, RESERVED).collect()
+}
 
-    /// Returns the `reply_to` value that directs replies to this route's target.
-    pub(crate) fn reply_key(&self) -> Option<String> {
-        let key = self.routing_key.fixed()?;
-        let queue = key.strip_prefix(QUEUES).filter(|_| self.is_address);
-        Some(queue.map(|queue| percent_decode_str(queue).decode_utf8_lossy().into_owned()).unwrap_or(key))
-    }
+/// Returns the name in `/queues/NAME`.
+pub(super) fn queue_of(address: &str) -> Option<Cow<'_, str>> {
+    address.strip_prefix(QUEUES).map(unescape)
+}
+
+/// Returns the name and the key in `/exchanges/NAME/KEY`. A missing key is empty.
+pub(super) fn exchange_and_key(address: &str) -> Option<(Cow<'_, str>, Cow<'_, str>)> {
+    let path = address.strip_prefix(EXCHANGES)?;
+    let (exchange, key) = path.split_once('/').unwrap_or((path, ""));
+    Some((unescape(exchange), unescape(key)))
+}
+
+fn unescape(part: &str) -> Cow<'_, str> {
+    percent_decode_str(part).decode_utf8_lossy()
 }

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::connector::{Amqp10Config, AnyConnector};
+use super::connector::AnyConnector;
 use super::directory::PasswordSource;
 use super::files::{self, Fingerprint};
 use super::{Config, LogConfig, QueueManagerConfig, StoreConfig, UriSource};
@@ -31,8 +31,8 @@ impl AnyConnector {
     /// Returns the files that the connector's settings refer to.
     fn files(&self) -> impl Iterator<Item = &Path> {
         let connector_api::BrokerConfig { uris, tls, .. } = self.broker();
-        let password = match self {
-            Self::Amqp10(Amqp10Config { login: Some((_, PasswordSource::File(path))), .. }) => Some(path),
+        let password = match self.password() {
+            Some(PasswordSource::File(path)) => Some(path),
             _ => None,
         };
         let uris = match uris {

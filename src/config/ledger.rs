@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use connector_api::{InletError, QueueDeclaration};
 
-use super::connector::{AnyConnector, Connectors};
+use super::connector::{BrokerKind, Connectors};
 use super::problem::{Quoted, Severity};
 use super::raw::{Context, Located, Section};
 use super::route::RouteDraft;
@@ -22,10 +22,12 @@ pub(super) fn check(
     connectors: Option<&Connectors>,
 ) -> String {
     let connector = &route.from.connector;
-    let error = if let Some(AnyConnector::Amqp10(_)) = connectors.and_then(|all| all.configs.get(connector)) {
+    let error = if let Some(kind) = connectors.and_then(|all| all.kind_of(connector)).filter(|kind| !kind.has_streams) {
         format!(
-            "a shared ledger is a RabbitMQ stream and needs a connector of the type \"amqp091\", but {connector} has the \
-             type \"amqp10\"; remove this line, and run the route on one bridge"
+            "a shared ledger is a RabbitMQ stream and needs a connector of the type {}, but {connector} has the type \
+             \"{}\"; remove this line, and run the route on one bridge",
+            BrokerKind::names(|kind| kind.has_streams),
+            kind.name
         )
     } else if ledger.value.is_empty() || ledger.value.len() > 255 || ledger.value.starts_with("amq.") {
         "the name of a stream has 1 to 255 bytes, and does not begin with \"amq.\"".to_owned()

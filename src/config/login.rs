@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::connector::{Amqp10Config, AnyConnector};
+use super::connector::AnyConnector;
 use super::uri_source::AmqpUri;
 
 pub(crate) const MISPLACED_CONNECTION_STRING: &str = "is a connection string of Azure Service Bus; write it as \
@@ -27,16 +27,16 @@ impl AnyConnector {
         let has_login = broker.user().is_some() || broker.password().is_some();
         let is_loopback = broker.host().eq_ignore_ascii_case("localhost")
             || broker.host().parse().is_ok_and(|address: IpAddr| address.is_loopback());
-        match self {
-            Self::Amqp091(_) if uri.is_connection_string() => Err(LoginError::WrongType),
-            _ if has_entra && has_login => Err(LoginError::TwoLogins),
-            _ if has_entra && !uri.is_tls() && !is_loopback => Err(LoginError::Unencrypted),
-            Self::Amqp10(Amqp10Config { login: None, .. })
-                if uri.is_connection_string() && !has_login && !has_entra =>
-            {
-                Err(LoginError::NoKey)
-            }
-            _ => Ok(()),
+        if uri.is_connection_string() && !self.kind().has_key("connection_string") {
+            Err(LoginError::WrongType)
+        } else if has_entra && has_login {
+            Err(LoginError::TwoLogins)
+        } else if has_entra && !uri.is_tls() && !is_loopback {
+            Err(LoginError::Unencrypted)
+        } else if uri.is_connection_string() && self.password().is_none() && !has_login && !has_entra {
+            Err(LoginError::NoKey)
+        } else {
+            Ok(())
         }
     }
 }

@@ -3,9 +3,8 @@ use std::path::{Path, PathBuf};
 
 use crate::mqqb::wire::{FormatName, Guid, QueuePath};
 
-use super::address;
 use super::body::{BodyConversion, BodyReading};
-use super::connector::{AnyConnector, Connectors, is_name};
+use super::connector::{Connectors, is_name};
 use super::files::FileUse;
 use super::foreign::{self, ForeignComputers};
 use super::framework::Unpack;
@@ -23,6 +22,7 @@ use super::routing_key::RoutingKeyTemplate;
 use super::senders::{self, Senders};
 use super::settings::{ReturnOptions, RouteOptions};
 use super::strength::{CipherChoice, Hash, Signature, read_key_forms};
+use super::target::{Place, TargetForm};
 use super::topology;
 
 /// A route from an MSMQ queue of this machine to a broker.
@@ -600,17 +600,9 @@ fn read_to_amqp(
         None if !to.has("connector") => to.missing("connector", "write the name of a section [connectors.NAME]"),
         None => {}
     }
-    let config = connector.as_ref().and_then(|name| connectors?.configs.get(&name.value));
-    let is_address = config.map_or(to.has("address"), |config| matches!(config, AnyConnector::Amqp10(_)));
-    let (place, foreign_keys, their_type) = if is_address {
-        (read_address(to).map(|address| (String::new(), address)), ["exchange", "routing_key"], "amqp091")
-    } else {
-        (read_exchange(to), ["address", "group_id"], "amqp10")
-    };
-    for key in foreign_keys.into_iter().filter(|key| to.has(key) && to.text(key).is_some()) {
-        to.key_error(key, format!("is for connectors of the type \"{their_type}\""));
-    }
-    let group_id = is_address.then(|| to.parsed("group_id", &to.text("group_id")?, str::parse::<RoutingKeyTemplate>));
+    let kind = connector.as_ref().and_then(|name| connectors?.kind_of(&name.value));
+    let form = kind.map_or_else(|| TargetForm::guess(to), |kind| kind.target);
+    let place = form.read(to);
     let content_type = to.text("content_type");
     if let Some(text) = content_type.as_ref().filter(|text| text.value.is_empty() || text.value.len() > 255) {
         to.error("content_type", text.line, "a content type has 1 to 255 bytes".to_owned());
@@ -622,13 +614,13 @@ fn read_to_amqp(
         to.choice("extension_policy", &[("omit", ExtensionPolicy::Omit), ("dead-letter", ExtensionPolicy::DeadLetter)]);
     let unpack = to.choice("unpack", &Unpack::WORDS);
     to.finish();
-    let (exchange, routing_key) = place?;
+    let Place { exchange, routing_key, group_id } = place?;
     Some(AmqpTarget {
         connector: connector?.value,
         exchange,
         routing_key,
-        is_address,
-        group_id: group_id.flatten().map(|template| template.value),
+        is_address: form == TargetForm::Address,
+        group_id,
         content_type: content_type.map(|text| text.value),
         body,
         max_in_flight: max_in_flight.and_then(|number| u16::try_from(number.value).ok()).unwrap_or(512),
@@ -637,40 +629,6 @@ fn read_to_amqp(
         extension_policy: extension_policy.map_or(ExtensionPolicy::Omit, |policy| policy.value),
         unpack: unpack.map(|unpack| unpack.value),
     })
-}
-
-fn read_exchange(to: &Section<'_>) -> Option<(String, RoutingKeyTemplate)> {
-    let exchange = to.text("exchange");
-    match &exchange {
-        // Exchange names are short strings (AMQP 0-9-1, 4.2.5.3).
-        Some(exchange) if exchange.value.len() > 255 => {
-            to.error("exchange", exchange.line, "the name of an exchange has at most 255 bytes".to_owned());
-        }
-        None if !to.has("exchange") => {
-            to.missing(
-                "exchange",
-                "write exchange = \"\" for the default exchange, which treats the routing key as a queue name",
-            );
-        }
-        _ => {}
-    }
-    let routing_key = match to.text("routing_key") {
-        Some(text) => to.parsed("routing_key", &text, RoutingKeyTemplate::of_route).map(|template| template.value),
-        None => "{queue}".parse().ok(),
-    };
-    if let Some(exchange) = exchange.as_ref().filter(|exchange| !exchange.value.is_empty())
-        && routing_key.as_ref().is_some_and(RoutingKeyTemplate::is_reply_to)
-    {
-        to.error("exchange", exchange.line, "{reply_to} names a queue, so write exchange = \"\"".to_owned());
-    }
-    Some((exchange?.value, routing_key?))
-}
-
-fn read_address(to: &Section<'_>) -> Option<RoutingKeyTemplate> {
-    if !to.has("address") {
-        to.missing("address", "write a queue's name, or for RabbitMQ \"/exchanges/NAME/KEY\"");
-    }
-    Some(to.parsed("address", &to.text("address")?, address::parse)?.value)
 }
 
 pub(super) fn check_connector(section: &Section<'_>, connector: &Located<String>, connectors: Option<&Connectors>) {

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::path::Path;
 
 use super::addresses::Addresses;
-use super::connector_options::ConnectorOptions;
+use super::connector::amqp10::options::ConnectorOptions;
 use super::log_options::LogOptions;
 use super::machines::PullSource;
 use super::replies::ReplyOptions;

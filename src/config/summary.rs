@@ -15,7 +15,7 @@ use super::senders::Senders;
 use super::strength::Signature;
 use super::topology;
 use super::values::{Size, Time};
-use super::{AnyConnector, Config, DirectoryConfig, Options, ReturnOptions, RouteOptions, Settings, Unpack, UriSource};
+use super::{Config, DirectoryConfig, Options, ReturnOptions, RouteOptions, Settings, Unpack, UriSource};
 
 /// A readable summary of a [`Config`], with canonical names and defaults, and without secrets.
 pub struct Summary<'a>(pub &'a Config);
@@ -92,8 +92,7 @@ impl Summary<'_> {
         }
         for (name, connector) in self.0.all_connectors() {
             let amqp = connector.broker();
-            let version = if matches!(connector, AnyConnector::Amqp10(_)) { "1.0" } else { "0-9-1" };
-            write!(f, "connector {name}: AMQP {version} at ")?;
+            write!(f, "connector {name}: {} at ", connector.kind().protocol)?;
             match &amqp.uris {
                 UriSource::Given(uris) => write!(f, "{}", list(uris))?,
                 UriSource::File(path) => write!(f, "the addresses in {}", path.display())?,
@@ -172,13 +171,7 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOptions
         writeln!(f, "route {name}: {}", FormatName::Direct(direct))?;
     }
     write!(f, "  to {}, ", to.connector)?;
-    let key = &to.routing_key;
-    match (to.exchange.as_str(), &to.group_id) {
-        (_, Some(group)) => writeln!(f, "address \"{key}\", group id \"{group}\"")?,
-        _ if to.is_address => writeln!(f, "address \"{key}\"")?,
-        ("", _) => writeln!(f, "default exchange, routing key \"{key}\"")?,
-        (exchange, _) => writeln!(f, "exchange \"{exchange}\", routing key \"{key}\"")?,
-    }
+    to.describe(f)?;
 
     let accepts = match from.accepts {
         Accepts::NonTransactional => "non-transactional messages",

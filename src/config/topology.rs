@@ -2,11 +2,11 @@
 
 use connector_api::QueueDeclaration;
 
-use super::address::exchange_of;
-use super::connector::{AnyConnector, Connectors};
+use super::address::{escape, exchange_of};
+use super::connector::Connectors;
 use super::problem::Quoted;
 use super::route::AnyRoute;
-use super::{AmqpTarget, Placeholder, ReturnRoute, Route, RoutingKeyTemplate, Settings};
+use super::{Placeholder, ReturnRoute, Route, RoutingKeyTemplate, Settings, TargetForm};
 use crate::mqqb::wire::QueuePath;
 
 /// Suffix for the names of a queue's dead-letter exchange and dead-letter queue.
@@ -34,18 +34,25 @@ impl Route {
 
     /// Returns the broker's queue that all messages go to, if the route publishes to the default exchange.
     pub(crate) fn fixed_queue(&self) -> Option<String> {
-        let names_queue = !self.to.is_address && self.to.exchange.is_empty() && !self.to.routing_key.is_reply_to();
+        let names_queue = match self.to.form() {
+            TargetForm::RoutingKey => self.to.exchange.is_empty() && !self.to.routing_key.is_reply_to(),
+            TargetForm::Address => false,
+        };
         self.fixed_key().filter(|_| names_queue)
     }
 
     /// Returns the AMQP 1.0 node that all messages go to, if it is fixed.
     pub(crate) fn fixed_node(&self) -> Option<String> {
-        if !self.to.is_address || self.to.routing_key.is_reply_to() {
+        let names_node = match self.to.form() {
+            TargetForm::RoutingKey => false,
+            TargetForm::Address => !self.to.routing_key.is_reply_to(),
+        };
+        if !names_node {
             return None;
         }
         let mut address = self.key_pattern();
         if self.to.is_path(&address) {
-            address = self.pattern_with(AmqpTarget::escape);
+            address = self.pattern_with(escape);
         }
         match address.split_once(VARIABLE) {
             Some((beginning, _)) => exchange_of(beginning),
@@ -107,10 +114,11 @@ pub(super) fn obstacle(route: &AnyRoute, connectors: Option<&Connectors>) -> Opt
         AnyRoute::ToAmqp(route, _) => (&route.to.connector, route.topology()),
         AnyRoute::ToMsmq(route, _) => (&route.from.connector, route.topology(None)),
     };
-    if let AnyConnector::Amqp10(_) = connectors?.configs.get(connector)? {
+    let kind = connectors?.kind_of(connector)?;
+    if let Some(why) = kind.why_no_declare {
         return Some(format!(
-            "connector {connector} has the type \"amqp10\", and AMQP 1.0 has no standard way to create queues; create them in \
-             the broker and remove this line"
+            "connector {connector} has the type \"{}\", and {why}; create them in the broker and remove this line",
+            kind.name
         ));
     }
     let name = &queues.first()?.name;

@@ -8,7 +8,7 @@ use connector_api::{BrokerUri, Connector, CredentialSource, Credentials, Secret}
 use super::MakeConnector;
 use super::entra::{self, EntraError};
 use crate::config::connection_string::is_connection_string;
-use crate::config::connector_options::ConnectorOptions;
+use crate::config::connector::amqp10::options::ConnectorOptions;
 use crate::config::login::{LoginError, MISPLACED_CONNECTION_STRING};
 use crate::config::{Amqp10Config, AmqpUri, AnyConnector, ConnectorConfig, Options, PasswordSource, UriSource};
 
@@ -81,10 +81,7 @@ fn amqp10(
 
 /// Returns a callback that rereads the files of URIs and password; `None` if the connector has neither.
 fn credential_source(config: AnyConnector, options: ConnectorOptions) -> Option<CredentialSource> {
-    let password = match &config {
-        AnyConnector::Amqp091(_) => None,
-        AnyConnector::Amqp10(config) => config.login.as_ref().map(|(_, password)| password.clone()),
-    };
+    let password = config.password().cloned();
     if !matches!(config.broker().uris, UriSource::File(_)) && !matches!(password, Some(PasswordSource::File(_))) {
         return None;
     }
@@ -122,7 +119,7 @@ fn read_password(source: &PasswordSource) -> Result<Secret, MakeConnectorError> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::connector_options::DIALECTS;
+    use crate::config::connector::amqp10::options::DIALECTS;
 
     #[test]
     fn the_configuration_offers_the_dialects_of_the_connector() {

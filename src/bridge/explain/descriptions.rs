@@ -9,7 +9,7 @@ use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{
     Accepts, Acknowledge, AmqpTarget, Authenticate, BodyReading, Destination, ExtensionPolicy, FailureDestination,
     OnQuota, Placeholder, Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route, RoutingKeyTemplate,
-    SecurityMode, Senders, Unroutable,
+    SecurityMode, Senders, TargetForm, Unroutable,
 };
 use crate::mqqb::wire::FormatName;
 use crate::security::{AccessDenied, BadSignature, Cipher, DecryptError, HashAlgorithm};
@@ -306,7 +306,7 @@ pub(super) fn protection(protection: Protection) -> String {
 
 /// Lists the AMQP properties and headers of a published message, each with the source of its value.
 pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
-    let is_amqp10 = to.is_address;
+    let form = to.form();
     let mut properties = Vec::new();
     let mut property = |name: &str, value: Option<String>, from: &str| {
         let value = value.map(|value| ExplainedProperty { name: name.to_owned(), value, from: from.to_owned() });
@@ -321,20 +321,26 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
     property("correlation-id", message.correlation_id.clone(), correlation);
     let reply_to = "from.queue of the route whose to.queue is the response queue, else {reply_to}";
     property("reply-to", message.reply_to.clone(), reply_to);
-    let (timestamp, expiration) = if is_amqp10 { ("creation-time", "ttl") } else { ("timestamp", "expiration") };
+    let (timestamp, expiration) = match form {
+        TargetForm::RoutingKey => ("timestamp", "expiration"),
+        TargetForm::Address => ("creation-time", "ttl"),
+    };
     property(timestamp, message.timestamp.map(|time| time.to_string()), "the sent time, by the sender's clock");
     property("priority", Some(message.priority.to_string()), "the message's priority");
-    if is_amqp10 {
-        property("durable", Some(message.durable.to_string()), "false for express messages");
-        property("subject", message.headers.get("msmq-label").map(shown), "the label");
-        property("group-id", message.headers.get(GROUP_ID).map(shown), "to.group_id");
-    } else {
-        let durable = if message.durable { "2" } else { "1" };
-        property(
-            "delivery-mode",
-            Some(durable.to_owned()),
-            "2 for recoverable and transactional messages, 1 for express ones",
-        );
+    match form {
+        TargetForm::Address => {
+            property("durable", Some(message.durable.to_string()), "false for express messages");
+            property("subject", message.headers.get("msmq-label").map(shown), "the label");
+            property("group-id", message.headers.get(GROUP_ID).map(shown), "to.group_id");
+        }
+        TargetForm::RoutingKey => {
+            let durable = if message.durable { "2" } else { "1" };
+            property(
+                "delivery-mode",
+                Some(durable.to_owned()),
+                "2 for recoverable and transactional messages, 1 for express ones",
+            );
+        }
     }
     property(expiration, message.expiration.map(|time| time.to_string()), "the remaining time to be received");
     property("content-type", Some(message.content_type.clone()), "to.content_type, else by the body type or to.body");
@@ -342,8 +348,8 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
     for (name, value) in message.headers.iter().filter(|(name, _)| *name != GROUP_ID) {
         let header =
             |shown_as, value| ExplainedProperty { name: shown_as, value: shown(value), from: origin(name).to_owned() };
-        match value {
-            Value::Table(table) if is_amqp10 => {
+        match (form, value) {
+            (TargetForm::Address, Value::Table(table)) => {
                 headers.extend(table.iter().map(|(key, value)| header(format!("{name}-{key}"), value)));
             }
             _ => headers.push(header(name.to_owned(), value)),

@@ -34,7 +34,9 @@ use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::PulledMessage;
 use crate::bridge::translate::{ForwardedBody, ProcessedBody, add_pulled_headers, address_reply, to_amqp};
-use crate::config::{Accepts, BodyPolicy, Config, Destination, Options, ReturnRoute, Settings, check_sendable};
+use crate::config::{
+    Accepts, BodyPolicy, Config, Destination, Options, ReturnRoute, Settings, TargetForm, check_sendable,
+};
 use crate::directory::{Directory, PathName, Unavailable};
 use crate::mqqb::wire::{
     BaseHeader, DeliveryMode, FormatName, Frame, Guid, MessageId, Packet, QueueField, Sid, TransactionHeader,
@@ -150,6 +152,12 @@ pub struct RouteDescription {
     pub placeholders: Vec<ExplanationRow>,
     /// `transparent` or `non-transparent`.
     pub mode: &'static str,
+}
+
+impl RouteDescription {
+    pub(crate) const fn form(&self) -> TargetForm {
+        TargetForm::of(self.is_address)
+    }
 }
 
 /// One row of an explanation: a subject and its description.

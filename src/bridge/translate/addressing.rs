@@ -1,19 +1,16 @@
 //! Finds the MSMQ destination and response queue of a delivery.
 
-use std::borrow::Cow;
-
 use connector_api::{Address, IncomingMessage};
-use percent_encoding::percent_decode_str;
 
 use super::signed_headers::text;
 use super::{ReplyQueueLookup, Unsendable};
 use crate::config::queue_name::check_destination;
+use crate::config::reply_to::{find_target, queue_name};
 use crate::config::{Destination, Protection, ReturnRoute, check_sendable};
 use crate::mqqb::wire::{FormatName, FormatNameError};
 
 const RESPONSE_QUEUE: &str = "msmq-response-queue";
 const ADMIN_QUEUE: &str = "msmq-admin-queue";
-const JMS_QUEUE: &str = "queue://";
 
 pub(super) fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<FormatName, Unsendable> {
     if let Destination::Fixed(name) = &route.to.queue {
@@ -80,29 +77,8 @@ pub(super) fn response_queue(incoming: &IncomingMessage, leads_to: &dyn ReplyQue
         let route = |exchange: &str, key: &str| {
             leads_to.queue(&Address { exchange: exchange.to_owned(), routing_key: key.to_owned() })
         };
-        named(reply_to)
-            .or_else(|| route("", reply_to))
-            .or_else(|| route("", &queue_name(reply_to)))
-            .or_else(|| route("", &format!("{JMS_QUEUE}{reply_to}")))
-            // Spring AMQP writes `exchange/key`.
-            .or_else(|| reply_to.split_once('/').and_then(|(exchange, key)| route(exchange, key)))
-            .or_else(|| {
-                let path = reply_to.strip_prefix("/exchanges/")?;
-                let parts = <[_; 2]>::from(path.split_once('/').unwrap_or((path, "")));
-                let [exchange, key] = parts.map(|part| percent_decode_str(part).decode_utf8_lossy());
-                route(&exchange, &key)
-            })
+        named(reply_to).or_else(|| find_target(reply_to, route))
     })
-}
-
-/// Returns the name of the queue in a `reply-to`, without the prefix of JMS or of RabbitMQ's AMQP 1.0 addresses.
-pub(super) fn queue_name(reply_to: &str) -> Cow<'_, str> {
-    match (reply_to.strip_prefix(JMS_QUEUE), reply_to.strip_prefix("/queues/")) {
-        // IBM MQ writes `queue:///name`.
-        (Some(name), _) => name.strip_prefix('/').unwrap_or(name).into(),
-        (_, Some(name)) => percent_decode_str(name).decode_utf8_lossy(),
-        _ => reply_to.into(),
-    }
 }
 
 fn format_name(text: &str) -> Result<FormatName, FormatNameError> {

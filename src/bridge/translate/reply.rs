@@ -2,7 +2,6 @@
 
 use connector_api::{Message, Value};
 
-use super::addressing::queue_name;
 use super::ids::CORRELATION_ID;
 use crate::config::AmqpTarget;
 use crate::store::Requester;
@@ -36,16 +35,12 @@ pub(in crate::bridge) fn address_reply(
     };
     if is_by_reply_to {
         let reply_to = reply_to.ok_or(UnmatchedReply::NoAddress)?;
-        let queue = queue_name(&reply_to);
-        // A requester must not choose an exchange: a missing or forbidden one would block the route.
-        reply.address.routing_key =
-            if target.is_path(&queue) { AmqpTarget::escape(&queue) } else { queue.into_owned() };
+        reply.address.routing_key = target.key_for_reply(&reply_to);
     }
     if let Some(native) = std::mem::replace(&mut reply.correlation_id, correlation_id) {
         reply.headers.set(CORRELATION_ID, Value::Text(native));
     }
-    // In AMQP 0-9-1, every id is a string.
-    if let Some(id_type) = id_type.filter(|_| target.is_address) {
+    if let Some(id_type) = id_type.filter(|_| target.has_typed_ids()) {
         reply.headers.set(Requester::ID_TYPE_HEADER, Value::Text(id_type.name().to_owned()));
     }
     Ok(())

@@ -9,7 +9,7 @@ use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::services::destination_cache::DestinationCache;
-use crate::config::{AmqpTarget, ExtensionPolicy, Placeholder};
+use crate::config::{ExtensionPolicy, Placeholder};
 use crate::mqqb::wire::{
     BaseHeader, MessageId, QueuePath, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText,
 };
@@ -277,11 +277,7 @@ fn routing_key(message: &UserMessage, route: &RouteEntry, label: Option<&str>) -
     if key.len() > SHORT_STRING {
         return Err(Untranslatable::RoutingKey(key.len()));
     }
-    Ok(if to.is_path(&key) {
-        to.routing_key.render(|placeholder| AmqpTarget::escape(&value(placeholder)))
-    } else {
-        key
-    })
+    Ok(to.escaped(key, value))
 }
 
 fn value_of(placeholder: Placeholder, message: &UserMessage, route: &RouteEntry, label: Option<&str>) -> String {

@@ -119,7 +119,7 @@ pub(in crate::config) fn adapt(route: &mut Route, root: &Section<'_>) {
     if route.to.routing_key.is_reply_to() {
         let text = "{reply_to} is for replies to a queue of the bridge, and requests never name a pulled queue; remove \
                     from.machine, or write another destination";
-        root.section("to").key_warning(if route.to.is_address { "address" } else { "routing_key" }, text.to_owned());
+        root.section("to").key_warning(route.to.form().template_key(), text.to_owned());
     }
 }
 

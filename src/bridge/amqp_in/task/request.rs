@@ -8,6 +8,7 @@ use super::ConsumerTask;
 use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::bridge::requests::PendingRequest;
 use crate::bridge::translate::{ReplyAddress, frameworks, is_signed};
+use crate::config::reply_to::names_exchange_or_topic;
 use crate::config::{Protection, ResponseQueue};
 use crate::mqqb::wire::{FormatName, MessageId, QueueField, UserMessage};
 use crate::store::Requester;
@@ -77,7 +78,7 @@ impl ConsumerTask {
                     }
                 };
                 if let Some(queue) = &queue {
-                    if ["/exchanges/", "topic://"].iter().any(|prefix| reply_to.starts_with(prefix)) {
+                    if names_exchange_or_topic(reply_to) {
                         return Err(ReplyError::Exchange);
                     }
                     let field = QueueField::naming(queue, message.user.queue_manager_address);

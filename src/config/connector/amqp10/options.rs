@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::entra::{self, EntraConfig};
-use super::raw::Section;
-use super::settings::selected;
+use crate::config::entra::{self, EntraConfig};
+use crate::config::raw::Section;
+use crate::config::settings::selected;
 
 /// The values of `dialect`. `daemon/connectors.rs` tests that the connector knows the same names.
 pub(crate) const DIALECTS: [&str; 6] = ["standard", "rabbitmq", "service-bus", "artemis", "activemq", "ibm-mq"];
@@ -40,7 +40,7 @@ impl ConnectorOptions {
     }
 
     /// Returns the keys that differ from the default.
-    pub(super) fn changed_keys(&self) -> Vec<&'static str> {
+    pub(in crate::config) fn changed_keys(&self) -> Vec<&'static str> {
         // `UriSource::File` recognises a connection string by itself.
         let Self {
             dialect,
@@ -60,7 +60,7 @@ impl ConnectorOptions {
     }
 
     /// Writes the summary's lines for the options that are set.
-    pub(super) fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    pub(in crate::config) fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(entra) = &self.entra {
             writeln!(f, "  logs in with Entra ID as {entra}")?;
         }

@@ -1,0 +1,108 @@
+//! The keys that every kind of broker has: URIs, TLS files and timeouts.
+
+use std::time::Duration;
+
+use connector_api::{BrokerConfig, ClientCertificate, TlsFiles};
+
+use crate::config::connection_string::is_connection_string;
+use crate::config::files::FileUse;
+use crate::config::login::MISPLACED_CONNECTION_STRING;
+use crate::config::raw::{Located, Section};
+use crate::config::uri_source::{AmqpUri, UriSource};
+
+/// The keys that say where the broker is. A connector has one of them.
+const URI_KEYS: [&str; 4] = ["uris", "uri_file", "connection_string", "connection_string_file"];
+
+/// `uris` is `None` after an error.
+pub(super) fn read(entry: &Section<'_>, machine: &str, uris: Option<UriSource>) -> BrokerConfig<UriSource> {
+    let uris = uris.unwrap_or(UriSource::Given(Vec::new()));
+    let tls = read_tls(entry, if let UriSource::Given(uris) = &uris { Some(uris) } else { None });
+    BrokerConfig {
+        uris,
+        tls,
+        heartbeat: entry
+            .time("heartbeat", Duration::from_secs(1)..=Duration::from_mins(10))
+            .map_or(Duration::from_secs(20), |time| time.value),
+        confirm_timeout: entry
+            .time("confirm_timeout", Duration::from_secs(1)..=Duration::from_hours(1))
+            .map_or(Duration::from_secs(30), |time| time.value),
+        connection_name: entry.text("connection_name").map_or_else(|| format!("mqbridge {machine}"), |name| name.value),
+    }
+}
+
+/// Reads `uris` or `uri_file`. `remedy` is for a section that names no broker at all.
+pub(super) fn read_uri_source(entry: &Section<'_>, remedy: &str, secret_line: &mut Option<u32>) -> Option<UriSource> {
+    let written: Vec<_> = URI_KEYS.into_iter().filter(|key| entry.has(key)).collect();
+    match written.split_first() {
+        Some((first, others)) => {
+            for key in others {
+                entry.key_error(key, format!("conflicts with {first}; write only one of them"));
+            }
+        }
+        None => entry.missing("uris", remedy),
+    }
+    let uris = entry.texts("uris").map(|texts| UriSource::Given(read_uris(entry, &texts, secret_line)));
+    uris.or(read_uri_file(entry, "uri_file"))
+}
+
+pub(super) fn read_uri_file(entry: &Section<'_>, key: &'static str) -> Option<UriSource> {
+    entry.path(key, FileUse::Uris).map(|file| UriSource::File(file.value))
+}
+
+fn read_uris(entry: &Section<'_>, texts: &[Located<String>], secret_line: &mut Option<u32>) -> Vec<AmqpUri> {
+    let mut uris = Vec::new();
+    for text in texts {
+        if is_connection_string(&text.value) {
+            entry.error("uris", text.line, MISPLACED_CONNECTION_STRING.to_owned());
+            continue;
+        }
+        let Some(uri) = entry.parsed("uris", text, AmqpUri::parse) else { continue };
+        for warning in uri.value.broker().warnings() {
+            entry.warning("uris", text.line, warning);
+        }
+        if uri.value.broker().holds_secret() && !text.from_environment {
+            secret_line.get_or_insert(text.line);
+        }
+        uris.push(uri.value);
+    }
+    if entry.is_empty_list("uris") {
+        entry.key_error("uris", "the list is empty; write at least one URI".to_owned());
+    }
+    uris
+}
+
+fn read_tls(entry: &Section<'_>, uris: Option<&[AmqpUri]>) -> TlsFiles {
+    let tls = entry.section("tls");
+    let ca_file = tls.path("ca_file", FileUse::Public);
+    let cert_file = tls.path("cert_file", FileUse::Public);
+    let key_file = tls.path("key_file", FileUse::Secret);
+    tls.finish();
+    // An operator who configures certificates expects an encrypted connection.
+    let first = [&ca_file, &cert_file, &key_file].into_iter().flatten().next();
+    if let (Some(first), Some(uris)) = (first, uris) {
+        for uri in uris.iter().filter(|uri| !uri.is_tls()) {
+            entry.error(
+                "tls",
+                first.line,
+                format!("{uri} is not encrypted; write amqps:// or remove the certificates"),
+            );
+        }
+    }
+    let client = match (cert_file, key_file) {
+        (Some(cert), Some(key)) => Some(ClientCertificate { cert_file: cert.value, key_file: key.value }),
+        (None, None) => None,
+        (Some(_), None) => {
+            if !tls.has("key_file") {
+                tls.missing("key_file", "a client certificate needs its key");
+            }
+            None
+        }
+        (None, Some(_)) => {
+            if !tls.has("cert_file") {
+                tls.missing("cert_file", "a client key needs its certificate");
+            }
+            None
+        }
+    };
+    TlsFiles { ca_file: ca_file.map(|file| file.value), client }
+}
