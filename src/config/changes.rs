@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use super::connector::AnyConnector;
 use super::directory::PasswordSource;
 use super::files::{self, Fingerprint};
-use super::{Config, LogConfig, QueueManagerConfig, StoreConfig, UriSource};
+use super::{Config, UriSource};
 
 /// Fingerprints of the files that connectors and routes load at start, used to detect changes on reload. Files that are
 /// read on demand are not included.
@@ -75,69 +75,9 @@ impl ActiveConfig {
 
     /// Applies the settings that can change at run time. Returns the changed keys that need a restart.
     pub fn take_over(&mut self, next: Self) -> Vec<&'static str> {
-        let waiting = self.waiting(&next);
-        let Config { queue_manager, store, key_cache, directory, admin, http, log, .. } = self.config.clone();
-        let accept_as = next.config.queue_manager.accept_as.clone();
-        let queue_manager = QueueManagerConfig { accept_as, ..queue_manager };
-        let log = LogConfig { level: next.config.log.level, ..log };
-        let config = Config { queue_manager, store, key_cache, directory, admin, http, log, ..next.config };
+        let mut config = next.config;
+        let waiting = config.keep_until_restart(&self.config);
         *self = Self { config, contents: next.contents };
         waiting
-    }
-
-    /// Returns the keys that differ in `next` and need a restart.
-    fn waiting(&self, next: &Self) -> Vec<&'static str> {
-        let (old, new) = (&self.config, &next.config);
-        let (one, other) = (&old.queue_manager, &new.queue_manager);
-        // Destructure fully, so that a new key must be classified as reloadable or not.
-        let QueueManagerConfig {
-            name,
-            accept_as: _,
-            state_dir,
-            listen,
-            ping,
-            max_sessions,
-            max_message,
-            clock_skew,
-            handshake_timeout,
-            slow_sender_timeout,
-            idle_timeout,
-            retry_interval,
-            retry_interval_max,
-            ping_first,
-            connect_timeout,
-            insecure_nacks,
-            shutdown_timeout,
-        } = one;
-        let StoreConfig { quota, journal_quota, dead_letter_quota } = old.store;
-        let LogConfig { format, level: _, repeat_limit } = old.log;
-        let compared = [
-            ("queue_manager.name", *name == other.name),
-            ("queue_manager.state_dir", *state_dir == other.state_dir),
-            ("queue_manager.listen", *listen == other.listen),
-            ("queue_manager.ping", *ping == other.ping),
-            ("queue_manager.max_sessions", *max_sessions == other.max_sessions),
-            ("queue_manager.max_message", *max_message == other.max_message),
-            ("queue_manager.clock_skew", *clock_skew == other.clock_skew),
-            ("queue_manager.handshake_timeout", *handshake_timeout == other.handshake_timeout),
-            ("queue_manager.slow_sender_timeout", *slow_sender_timeout == other.slow_sender_timeout),
-            ("queue_manager.idle_timeout", *idle_timeout == other.idle_timeout),
-            ("queue_manager.retry_interval", *retry_interval == other.retry_interval),
-            ("queue_manager.retry_interval_max", *retry_interval_max == other.retry_interval_max),
-            ("queue_manager.ping_first", *ping_first == other.ping_first),
-            ("queue_manager.connect_timeout", *connect_timeout == other.connect_timeout),
-            ("queue_manager.insecure_nacks", *insecure_nacks == other.insecure_nacks),
-            ("queue_manager.shutdown_timeout", *shutdown_timeout == other.shutdown_timeout),
-            ("store.quota", quota == new.store.quota),
-            ("store.journal_quota", journal_quota == new.store.journal_quota),
-            ("store.dead_letter_quota", dead_letter_quota == new.store.dead_letter_quota),
-            ("key_cache", old.key_cache == new.key_cache),
-            ("directory", old.directory == new.directory),
-            ("admin.socket", old.admin == new.admin),
-            ("http", old.http == new.http),
-            ("log.format", format == new.log.format),
-            ("log.repeat_limit", repeat_limit == new.log.repeat_limit),
-        ];
-        compared.into_iter().filter(|(_, is_same)| !is_same).map(|(key, _)| key).collect()
     }
 }

@@ -34,8 +34,10 @@ mod process;
 pub(crate) mod queue_name;
 pub(crate) mod queue_name_error;
 pub(crate) mod raw;
+mod reloading;
 mod replies;
 pub(crate) mod reply_to;
+mod resolved;
 mod return_route;
 mod route;
 mod routing_key;
@@ -71,7 +73,8 @@ pub use process::{
     QueueManagerConfig, StoreConfig,
 };
 pub use queue_name::check_sub_queue;
-pub(crate) use replies::ResponseQueue;
+pub(crate) use replies::{ReplyOptions, ResponseQueue};
+pub(crate) use resolved::UnroutablePolicy;
 pub use return_route::{
     AckWanted, AmqpSource, Delivery, Destination, MsmqTarget, Protection, ReturnRoute, check_sendable,
 };
@@ -157,10 +160,7 @@ impl Config {
     /// Returns the first route that requires the directory: to resolve groups, verify senders, or find a machine's key
     /// or address. Access lists do not count, because a missing directory file has none.
     pub fn needs_directory(&self) -> Option<&str> {
-        let needed_by = |route: &&Route| {
-            let from = &route.from;
-            from.senders.named().next().is_some() || from.is_proven_by_directory() || route.reseal.is_some()
-        };
+        let needed_by = |route: &&Route| route.key_needing_directory().is_some();
         let needed_for = |route: &&ReturnRoute| {
             matches!(route.protection, Protection::Own { encrypt: Some(_), .. })
                 || matches!(route.to.queue, Destination::Fixed(FormatName::Public { .. } | FormatName::Private { .. }))

@@ -48,11 +48,6 @@ pub struct Route {
 }
 
 impl Route {
-    /// Returns where a message goes that has expired or that `to.extension_policy` dead-letters.
-    pub(crate) fn dead_letters(&self) -> &FailureDestination {
-        if self.from.acknowledge == Acknowledge::Confirmed { &self.refused } else { &FailureDestination::DeadLetter }
-    }
-
     /// Returns a warning if an exchange in `[on_failure]` has a surprising effect.
     fn refusal_warning(&self, is_pulling: bool) -> Option<&'static str> {
         if self.refusal_exchanges().any(|name| name == self.to.exchange) {

@@ -37,8 +37,8 @@ pub struct Options {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a key of the configuration")]
 pub(crate) struct RouteOptions {
-    /// `on_failure.unroutable = "drop"`. Takes precedence over `Route::unroutable`.
-    pub(crate) drop_unroutable: bool,
+    /// `on_failure.unroutable = "drop"`. Read it through [`Route::unroutable_policy`].
+    pub(super) drop_unroutable: bool,
     /// `to.transactional_order`: transactional messages keep their order after a negative confirm.
     pub(crate) transactional_order: bool,
     /// `declare = true`: the route creates its missing exchanges and queues in the broker.
@@ -91,18 +91,19 @@ impl Settings {
     /// For entry points that return a bare [`Config`]. Fails if a key of the files would lose its effect.
     pub(crate) fn into_config(self) -> Result<Config, Problems> {
         let Self { mut config, options } = self;
-        let from_msmq = options.routes.iter().map(|(route, options)| (route, options.changed_keys()));
-        let to_msmq = options.return_routes.iter().map(|(route, options)| (route, options.changed_keys()));
-        let levels = options.log.routes.keys().map(|route| (route, vec!["log_level"]));
+        // Destructure fully, so that a new option must be checked here.
+        let Options { routes, return_routes, connectors, addresses, foreign, refused_quota, log } = &options;
+        let from_msmq = routes.iter().map(|(route, options)| (route, options.changed_keys()));
+        let to_msmq = return_routes.iter().map(|(route, options)| (route, options.changed_keys()));
+        let levels = log.routes.keys().map(|route| (route, vec!["log_level"]));
         let of_routes = from_msmq.chain(to_msmq).chain(levels).map(|(route, keys)| (config.route_file(route), keys));
         let main_file = config.source_files.first().cloned().unwrap_or_default();
-        let has_foreign = options.foreign.iter().next().is_some();
         let keys = [
-            ("addresses", !options.addresses.is_empty()),
-            ("foreign_computers", has_foreign),
-            ("store.refused_quota", options.refused_quota.is_some()),
+            ("addresses", !addresses.is_empty()),
+            ("foreign_computers", foreign.iter().next().is_some()),
+            ("store.refused_quota", refused_quota.is_some()),
         ];
-        let of_process = (main_file, selected(&[&keys[..], &options.log.changed_keys()].concat()));
+        let of_process = (main_file, selected(&[&keys[..], &log.changed_keys()].concat()));
         let problem = |file: &Path, key: String| Problem {
             severity: Severity::Error,
             file: file.to_owned(),
@@ -111,7 +112,7 @@ impl Settings {
             text: "this program can't apply the value; it must read its files with config::Settings::load".to_owned(),
         };
         let mut lost = Vec::new();
-        for (name, connector) in &options.connectors {
+        for (name, connector) in connectors {
             let keys = connector.changed_keys().into_iter();
             lost.extend(keys.map(|key| problem(&of_process.0, format!("connectors.{name}.{key}"))));
         }

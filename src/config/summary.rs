@@ -1,15 +1,18 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use connector_api::QueueDeclaration;
+
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 use super::files::meant_as;
 use super::problem::Escaped;
 use super::process::{HttpConfig, KeysConfig};
+use super::resolved::UnroutablePolicy;
 use super::return_route::{Delivery, Destination, Protection, ReturnRoute};
 use super::route::{
     Accepts, Acknowledge, Authenticate, ExtensionPolicy, FailureDestination, OnQuota, Privacy, Reseal, ResealForm,
-    Route, SecurityMode, Unroutable,
+    Route, SecurityMode,
 };
 use super::senders::Senders;
 use super::strength::Signature;
@@ -102,19 +105,14 @@ impl Summary<'_> {
         }
         for route in routes {
             let machine = options.foreign.machine_of(&route.name, &queue_manager.name);
-            write_route(f, route, &options.route(&route.name), machine)?;
-            if options.route(&route.name).declare {
-                route.topology().iter().try_for_each(|queue| writeln!(f, "  {}", topology::describe(queue)))?;
-            }
+            let options = options.route(&route.name);
+            write_route(f, route, &options, machine)?;
+            write_declarations(f, route.declarations(&options))?;
         }
         for route in return_routes {
-            write_return_route(f, route, &options.return_route(&route.name))?;
-            if options.return_route(&route.name).declare {
-                route
-                    .topology(options.ledger(&route.name))
-                    .iter()
-                    .try_for_each(|queue| writeln!(f, "  {}", topology::describe(queue)))?;
-            }
+            let options = options.return_route(&route.name);
+            write_return_route(f, route, &options)?;
+            write_declarations(f, route.declarations(&options))?;
         }
         // Repeat these at the end, because the warnings above the summary are easily missed.
         for warning in warnings {
@@ -124,6 +122,10 @@ impl Summary<'_> {
         }
         Ok(())
     }
+}
+
+fn write_declarations(f: &mut fmt::Formatter<'_>, queues: Option<Vec<QueueDeclaration>>) -> fmt::Result {
+    queues.into_iter().flatten().try_for_each(|queue| writeln!(f, "  {}", topology::describe(&queue)))
 }
 
 fn write_http(f: &mut fmt::Formatter<'_>, http: &HttpConfig) -> fmt::Result {
@@ -219,23 +221,23 @@ fn write_route(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOptions
 }
 
 fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOptions) -> fmt::Result {
-    let Route { from, to, refused, unroutable, required, .. } = route;
+    let Route { from, to, refused, required, .. } = route;
     let full = match from.on_quota {
         _ if options.pull.is_some() => "then messages stay on Windows",
         OnQuota::Hold => "then sessions are closed",
         OnQuota::Refuse => "then messages are refused",
     };
-    let in_flight = if to.strict_order { 1 } else { to.max_in_flight };
+    let in_flight = to.window();
     writeln!(f, "  holds at most {}, {full}; {in_flight} in flight", Size(from.quota))?;
     let effect = if options.pull.is_some() { "lets Windows delete" } else { "acknowledges" };
     writeln!(f, "  {effect} a message {}", from.acknowledge.when())?;
     if !options.transactional_order && !to.strict_order && from.accepts != Accepts::NonTransactional {
         writeln!(f, "  transactional messages may be overtaken after a negative confirm")?;
     }
-    let unroutable = match unroutable {
-        _ if options.drop_unroutable => "dropped".to_owned(),
-        Unroutable::Retry => "tried again".to_owned(),
-        Unroutable::SetAside(aside) => place(aside),
+    let unroutable = match route.unroutable_policy(options) {
+        UnroutablePolicy::Drop => "dropped".to_owned(),
+        UnroutablePolicy::Retry => "tried again".to_owned(),
+        UnroutablePolicy::SetAside(aside) => place(aside),
     };
     let refused = place(refused);
     let extension = match to.extension_policy {
@@ -321,10 +323,9 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
             }
         }
     }
-    let settled = if options.acknowledge == Acknowledge::Confirmed {
-        "only when the destination has acknowledged them".to_owned()
-    } else {
-        format!("after {} at the latest", Time(from.settle_after))
+    let settled = match route.settle_after(options) {
+        Some(time) => format!("after {} at the latest", Time(time)),
+        None => "only when the destination has acknowledged them".to_owned(),
     };
     writeln!(
         f,

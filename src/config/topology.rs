@@ -6,7 +6,7 @@ use super::address::{escape, exchange_of};
 use super::connector::Connectors;
 use super::problem::Quoted;
 use super::route::AnyRoute;
-use super::{Placeholder, ReturnRoute, Route, RoutingKeyTemplate, Settings, TargetForm};
+use super::{Placeholder, ReturnOptions, ReturnRoute, Route, RouteOptions, RoutingKeyTemplate, Settings, TargetForm};
 use crate::mqqb::wire::QueuePath;
 
 /// Suffix for the names of a queue's dead-letter exchange and dead-letter queue.
@@ -15,8 +15,13 @@ const DEAD_LETTERS: &str = ".dead";
 const VARIABLE: char = '\0';
 
 impl Route {
+    /// Returns what the route creates in its broker; `None` without `declare = true`.
+    pub(crate) fn declarations(&self, options: &RouteOptions) -> Option<Vec<QueueDeclaration>> {
+        options.declare.then(|| self.topology())
+    }
+
     /// Returns the queues and bindings that the route creates with `declare = true`.
-    pub(crate) fn topology(&self) -> Vec<QueueDeclaration> {
+    fn topology(&self) -> Vec<QueueDeclaration> {
         let main = match self.to.exchange.as_str() {
             "" => queue(&self.key_pattern()),
             exchange => queue(&self.name).bound_to(exchange, binding_key(&self.key_pattern())),
@@ -74,8 +79,13 @@ impl Route {
 }
 
 impl ReturnRoute {
+    /// Returns what the route creates in its broker; `None` without `declare = true`.
+    pub(crate) fn declarations(&self, options: &ReturnOptions) -> Option<Vec<QueueDeclaration>> {
+        options.declare.then(|| self.topology(options.ledger.as_deref()))
+    }
+
     /// Returns the queue that the route creates with `declare = true`, and the stream of its shared ledger.
-    pub(crate) fn topology(&self, ledger: Option<&str>) -> Vec<QueueDeclaration> {
+    fn topology(&self, ledger: Option<&str>) -> Vec<QueueDeclaration> {
         match ledger {
             Some(name) => vec![queue(&self.from.queue).with_single_active_consumer(), super::ledger::declaration(name)],
             None => vec![queue(&self.from.queue)],
@@ -87,11 +97,10 @@ impl Settings {
     /// Returns the queues that all routes of a connector create.
     pub(crate) fn topology(&self, connector: &str) -> Vec<QueueDeclaration> {
         let from_msmq = self.routes.iter().filter(|route| route.to.connector == connector);
-        let from_msmq = from_msmq.filter(|route| self.options.route(&route.name).declare);
+        let from_msmq = from_msmq.filter_map(|route| route.declarations(&self.options.route(&route.name)));
         let to_msmq = self.return_routes.iter().filter(|route| route.from.connector == connector);
-        let to_msmq = to_msmq.filter(|route| self.options.return_route(&route.name).declare);
-        let to_msmq = to_msmq.flat_map(|route| route.topology(self.options.ledger(&route.name)));
-        from_msmq.flat_map(Route::topology).chain(to_msmq).collect()
+        let to_msmq = to_msmq.filter_map(|route| route.declarations(&self.options.return_route(&route.name)));
+        from_msmq.chain(to_msmq).flatten().collect()
     }
 }
 

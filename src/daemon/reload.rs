@@ -167,10 +167,7 @@ impl ReloadTask {
         let level = next.config.log.level;
         let names_before = self.in_force.config.queue_manager.accept_as.clone();
         let mut waiting = self.in_force.take_over(next);
-        let refused_quota = self.options.refused_quota;
-        waiting.extend((options.refused_quota != refused_quota).then_some("store.refused_quota"));
-        self.options = options;
-        self.options.refused_quota = refused_quota;
+        waiting.extend(self.options.take_over(options));
         self.log.apply(&self.in_force.config, &self.options);
         self.log.change_level(level);
         for key in &waiting {

@@ -140,7 +140,7 @@ impl ConsumerTask {
             }
             self.connections.wait_until_reachable(destination, |reason| self.fail(reason)).await;
         }
-        let shared = match &self.route.options.ledger {
+        let shared = match self.route.ledger() {
             Some(name) => Some(Box::pin(self.open_ledger(name, backoff)).await),
             None => None,
         };
@@ -232,15 +232,14 @@ impl ConsumerTask {
 
     fn options(&self, has_round_trips: bool) -> ConsumerOptions {
         let from = &self.route.config.from;
-        let settle_after = (self.route.options.acknowledge != Acknowledge::Confirmed).then_some(from.settle_after);
         ConsumerOptions {
             channel: ChannelOptions {
                 source: self.fingerprinter.source(),
                 former_source: self.fingerprinter.former_source(),
-                settle_after,
+                settle_after: self.route.settle_after(),
                 prefetch: from.prefetch,
                 has_round_trips,
-                is_shared: self.route.options.ledger.is_some(),
+                is_shared: self.route.ledger().is_some(),
             },
             blocked_timeout: from.settle_after,
             drain_timeout: self.shutdown_timeout.min(MAX_DRAIN),
@@ -250,7 +249,7 @@ impl ConsumerTask {
 
     /// The destination, if the route consumes only while it is reachable.
     fn required_destination(&self) -> Option<&FormatName> {
-        match (&self.route.config.to.queue, self.route.options.acknowledge) {
+        match (&self.route.config.to.queue, self.route.acknowledge()) {
             (Destination::Fixed(name), Acknowledge::Confirmed) => Some(name),
             _ => None,
         }
@@ -329,7 +328,7 @@ impl ConsumerTask {
     }
 
     fn marks(&self) -> u8 {
-        if self.route.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 }
+        if self.route.keeps_expired() { AuthenticationFlags::KEEP_EXPIRED } else { 0 }
     }
 
     /// Records that the route uses an outgoing queue: for its balance, and so that a replay can follow a change of

@@ -24,7 +24,7 @@ use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::bridge::services::route_state::RouteState;
-use crate::config::{FailureDestination, Unroutable};
+use crate::config::{FailureDestination, UnroutablePolicy};
 use crate::net::Stop;
 
 /// Forwards one route: reads its queue in order, publishes, and removes what the broker confirms.
@@ -83,15 +83,15 @@ impl Forwarder {
     }
 
     fn settings(&self) -> Settings {
-        let (config, options) = (&self.route.config, &self.route.options);
+        let config = &self.route.config;
         Settings {
-            max_in_flight: if config.to.strict_order { 1 } else { config.to.max_in_flight.into() },
+            max_in_flight: config.to.window().into(),
             max_read: if config.to.body.is_some() { READ_TO_CONVERT } else { usize::MAX },
-            transactional_order: options.transactional_order,
-            unroutable: match config.unroutable {
-                _ if options.drop_unroutable => OnUnroutable::Drop,
-                Unroutable::Retry => OnUnroutable::Retry,
-                Unroutable::SetAside(_) => OnUnroutable::SetAside,
+            transactional_order: self.route.keeps_transactional_order(),
+            unroutable: match self.route.unroutable() {
+                UnroutablePolicy::Drop => OnUnroutable::Drop,
+                UnroutablePolicy::Retry => OnUnroutable::Retry,
+                UnroutablePolicy::SetAside(_) => OnUnroutable::SetAside,
             },
             expiry: match config.dead_letters() {
                 _ if config.from.ignore_expiry => OnExpiry::Ignore,

@@ -178,7 +178,7 @@ impl<'a> PublishPreparer<'a> {
             clear.plaintext().clone(),
             body_type,
             body.form,
-            self.route.options.body.clone(),
+            self.route.body_reading().clone(),
             self.cpu_pool,
         )
         .await
@@ -223,7 +223,7 @@ impl<'a> PublishPreparer<'a> {
             // Already verified on arrival. Verifying again selects the right plaintext where two are possible.
             let _ = Authenticity::of(message, &mut body, &self.route.signatures);
         }
-        body.resolve(self.route.options.key_forms).map_err(|sealed_with| {
+        body.resolve(self.route.key_forms()).map_err(|sealed_with| {
             let advice = ambiguous_body(sealed_with.cipher, sealed_with.provider, &self.route.config.name);
             format!("{}; {}", advice.cause, advice.remedy)
         })?;

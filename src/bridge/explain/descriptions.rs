@@ -9,7 +9,7 @@ use crate::bridge::routes::{BodyHandling, RouteEntry};
 use crate::config::{
     Accepts, Acknowledge, AmqpTarget, Authenticate, BodyReading, Destination, ExtensionPolicy, FailureDestination,
     OnQuota, Placeholder, Privacy, Protection, Reseal, ResealForm, ReturnRoute, Route, RoutingKeyTemplate,
-    SecurityMode, Senders, TargetForm, Unroutable,
+    SecurityMode, Senders, TargetForm, UnroutablePolicy,
 };
 use crate::mqqb::wire::FormatName;
 use crate::security::{AccessDenied, BadSignature, Cipher, DecryptError, HashAlgorithm};
@@ -201,10 +201,10 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
             route.name
         ),
     };
-    let unroutable = match &route.unroutable {
-        _ if entry.options.drop_unroutable => "it is dropped and counted, and the next message proceeds".to_owned(),
-        Unroutable::Retry => "the route retries; later messages wait behind it".to_owned(),
-        Unroutable::SetAside(aside) => place(aside),
+    let unroutable = match entry.unroutable() {
+        UnroutablePolicy::Drop => "it is dropped and counted, and the next message proceeds".to_owned(),
+        UnroutablePolicy::Retry => "the route retries; later messages wait behind it".to_owned(),
+        UnroutablePolicy::SetAside(aside) => place(aside),
     };
     let is_for_replies = route.to.routing_key.is_reply_to();
     let mut rows = vec![

@@ -399,7 +399,7 @@ impl Explainer {
 
     async fn taken(&self, name: &FormatName, route: &RouteEntry, example: &Example, called: IpAddr) -> NameExplanation {
         let config = &route.config;
-        let mut notes = descriptions::notes(config, &route.options.body);
+        let mut notes = descriptions::notes(config, route.body_reading());
         let mut format_names = route.format_names(self.own);
         // Every route has a `from.private_id` here, which would hide the directory's number.
         let registered = route.records.private_id_of(&route.path()).filter(|_| !self.fixed.contains(&config.name));

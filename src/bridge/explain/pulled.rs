@@ -35,7 +35,7 @@ impl Explainer {
             replies: descriptions::replies(&self.return_routes),
             failures: descriptions::failures(&route),
             way: self.way(&name).await?,
-            notes: descriptions::notes(&route.config, &route.options.body),
+            notes: descriptions::notes(&route.config, route.body_reading()),
         }))
     }
 
@@ -49,8 +49,8 @@ impl Explainer {
 
     fn pulling_route(&self, is_it: impl Fn(&PullSource) -> bool) -> Option<(Arc<RouteEntry>, PullSource)> {
         let routes = self.admission.routes();
-        let route = routes.entries().iter().find(|route| route.options.pull.as_ref().is_some_and(&is_it))?;
-        Some((Arc::clone(route), route.options.pull.clone()?))
+        let route = routes.entries().iter().find(|route| route.pull().is_some_and(&is_it))?;
+        Some((Arc::clone(route), route.pull()?.clone()))
     }
 
     /// Passes a message through the stored form, the security checks and translation, like a pulled one.

@@ -192,7 +192,7 @@ impl QueueAdmin {
             return Ok(route.path());
         }
         let routes = self.admission.routes();
-        let pulls_it = |route: &&Arc<RouteEntry>| matches!((&route.options.pull, &name), (Some(source), FormatName::Direct(direct)) if source.is_named(direct));
+        let pulls_it = |route: &&Arc<RouteEntry>| matches!((route.pull(), &name), (Some(source), FormatName::Direct(direct)) if source.is_named(direct));
         let remedy = match routes.entries().iter().find(pulls_it) {
             Some(route) => format!(
                 "messages that were pulled from it are in {}, and \"queue peek --remote {}\" looks into it",

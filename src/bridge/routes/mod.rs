@@ -11,6 +11,7 @@ pub(super) mod registered;
 pub(super) mod rejection;
 pub(super) mod replies;
 pub(super) mod return_entry;
+mod settings;
 pub(super) mod space;
 
 use std::collections::{BTreeMap, HashMap};
@@ -44,7 +45,7 @@ use crate::telemetry::RouteCounters;
 pub struct RouteEntry {
     /// The route's configuration.
     pub config: config::Route,
-    /// The settings that `config` has no field for.
+    /// The settings that `config` has no field for. Read them through the methods in `settings.rs`.
     pub(crate) options: RouteOptions,
     /// The foreign computer that owns the queue, if any.
     pub(super) computer: Option<Arc<ForeignComputerEntry>>,
@@ -170,11 +171,6 @@ impl RouteEntry {
         let is_private = matches!(from.queue, QueuePath::Private { .. });
         let public = (!is_private).then_some(FormatName::Public { queue: guid, suffix: None });
         std::iter::once(private).chain(public).collect()
-    }
-
-    /// Returns whether the route pulls from a queue on Windows, so that no sender can address it.
-    pub(crate) const fn is_pulling(&self) -> bool {
-        self.options.pull.is_some()
     }
 
     /// Returns the queue's name in the store.

@@ -1,6 +1,9 @@
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::config::{Options, ReturnOptions, ReturnRoute};
+use connector_api::QueueDeclaration;
+
+use crate::config::{Acknowledge, BodyWriting, Options, ReplyOptions, ReturnOptions, ReturnRoute};
 use crate::telemetry::RouteCounters;
 
 /// The runtime state of a route from a broker to MSMQ.
@@ -8,7 +11,7 @@ use crate::telemetry::RouteCounters;
 pub(crate) struct ReturnEntry {
     /// The route's configuration.
     pub(crate) config: ReturnRoute,
-    /// The settings that `config` has no field for.
+    /// The settings that `config` has no field for. Read them through the methods below.
     pub(crate) options: ReturnOptions,
     /// The route's counters.
     pub(crate) counters: Arc<RouteCounters>,
@@ -20,5 +23,55 @@ impl ReturnEntry {
         let previous = before.iter().find(|entry| entry.config.name == config.name);
         let options = options.return_route(&config.name);
         Self { counters: previous.map(|entry| Arc::clone(&entry.counters)).unwrap_or_default(), config, options }
+    }
+
+    /// Returns whether `options` leave this route's own unchanged.
+    pub(crate) fn has_options(&self, options: &Options) -> bool {
+        self.options == options.return_route(&self.config.name)
+    }
+
+    /// `from.acknowledge`.
+    pub(crate) const fn acknowledge(&self) -> Acknowledge {
+        self.options.acknowledge
+    }
+
+    /// `from.settle_after`; `None` if deliveries wait for the destination without a limit.
+    pub(crate) fn settle_after(&self) -> Option<Duration> {
+        self.config.settle_after(&self.options)
+    }
+
+    /// `from.ledger`.
+    pub(crate) fn ledger(&self) -> Option<&str> {
+        self.options.ledger.as_deref()
+    }
+
+    /// `to.message_id = "keep"`.
+    pub(crate) const fn keeps_message_id(&self) -> bool {
+        self.options.keep_message_id
+    }
+
+    /// Returns whether a message that expires on the bridge becomes a dead letter.
+    pub(crate) const fn keeps_expired(&self) -> bool {
+        self.options.keep_expired
+    }
+
+    /// `to.translate_addresses`.
+    pub(crate) const fn translates_addresses(&self) -> bool {
+        self.options.translate_addresses
+    }
+
+    /// `to.response_queue` and `to.reply_timeout`.
+    pub(crate) const fn replies(&self) -> &ReplyOptions {
+        &self.options.replies
+    }
+
+    /// Returns how bodies are converted for Windows.
+    pub(crate) const fn body_writing(&self) -> &BodyWriting {
+        &self.options.body
+    }
+
+    /// `declare`: what the route creates in its broker.
+    pub(crate) fn declarations(&self) -> Option<Vec<QueueDeclaration>> {
+        self.config.declarations(&self.options)
     }
 }

@@ -144,7 +144,7 @@ impl Reloader {
         let mut return_routes = Vec::new();
         for route in &config.return_routes {
             let same = returns.get(&route.name).copied().filter(|entry| entry.config == *route);
-            let same = same.filter(|entry| entry.options == options.return_route(&route.name));
+            let same = same.filter(|entry| entry.has_options(options));
             let same = same.filter(|_| !(renewed.contains(&route.name) || is_other(&route.from.connector)));
             let new = || Arc::new(ReturnEntry::new(route.clone(), options, &before.return_routes));
             return_routes.push(same.map_or_else(new, Arc::clone));
@@ -158,7 +158,7 @@ impl Reloader {
             let routes = config.routes.iter();
             let routes =
                 routes.filter(|route| before.routes.by_name(&route.name).is_none_or(|old| old.config != **route));
-            let of_routes = routes.filter_map(|route| Some((&route.name, needs_directory(route)?)));
+            let of_routes = routes.filter_map(|route| Some((&route.name, route.key_needing_directory()?)));
             let routes = config.return_routes.iter();
             let routes = routes.filter(|route| returns.get(&route.name).is_none_or(|old| old.config != **route));
             let of_return_routes = routes
@@ -253,20 +253,6 @@ impl ChangedNames {
         for route in &self.added {
             tracing::info!(event = "route_added", route = %route, "route added");
         }
-    }
-}
-
-/// Returns the configuration key that makes a route need a directory, if any.
-fn needs_directory(route: &Route) -> Option<&'static str> {
-    let from = &route.from;
-    if route.reseal.is_some() {
-        Some("security.reseal_for")
-    } else if from.is_proven_by_directory() {
-        Some("from.authenticate")
-    } else if from.senders.named().next().is_some() {
-        Some("from.senders")
-    } else {
-        None
     }
 }
 

@@ -224,7 +224,7 @@ impl RouteSupervisor {
     fn forward(&self, entry: &Arc<RouteEntry>, connector: Arc<dyn Connector>, stop: Stop) -> BoxFuture<'static, bool> {
         let RouteDependencies { services, queue_opener, retry_interval, drain, shutdown_timeout, .. } =
             &self.0.dependencies;
-        let puller = entry.options.pull.clone().map(|source| Puller {
+        let puller = entry.pull().cloned().map(|source| Puller {
             route: Arc::clone(entry),
             source,
             services: Arc::clone(services),
@@ -371,8 +371,8 @@ impl Route {
     /// Returns what the route declares in its broker; `None` without `declare = true`.
     fn topology(&self) -> Option<Vec<QueueDeclaration>> {
         match self {
-            Self::Out(entry) => entry.options.declare.then(|| entry.config.topology()),
-            Self::In(entry) => entry.options.declare.then(|| entry.config.topology(entry.options.ledger.as_deref())),
+            Self::Out(entry) => entry.declarations(),
+            Self::In(entry) => entry.declarations(),
         }
     }
 

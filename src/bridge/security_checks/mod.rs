@@ -174,7 +174,7 @@ impl SecurityChecker {
                 // allowance of failed attempts.
                 if (sealed.cipher(), sealed.provider()) == (Cipher::Rc4, Provider::Base)
                     && signature.is_none()
-                    && route.options.key_forms.of_40_bits.is_none()
+                    && route.key_forms().of_40_bits.is_none()
                     && !message.properties.body.is_empty()
                 {
                     return Err(ambiguous(Cipher::Rc4));
@@ -207,7 +207,7 @@ impl SecurityChecker {
             (_, body) => (Authenticity::Unsigned, body),
         };
         if let Some(body) = &mut body {
-            body.resolve(route.options.key_forms).map_err(|sealed_with| ambiguous(sealed_with.cipher))?;
+            body.resolve(route.key_forms()).map_err(|sealed_with| ambiguous(sealed_with.cipher))?;
         }
         attempt.map(DecryptionAttempt::mark_harmless).unwrap_or_default();
         let owner = claimant.owner(&authenticity);

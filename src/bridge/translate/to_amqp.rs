@@ -90,7 +90,7 @@ pub fn to_amqp(
 ) -> Result<Message, Untranslatable> {
     let conversion = match (&found.contents, route.config.to.body) {
         (ForwardedBody::Clear(clear), Some(body)) => {
-            ConversionResult::of(clear.plaintext(), message.properties.body_type, body.form, &route.options.body.0)
+            ConversionResult::of(clear.plaintext(), message.properties.body_type, body.form, &route.body_reading().0)
         }
         _ => ConversionResult::AsIs,
     };

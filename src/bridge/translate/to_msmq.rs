@@ -110,7 +110,7 @@ pub(in crate::bridge) fn returned(
     world: &TranslationContext<'_>,
     own_queues: &OwnQueues,
 ) -> Result<Translated, Unsendable> {
-    let table = route.options.translate_addresses.then(|| own_queues.endpoints());
+    let table = route.translates_addresses().then(|| own_queues.endpoints());
     with_endpoints(incoming, &route.config, world, table.as_ref().map(|table| table.of(&route.config.from.connector)))
 }
 

@@ -27,7 +27,7 @@ pub(in crate::bridge) async fn for_windows(
     route: &ReturnEntry,
     cpu_pool: &CpuPool,
 ) -> Result<Option<IncomingMessage>, ConversionError> {
-    let (config, settings) = (&route.config, &route.options.body);
+    let (config, settings) = (&route.config, route.body_writing());
     if let Some(options) = settings.options(&config.to) {
         return write(incoming, config, options, cpu_pool).await.map(Some);
     }

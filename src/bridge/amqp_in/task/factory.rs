@@ -48,7 +48,7 @@ impl ConsumerFactory {
         let shared = self.clone();
         ConsumerTask {
             route: Arc::clone(route),
-            fingerprinter: Fingerprinter::new(&route.config, route.options.ledger.as_deref()),
+            fingerprinter: Fingerprinter::new(&route.config, route.ledger()),
             connector,
             services: shared.services,
             outgoing: shared.outgoing,

@@ -196,7 +196,7 @@ impl ConsumerTask {
         &self,
         incoming: &IncomingMessage,
     ) -> Result<(Option<IncomingMessage>, Option<String>), ProtectError> {
-        let policy = self.route.options.body.policy(&self.route.config.to);
+        let policy = self.route.body_writing().policy(&self.route.config.to);
         match (for_windows(incoming, &self.route, &self.services.cpu_pool).await, policy) {
             (Ok(converted), _) => Ok((converted, None)),
             (Err(reason), BodyPolicy::Pass) => Ok((None, Some(reason.to_string()))),
@@ -209,7 +209,7 @@ impl ConsumerTask {
 
     /// Whether a message may keep the MSMQ id in its `message-id`.
     async fn keep_id(&self, number: Option<EntryNumber>, message: &UserMessage, destination: &FormatName) -> bool {
-        if !self.route.options.keep_message_id {
+        if !self.route.keeps_message_id() {
             return false;
         }
         // Without the ledger, a new id is the safe choice, unless it would invalidate a signature.

@@ -43,11 +43,11 @@ impl ConsumerTask {
         message: &mut UserMessage,
         unique: MessageId,
     ) -> Result<Option<PendingRequest>, ReplyError> {
-        let (config, options) = (&self.route.config, &self.route.options.replies);
+        let (config, options) = (&self.route.config, self.route.replies());
         let Some(address) = ReplyAddress::of(incoming, &config.from.queue, destination) else { return Ok(None) };
         // A framework correlates by its own headers, and puts a reply address on every message.
         if config.to.pack.is_some() {
-            let is_handled = self.route.options.translate_addresses
+            let is_handled = self.route.translates_addresses()
                 || options.response_queue == ResponseQueue::None
                 || message.response_queue().is_some()
                 || frameworks::has_reply_address(&incoming.headers);

@@ -17,7 +17,7 @@ use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::tap;
-use crate::config::{FailureDestination, Unroutable};
+use crate::config::{FailureDestination, UnroutablePolicy};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, StoreError};
 use crate::telemetry::millis;
@@ -250,8 +250,10 @@ impl<'a> ForwarderDriver<'a> {
     }
 
     fn refusal(&self, ticket: PublishTicket, error: &DeliveryError) -> (UndeliverableMessage, &'a FailureDestination) {
-        let (class, place) = match (error, &self.route.config.unroutable) {
-            (DeliveryError::Unroutable { .. }, Unroutable::SetAside(place)) => (MessageClass::NACK_BAD_DST_Q, place),
+        let (class, place) = match (error, self.route.unroutable()) {
+            (DeliveryError::Unroutable { .. }, UnroutablePolicy::SetAside(place)) => {
+                (MessageClass::NACK_BAD_DST_Q, place)
+            }
             _ => (MessageClass::NACK_RECEIVE_REJECTED, &self.route.config.refused),
         };
         (ticket.undeliverable(class, error.to_string()), place)
