@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use mqbridge::security::{PrivateKey, PublicKey};
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::setup::Builder;
 
 use super::program::Program;
 use super::queues::REFUSED;
@@ -45,16 +46,15 @@ impl Bridge {
 
     /// Writes the configuration. `process` is added to the main file.
     pub(super) fn configure(directory: &Path, uri: &str, routes: &[(&str, String)], process: &str) {
-        let folder = directory.join("routes");
-        std::fs::create_dir(&folder).unwrap();
-        let config = format!(
-            "[queue_manager]\nname = \"bench\"\nstate_dir = \"state\"\nlisten = [\"127.0.0.1:0\"]\nping = []\n{process}\
-             [connectors.rabbit]\ntype = \"amqp091\"\nuris = [\"{uri}\"]\n[admin]\nsocket = \"admin.sock\"\n[log]\nformat = \"json\"\n"
-        );
-        std::fs::write(directory.join("mqbridge.toml"), config).unwrap();
-        for (name, route) in routes {
-            std::fs::write(folder.join(format!("{name}.toml")), route).unwrap();
-        }
+        Builder::new()
+            .name("bench")
+            .any_port()
+            .settings(process)
+            .connector("rabbit", &[uri])
+            .table("[admin]\nsocket = \"admin.sock\"")
+            .table("[log]\nformat = \"json\"")
+            .routes(routes)
+            .write_to(directory);
     }
 
     pub(super) fn reload(directory: &Path) {

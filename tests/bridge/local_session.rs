@@ -7,10 +7,11 @@ use mqbridge::bridge::Bridge;
 use mqbridge::mqqb::session::Settled;
 use mqbridge::mqqb::wire::{Frame, Guid, UserMessage};
 use mqbridge::net::{LocalSession, LocalSessionError, Peer};
+use test_support::setup::Builder;
 use test_support::{bridge, orders_route};
 
 async fn start(home: &Path, broker: &MemoryBroker, from: &str) -> (Bridge, LocalSession) {
-    bridge::configure(home, "bridge01", 0, "", &[orders_route::orders(from, "")]);
+    Builder::in_process().routes(&[orders_route::orders(from, "")]).write_to(home);
     let bridge = bridge::start(bridge::parts(home, broker, bridge::store(home).await)).await.bridge;
     let address = "127.0.0.1:1801".parse().unwrap();
     let session = bridge.local_session(Peer { address, local: address, queue_manager: Guid::from_random([9; 16]) });

@@ -2,63 +2,36 @@
 //! marked as redelivered.
 
 use std::net::SocketAddr;
-use std::path::Path;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use connector_api::memory::{MemoryBroker, PublishResponse};
+use connector_api::memory::PublishResponse;
 use connector_api::{Address, Message, Value};
-use mqbridge::bridge::{Bridge, BridgeParts, MoveRequest};
+use mqbridge::bridge::{Bridge, MoveRequest};
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::net::{Clock, dial};
 use test_support::bridge;
+use test_support::orders_route::orders;
+use test_support::setup::{Builder, Setup};
 use test_support::wait::{TIMEOUT, pass, until};
 
-/// A bridge with one route, `private$\orders`, to the address `orders`/`x`.
-struct Setup {
-    directory: tempfile::TempDir,
-    system: MemoryBroker,
-    options: &'static str,
-    quota: &'static str,
-    /// Additional keys for `[queue_manager]`.
-    process: &'static str,
-    clock_skew: &'static str,
-    /// Offset of the wall clock, in seconds.
-    wall: &'static AtomicI64,
+const NO_SKEW: &str = "clock_skew = '0s'";
+
+/// Returns a setup with one route, `private$\orders`, to the address `orders`/`x`. `to` follows the keys of `[to]`.
+fn setup(to: &str) -> Setup {
+    setup_with(NO_SKEW, "", to)
 }
 
-impl Setup {
-    fn new(options: &'static str) -> Self {
-        let (directory, system) = (tempfile::tempdir().unwrap(), MemoryBroker::new());
-        let wall = Box::leak(Box::default());
-        Self { directory, system, options, quota: "", process: "", clock_skew: "0s", wall }
-    }
+/// Like `setup`, with keys for `[queue_manager]` and `[from]`. The retry intervals are the defaults.
+fn setup_with(process: &str, from: &str, to: &str) -> Setup {
+    let mut setup = Builder::in_process().settings(process).routes(&[orders(from, to)]).build();
+    setup.guid = Guid::from_random([1; 16]);
+    setup
+}
 
-    fn path(&self) -> &Path {
-        self.directory.path()
-    }
-
-    async fn start(&self) -> RunningBridge {
-        let process = format!("clock_skew = \"{}\"\n{}", self.clock_skew, self.process);
-        let route = format!(
-            "[from]\nqueue = 'private$\\orders'\n{}\n[to]\nconnector = \"memory\"\nexchange = \"orders\"\nrouting_key = \"x\"\n{}",
-            self.quota, self.options
-        );
-        bridge::configure(self.path(), "bridge01", 0, &process, &[("orders", route)]);
-        let parts = bridge::parts(self.path(), &self.system, bridge::store(self.path()).await);
-        let bridge::RunningBridge { bridge, address } =
-            bridge::start(BridgeParts { clock: Clock::start().off_by(self.wall), ..parts }).await;
-        RunningBridge { bridge, address }
-    }
-
-    fn arrived(&self) -> Vec<Message> {
-        self.system.arrived()
-    }
-
-    async fn wait_for(&self, count: usize) -> Vec<Message> {
-        bridge::arrived(&self.system, count).await
-    }
+async fn start(setup: &Setup) -> RunningBridge {
+    let bridge::RunningBridge { bridge, address } = setup.start().await;
+    RunningBridge { bridge, address }
 }
 
 fn address() -> Address {
@@ -133,18 +106,18 @@ fn message(ordinal: u32) -> UserMessage {
 
 #[tokio::test]
 async fn negative_confirms_hold_the_route_and_keep_the_order() {
-    let setup = Setup::new("max_in_flight = 8");
+    let setup = setup("max_in_flight = 8");
     setup.system.treat(address(), PublishResponse::Nack);
     // Queue all messages before the first publish, so that the window fills completely.
     setup.system.disconnect("not yet");
-    let running = setup.start().await;
+    let running = start(&setup).await;
     running.send(1..=50).await;
     setup.system.reconnect();
     until("the route fails", || running.state() == "failing").await;
     assert_eq!(running.waiting(), 50);
-    assert!(setup.arrived().is_empty());
+    assert!(setup.system.arrived().is_empty());
     setup.system.treat(address(), PublishResponse::Accept);
-    let arrived = setup.wait_for(50).await;
+    let arrived = bridge::arrived(&setup.system, 50).await;
     assert_eq!(ordinals(&arrived), (1..=50).collect::<Vec<_>>());
     let marked: Vec<_> = arrived.iter().filter(|message| is_marked(message)).map(ordinal).collect();
     assert_eq!(marked, (1..=8).collect::<Vec<_>>(), "those that were published before, and no others");
@@ -156,16 +129,16 @@ async fn negative_confirms_hold_the_route_and_keep_the_order() {
 /// A quorum queue that has lost its majority stops confirming without reporting an error.
 #[tokio::test]
 async fn missing_confirms_do_not_block_a_stop() {
-    let setup = Setup { process: "shutdown_timeout = \"2s\"", ..Setup::new("max_in_flight = 8") };
+    let setup = setup_with(&format!("{NO_SKEW}\nshutdown_timeout = '2s'"), "", "max_in_flight = 8");
     setup.system.treat(address(), PublishResponse::Nack);
     setup.system.confirm_after(Duration::from_mins(10));
-    let running = setup.start().await;
+    let running = start(&setup).await;
     running.send(1..=1).await;
     running.wait_until_in_flight(1).await;
     setup.system.treat(address(), PublishResponse::Accept);
     setup.system.confirm_after(Duration::from_hours(2));
     running.send(2..=8).await;
-    setup.wait_for(7).await;
+    bridge::arrived(&setup.system, 7).await;
     // The first message gets a negative confirm. The other confirms stay outstanding for the rest of the test.
     tokio::time::pause();
     tokio::time::advance(Duration::from_mins(11)).await;
@@ -175,17 +148,17 @@ async fn missing_confirms_do_not_block_a_stop() {
     stopped.expect("a stop within shutdown_timeout").unwrap();
     // No unconfirmed message is lost.
     setup.system.confirm_after(Duration::ZERO);
-    let running = setup.start().await;
+    let running = start(&setup).await;
     running.wait_until_empty().await;
-    let arrived: std::collections::BTreeSet<_> = ordinals(&setup.arrived()).into_iter().collect();
+    let arrived: std::collections::BTreeSet<_> = ordinals(&setup.system.arrived()).into_iter().collect();
     assert_eq!(arrived, (1..=8).collect());
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn an_unstable_connection_causes_only_marked_duplicates() {
-    let setup = Setup::new("max_in_flight = 16");
-    let running = setup.start().await;
+    let setup = setup("max_in_flight = 16");
+    let running = start(&setup).await;
     let sending = running.send(1..=2000);
     let breaking = async {
         for _ in 0..20 {
@@ -195,7 +168,7 @@ async fn an_unstable_connection_causes_only_marked_duplicates() {
     };
     tokio::join!(sending, breaking);
     running.wait_until_empty().await;
-    let arrived = setup.arrived();
+    let arrived = setup.system.arrived();
     let mut newest = 0;
     for message in &arrived {
         if ordinal(message) > newest {
@@ -211,16 +184,16 @@ async fn an_unstable_connection_causes_only_marked_duplicates() {
 
 #[tokio::test]
 async fn an_idle_route_notices_that_its_connection_is_gone() {
-    let setup = Setup::new("");
-    let running = setup.start().await;
+    let setup = setup("");
+    let running = start(&setup).await;
     running.send([1]).await;
-    setup.wait_for(1).await;
+    bridge::arrived(&setup.system, 1).await;
     until("it forwards", || running.state() == "forwarding").await;
     setup.system.disconnect("gone");
     until("it waits", || running.state() == "waiting").await;
     running.send([2]).await;
     setup.system.reconnect();
-    let arrived = setup.wait_for(2).await;
+    let arrived = bridge::arrived(&setup.system, 2).await;
     assert_eq!(ordinals(&arrived), [1, 2]);
     assert!(!is_marked(&arrived[1]), "it was never published before");
     running.bridge.stop().await.unwrap();
@@ -228,48 +201,48 @@ async fn an_idle_route_notices_that_its_connection_is_gone() {
 
 #[tokio::test]
 async fn strict_order_keeps_one_message_in_flight() {
-    let setup = Setup::new("strict_order = true");
+    let setup = setup("strict_order = true");
     setup.system.confirm_after(Duration::from_millis(30));
-    let running = setup.start().await;
+    let running = start(&setup).await;
     running.send(1..=5).await;
     let (mut seen, deadline) = (0, Instant::now() + TIMEOUT);
     while seen < 5 {
         assert!(Instant::now() < deadline, "{seen} of 5 are confirmed");
-        let arrived = setup.arrived().len() as u64;
+        let arrived = setup.system.arrived().len() as u64;
         let confirmed = running.bridge.view().report().routes[0].confirmed_messages;
         assert!(arrived <= confirmed + 1, "{arrived} arrived and {confirmed} confirmed");
         seen = confirmed;
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    assert_eq!(ordinals(&setup.arrived()), [1, 2, 3, 4, 5]);
+    assert_eq!(ordinals(&setup.system.arrived()), [1, 2, 3, 4, 5]);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_refused_message_is_dead_lettered_if_configured_and_the_next_one_proceeds() {
-    let setup = Setup::new("[on_failure]\nrefused = \"dead-letter\"");
+    let setup = setup("[on_failure]\nrefused = \"dead-letter\"");
     setup.system.treat(address(), PublishResponse::Refuse);
-    let running = setup.start().await;
+    let running = start(&setup).await;
     running.send([1]).await;
     until("a dead letter", || running.dead_letters() == 1).await;
     setup.system.treat(address(), PublishResponse::Accept);
     running.send([2]).await;
-    assert_eq!(ordinals(&setup.wait_for(1).await), [2]);
+    assert_eq!(ordinals(&bridge::arrived(&setup.system, 1).await), [2]);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_message_that_expires_while_it_waits_becomes_a_dead_letter() {
-    let setup = Setup::new("");
+    let setup = setup("");
     setup.system.disconnect("not yet");
-    let running = setup.start().await;
+    let running = start(&setup).await;
     let mut short = message(1);
     short.user.time_to_be_received = 3600;
     running.send_each([short, message(2)]).await;
     // Set the clock instead of using a short limit, which could expire before the message arrives on a busy machine.
-    setup.wall.store(2 * 3600, Ordering::Relaxed);
+    setup.set_forward(2 * 3600);
     setup.system.reconnect();
-    assert_eq!(ordinals(&setup.wait_for(1).await), [2]);
+    assert_eq!(ordinals(&bridge::arrived(&setup.system, 1).await), [2]);
     assert_eq!(running.dead_letters(), 1);
     running.bridge.stop().await.unwrap();
 }
@@ -288,19 +261,19 @@ fn expiration(message: &Message) -> Duration {
 #[tokio::test]
 async fn waiting_time_is_deducted_from_the_expiration() {
     const DAY: i64 = 86_400;
-    let setup = Setup { clock_skew: "5m", ..Setup::new("") };
+    let setup = setup_with("clock_skew = '5m'", "", "");
     setup.system.disconnect("not yet");
-    let running = setup.start().await;
+    let running = start(&setup).await;
     // The sender's clock is behind by four minutes.
     let mut behind = lasting(2, 100);
     behind.user.sent_time -= 240;
     running.send_each([lasting(1, 3), behind, lasting(3, 3600)]).await;
     pass(Duration::from_secs(11)).await;
     // Set the wall clock back while the messages wait.
-    setup.wall.store(-DAY, Ordering::Relaxed);
+    setup.set_forward(-DAY);
     running.send_each([lasting(4, 100)]).await;
     setup.system.reconnect();
-    let arrived = setup.wait_for(3).await;
+    let arrived = bridge::arrived(&setup.system, 3).await;
     assert_eq!(ordinals(&arrived), [2, 3, 4]);
     for (message, most) in arrived.iter().zip([89, 3589, 100]) {
         let (left, most) = (expiration(message), Duration::from_secs(most));
@@ -313,15 +286,15 @@ async fn waiting_time_is_deducted_from_the_expiration() {
 
 #[tokio::test]
 async fn time_limits_keep_running_during_downtime_and_while_set_aside() {
-    let setup = Setup { clock_skew: "5m", ..Setup::new("[on_failure]\nrefused = \";aside\"") };
+    let setup = setup_with("clock_skew = '5m'", "", "[on_failure]\nrefused = \";aside\"");
     setup.system.treat(address(), PublishResponse::Refuse);
-    let running = setup.start().await;
+    let running = start(&setup).await;
     running.send_each([lasting(1, 100), lasting(2, 1000), message(3)]).await;
     running.wait_until_empty().await;
     running.bridge.stop().await.unwrap();
-    setup.wall.store(200, Ordering::Relaxed);
+    setup.set_forward(200);
     setup.system.treat(address(), PublishResponse::Accept);
-    let running = setup.start().await;
+    let running = start(&setup).await;
     let order = MoveRequest {
         from: r"private$\orders;aside".to_owned(),
         to: r"private$\orders".to_owned(),
@@ -329,7 +302,7 @@ async fn time_limits_keep_running_during_downtime_and_while_set_aside() {
     };
     let mut back = running.bridge.view().internal().begin_move(order).unwrap();
     while back.step().await.unwrap() {}
-    let arrived = setup.wait_for(2).await;
+    let arrived = bridge::arrived(&setup.system, 2).await;
     assert_eq!(ordinals(&arrived), [2, 3]);
     let left = expiration(&arrived[0]);
     assert!(left <= Duration::from_secs(800) && left > Duration::from_secs(700), "{left:?}");
@@ -339,9 +312,9 @@ async fn time_limits_keep_running_during_downtime_and_while_set_aside() {
 
 #[tokio::test]
 async fn only_higher_priorities_overtake_waiting_messages() {
-    let setup = Setup::new("");
+    let setup = setup("");
     setup.system.disconnect("not yet");
-    let running = setup.start().await;
+    let running = start(&setup).await;
     let with_priority = |ordinal, priority| {
         let mut message = message(ordinal);
         message.base.flags = priority;
@@ -349,30 +322,30 @@ async fn only_higher_priorities_overtake_waiting_messages() {
     };
     running.send_each(vec![with_priority(1, 3), with_priority(2, 0), with_priority(3, 7), with_priority(4, 3)]).await;
     setup.system.reconnect();
-    assert_eq!(ordinals(&setup.wait_for(4).await), [3, 1, 4, 2]);
+    assert_eq!(ordinals(&bridge::arrived(&setup.system, 4).await), [3, 1, 4, 2]);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn queued_messages_are_marked_redelivered_after_a_crash_but_not_after_a_clean_stop() {
-    let setup = Setup::new("");
+    let setup = setup("");
     setup.system.disconnect("not yet");
-    let running = setup.start().await;
+    let running = start(&setup).await;
     running.send(1..=3).await;
     running.bridge.stop().await.unwrap();
-    let running = setup.start().await;
+    let running = start(&setup).await;
     setup.system.reconnect();
-    assert!(setup.wait_for(3).await.iter().all(|message| !is_marked(message)));
+    assert!(bridge::arrived(&setup.system, 3).await.iter().all(|message| !is_marked(message)));
     running.wait_until_empty().await;
 
     setup.system.disconnect("again");
     running.send(4..=5).await;
     // Dropping the bridge without stopping it simulates a crash.
     drop(running);
-    let running = setup.start().await;
+    let running = start(&setup).await;
     running.send([6]).await;
     setup.system.reconnect();
-    let arrived = setup.wait_for(6).await;
+    let arrived = bridge::arrived(&setup.system, 6).await;
     assert_eq!(ordinals(&arrived), [1, 2, 3, 4, 5, 6]);
     assert_eq!(arrived.iter().map(is_marked).collect::<Vec<_>>(), [false, false, false, true, true, false]);
     running.bridge.stop().await.unwrap();
@@ -380,23 +353,23 @@ async fn queued_messages_are_marked_redelivered_after_a_crash_but_not_after_a_cl
 
 #[tokio::test]
 async fn a_stop_waits_for_outstanding_confirms() {
-    let setup = Setup::new("");
+    let setup = setup("");
     setup.system.confirm_after(Duration::from_millis(500));
-    let running = setup.start().await;
+    let running = start(&setup).await;
     running.send(1..=20).await;
-    setup.wait_for(20).await;
+    bridge::arrived(&setup.system, 20).await;
     running.bridge.stop().await.unwrap();
-    let running = setup.start().await;
+    let running = start(&setup).await;
     assert_eq!(running.waiting(), 0);
-    assert_eq!(setup.arrived().len(), 20);
+    assert_eq!(setup.system.arrived().len(), 20);
     running.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn after_a_failed_write_no_later_message_of_the_session_is_stored() {
-    let setup = Setup { quota: "quota = \"1 MiB\"", ..Setup::new("") };
+    let setup = setup_with(NO_SKEW, "quota = '1 MiB'", "");
     setup.system.disconnect("not yet");
-    let running = setup.start().await;
+    let running = start(&setup).await;
     let large = |ordinal| {
         let mut message = message(ordinal);
         message.properties.body = vec![7; 600_000].into();
@@ -408,6 +381,6 @@ async fn after_a_failed_write_no_later_message_of_the_session_is_stored() {
     setup.system.reconnect();
     running.wait_until_empty().await;
     running.send_each(messages).await;
-    assert_eq!(ordinals(&setup.wait_for(4).await), [1, 2, 3, 4]);
+    assert_eq!(ordinals(&bridge::arrived(&setup.system, 4).await), [1, 2, 3, 4]);
     running.bridge.stop().await.unwrap();
 }

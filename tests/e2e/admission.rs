@@ -6,8 +6,9 @@ use mqbridge::mqqb::wire::{
     DeliveryMode, Guid, MessageClass, QueueField, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId,
     UserMessage,
 };
-use test_support::process::{BridgeProcess, Setup, eventually, route, status};
+use test_support::process::{BridgeProcess, eventually, route, status};
 use test_support::sender::{deliver, message, message_to, now, runtime};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{QueueConsumer, unique};
@@ -22,8 +23,8 @@ fn a_queue_is_known_by_every_name_of_this_machine() {
          [to]\nconnector = \"rabbit\"\nexchange = \"{exchange}\"\nrouting_key = \"public\"\n"
     );
     let process = r#"accept_as = ["bridge01.corp.example", "10.1.2.3"]"#;
-    let setup = Setup::new(&uri, process, &[("orders", &private), ("invoices", &public)]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, process, &[("orders", &private), ("invoices", &public)]);
+    let bridge = setup.spawn();
     let own: Guid = status(&setup)["queue_manager"]["guid"].as_str().unwrap().parse().unwrap();
 
     let mut messages: Vec<UserMessage> = [
@@ -74,9 +75,9 @@ fn each_refusal_is_one_warning_with_class_and_reason_and_is_kept() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("refusals");
     let orders = route("orders", &exchange, "orders", "", "");
-    let setup = Setup::new(&uri, "max_message = \"64 KiB\"", &[("orders", &orders)]);
+    let setup = Setup::with_broker(&uri, "max_message = \"64 KiB\"", &[("orders", &orders)]);
     let refusals = refusals();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     for refused in &refusals {
         // The session acknowledges refused messages too.
         deliver(bridge.address, std::slice::from_ref(&refused.message));
@@ -168,11 +169,11 @@ fn a_duplicate_message_is_published_once() {
     let exchange = unique("again");
     // With "safe", a crash can mark the sender's next messages as possible duplicates.
     let orders = route("orders", &exchange, "orders", "acknowledge = \"stored\"", "");
-    let setup = Setup::new(&uri, "", &[("orders", &orders)]);
+    let setup = Setup::with_broker(&uri, "", &[("orders", &orders)]);
     let (first, other) = (message("orders", 1), message("orders", 2));
     let ordinals = runtime().block_on(async {
         let application = QueueConsumer::declare(&uri, &exchange).await;
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         let address = bridge.address;
         let sent = [first.clone(), first.clone()];
         tokio::task::spawn_blocking(move || deliver(address, &sent)).await.unwrap();
@@ -180,7 +181,7 @@ fn a_duplicate_message_is_published_once() {
         eventually("it has left", || (status(&setup)["routes"][0]["queue_messages"] == 0).then_some(()));
         bridge.kill();
         // Duplicate detection survives forwarding and a crash, and uses both the source GUID and the ordinal.
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         let address = bridge.address;
         let mut elsewhere = first.clone();
         elsewhere.user.source_queue_manager = Guid::from_random([9; 16]);

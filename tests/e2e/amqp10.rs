@@ -5,20 +5,19 @@ mod message_form_on_proton;
 mod on_proton;
 mod on_rabbitmq4;
 
-use std::fs;
-
 use serde_json::{Value, json};
-use test_support::process::{RETURNING, Setup, mqbridge};
+use test_support::process::{RETURNING, mqbridge};
+use test_support::setup::Setup;
 use testkit::{Release, SharedBroker};
 
 const WINDOWS_QUEUE: &str = r"DIRECT=OS:win01\private$\orders";
 
 /// Returns a setup with an AMQP 1.0 connector. `more` is inserted after the connector's `uris`.
 fn setup(uri: &str, more: &str, routes: &[(&str, &str)]) -> Setup {
-    let setup = Setup::new(uri, RETURNING, routes);
-    let text = fs::read_to_string(setup.config()).unwrap().replace("amqp091", "amqp10");
-    fs::write(setup.config(), text.replace("[admin]", &format!("{more}\n[admin]"))).unwrap();
-    fs::write(setup.path().join("directory.toml"), "").unwrap();
+    let setup = Setup::with_broker(uri, RETURNING, routes);
+    setup.edit("amqp091", "amqp10");
+    setup.edit("[admin]", &format!("{more}\n[admin]"));
+    setup.write("directory.toml", "");
     setup
 }
 
@@ -40,7 +39,7 @@ fn the_plugin_of_rabbitmq_3_is_refused() {
     }
     let setup = setup(&SharedBroker::uri().unwrap(), "", &[("orders", &route_to("orders", "orders", "", ""))]);
     assert_command(&setup, &["check", "--online"], false, &["this is RabbitMQ 3.", "amqp091"]);
-    let retry = setup.start().wait_for_event("connector_retry");
+    let retry = setup.spawn().wait_for_event("connector_retry");
     assert!(retry["reason"].as_str().unwrap().contains("rabbitmq_amqp1_0"), "{retry}");
 }
 
@@ -58,16 +57,15 @@ fn configuration_errors_are_reported() {
         let setup = setup("amqp://127.0.0.1", more, &[("orders", &route_to("orders", address, "", to))]);
         assert_command(&setup, &["check"], false, &[words]);
     }
-    let older = Setup::new("amqp://127.0.0.1", "", &[("orders", &route_to("orders", "q", "", ""))]);
+    let older = Setup::with_broker("amqp://127.0.0.1", "", &[("orders", &route_to("orders", "q", "", ""))]);
     assert_command(&older, &["check"], false, &["to.address: is for connectors of the type \"amqp10\""]);
 }
 
 #[test]
 fn a_reload_replaces_a_connector_whose_options_have_changed() {
     let setup = setup("amqp://127.0.0.1:1", "dialect = 'auto'", &[("orders", &route_to("orders", "q", "", ""))]);
-    let _bridge = setup.start();
-    let text = fs::read_to_string(setup.config()).unwrap();
-    fs::write(setup.config(), text.replace("'auto'", "'artemis'")).unwrap();
+    let _bridge = setup.spawn();
+    setup.edit("'auto'", "'artemis'");
     for changed in [json!(["rabbit"]), json!([])] {
         let output = mqbridge(&["reload", "--json", "--config"]).arg(setup.config()).output().unwrap();
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();

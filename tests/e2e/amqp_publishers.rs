@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldArray, FieldTable, LongString};
 use serde_json::Value;
-use test_support::process::{RETURNING, Setup, eventually, return_route, status};
+use test_support::process::{RETURNING, eventually, return_route, status};
 use test_support::sender::runtime;
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
@@ -99,7 +100,7 @@ fn arbitrary_amqp_messages_are_delivered_or_dead_lettered() {
 
 fn check(uri: &str, destination: &str, cases: &[PublishCase]) {
     let (queue, dead) = (unique("strangers"), unique("dead"));
-    let setup = Setup::new(uri, RETURNING, &[("back", &return_route(&queue, destination, "", ""))]);
+    let setup = Setup::with_broker(uri, RETURNING, &[("back", &return_route(&queue, destination, "", ""))]);
     let machine = BlockingMachine::known_to(&setup, "win01");
     runtime().block_on(async {
         let publisher = Publisher::connect(uri).await;
@@ -109,7 +110,7 @@ fn check(uri: &str, destination: &str, cases: &[PublishCase]) {
             publisher.publish(&queue, case.properties.clone(), &case.body).await;
         }
     });
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let (refused, good): (Vec<_>, Vec<_>) = cases.iter().partition(|case| case.refused.is_some());
     let arrived = machine.wait_for(good.len());
     let bodies: Vec<_> = arrived.iter().map(|message| message.properties.body.to_vec()).collect();

@@ -9,11 +9,10 @@ use std::process::Command;
 
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
-use test_support::process::{
-    BridgeProcess, NO_BROKER, RETURNING, Setup, eventually, mqbridge, return_route, route, until,
-};
+use test_support::process::{BridgeProcess, NO_BROKER, RETURNING, eventually, mqbridge, return_route, route, until};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use test_support::upgrade_fixtures;
 use testkit::SharedBroker;
 
@@ -53,7 +52,7 @@ fn orders(numbers: std::ops::RangeInclusive<u32>) -> Vec<UserMessage> {
 
 /// A setup whose broker is away, so that messages wait.
 fn setup(queue: &str) -> Setup {
-    let setup = Setup::new(NO_BROKER, WITH_DIRECTORY, &[("orders", &route("orders", "", queue, "", ""))]);
+    let setup = Setup::with_broker(NO_BROKER, WITH_DIRECTORY, &[("orders", &route("orders", "", queue, "", ""))]);
     fs::write(setup.path().join("directory.toml"), "").unwrap();
     setup
 }
@@ -85,7 +84,7 @@ fn follow(section: &str, setup: &Setup, bridge: &mut Option<BridgeProcess>) -> V
             .replace("/var/backups", text(setup.path()));
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["systemctl", "stop", "mqbridge"] => assert!(bridge.take().is_none_or(|it| it.stop().success())),
-            ["systemctl", "start", "mqbridge"] => *bridge = Some(setup.start()),
+            ["systemctl", "start", "mqbridge"] => *bridge = Some(setup.spawn()),
             ["mqbridge", ref words @ ..] => results.push(run(&setup.config(), words)),
             _ => assert!(Command::new("sh").args(["-c", &line]).status().unwrap().success(), "{line}"),
         }
@@ -97,7 +96,7 @@ fn follow(section: &str, setup: &Setup, bridge: &mut Option<BridgeProcess>) -> V
 fn the_manual_backs_up_restores_and_salvages() {
     let (uri, queue) = (SharedBroker::uri().unwrap(), unique("backup"));
     let setup = setup(&queue);
-    let mut bridge = Some(setup.start());
+    let mut bridge = Some(setup.spawn());
     deliver(bridge.as_ref().unwrap().address, &orders(1..=2000));
     let [(0, said)] = &follow("## Back up", &setup, &mut bridge)[..] else { panic!("the backup has failed") };
     assert!(said.contains("2000 messages"), "{said}");
@@ -111,7 +110,7 @@ fn the_manual_backs_up_restores_and_salvages() {
 
     assert!(bridge.take().unwrap().stop().success());
     zero_pages_of(&setup.path().join("state/store.redb"), 500);
-    let damaged = setup.start();
+    let damaged = setup.spawn();
     let export = setup.path().join("export");
     fails(&setup.config(), &["queue", "export", r"private$\orders", text(&export)], "mqbridge store salvage");
     fails(&setup.config(), &["store", "backup", text(&setup.path().join("mqbridge.tar"))], "mqbridge store salvage");
@@ -119,7 +118,7 @@ fn the_manual_backs_up_restores_and_salvages() {
     assert!(succeeds(&setup.config(), &["status"]).starts_with("problem: the store is damaged"));
     damaged.kill();
     runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
-    fs::write(setup.config(), fs::read_to_string(setup.config()).unwrap().replace(NO_BROKER, &uri)).unwrap();
+    setup.edit(NO_BROKER, &uri);
     let results = follow("## A damaged store", &setup, &mut bridge);
     let [(1, verified), (0, salvaged)] = &results[..] else { panic!("{results:?}") };
     for said in [verified, salvaged] {
@@ -141,11 +140,11 @@ fn the_manual_backs_up_restores_and_salvages() {
 #[test]
 fn the_bridge_reports_damage_when_it_ends_a_pin() {
     let setup = setup("pinned");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     deliver(bridge.address, &orders(1..=200));
     assert!(bridge.stop().success());
     zero_pages_of(&setup.path().join("state/store.redb"), 100);
-    let _damaged = setup.start();
+    let _damaged = setup.spawn();
     let export = setup.path().join("export");
     let end = eventually("the store is reopened during a pin", || {
         let socket = UnixStream::connect(setup.path().join("admin.sock")).unwrap();
@@ -168,7 +167,7 @@ fn windows_accepts_new_messages_after_any_state_rollback() {
         let (uri, queue, windows) =
             (SharedBroker::uri().unwrap(), unique("back"), ReferenceReceiver::start(OrderAckMode::AtOnce));
         let back = return_route(&queue, DESTINATION, "", &format!("delivery = '{delivery}'\ndead_letter = false"));
-        let setup = Setup::new(&uri, RETURNING, &[("back", &back)]);
+        let setup = Setup::with_broker(&uri, RETURNING, &[("back", &back)]);
         fs::write(setup.path().join("directory.toml"), windows.directory()).unwrap();
         let runtime = runtime();
         let publisher = runtime.block_on(Publisher::connect(&uri));
@@ -188,7 +187,7 @@ fn windows_accepts_new_messages_after_any_state_rollback() {
             let mut shell = Command::new("sh");
             let done = shell.args(["-ec", script, env!("CARGO_BIN_EXE_mqbridge")]).current_dir(setup.path()).output();
             assert!(done.as_ref().unwrap().status.success(), "{done:?}");
-            let bridge = setup.start();
+            let bridge = setup.spawn();
             runtime.block_on(publisher.publish(&queue, lapin::BasicProperties::default(), &number.to_be_bytes()));
             until(script, || windows.state().highest == number || windows.state().discarded > 0);
             assert!(bridge.stop().success());
@@ -200,7 +199,7 @@ fn windows_accepts_new_messages_after_any_state_rollback() {
 #[test]
 fn a_backup_under_load_has_every_message_that_was_acknowledged_before_it() {
     let setup = setup("q");
-    let (bridge, file) = (setup.start(), setup.path().join("b.tar"));
+    let (bridge, file) = (setup.spawn(), setup.path().join("b.tar"));
     deliver(bridge.address, &orders(1..=500));
     let (later, address) = (orders(501..=6000), bridge.address);
     let counts = std::thread::scope(|scope| {
@@ -278,7 +277,7 @@ fn a_backup_has_keys_secrets_and_added_certificates_and_is_restored_on_an_empty_
 #[test]
 fn failed_store_commands_change_nothing() {
     let setup = setup("q");
-    let (config, file, bridge) = (setup.config(), setup.path().join("b.tar"), setup.start());
+    let (config, file, bridge) = (setup.config(), setup.path().join("b.tar"), setup.spawn());
     deliver(bridge.address, &orders(1..=50));
     succeeds(&config, &["store", "backup", text(&file)]);
     fails(&config, &["store", "restore", text(&file)], "in use by a running bridge");
@@ -337,7 +336,7 @@ fn only_a_backup_needs_the_whole_configuration_and_half_a_restore_does_not_start
     fails(&config, &["run"], "a restore is running or was interrupted");
     fails(&config, &["init"], "a restore is running or was interrupted");
     succeeds(&config, &["store", "restore", text(&file)]);
-    assert!(setup.start().stop().success());
+    assert!(setup.spawn().stop().success());
 }
 
 #[test]
@@ -387,7 +386,7 @@ fn a_conversion_is_announced_and_a_backup_keeps_the_old_format() {
         let verified: Value = serde_json::from_str(&succeeds(&config, &["store", "verify", "--json"])).unwrap();
         let messages = upgrade_fixtures::manifest(state).values().map(Vec::len).sum::<usize>();
         assert_eq!((&verified["format"], &verified["messages"]), (&format.into(), &messages.into()), "{state}");
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         assert_eq!(bridge.count("store_converting"), usize::from(format < 3), "{state}");
         assert!(!succeeds(&config, &["check"]).contains("from format"));
         assert!(bridge.stop().success());

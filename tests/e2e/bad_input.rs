@@ -7,8 +7,9 @@ use bytes::BytesMut;
 use mqbridge::mqqb::wire::{EstablishConnection, Guid};
 use serde_json::Value;
 use test_support::hex;
-use test_support::process::{BridgeProcess, Setup, eventually, route, status};
+use test_support::process::{BridgeProcess, eventually, route, status};
 use test_support::sender::{RawConnection, deliver, encoded, message, source};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::unique;
@@ -16,7 +17,7 @@ use crate::broker::unique;
 fn setup(process: &str) -> Setup {
     // The broker is irrelevant here, because messages are acknowledged once they are stored.
     let uri = SharedBroker::uri().unwrap();
-    Setup::new(&uri, process, &[("orders", &route("orders", &unique("nowhere"), "x", "", ""))])
+    Setup::with_broker(&uri, process, &[("orders", &route("orders", &unique("nowhere"), "x", "", ""))])
 }
 
 /// Returns the single `session_closed` log line of a connection.
@@ -31,7 +32,7 @@ fn closing_line(bridge: &BridgeProcess, local: SocketAddr) -> Value {
 #[test]
 fn every_malformed_packet_closes_its_session_with_one_line_that_names_the_field() {
     let setup = setup("");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     // This session must stay open throughout the test.
     let mut witness = RawConnection::open(bridge.address);
     let mut tried = 0;
@@ -71,7 +72,7 @@ type BadInputCase<'a> = (&'a str, &'a dyn Fn(&mut RawConnection), &'a str);
 #[test]
 fn packets_at_the_wrong_time_close_the_session() {
     let setup = setup("");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let mut establish = BytesMut::new();
     EstablishConnection::request(source(), Guid::NULL, 1, false).encode(&mut establish);
     let mut wrong_server = BytesMut::new();
@@ -109,7 +110,7 @@ fn packets_at_the_wrong_time_close_the_session() {
 fn slow_and_silent_senders_are_disconnected() {
     // Use one bridge for each timeout, so that the short handshake timeout cannot hit the slow sender.
     let (slow, mute) = (setup("slow_sender_timeout = \"1s\""), setup("handshake_timeout = \"1s\""));
-    let bridge = slow.start();
+    let bridge = slow.spawn();
     let mut half = RawConnection::open(bridge.address);
     let packet = encoded(&message("orders", 1));
     half.write(&packet[..packet.len() / 2]);
@@ -133,7 +134,7 @@ fn slow_and_silent_senders_are_disconnected() {
     assert!(dripping.join().unwrap());
     assert!(closing_line(&bridge, drip_address)["reason"].as_str().unwrap().contains("incomplete"));
 
-    let bridge = mute.start();
+    let bridge = mute.spawn();
     let mut silent = RawConnection::connect(bridge.address);
     let silent_address = silent.0.local_addr().unwrap();
     silent.wait_for_close();
@@ -143,7 +144,7 @@ fn slow_and_silent_senders_are_disconnected() {
 #[test]
 fn two_thousand_silent_connections_do_not_block_other_senders() {
     let setup = setup("max_sessions = 100");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let mut silent = Vec::new();
     for _ in 0..2000 {
         silent.push(std::net::TcpStream::connect(bridge.address).unwrap());
@@ -180,7 +181,7 @@ fn connections_stay_within_the_limit_of_open_files() {
 #[test]
 fn sessions_over_the_limit_are_refused_until_slots_are_free() {
     let setup = setup("max_sessions = 2");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let first = RawConnection::open(bridge.address);
     let _second = RawConnection::open(bridge.address);
     let mut third = RawConnection::connect(bridge.address);

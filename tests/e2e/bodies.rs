@@ -6,8 +6,9 @@ use std::process::{Child, Command, Stdio};
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
-use test_support::process::{RETURNING, Setup, mqbridge, return_route, route};
+use test_support::process::{RETURNING, mqbridge, return_route, route};
 use test_support::sender::{deliver, encoded, message, runtime};
+use test_support::setup::Setup;
 use testkit::{Mono, SharedBroker};
 
 use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
@@ -44,8 +45,8 @@ fn bodies_reach_the_broker_converted_or_marked_or_are_set_aside() {
     let text = route("text", &name, "k", "", "body = 'text'\ncontent_type = 'text/csv'");
     let strict = format!("body = 'text'\nbody_policy = 'set-aside'\n[on_failure]\nrefused = 'exchange:{name}'");
     let strict = route("strict", &name, "k", "", &strict);
-    let setup = Setup::new(&uri, "", &[("json", &json), ("text", &text), ("strict", &strict)]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("json", &json), ("text", &text), ("strict", &strict)]);
+    let bridge = setup.spawn();
     let long = "x".repeat(100_000);
     let sent = [
         with_body("json", 1, BINARY, 768),
@@ -95,9 +96,9 @@ fn replies_reach_windows_converted_or_unchanged_or_are_rejected() {
     });
     let lenient = return_route(&lenient, WINDOWS, "", "body = 'activex-string'");
     let strict = return_route(&strict, WINDOWS, "", "body = 'xml-string'\nbody_policy = 'set-aside'");
-    let setup = Setup::new(&uri, RETURNING, &[("lenient", &lenient), ("strict", &strict)]);
+    let setup = Setup::with_broker(&uri, RETURNING, &[("lenient", &lenient), ("strict", &strict)]);
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let messages = machine.wait_for(3);
     let mut arrived: Vec<_> = messages.iter().map(|it| (&it.properties.body[..], it.properties.body_type)).collect();
     arrived.sort_unstable();
@@ -111,8 +112,9 @@ fn replies_reach_windows_converted_or_unchanged_or_are_rejected() {
 #[test]
 fn commands_write_and_show_bodies() {
     let keys = "body = 'text'\nbody_policy = 'set-aside'\n[on_failure]\nunroutable = ';failed'";
-    let setup = Setup::new(&SharedBroker::uri().unwrap(), "", &[("q", &route("q", "", &unique("nowhere"), "", keys))]);
-    let bridge = setup.start();
+    let setup =
+        Setup::with_broker(&SharedBroker::uri().unwrap(), "", &[("q", &route("q", "", &unique("nowhere"), "", keys))]);
+    let bridge = setup.spawn();
     let binary = with_body("q", 1, BINARY, 768);
     deliver(bridge.address, &[binary.clone(), with_body("q", 2, b"<a>", 0)]);
     let send = |form| {
@@ -167,12 +169,12 @@ fn csharp_and(consumer: &mut Command, language: &str) {
             .unwrap()
             .replace("shop-", &format!("{name}-"))
     });
-    let setup = Setup::new(&uri, RETURNING, &[("shop", &shop), ("receipts", &receipts)]);
+    let setup = Setup::with_broker(&uri, RETURNING, &[("shop", &shop), ("receipts", &receipts)]);
     let (program, receipt) = (setup.path().join("Shop.exe"), setup.path().join("receipt"));
     mono.compile("examples/bodies/Shop.cs".as_ref(), &["System.Messaging"], &program).unwrap();
     let [xml, binary] = ["xml", "binary"].map(|form| stdout(mono.command(&program).arg(form)));
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     deliver(bridge.address, &[with_body("shop", 1, &xml, 0), with_body("shop", 2, &binary, 768)]);
     for answer in machine.wait_for(2) {
         fs::write(&receipt, &answer.properties.body).unwrap();

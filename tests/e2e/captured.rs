@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use test_support::hex;
-use test_support::process::{Setup, TIMEOUT};
+use test_support::process::TIMEOUT;
 use test_support::sender::{connect, runtime, send_all};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{QueueConsumer, unique};
@@ -30,10 +31,10 @@ exchange = "{exchange}"
 routing_key = "captured.{{queue}}.{{label}}"
 "#
     );
-    let setup = Setup::new(&uri, r#"accept_as = ["a04bm02"]"#, &[("captured", &routing)]);
+    let setup = Setup::with_broker(&uri, r#"accept_as = ["a04bm02"]"#, &[("captured", &routing)]);
     runtime().block_on(async {
         let application = QueueConsumer::declare(&uri, &exchange).await;
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         let mut dialed = connect(bridge.address).await.unwrap();
         let packets = [(captured(), false)];
         let sending = send_all(&mut dialed, &packets);

@@ -7,8 +7,9 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 use test_support::json_docs;
-use test_support::process::{BridgeProcess, Setup, eventually, mqbridge, route, status};
+use test_support::process::{BridgeProcess, eventually, mqbridge, route, status};
 use test_support::sender::{encoded, message, runtime};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{QueueConsumer, unique};
@@ -16,7 +17,7 @@ use crate::broker::{QueueConsumer, unique};
 /// Returns a setup whose broker is unreachable, so that messages stay queued.
 fn setup() -> Setup {
     let queue = |name: &str| route(name, "x", "{label}", "", "");
-    Setup::new("amqp://127.0.0.1:1", "", &[("orders", &queue("orders")), ("later", &queue("later"))])
+    Setup::with_broker("amqp://127.0.0.1:1", "", &[("orders", &queue("orders")), ("later", &queue("later"))])
 }
 
 fn json(arguments: &[&str]) -> (i32, Value, String) {
@@ -52,7 +53,7 @@ fn commands_report_their_results_as_json() {
     let (code, version, _) = json(&["version", "--json"]);
     assert_eq!((code, &version["version"]), (0, &env!("CARGO_PKG_VERSION").into()));
 
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let port = bridge.address.port().to_string();
     let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
     let (code, sent, errors) = json(&["send", "--port", &port, "--to", to, "--count", "50", "--json"]);
@@ -109,7 +110,7 @@ fn explaining_local_queues_needs_no_machine_name_and_reports_messages_without_a_
     let failures = told_failures(&explain(r"private$\orders").1);
     assert!(failures.iter().any(|line| line.contains("full") && line.contains("the route retries")), "{failures:?}");
 
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let port = bridge.address.port().to_string();
     let to = r"DIRECT=TCP:127.0.0.1\private$\later";
     assert_eq!(json(&["send", "--port", &port, "--to", to, "--count", "3", "--json"]).0, 0);
@@ -133,7 +134,7 @@ const COMPARED_ELSEWHERE: &[&str] = &["directory register", "directory verify", 
 #[test]
 fn every_command_prints_the_documented_json() {
     let queue = |name: &str| route(name, "x", "{label}", "", "");
-    let setup = Setup::new(
+    let setup = Setup::with_broker(
         "amqp://127.0.0.1:1",
         "[directory]\nkind = \"file\"",
         &[("orders", &queue("orders")), ("later", &queue("later"))],
@@ -184,7 +185,7 @@ fn every_command_prints_the_documented_json() {
     std::fs::write(path("inventory"), r#"{"machine": "win01", "queues": []}"#).unwrap();
     run("route import", &[&path("inventory"), "--dry-run"], "", 0);
 
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let port = bridge.address.port().to_string();
     let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
     let sent = run("send", &["--port", &port, "--to", to, "--count", "3"], "", 0);
@@ -238,8 +239,8 @@ fn send_reports_a_message_as_read_after_its_final_acknowledgment() {
     let uri = SharedBroker::uri().unwrap();
     let sink = unique("waited");
     runtime().block_on(async { drop(QueueConsumer::declare(&uri, &sink).await) });
-    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &sink, "x", "transactional = true", ""))]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("orders", &route("orders", &sink, "x", "transactional = true", ""))]);
+    let bridge = setup.spawn();
     let port = bridge.address.port().to_string();
     let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
     let wait = ["--delivery", "transactional", "--wait-final", "--timeout", "2m", "--json"];
@@ -253,7 +254,7 @@ fn send_reports_a_message_as_read_after_its_final_acknowledgment() {
 #[test]
 fn a_disconnected_send_reports_how_many_were_acknowledged() {
     let setup = setup();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let port = bridge.address.port().to_string();
     let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
     let many = ["send", "--port", &port, "--to", to, "--count", "1000000", "--timeout", "10m"];
@@ -270,7 +271,7 @@ fn a_disconnected_send_reports_how_many_were_acknowledged() {
         .unwrap_or_else(|| panic!("{said}"));
     let acknowledged: u64 = count.parse().unwrap();
     assert!(acknowledged > 100 && !why.trim().is_empty(), "{said}");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     assert!(waiting(&setup) >= acknowledged, "{} of {acknowledged} are there", waiting(&setup));
     assert!(bridge.stop().success());
 }
@@ -293,7 +294,7 @@ const ORDERS: &str = r"private$\orders";
 impl TerminalFixture {
     fn new() -> Self {
         let setup = setup();
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         let port = bridge.address.port().to_string();
         let to = r"DIRECT=TCP:127.0.0.1\private$\orders";
         let sent = mqbridge(&["send", "--port", &port, "--to", to, "--count", "20"]).output().unwrap();

@@ -5,8 +5,9 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixListener;
 
 use serde_json::{Value, json};
-use test_support::process::{NO_BROKER, Setup, TIMEOUT, eventually, mqbridge, return_route, route, status};
+use test_support::process::{NO_BROKER, TIMEOUT, eventually, mqbridge, return_route, route, status};
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use testkit::{PrivateBroker, SharedBroker};
 
 use crate::broker::{Publisher, QueueConsumer, unique};
@@ -19,8 +20,8 @@ fn run(arguments: &[&str]) -> (i32, String, String) {
 
 #[test]
 fn status_begins_with_the_problems_without_an_http_port() {
-    let setup = Setup::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
+    let bridge = setup.spawn();
     deliver(bridge.address, &[message("nowhere", 1)]);
     eventually("the refusal is counted", || (status(&setup)["rejected_without_route"] == 1).then_some(()));
     let (code, text, errors) = run(&["status", "--config", setup.config().to_str().unwrap()]);
@@ -36,7 +37,7 @@ fn status_begins_with_the_problems_without_an_http_port() {
 
 /// Returns the output of `status` for a mock bridge that sends `answer`.
 fn status_text(answer: &Value) -> String {
-    let setup = Setup::new(NO_BROKER, "", &[]);
+    let setup = Setup::with_broker(NO_BROKER, "", &[]);
     let listener = UnixListener::bind(setup.path().join("admin.sock")).unwrap();
     let line = json!({ "ok": answer }).to_string();
     let bridge = std::thread::spawn(move || {
@@ -77,7 +78,8 @@ fn status_reads_older_and_newer_bridges_and_prints_no_control_characters() {
 
 #[test]
 fn wrong_configuration_shows_all_problems_at_once_and_exits_with_78() {
-    let setup = Setup::new("amqp://127.0.0.1", "quota = 1", &[("a", &route("a", "x", "{lable}", "sendrs = []", ""))]);
+    let setup =
+        Setup::with_broker("amqp://127.0.0.1", "quota = 1", &[("a", &route("a", "x", "{lable}", "sendrs = []", ""))]);
     let config = setup.config();
     for command in ["check", "run"] {
         let (code, _, errors) = run(&[command, "--config", config.to_str().unwrap()]);
@@ -95,7 +97,7 @@ fn wrong_configuration_shows_all_problems_at_once_and_exits_with_78() {
 
 #[test]
 fn the_identity_is_made_once_and_kept() {
-    let setup = Setup::new("amqp://127.0.0.1", "", &[]);
+    let setup = Setup::with_broker("amqp://127.0.0.1", "", &[]);
     let config = setup.config();
     let config = config.to_str().unwrap();
     assert_eq!(run(&["init", "--config", config]).0, 0);
@@ -111,7 +113,7 @@ fn the_identity_is_made_once_and_kept() {
 #[test]
 fn check_online_reports_whether_the_broker_accepts_the_login() {
     let uri = SharedBroker::uri().unwrap();
-    let good = Setup::new(&uri, "", &[("a", &route("a", "amq.topic", "x", "", ""))]);
+    let good = Setup::with_broker(&uri, "", &[("a", &route("a", "amq.topic", "x", "", ""))]);
     let (code, out, errors) = run(&["check", "--online", "--config", good.config().to_str().unwrap()]);
     assert_eq!(code, 0, "{out}{errors}");
     let [exchange, queue] = [unique("exchange"), unique("queue")];
@@ -120,7 +122,7 @@ fn check_online_reports_whether_the_broker_accepts_the_login() {
         ("b", route("b", "", &queue, "", "")),
         ("c", route("c", "", "{label}", "", "")),
     ];
-    let nowhere = Setup::new(&uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
+    let nowhere = Setup::with_broker(&uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
     let (code, out, errors) = run(&["check", "--online", "--config", nowhere.config().to_str().unwrap()]);
     assert_eq!(
         (code, errors.lines().count()),
@@ -131,7 +133,7 @@ fn check_online_reports_whether_the_broker_accepts_the_login() {
         errors.contains(&format!("exchange {exchange:?}")) && errors.contains(&format!("queue {queue:?}")),
         "{errors}"
     );
-    let dead = Setup::new("amqp://guest:secret@127.0.0.1:1/%2f", "", &[("a", &route("a", "x", "x", "", ""))]);
+    let dead = Setup::with_broker("amqp://guest:secret@127.0.0.1:1/%2f", "", &[("a", &route("a", "x", "x", "", ""))]);
     let (code, out, errors) = run(&["check", "--online", "--config", dead.config().to_str().unwrap()]);
     assert_eq!(code, 1, "{out}{errors}");
     assert!(errors.contains("127.0.0.1:1"), "{errors}");
@@ -142,7 +144,8 @@ fn check_online_reports_whether_the_broker_accepts_the_login() {
 fn check_online_refuses_a_stream_as_a_source() {
     let (uri, stream) = (SharedBroker::uri().unwrap(), unique("stream"));
     runtime().block_on(async { Publisher::connect(&uri).await.declare_stream(&stream).await });
-    let setup = Setup::new(&uri, "", &[("back", &return_route(&stream, r"DIRECT=OS:win01\private$\q", "", ""))]);
+    let setup =
+        Setup::with_broker(&uri, "", &[("back", &return_route(&stream, r"DIRECT=OS:win01\private$\q", "", ""))]);
     let (code, out, errors) = run(&["check", "--online", "--config", setup.config().to_str().unwrap()]);
     assert_eq!(code, 1, "{out}{errors}");
     assert!(errors.contains(&format!("queue {stream:?} is a stream")), "{errors}");
@@ -152,8 +155,8 @@ fn check_online_refuses_a_stream_as_a_source() {
 fn send_decode_and_status_work_together() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("send");
-    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "x", "", ""))]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("orders", &route("orders", &exchange, "x", "", ""))]);
+    let bridge = setup.spawn();
     let port = bridge.address.port().to_string();
     let send = |extra: &[&str]| {
         let mut arguments = vec!["send", "--port", &port, "--timeout", "2m"];
@@ -189,8 +192,8 @@ fn send_decode_and_status_work_together() {
 
 #[test]
 fn a_second_bridge_on_one_state_directory_reports_the_lock_holder() {
-    let setup = Setup::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
+    let bridge = setup.spawn();
     let (code, _, errors) = run(&["run", "--config", setup.config().to_str().unwrap()]);
     assert_eq!(code, 1);
     assert!(errors.contains(&format!("store.redb is in use by another process, pid {};", bridge.pid())), "{errors}");
@@ -200,10 +203,9 @@ fn a_second_bridge_on_one_state_directory_reports_the_lock_holder() {
 #[test]
 fn a_state_directory_that_vanishes_is_noticed_and_nothing_more_is_acknowledged() {
     let uri = SharedBroker::uri().unwrap();
-    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &unique("vanished"), "x", "", ""))]);
-    let config = std::fs::read_to_string(setup.config()).unwrap();
-    std::fs::write(setup.config(), config + "\n[http]\nlisten = \"127.0.0.1:0\"\n").unwrap();
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("orders", &route("orders", &unique("vanished"), "x", "", ""))]);
+    setup.append("\n[http]\nlisten = \"127.0.0.1:0\"\n");
+    let bridge = setup.spawn();
     let health = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     deliver(bridge.address, &[message("orders", 1)]);
     let (state, elsewhere) = (setup.path().join("state"), setup.path().join("elsewhere"));
@@ -241,10 +243,9 @@ fn the_bridge_starts_without_its_broker_and_connects_later() {
     let broker = PrivateBroker::running().unwrap();
     let uri = broker.uri();
     broker.kill().unwrap();
-    let setup = Setup::new(&uri, "", &[("orders", &route("orders", "orders", "x", "", ""))]);
-    let config = std::fs::read_to_string(setup.config()).unwrap();
-    std::fs::write(setup.config(), config + "\n[http]\nlisten = \"127.0.0.1:0\"\n").unwrap();
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("orders", &route("orders", "orders", "x", "", ""))]);
+    setup.append("\n[http]\nlisten = \"127.0.0.1:0\"\n");
+    let bridge = setup.spawn();
     let health = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let health = health["address"].as_str().unwrap();
     // Messages are accepted and acknowledged while the broker is down.
@@ -278,10 +279,9 @@ fn a_bridge_is_not_ready_while_the_broker_has_no_channel_for_a_route() {
     broker.rabbitmqctl(&["set_user_limits", "guest", r#"{"max-connections": 1}"#]).unwrap();
     let [first, second] = ["first", "second"].map(|name| route(name, "amq.topic", "x", "", ""));
     let uri = format!("{}?channel_max=1", broker.uri());
-    let setup = Setup::new(&uri, "", &[("first", &first), ("second", &second)]);
-    let config = std::fs::read_to_string(setup.config()).unwrap();
-    std::fs::write(setup.config(), config + "\n[http]\nlisten = \"127.0.0.1:0\"\n").unwrap();
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("first", &first), ("second", &second)]);
+    setup.append("\n[http]\nlisten = \"127.0.0.1:0\"\n");
+    let bridge = setup.spawn();
     let health = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let health = health["address"].as_str().unwrap();
     let (code, why) =
@@ -298,8 +298,8 @@ fn unroutable_messages_wait_or_are_set_aside_as_configured() {
     let exchange = unique("unroutable");
     let waits = route("waits", &exchange, "x", "", "");
     let aside = route("aside", &exchange, "x", "", "") + "\n[on_failure]\nunroutable = \"dead-letter\"\n";
-    let setup = Setup::new(&uri, "", &[("waits", &waits), ("aside", &aside)]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("waits", &waits), ("aside", &aside)]);
+    let bridge = setup.spawn();
     runtime().block_on(async {
         // An exchange with no bound queue.
         let application = QueueConsumer::declare(&uri, &exchange).await;
@@ -324,8 +324,8 @@ fn a_full_queue_closes_sessions_or_refuses_as_configured() {
     let uri = SharedBroker::uri().unwrap();
     let hold = route("hold", &unique("full"), "x", "quota = \"1 MiB\"", "");
     let refuse = route("refuse", &unique("full"), "x", "quota = \"1 MiB\"\non_quota = \"refuse\"", "");
-    let setup = Setup::new(&uri, "", &[("hold", &hold), ("refuse", &refuse)]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("hold", &hold), ("refuse", &refuse)]);
+    let bridge = setup.spawn();
     let large = |queue, ordinal| {
         let mut message = message(queue, ordinal);
         message.properties.body = vec![7; 600_000].into();
@@ -352,14 +352,14 @@ fn a_full_queue_closes_sessions_or_refuses_as_configured() {
 fn messages_of_a_removed_route_are_reported_and_kept() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("forsaken");
-    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "", ""))]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("orders", &route("orders", &exchange, "orders", "", ""))]);
+    let bridge = setup.spawn();
     deliver(bridge.address, &[message("orders", 1)]);
     bridge.wait_for(|line| line["event"] == "route_failing");
     assert!(bridge.stop().success());
     let (there, away) = (setup.path().join("routes/orders.toml"), setup.path().join("orders.away"));
     std::fs::rename(&there, &away).unwrap();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let line = bridge.wait_for(|line| line["event"] == "queue_without_route");
     assert_eq!((line["queue"].as_str(), line["count"].as_u64()), (Some("private$\\orders"), Some(1)));
     let queues = status(&setup)["queues"].as_array().unwrap().clone();
@@ -371,7 +371,7 @@ fn messages_of_a_removed_route_are_reported_and_kept() {
     std::fs::rename(&away, &there).unwrap();
     runtime().block_on(async {
         let application = QueueConsumer::declare(&uri, &exchange).await;
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         assert_eq!(application.receive(1).await[0].body(), b"body 1");
         assert!(bridge.stop().success());
     });

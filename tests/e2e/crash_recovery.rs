@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use test_support::process::{BridgeProcess, Setup, eventually_within, route};
+use test_support::process::{BridgeProcess, eventually_within, route};
 use test_support::sender::{connect, encoded, message, runtime, send_all};
+use test_support::setup::Setup;
 use testkit::PrivateBroker;
 
 use crate::broker::QueueConsumer;
@@ -23,10 +24,10 @@ fn ten_thousand_messages_outlive_a_killed_broker_and_a_killed_bridge() {
     let uri = broker.uri();
     let exchange = "storm";
     let routes = [("storm", route("storm", exchange, "storm", "", "max_in_flight = 100").leak() as &str)];
-    let setup = Setup::new(&uri, "", &routes);
+    let setup = Setup::with_broker(&uri, "", &routes);
     runtime().block_on(async { drop(QueueConsumer::declare(&uri, exchange).await) });
 
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let address = Arc::new(Mutex::new(bridge.address));
     let progress = Arc::new(Mutex::new(0));
     let sender = {
@@ -79,7 +80,7 @@ fn kill_and_restart(bridge: BridgeProcess, setup: &Setup, address: &Mutex<Socket
     // Hold the lock, so that the sender does not connect to a port that another test may get meanwhile.
     let mut address = address.lock().unwrap();
     bridge.kill();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     *address = bridge.address;
     bridge
 }

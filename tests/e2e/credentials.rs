@@ -1,9 +1,10 @@
 //! A rotated `uri_file` or `password_file` takes effect without a reload.
 
 use serde_json::Value;
-use test_support::process::{BridgeProcess, Setup, route};
+use test_support::process::{BridgeProcess, route};
 use test_support::projected_volume::ProjectedVolume;
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use testkit::PrivateBroker;
 
 use crate::broker::{QueueConsumer, unique};
@@ -14,13 +15,13 @@ const NEW: &str = "new-s3cret";
 
 /// Starts a bridge whose connector has these `keys`, with a secret volume that contains the file `login`.
 fn start(protocol: &str, keys: &str, route: &str, login: &str) -> (Setup, ProjectedVolume, BridgeProcess) {
-    let setup = Setup::new("URI", "", &[("orders", route)]);
-    let text = std::fs::read_to_string(setup.config()).unwrap();
-    let text = text.replace("uris = [\"URI\"]", keys).replace("amqp091", protocol).replace("\"info\"", "\"debug\"");
-    std::fs::write(setup.config(), text).unwrap();
+    let setup = Setup::with_broker("URI", "", &[("orders", route)]);
+    setup.edit("uris = [\"URI\"]", keys);
+    setup.edit("amqp091", protocol);
+    setup.edit("\"info\"", "\"debug\"");
     let mut secret = ProjectedVolume::at(&setup.path().join("secret"));
     secret.publish(&[("login", login)]);
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     (setup, secret, bridge)
 }
 

@@ -9,8 +9,9 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
-use test_support::process::{BridgeProcess, Setup, eventually, mqbridge, status};
+use test_support::process::{BridgeProcess, eventually, mqbridge, status};
 use test_support::sender::{deliver, message};
+use test_support::setup::Setup;
 
 use crate::commands::http;
 
@@ -29,14 +30,13 @@ struct Opened(String);
 
 impl Drill {
     fn start(name: &'static str, uri: &str, routes: &[(&str, &str)]) -> Self {
-        Self::on(name, Setup::new(uri, HTTP, routes))
+        Self::on(name, Setup::with_broker(uri, HTTP, routes))
     }
 
     /// Starts a bridge whose log has the default settings.
     fn on(name: &'static str, setup: Setup) -> Self {
-        let config = fs::read_to_string(setup.config()).unwrap();
-        fs::write(setup.config(), config.replace("format = \"json\"", "").replace("repeat_limit = 100000", ""))
-            .unwrap();
+        setup.edit("format = \"json\"", "");
+        setup.edit("repeat_limit = 100000", "");
         let mut command = mqbridge(&["run", "--config", setup.config().to_str().unwrap()]);
         command.env_remove("JOURNAL_STREAM");
         let mut drill = Self { name, bridge: BridgeProcess::spawn(command), setup, http: String::new() };

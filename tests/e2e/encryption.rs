@@ -6,8 +6,9 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use test_support::hex;
-use test_support::process::{Setup, mqbridge, route};
+use test_support::process::{mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{QueueConsumer, unique};
@@ -33,9 +34,9 @@ fn a_python_consumer_decrypts_messages_from_a_transparent_route() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("transparent");
     let transparent = route("orders", &exchange, "orders", "", "[security]\nmode = \"transparent\"");
-    let setup = Setup::new(&uri, "", &[("orders", &transparent)]);
+    let setup = Setup::with_broker(&uri, "", &[("orders", &transparent)]);
     runtime().block_on(QueueConsumer::declare(&uri, &exchange));
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let warehouse = key(WAREHOUSE);
     let messages: Vec<_> = (1..)
         .zip([Cipher::Aes128, Cipher::Aes192, Cipher::Aes256])
@@ -64,14 +65,13 @@ fn no_line_of_the_log_holds_anything_of_a_body() {
         ("strict", route("strict", &exchange, "x", "authenticate = \"required\"", "")),
     ];
     let routes: Vec<_> = routes.iter().map(|(name, text)| (*name, text.as_str())).collect();
-    let setup = Setup::new(&uri, "", &routes);
-    let config = std::fs::read_to_string(setup.config()).unwrap();
-    std::fs::write(setup.config(), config.replace("level = \"info\"", "level = \"trace\"")).unwrap();
+    let setup = Setup::with_broker(&uri, "", &routes);
+    setup.edit("level = \"info\"", "level = \"trace\"");
     assert!(mqbridge(&["init", "--config", setup.config().to_str().unwrap()]).status().unwrap().success());
     let own_key = key(setup.path().join("state/qm.pem").to_str().unwrap());
     let received = runtime().block_on(async {
         let application = QueueConsumer::declare(&uri, &exchange).await;
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         let mut clear = message("orders", 1);
         clear.properties.body = Bytes::from_static(CANARY.as_bytes());
         let mut refused = message("strict", 2);
@@ -110,16 +110,18 @@ fn no_line_of_the_log_holds_anything_of_a_body() {
 fn the_directory_is_reloaded_on_request() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("anew");
-    let setup =
-        Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "orders", "senders = [\"clerks\"]", ""))]);
-    let main = std::fs::read_to_string(setup.config()).unwrap();
-    std::fs::write(setup.config(), main + "[directory]\nkind = \"file\"\n").unwrap();
+    let setup = Setup::with_broker(
+        &uri,
+        "",
+        &[("orders", &route("orders", &exchange, "orders", "senders = [\"clerks\"]", ""))],
+    );
+    setup.append("[directory]\nkind = \"file\"\n");
     let directory = setup.path().join("directory.toml");
     let user =
         |group: &str| format!("[[user]]\nsid = \"S-1-5-21-1-2-3-1104\"\nname = 'CORP\\a'\ngroups = [\"{group}\"]\n");
     std::fs::write(&directory, user("others")).unwrap();
     runtime().block_on(QueueConsumer::declare(&uri, &exchange));
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let from_a = |ordinal| {
         let mut message = message("orders", ordinal);
         let sid = Bytes::from_static(&[

@@ -6,8 +6,9 @@ use lapin::BasicProperties;
 use mqbridge::mqqb::wire::{EstablishConnection, Guid, QueueField, UserMessage};
 use mqbridge::security::PrivateKey;
 use serde_json::Value;
-use test_support::process::{BridgeProcess, NO_BROKER, RETURNING, Setup, mqbridge, return_route, status, until};
+use test_support::process::{BridgeProcess, NO_BROKER, RETURNING, mqbridge, return_route, status, until};
 use test_support::sender::{RawConnection, deliver, message_to, runtime, source};
+use test_support::setup::{Builder, Setup};
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
@@ -81,9 +82,9 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
             &*transparent(r"billing\private$\orders", &billing, "privacy = \"required\"\ntransactional = true"),
         ),
     ];
-    let setup = Setup::new(&uri, &format!("{RETURNING}\n{COMPUTERS}"), &routes);
+    let setup = Setup::with_broker(&uri, &format!("{RETURNING}\n{COMPUTERS}"), &routes);
     write_directory(&setup, "127.0.0.1");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
 
     // Both routes are transactional, so the sender accepts an acknowledgment only from the computer that it addressed.
     let encrypt = "[security]\nencrypt = \"aes256\"";
@@ -92,7 +93,7 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
         ("warehouse", &*return_route(&to_warehouse, &format!("PUBLIC={ORDERS}"), "", &transactional)),
         ("billing", &*return_route(&to_billing, &format!(r"PRIVATE={BILLING}\1"), "", &transactional)),
     ];
-    let windows = Setup::called("win01", "127.0.0.1:0", &uri, RETURNING, &routes);
+    let windows = Builder::with_broker(&uri).name("win01").settings(RETURNING).routes(&routes).build();
     write_directory(&windows, &bridge.address.to_string());
     runtime().block_on(async {
         let publisher = Publisher::connect(&uri).await;
@@ -104,7 +105,7 @@ fn two_consumers_each_decrypt_their_own_messages_and_the_bridge_has_neither_key(
             publisher.publish(&to_billing, BasicProperties::default(), b"for billing").await;
         }
     });
-    let sender = windows.start();
+    let sender = windows.spawn();
 
     let [(_, warehouse_key), (_, billing_key)] = PRIVATE_KEYS;
     assert_eq!(consume(&uri, &warehouse, warehouse_key).as_deref(), Some("for the warehouse\n"));
@@ -136,9 +137,9 @@ fn three_queues_of_one_name() -> (Setup, BridgeProcess) {
             .map(|queue| transparent(queue, "x", ""));
     let public = transparent(r"warehouse\orders", "x", "");
     let routes = [("own", &*own), ("warehouse", &*warehouse), ("billing", &*billing), ("public", &*public)];
-    let setup = Setup::new(NO_BROKER, &format!("{RETURNING}\n{COMPUTERS}"), &routes);
+    let setup = Setup::with_broker(NO_BROKER, &format!("{RETURNING}\n{COMPUTERS}"), &routes);
     write_directory(&setup, "127.0.0.1");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     (setup, bridge)
 }
 
@@ -223,7 +224,7 @@ fn messages_of_a_foreign_computer_can_be_moved_and_outlast_its_removal() {
         .unwrap();
     std::fs::remove_file(&route).unwrap();
     assert!(bridge.stop().success());
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     assert!(run(&setup, &["queue", "peek", queue]).contains("message 1"));
     deliver(bridge.address, &[message_to(r"OS:billing\private$\orders", 2)]);
     assert_eq!(bridge.wait_for_event("message_refused")["outcome"], "other-host");

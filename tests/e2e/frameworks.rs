@@ -12,8 +12,9 @@ use lapin::types::{AMQPValue, FieldTable, LongString};
 use mqbridge::bridge::translate::frameworks::{OMITTED, UNPARSED, read};
 use mqbridge::config::Framework;
 use mqbridge::mqqb::wire::{Guid, MessageId, SecurityHeader, SecurityItem, UserMessage};
-use test_support::process::{RETURNING, Setup, return_route, route};
+use test_support::process::{RETURNING, return_route, route};
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, ReceivedDelivery, unique};
@@ -108,8 +109,8 @@ fn extension_headers_are_unpacked_and_invalid_ones_do_not_block_a_message() {
         ("auto", route("auto", "", &queue, "", &to("auto"))),
         ("sealed", sealed),
     ];
-    let setup = Setup::new(&uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
+    let bridge = setup.spawn();
     let json = br#"{"rbs2-msg-id":"9d4f","rbs2-content-type":"application/json","rbs2-sent":17}"#;
     let padded = [json.as_slice(), &[0; 30]].concat();
     let orders = list(&[
@@ -209,9 +210,9 @@ fn headers_go_back_into_the_extension_in_the_form_of_their_framework() {
         ("nsb", return_route(&nsb, r"DIRECT=OS:win01\private$\sales", "", "pack = \"nservicebus\"")),
         ("rebus", return_route(&rebus, r"DIRECT=OS:win01\private$\sales", "", "pack = \"rebus\"")),
     ];
-    let setup = Setup::new(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
+    let setup = Setup::with_broker(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let mut plain = message("orders", 2);
     plain.properties.extension = Bytes::new();
     let sent = [ordered("orders", 1), plain];

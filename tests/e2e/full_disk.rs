@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
-use test_support::process::{BridgeProcess, Setup, eventually_within, mqbridge, route, status};
+use test_support::process::{BridgeProcess, eventually_within, mqbridge, route, status};
 use test_support::sender::runtime;
+use test_support::setup::{Builder, Setup};
 use testkit::{PortBlock, Proxy, SharedBroker};
 
 use crate::broker::{QueueConsumer, unique};
@@ -37,9 +38,9 @@ fn a_full_disk_delays_messages_but_loses_none() {
     let address: SocketAddr = format!("127.0.0.1:{}", ports.port(0)).parse().unwrap();
     let routes = ["in", "other"].map(|name| (name, route(name, &sink, name, "transactional = true", "")));
     let routes: Vec<_> = routes.iter().map(|(name, text)| (*name, text.as_str())).collect();
-    let setup = Setup::called("bridge01", &address.to_string(), &proxy.uri(), "", &routes);
+    let setup = Builder::with_broker(&proxy.uri()).listen(address).routes(&routes).build();
     let Some(volume) = Volume::in_memory(&setup.path().join("state"), VOLUME_MIB) else { return };
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let sources = [(0, "in"), (1, "other")].map(|(number, queue)| {
         let queue = format!(r"OS:bridge01\private$\{queue}");
         Arc::new(SimulatedSender::new(number, &queue, MESSAGES, Duration::ZERO).with_bodies_of(BODY))
@@ -117,9 +118,9 @@ fn a_safe_route_goes_on_with_a_full_disk_while_the_broker_confirms() {
     let address: SocketAddr = format!("127.0.0.1:{}", ports.port(0)).parse().unwrap();
     let route = route("in", &sink, "in", "transactional = true\nacknowledge = \"safe\"", "");
     let proxy = Proxy::to(port_of(&uri)).unwrap();
-    let setup = Setup::called("bridge01", &address.to_string(), &proxy.uri(), "", &[("in", route.as_str())]);
+    let setup = Builder::with_broker(&proxy.uri()).listen(address).route("in", &route).build();
     let Some(volume) = Volume::in_memory(&setup.path().join("state"), VOLUME_MIB) else { return };
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     bridge.wait_for_event("route_forwarding");
     proxy.stall();
     let _others = volume.fill_up();

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use lapin::options::{BasicGetOptions, QueueBindOptions};
 use lapin::types::{AMQPValue, FieldTable};
-use test_support::process::{Setup, route, status, until};
+use test_support::process::{route, status, until};
 use test_support::sender::runtime;
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, declare_durable, unique};
@@ -38,8 +39,8 @@ fn forward_through_a_full_queue(manner: SendMode) -> (Vec<u32>, u32) {
         client
     });
     let from = format!("transactional = {}", manner != SendMode::Recoverable);
-    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "x", &from, ""))]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("orders", &route("orders", &exchange, "x", &from, ""))]);
+    let bridge = setup.spawn();
     bridge.wait_for_event("connector_up");
     let source =
         SimulatedSender::new(1, r"OS:bridge01\private$\orders", MESSAGES, Duration::ZERO).sending(manner, false);

@@ -9,10 +9,10 @@ use mqbridge::mqqb::wire::{UserHeader, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use serde_json::{Value, json};
 use test_support::process::{
-    BridgeProcess, NO_BROKER, RETURNING, Setup, TIMEOUT, eventually, mqbridge, program, return_route, route, status,
-    until,
+    BridgeProcess, NO_BROKER, RETURNING, TIMEOUT, eventually, mqbridge, program, return_route, route, status, until,
 };
 use test_support::sender::{deliver, message, message_to, runtime};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 use tokio::runtime::Runtime;
 
@@ -34,8 +34,8 @@ impl Site {
     fn new(from: &str, sections: &str) -> Self {
         let (uri, exchange, runtime) = (SharedBroker::uri().unwrap(), unique("kept"), runtime());
         let application = runtime.block_on(QueueConsumer::declare(&uri, &exchange));
-        let setup = Setup::new(&uri, HTTP, &[("orders", &route("orders", &exchange, "x", from, sections))]);
-        let bridge = setup.start();
+        let setup = Setup::with_broker(&uri, HTTP, &[("orders", &route("orders", &exchange, "x", from, sections))]);
+        let bridge = setup.spawn();
         bridge.wait_for_event("connector_up");
         Self { setup, bridge, application, runtime, exchange }
     }
@@ -195,9 +195,12 @@ fn a_purge_logs_and_counts_every_message() {
 
 #[test]
 fn messages_that_a_full_quota_discards_are_a_problem() {
-    let setup =
-        Setup::new(NO_BROKER, "[store]\nrefused_quota = '1 MiB'", &[("orders", &route("orders", "x", "x", "", ""))]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(
+        NO_BROKER,
+        "[store]\nrefused_quota = '1 MiB'",
+        &[("orders", &route("orders", "x", "x", "", ""))],
+    );
+    let bridge = setup.spawn();
     deliver(bridge.address, &[1, 2, 3].map(|ordinal| large("ordrs", ordinal)));
     assert_eq!(bridge.wait_for_event("message_discarded")["reason"], "quota-full");
     let problem = &status(&setup)["problems"][0];
@@ -224,21 +227,21 @@ fn status_prints_the_command_for_messages_that_wait_for_a_former_destination() {
     let to = |name: &str| {
         return_route(&queue, &format!(r"DIRECT=OS:win01\private$\{name}"), "settle_after = '1s'\nprefetch = 1", "")
     };
-    let setup = Setup::new(&uri, RETURNING, &[("replies", &to("replys"))]);
-    setup.know("win01", test_support::sender::source(), "127.0.0.1:1".parse().unwrap());
+    let setup = Setup::with_broker(&uri, RETURNING, &[("replies", &to("replys"))]);
+    setup.know_machine("win01", test_support::sender::source(), "127.0.0.1:1".parse().unwrap());
     let command = || {
         let problems = status(&setup)["problems"].as_array().unwrap().clone();
         let failing = problems.into_iter().find(|problem| problem["kind"] == "destination-failing")?;
         Some(failing["replay"][0].as_str().map(str::to_owned))
     };
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     assert_eq!(eventually("the destination fails", command), None);
     // The second delivery comes once the bridge has the only copy of the first.
     until("both deliveries", || status(&setup)["return_routes"][0]["received_messages"] == 2);
     assert!(bridge.stop().success());
 
     std::fs::write(setup.path().join("routes/replies.toml"), to("replies")).unwrap();
-    let _bridge = setup.start();
+    let _bridge = setup.spawn();
     let (code, output) = paste(&eventually("the command", || command().flatten()));
     assert!(code == 0 && output.contains(r" to outgoing:DIRECT=OS:win01\private$\replies"), "{output}");
 }
@@ -253,14 +256,14 @@ fn an_oversized_delivery_from_a_queue_without_a_dead_letter_exchange_still_exist
         publisher.publish(&queue, BasicProperties::default(), &body).await;
     });
     let route = return_route(&queue, r"DIRECT=OS:win01\private$\replies", "", "");
-    let setup = Setup::new(&uri, RETURNING, &[("replies", &route)]);
-    setup.know("win01", test_support::sender::source(), "127.0.0.1:1".parse().unwrap());
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, RETURNING, &[("replies", &route)]);
+    setup.know_machine("win01", test_support::sender::source(), "127.0.0.1:1".parse().unwrap());
+    let bridge = setup.spawn();
     let refused = bridge.wait_for_event("delivery_refused");
     wait_for_balance(&setup, "replies", [1, 0, 0, 1, 0]);
     bridge.kill();
 
-    let _bridge = setup.start();
+    let _bridge = setup.spawn();
     let (code, output) = paste(refused["replay"].as_str().unwrap());
     assert!(code == 1 && output.contains("because"), "{output}");
     // The commands of docs/sending.md.

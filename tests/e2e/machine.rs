@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use mqbridge::mqqb::wire::UserMessage;
 use test_support::machine;
-use test_support::process::Setup;
+use test_support::setup::Setup;
 use tokio::runtime::Runtime;
 
 pub(crate) struct BlockingMachine {
@@ -27,7 +27,7 @@ impl BlockingMachine {
     }
 
     pub(crate) fn introduce_to(&self, setup: &Setup) {
-        setup.know(&self.peer.name, self.peer.guid, self.peer.address);
+        setup.know_machine(&self.peer.name, self.peer.guid, self.peer.address);
     }
 
     pub(crate) const fn address(&self) -> SocketAddr {

@@ -8,8 +8,9 @@ use mqbridge::mqqb::wire::{
     WideText,
 };
 use serde_json::{Value, json};
-use test_support::process::{Setup, route};
+use test_support::process::route;
 use test_support::sender::{deliver, message, now, runtime, source};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{QueueConsumer, unique};
@@ -83,8 +84,8 @@ fn rich(ordinal: u32, sent: u32) -> UserMessage {
 fn a_label_with_an_embedded_nul_is_forwarded() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("nul");
-    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "{label}", "", ""))]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("orders", &route("orders", &exchange, "{label}", "", ""))]);
+    let bridge = setup.spawn();
     let mut odd = message("orders", 1);
     odd.properties.label = Some(WideText::from_text("order\0rest"));
     let received = runtime().block_on(async {
@@ -107,9 +108,9 @@ fn a_client_in_another_language_reads_properties_and_headers() {
         "[from]\n{from}\n[to]\nconnector = \"rabbit\"\nexchange = \"{exchange}\"\n\
          routing_key = \"{{queue}}.{{class}}.{{app_specific}}.{{sender_machine}}\"\n"
     );
-    let setup = Setup::new(&uri, "", &[("rich", &routes)]);
+    let setup = Setup::with_broker(&uri, "", &[("rich", &routes)]);
     runtime().block_on(async { drop(QueueConsumer::declare(&uri, &exchange).await) });
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let sent = now();
     let mut bare = message("rich", 2);
     bare.delivery = DeliveryMode::Express;
@@ -167,9 +168,9 @@ fn a_transparent_route_forwards_everything_unchanged() {
     let uri = SharedBroker::uri().unwrap();
     let exchange = unique("sealed");
     let text = route("sealed", &exchange, "sealed", "", "") + "[security]\nmode = \"transparent\"\n";
-    let setup = Setup::new(&uri, "", &[("sealed", &text)]);
+    let setup = Setup::with_broker(&uri, "", &[("sealed", &text)]);
     runtime().block_on(async { drop(QueueConsumer::declare(&uri, &exchange).await) });
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let mut sealed = message("sealed", 1);
     let provider: Vec<u8> = 0x18_u32
         .to_le_bytes()
@@ -217,9 +218,9 @@ fn an_oversized_extension_is_omitted_or_set_aside_as_configured() {
     let omit = route("omit", &exchange, "omit", "", "extension_limit = \"1 KiB\"");
     let strict =
         route("strict", &exchange, "strict", "", "extension_limit = \"1 KiB\"\nextension_policy = \"dead-letter\"");
-    let setup = Setup::new(&uri, "", &[("omit", &omit), ("strict", &strict)]);
+    let setup = Setup::with_broker(&uri, "", &[("omit", &omit), ("strict", &strict)]);
     runtime().block_on(async { drop(QueueConsumer::declare(&uri, &exchange).await) });
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let large = |queue, ordinal| {
         let mut message = message(queue, ordinal);
         message.properties.extension = vec![1; 1025].into();

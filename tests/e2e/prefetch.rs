@@ -2,9 +2,10 @@
 
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;
-use test_support::process::{RETURNING, Setup, return_route, status, until};
+use test_support::process::{RETURNING, return_route, status, until};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::sender::runtime;
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, declare_durable, unique};
@@ -28,9 +29,9 @@ fn prefetch_is_bounded_in_bytes() {
     });
     let receiver = ReferenceReceiver::start(OrderAckMode::AtOnce);
     let route = return_route(&queue, DESTINATION, "", "delivery = 'recoverable'");
-    let setup = Setup::new(&uri, RETURNING, &[("back", &route)]);
+    let setup = Setup::with_broker(&uri, RETURNING, &[("back", &route)]);
     std::fs::write(setup.path().join("directory.toml"), receiver.directory()).unwrap();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     for number in 1..=MESSAGES {
         until("the next message arrives", || receiver.state().highest >= number);
     }
@@ -59,9 +60,9 @@ fn large_messages_keep_their_order_when_a_blocked_route_returns_them() {
     receiver.switch_off();
     let route =
         return_route(&queue, DESTINATION, "settle_after = '3s'", "delivery = 'transactional'\nquota = '16 MiB'");
-    let setup = Setup::new(&uri, RETURNING, &[("back", &route)]);
+    let setup = Setup::with_broker(&uri, RETURNING, &[("back", &route)]);
     std::fs::write(setup.path().join("directory.toml"), receiver.directory()).unwrap();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     bridge.wait_for_event("route_failing");
     until("the rest is back in RabbitMQ", || {
         let stored = status(&setup)["outgoing"][0]["queue_messages"].as_u64().unwrap_or(0);

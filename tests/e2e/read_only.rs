@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
-use test_support::process::{NO_BROKER, Setup, eventually, mqbridge, route};
+use test_support::process::{NO_BROKER, eventually, mqbridge, route};
 use test_support::sender::runtime;
+use test_support::setup::{Builder, Setup};
 use testkit::{PortBlock, SharedBroker};
 
 use crate::broker::{QueueConsumer, ReceivedDelivery, unique};
@@ -21,13 +22,13 @@ use crate::volume::Volume;
 #[test]
 fn startup_fails_with_a_clear_error_on_a_read_only_state_directory() {
     for has_run_before in [false, true] {
-        let setup = Setup::new(NO_BROKER, "", &[("in", &route("in", "in", "in", "", ""))]);
+        let setup = Setup::with_broker(NO_BROKER, "", &[("in", &route("in", "in", "in", "", ""))]);
         let state = setup.path().join("state");
         let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
         let volume = if is_root { Volume::in_memory(&state, 16) } else { None };
         std::fs::create_dir_all(&state).unwrap();
         if has_run_before {
-            assert!(setup.start().stop().success());
+            assert!(setup.spawn().stop().success());
         }
         match &volume {
             Some(volume) => volume.become_read_only(),
@@ -69,11 +70,11 @@ fn a_volume_that_becomes_read_only_under_a_bridge_loses_nothing_that_was_acknowl
     let ports = PortBlock::claim().unwrap();
     let address: SocketAddr = ([127, 0, 0, 1], ports.port(0)).into();
     let in_route = route("in", &sink, "in", "transactional = true", "");
-    let setup = Setup::called("bridge01", &address.to_string(), &uri, "", &[("in", &in_route)]);
+    let setup = Builder::with_broker(&uri).listen(address).route("in", &in_route).build();
     let Some(volume) = Volume::on_a_device(&setup.path().join("state"), &setup.path().join("image"), 64) else {
         return;
     };
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let source = Arc::new(SimulatedSender::new(0, r"OS:bridge01\private$\in", MESSAGES, Duration::from_millis(5)));
     source.allow(MESSAGES / 2);
     let sending = SenderThread::start(&[Arc::clone(&source)], address);

@@ -6,8 +6,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
-use test_support::process::{Setup, TIMEOUT, mqbridge, route, status, until};
+use test_support::process::{TIMEOUT, mqbridge, route, status, until};
 use test_support::sender::{deliver, encoded, message, runtime};
+use test_support::setup::Setup;
 use testkit::{BrokerOptions, PrivateBroker, SharedBroker};
 
 use crate::broker::{QueueConsumer, ReceivedDelivery, unique};
@@ -16,7 +17,7 @@ fn setup(uri: &str, exchange: &str, refused: &str) -> Setup {
     let on_failure = format!("[on_failure]\nrefused = \"exchange:{refused}\"");
     let orders = route("orders", exchange, "{label}{label}", "acknowledge = \"confirmed\"", &on_failure);
     // A route that acknowledges from disk keeps the ports open while the broker is slow.
-    Setup::new(uri, "", &[("orders", &orders), ("spare", &route("spare", exchange, "x", "", ""))])
+    Setup::with_broker(uri, "", &[("orders", &orders), ("spare", &route("spare", exchange, "x", "", ""))])
 }
 
 /// Runs a command. Returns whether it succeeded, and its combined output.
@@ -60,7 +61,7 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
         QueueConsumer::declare(&uri, "refused").await
     });
     let setup = setup(&uri, "orders", "refused");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     bridge.wait_for_event("connector_up");
     let messages: Vec<_> = (1..=100).map(|ordinal| message("orders", ordinal)).collect();
     deliver(bridge.address, &messages);
@@ -113,7 +114,7 @@ fn a_missing_exchange_is_reported_and_does_not_disturb_the_good_messages() {
     let setup = setup(&uri, &exchange, &missing);
     let (is_fine, said) = command(&setup, &["check", "--online"]);
     assert!(!is_fine && said.contains(&format!("no exchange '{missing}'")), "{said}");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     bridge.wait_for_event("connector_up");
     let mut messages: Vec<_> = (1..=300).map(|ordinal| message("orders", ordinal)).collect();
     for message in messages.iter_mut().skip(9).step_by(10) {

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::Guid;
-use test_support::process::{BridgeProcess, RETURNING, Setup, return_route, route};
+use test_support::process::{BridgeProcess, RETURNING, return_route, route};
 use test_support::sender::runtime;
+use test_support::setup::Builder;
 use testkit::{PortBlock, SharedBroker};
 
 use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
@@ -30,12 +31,16 @@ fn nothing_is_lost_between_two_bridges_that_are_killed_twenty_times() {
     });
     let ports = PortBlock::claim().unwrap();
     let address = format!("127.0.0.1:{}", ports.port(0));
-    let second = Setup::called("second", &address, &uri, "", &[("in", &route("in", &sink, "in", "", ""))]);
+    let second = Builder::with_broker(&uri)
+        .name("second")
+        .listen(&address)
+        .route("in", &route("in", &sink, "in", "", ""))
+        .build();
     let back = return_route(&source, r"DIRECT=OS:second\private$\in", "", "delivery = \"recoverable\"");
-    let first = Setup::called("first", "127.0.0.1:0", &uri, RETURNING, &[("back", &back)]);
-    first.know("second", Guid::from_random([2; 16]), address.parse().unwrap());
+    let first = Builder::with_broker(&uri).name("first").settings(RETURNING).route("back", &back).build();
+    first.know_machine("second", Guid::from_random([2; 16]), address.parse().unwrap());
 
-    let mut bridges = [first.start(), second.start()].map(Some);
+    let mut bridges = [first.spawn(), second.spawn()].map(Some);
     let sites = [first, second];
     let (done, is_done) = mpsc::channel();
     let feeder = {
@@ -51,7 +56,7 @@ fn nothing_is_lost_between_two_bridges_that_are_killed_twenty_times() {
         let victim = chance.below(2) as usize;
         bridges[victim].take().unwrap().kill();
         std::thread::sleep(Duration::from_millis(chance.below(100)));
-        bridges[victim] = Some(sites[victim].start());
+        bridges[victim] = Some(sites[victim].spawn());
     }
     let fed_while_killing = is_done.try_recv().is_ok();
     feeder.join().unwrap();

@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 use lapin::BasicProperties;
 use mqbridge::mqqb::session::SendToken;
 use mqbridge::net::OutgoingSession;
-use test_support::process::{BridgeProcess, RETURNING, Setup, TIMEOUT, eventually, return_route, route, status};
+use test_support::process::{BridgeProcess, RETURNING, TIMEOUT, eventually, return_route, route, status};
 use test_support::sender::{self, connect, encoded, message, runtime};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
@@ -69,11 +70,14 @@ fn a_configuration_that_changes_under_load_loses_and_reorders_nothing() {
         }
         Publisher::connect(&uri).await.declare(&names.out, None).await;
     });
-    let setup =
-        Setup::new(&uri, RETURNING, &[("steady", &route("steady", &names.steady, "x", "", "max_in_flight = 32"))]);
+    let setup = Setup::with_broker(
+        &uri,
+        RETURNING,
+        &[("steady", &route("steady", &names.steady, "x", "", "max_in_flight = 32"))],
+    );
     change(&setup, &names, 0);
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let address = bridge.address;
 
     let source = Arc::new(SimulatedSender::new(0, r"OS:bridge01\private$\shifting", MESSAGES, PACE));

@@ -6,8 +6,9 @@ use std::collections::HashMap;
 use std::process::{Command, Stdio};
 
 use mqbridge::mqqb::wire::{DirectField, MessageId, QueueField, UserMessage, WideText};
-use test_support::process::{RETURNING, Setup, return_route, route};
+use test_support::process::{RETURNING, return_route, route};
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, QueueConsumer, unique};
@@ -26,9 +27,9 @@ fn a_thousand_concurrent_requests_each_get_their_own_reply() {
     });
     let there = route("requests", &requests, "request", "", "");
     let back = return_route(&answers, r"DIRECT=OS:win01\private$\answers", "", "");
-    let setup = Setup::new(&uri, RETURNING, &[("requests", &there), ("answers", &back)]);
+    let setup = Setup::with_broker(&uri, RETURNING, &[("requests", &there), ("answers", &back)]);
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let mut responder = Command::new(python())
         .args(["tests/e2e/respond_with_pika.py", &uri, &requests, &REQUESTS.to_string()])
         .stdin(Stdio::null())

@@ -5,8 +5,9 @@ use futures_util::StreamExt;
 use lapin::options::{BasicAckOptions, BasicConsumeOptions};
 use lapin::types::FieldTable;
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, MessageId, UserMessage, WideText};
-use test_support::process::{RETURNING, Setup, TIMEOUT, return_route, route};
+use test_support::process::{RETURNING, TIMEOUT, return_route, route};
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
@@ -27,9 +28,9 @@ fn a_round_trip_preserves_a_message_byte_for_byte() {
         ("there", route("orders", "", &there, "", "")),
         ("back", return_route(&back, r"DIRECT=OS:win01\private$\orders", "", "")),
     ];
-    let setup = Setup::new(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
+    let setup = Setup::with_broker(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let sent = assorted();
 
     deliver(bridge.address, &sent);

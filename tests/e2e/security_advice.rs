@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use serde_json::Value;
-use test_support::process::{BridgeProcess, NO_BROKER, Setup, mqbridge, route, status};
+use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, route, status};
+use test_support::setup::Setup;
 
 use crate::commands::http;
 
@@ -18,8 +19,8 @@ fn output(setup: &Setup, arguments: &[&str]) -> String {
 /// Starts a bridge with one default route and no directory. Its public key is in `bridge.pem`.
 fn start() -> (Setup, BridgeProcess) {
     let orders = route("orders", "orders", "x", "", "");
-    let setup = Setup::new(NO_BROKER, "[http]\nlisten = \"127.0.0.1:0\"\npage = true", &[("orders", &orders)]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(NO_BROKER, "[http]\nlisten = \"127.0.0.1:0\"\npage = true", &[("orders", &orders)]);
+    let bridge = setup.spawn();
     let id: Value = serde_json::from_str(&output(&setup, &["id", "--json", "--config", "mqbridge.toml"])).unwrap();
     std::fs::write(setup.path().join("bridge.pem"), id["public_keys"][0]["pem"].as_str().unwrap()).unwrap();
     (setup, bridge)

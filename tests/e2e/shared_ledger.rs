@@ -2,9 +2,10 @@
 
 use std::fs;
 
-use test_support::process::{BridgeProcess, NO_BROKER, Setup, mqbridge, return_route, until};
+use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, return_route, until};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::sender::runtime;
+use test_support::setup::Setup;
 use testkit::{PortBlock, SharedBroker};
 
 use crate::broker::{Publisher, unique};
@@ -26,7 +27,7 @@ fn check_says_what_a_ledger_needs() {
         (shared("q", "l").replace(TRANSACTIONAL, ""), r#"to.delivery = "transactional""#),
         (shared("q", "l").replace("confirmed", "safe"), r#"write acknowledge = "confirmed""#),
     ] {
-        let setup = Setup::new(NO_BROKER, amqp10, &[("it", &text)]);
+        let setup = Setup::with_broker(NO_BROKER, amqp10, &[("it", &text)]);
         let (code, said) = finish(mqbridge(&["check", "--config"]).arg(setup.config()));
         assert!(code == 78 && said.contains("from.ledger: ") && said.contains(expected), "{text}: {said}");
     }
@@ -35,7 +36,8 @@ fn check_says_what_a_ledger_needs() {
 #[test]
 fn a_copied_route_file_needs_a_ledger_of_its_own() {
     let check = |ledger| {
-        let setup = Setup::new(NO_BROKER, "", &[("first", &shared("a", "l")), ("second", &shared("b", ledger))]);
+        let setup =
+            Setup::with_broker(NO_BROKER, "", &[("first", &shared("a", "l")), ("second", &shared("b", ledger))]);
         finish(mqbridge(&["check", "--config"]).arg(setup.config()))
     };
     let (code, said) = check("l");
@@ -48,7 +50,7 @@ fn check_online_opens_the_ledger() {
     let (uri, queue, other) = (SharedBroker::uri().unwrap(), unique("ledger"), unique("ledger"));
     let declaring = |route| format!("declare = true\n{route}");
     let check = |route: &str| {
-        let setup = Setup::new(&uri, "[addresses]\nwin01 = '127.0.0.1:1'", &[("it", route)]);
+        let setup = Setup::with_broker(&uri, "[addresses]\nwin01 = '127.0.0.1:1'", &[("it", route)]);
         finish(mqbridge(&["check", "--online", "--config"]).arg(setup.config())).1
     };
     let ledger = format!("{queue}.ledger");
@@ -56,7 +58,8 @@ fn check_online_opens_the_ledger() {
     let said = check(&declaring(shared(&queue, &ledger)));
     assert!(said.contains("creates if missing: stream") && !said.contains("cannot open the shared"), "{said}");
 
-    let creator = Setup::new(&uri, "", &[("it", &declaring(return_route(&other, DESTINATION, "", "")))]).start();
+    let creator =
+        Setup::with_broker(&uri, "", &[("it", &declaring(return_route(&other, DESTINATION, "", "")))]).spawn();
     creator.wait_for_event("route_forwarding");
     assert!(check(&declaring(shared(&queue, &other))).contains("it must be a queue of the type stream"));
 }

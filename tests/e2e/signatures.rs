@@ -9,8 +9,9 @@ use std::fs;
 
 use mqbridge::mqqb::wire::{AckRequest, DeliveryMode, Guid, QueueField, UserHeader, UserMessage};
 use serde_json::{Value, json};
-use test_support::process::{BridgeProcess, RETURNING, Setup, eventually, mqbridge};
+use test_support::process::{BridgeProcess, RETURNING, eventually, mqbridge};
 use test_support::sender::{deliver, message_to, runtime, source};
+use test_support::setup::{Builder, Setup};
 use testkit::{BrokerProfile, ProtonBroker, SharedBroker};
 
 use self::generate::{MessageGenerator, PRIVATE_ID, SignatureCase, direct, public_queue};
@@ -63,10 +64,9 @@ impl BridgeChain {
         let setup = |name, protocol, route: &dyn Fn(&RoutePair) -> String| {
             let routes: Vec<_> = ways.iter().map(route).collect();
             let routes: Vec<_> = ["a", "b", "c"].into_iter().zip(routes.iter().map(String::as_str)).collect();
-            let setup = Setup::called(name, "127.0.0.1:0", uri, RETURNING, &routes);
+            let setup = Builder::with_broker(uri).name(name).settings(RETURNING).routes(&routes).build();
             if protocol == AmqpProtocol::Amqp10 {
-                let text = fs::read_to_string(setup.config()).unwrap();
-                fs::write(setup.config(), text.replace("amqp091", "amqp10")).unwrap();
+                setup.edit("amqp091", "amqp10");
             }
             setup
         };
@@ -80,7 +80,7 @@ impl BridgeChain {
         let mut sender = BlockingMachine::new("win-a");
         sender.switch_on();
         for setup in [&first, &second] {
-            setup.know("win-a", source(), sender.address());
+            setup.know_machine("win-a", source(), sender.address());
         }
         let receiver = BlockingMachine::known_to(&second, RECEIVER);
         let directory = second.path().join("directory.toml");
@@ -89,7 +89,7 @@ impl BridgeChain {
         let id = receiver_guid().to_string();
         let init = mqbridge(&["init", "--id", &id]).arg("--config").arg(first.config()).output().unwrap();
         assert!(init.status.success(), "{init:?}");
-        Self { first: first.start(), second: second.start(), receiver, _sender: sender, _sites: [first, second] }
+        Self { first: first.spawn(), second: second.spawn(), receiver, _sender: sender, _sites: [first, second] }
     }
 
     /// Sends messages through both bridges. Returns the received messages, sorted by ordinal.

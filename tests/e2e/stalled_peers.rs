@@ -4,8 +4,9 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use lapin::BasicProperties;
-use test_support::process::{RETURNING, Setup, eventually, eventually_within, return_route, route, status};
+use test_support::process::{RETURNING, eventually, eventually_within, return_route, route, status};
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use testkit::{Proxy, SharedBroker};
 
 use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
@@ -24,7 +25,7 @@ fn an_offline_destination_keeps_memory_within_the_limit() {
     let queue = unique("standstill");
     let from = format!("prefetch = {PREFETCH}\nsettle_after = \"1s\"");
     let route = return_route(&queue, r"DIRECT=OS:win01\private$\q", &from, "quota = \"1 MiB\"");
-    let setup = Setup::new(&uri, RETURNING, &[("back", &route)]);
+    let setup = Setup::with_broker(&uri, RETURNING, &[("back", &route)]);
     let mut machine = BlockingMachine::new("win01");
     machine.introduce_to(&setup);
     let publisher = runtime().block_on(async {
@@ -34,7 +35,7 @@ fn an_offline_destination_keeps_memory_within_the_limit() {
     });
     drop(publisher);
     let began = Instant::now();
-    let mut bridge = setup.start();
+    let mut bridge = setup.spawn();
     let before = bridge.memory();
     let feeder = {
         let (uri, queue) = (uri.clone(), queue.clone());
@@ -120,11 +121,11 @@ fn a_second_signal_exits_immediately_and_is_logged() {
     let sink = unique("second-signal");
     runtime().block_on(async { drop(QueueConsumer::declare(&uri, &sink).await) });
     let route = route("orders", &sink, "x", "", "");
-    let setup = Setup::new(&proxy.uri(), "shutdown_timeout = \"10m\"", &[("orders", &route)]);
+    let setup = Setup::with_broker(&proxy.uri(), "shutdown_timeout = \"10m\"", &[("orders", &route)]);
     let config = std::fs::read_to_string(setup.config()).unwrap();
     let config = config.replace("level = \"info\"", "level = \"debug\"");
     std::fs::write(setup.config(), with_rare_heartbeats(&config, "1h")).unwrap();
-    let mut bridge = setup.start();
+    let mut bridge = setup.spawn();
     bridge.wait_for(|line| line["event"] == "route_forwarding");
     proxy.stall();
     deliver(bridge.address, &[message("orders", 1)]);
@@ -141,7 +142,7 @@ fn a_second_signal_exits_immediately_and_is_logged() {
     drop(bridge);
     proxy.drop_connections();
     proxy.heal().unwrap();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let received = runtime().block_on(async { QueueConsumer::declare(&uri, &sink).await.receive(1).await });
     assert_eq!(received[0].body(), b"body 1");
     assert!(bridge.stop().success());
@@ -175,10 +176,10 @@ fn a_broker_that_confirms_nothing_is_reported_and_gets_its_messages_again() {
     let proxy = Proxy::to(port).unwrap();
     let sink = unique("no-confirm");
     runtime().block_on(async { drop(QueueConsumer::declare(&uri, &sink).await) });
-    let setup = Setup::new(&proxy.uri(), "", &[("orders", &route("orders", &sink, "x", "", ""))]);
+    let setup = Setup::with_broker(&proxy.uri(), "", &[("orders", &route("orders", &sink, "x", "", ""))]);
     let config = std::fs::read_to_string(setup.config()).unwrap();
     std::fs::write(setup.config(), with_rare_heartbeats(&config, "1s")).unwrap();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     bridge.wait_for(|line| line["event"] == "route_forwarding");
     proxy.stall();
     deliver(bridge.address, &[message("orders", 1)]);

@@ -5,8 +5,9 @@ use std::fs;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use test_support::hex;
-use test_support::process::{Setup, mqbridge, route};
+use test_support::process::{mqbridge, route};
 use test_support::sender::runtime;
+use test_support::setup::Setup;
 use test_support::upgrade_fixtures;
 use testkit::SharedBroker;
 
@@ -50,7 +51,7 @@ fn setup(uri: &str) -> (Setup, [(&'static str, String); 2]) {
         }
     });
     let routes = queues.each_ref().map(|(name, queue)| (*name, route(name, "", queue, "transactional = \"both\"", "")));
-    (Setup::new(uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str()))), queues)
+    (Setup::with_broker(uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str()))), queues)
 }
 
 #[test]
@@ -60,7 +61,7 @@ fn messages_stored_by_an_earlier_version_are_forwarded_without_loss() {
         let (setup, queues) = setup(&uri);
         upgrade_fixtures::unpack(state, setup.path());
         let identity = fs::read_to_string(setup.path().join("state/identity")).unwrap();
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         for (name, queue) in &queues {
             let expected = manifest(state, &format!(r"private$\{name}"));
             let arrived = take(&uri, queue, expected.len());
@@ -84,7 +85,7 @@ fn messages_stored_by_an_earlier_version_are_forwarded_without_loss() {
         assert!(identity.contains(id["guid"].as_str().unwrap()), "{state}: it is who it was");
         assert!(bridge.stop().success());
 
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         bridge.wait_for_count(2, |line| line["event"] == "route_forwarding");
         assert!(bridge.stop().success());
         for (_, queue) in &queues {
@@ -98,7 +99,7 @@ fn messages_stored_by_an_earlier_version_are_forwarded_without_loss() {
 fn an_export_in_the_oldest_format_is_imported_and_forwarded() {
     let uri = SharedBroker::uri().unwrap();
     let (setup, queues) = setup(&uri);
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let export = upgrade_fixtures::file("deadletter.export");
     said(&setup, &["queue", "import", "system$;deadletter", export.to_str().unwrap()]);
     let expected = manifest("format-1", "system$;deadletter");
@@ -116,7 +117,7 @@ fn an_export_in_the_oldest_format_is_imported_and_forwarded() {
 fn state_from_a_later_version_is_left_untouched() {
     let uri = SharedBroker::uri().unwrap();
     let (setup, _) = setup(&uri);
-    assert!(setup.start().stop().success());
+    assert!(setup.spawn().stop().success());
     let path = setup.path().join("state/store.redb");
     let version = |version: u64| {
         let database = redb::Database::open(&path).unwrap();
@@ -135,5 +136,5 @@ fn state_from_a_later_version_is_left_untouched() {
         "{said}"
     );
     assert_eq!(version(3), 4);
-    assert!(setup.start().stop().success());
+    assert!(setup.spawn().stop().success());
 }

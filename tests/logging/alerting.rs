@@ -9,7 +9,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use test_support::process::{self, BridgeProcess, NO_BROKER, Setup, eventually, mqbridge, route, until};
+use test_support::process::{self, BridgeProcess, NO_BROKER, eventually, mqbridge, route, until};
+use test_support::setup::Setup;
 
 const DOCUMENT: &str = "docs/alerting.md";
 const SCRIPT: &str = "config/journald/mqbridge-alerts.sh";
@@ -104,9 +105,8 @@ struct Scene<'a> {
 impl<'a> Scene<'a> {
     fn new(journal: &'a PrivateJournal) -> Self {
         let orders = route("orders", "orders", "x", "transactional = true", "");
-        let setup = Setup::new(NO_BROKER, "[store]\nrefused_quota = \"1 B\"", &[("orders", &orders)]);
-        let config = fs::read_to_string(setup.config()).unwrap();
-        fs::write(setup.config(), replaced(&config, "\"json\"", "\"journald\"\nheartbeat = \"1s\"")).unwrap();
+        let setup = Setup::with_broker(NO_BROKER, "[store]\nrefused_quota = \"1 B\"", &[("orders", &orders)]);
+        setup.edit("\"json\"", "\"journald\"\nheartbeat = \"1s\"");
         Self { journal, setup }
     }
 
@@ -130,9 +130,8 @@ impl<'a> Scene<'a> {
 
     /// Removes the route and its connector, and reloads.
     fn remove_the_broker(&self) {
-        let config = fs::read_to_string(self.setup.config()).unwrap();
         let connector = format!("[connectors.rabbit]\ntype = \"amqp091\"\nuris = [\"{NO_BROKER}\"]\n");
-        fs::write(self.setup.config(), replaced(&config, &connector, "")).unwrap();
+        self.setup.edit(&connector, "");
         fs::remove_file(self.setup.path().join("routes/orders.toml")).unwrap();
         succeed(mqbridge(&["reload", "--config", self.setup.config().to_str().unwrap()]));
     }

@@ -19,7 +19,7 @@ use test_support::orders_route::{FAILED, ORDERS, message, orders, send, to, tran
 use test_support::sender;
 use test_support::setup::{RunningBridge, Setup, incoming, route};
 
-use super::process::Setup as ProcessSite;
+use super::process::SystemdService;
 use super::rare_events::{self, LoopbackProxy, send_as};
 use super::{capture, message_tracing, pulling};
 
@@ -336,7 +336,7 @@ async fn twice(running: &RunningBridge, machine: &FakeQueueManager) {
 /// Returns the log lines that only the real process writes, not an in-process bridge.
 fn of_the_process() -> Vec<Value> {
     let mut lines = Vec::new();
-    let setup = ProcessSite::new("shutdown_timeout = \"1s\"\n[http]\nlisten = \"127.0.0.1:0\"\n");
+    let setup = SystemdService::new("shutdown_timeout = \"1s\"\n[http]\nlisten = \"127.0.0.1:0\"\n");
     // Only the classic style summarises a route that has no traffic.
     let file = setup.path().join("mqbridge.toml");
     std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("[log]", "[log]\nstyle = \"classic\""))
@@ -384,7 +384,7 @@ fn of_the_process() -> Vec<Value> {
     assert!(process.wait().success());
     lines.extend(process.log());
     // Start with a regular file in place of the state directory.
-    let setup = ProcessSite::new("");
+    let setup = SystemdService::new("");
     std::fs::write(setup.path().join("state"), "a file").unwrap();
     let mut process = setup.start(&[]);
     process.wait_for_event("failed");

@@ -108,9 +108,8 @@ fn the_level_debug_has_every_repeat() {
 
 /// Returns what a bridge that can't start writes to a terminal, or through a pipe.
 fn output(redirection: &str, no_color: &str) -> String {
-    let setup = process::Setup::new(NO_BROKER, "", &[]);
-    let config = std::fs::read_to_string(setup.config()).unwrap();
-    std::fs::write(setup.config(), config.replace("format = \"json\"", "")).unwrap();
+    let setup = Setup::with_broker(NO_BROKER, "", &[]);
+    setup.edit("format = \"json\"", "");
     std::fs::write(setup.path().join("state"), "a file").unwrap();
     // `script` runs a command in a terminal.
     let mut command = Command::new("script");

@@ -5,7 +5,7 @@ use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{FormatName, Guid, MessageClass, QueueField};
 use test_support::machine::FakeQueueManager;
 use test_support::orders_route::{message, orders, send, to, treat};
-use test_support::setup::{Setup, incoming, route};
+use test_support::setup::{Builder, Setup, incoming, route};
 use tokio::sync::OnceCell;
 
 use super::{capture, until};
@@ -41,8 +41,11 @@ async fn inward() {
 async fn outward() -> String {
     let mut machine = FakeQueueManager::new("win01");
     machine.switch_on().await;
-    let setup =
-        Setup::named("bridge02", 0, "", &[("replies", route(&machine.queue("replies"), "", "ack = [\"receive\"]"))]);
+    let setup = Builder::in_process()
+        .name("bridge02")
+        .impatient()
+        .route("replies", &route(&machine.queue("replies"), "", "ack = [\"receive\"]"))
+        .build();
     setup.know(&[&machine]);
     let running = setup.start().await;
     let mut reply = incoming("it is on its way");

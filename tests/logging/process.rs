@@ -4,18 +4,19 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::time::Instant;
 
-use test_support::process::{self, BridgeProcess, NO_BROKER, mqbridge, route};
+use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, route};
+use test_support::setup::Setup;
 
 use super::TIMEOUT;
 
-pub(crate) struct Setup(process::Setup);
+/// A bridge that logs at debug level, and gets only those of systemd's variables that the test sets.
+pub(crate) struct SystemdService(Setup);
 
-impl Setup {
-    /// Creates a setup with one route and these additional `[queue_manager]` keys.
+impl SystemdService {
+    /// Creates a service with one route and these additional `[queue_manager]` keys.
     pub(crate) fn new(process: &str) -> Self {
-        let setup = process::Setup::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "x", "", ""))]);
-        let config = std::fs::read_to_string(setup.config()).unwrap();
-        std::fs::write(setup.config(), config.replace("\"info\"", "\"debug\"")).unwrap();
+        let setup = Setup::with_broker(NO_BROKER, process, &[("orders", &route("orders", "orders", "x", "", ""))]);
+        setup.edit("\"info\"", "\"debug\"");
         Self(setup)
     }
 

@@ -10,7 +10,7 @@ use test_support::event_docs::assert_documented;
 use test_support::event_log::assert_reason;
 use test_support::process::{BridgeProcess, program};
 
-use super::process::Setup;
+use super::process::SystemdService;
 
 /// Runs its arguments with a filter that denies `prlimit64`, as `SystemCallFilter=` of systemd can.
 const WITHOUT_LIMITS: &str = r#"
@@ -32,7 +32,7 @@ fn documented(process: &BridgeProcess, event: &str) -> Value {
 
 #[test]
 fn a_process_that_may_not_change_its_limits_logs_that_and_runs() {
-    let setup = Setup::new("");
+    let setup = SystemdService::new("");
     let mut python = Command::new(std::env::var("MQBRIDGE_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned()));
     python
         .args(["-c", WITHOUT_LIMITS])
@@ -48,7 +48,7 @@ fn a_process_that_may_not_change_its_limits_logs_that_and_runs() {
 
 #[test]
 fn side_files_of_the_store_that_cannot_be_written_are_logged_and_the_bridge_runs() {
-    let setup = Setup::new("");
+    let setup = SystemdService::new("");
     for file in ["store.queues", "store.spare"] {
         std::fs::create_dir_all(setup.path().join("state").join(file)).unwrap();
     }
@@ -61,7 +61,7 @@ fn side_files_of_the_store_that_cannot_be_written_are_logged_and_the_bridge_runs
 
 #[test]
 fn a_control_client_that_takes_no_answer_is_logged_as_debug() {
-    let setup = Setup::new("");
+    let setup = SystemdService::new("");
     let process = setup.start(&[]);
     let mut client = connect(&setup);
     client.shutdown(Shutdown::Read).unwrap();
@@ -74,7 +74,7 @@ fn a_control_client_that_takes_no_answer_is_logged_as_debug() {
 #[test]
 fn a_control_client_that_cannot_be_accepted_is_logged_as_a_warning() {
     const OPEN_FILES: u32 = 64;
-    let setup = Setup::new("");
+    let setup = SystemdService::new("");
     let process = BridgeProcess::start_with_open_files(&setup.path().join("mqbridge.toml"), OPEN_FILES);
     let _clients: Vec<_> = (0..OPEN_FILES).map(|_| connect(&setup)).collect();
     let line = process.wait_for(|line| line["event"] == "control_failed" && line["level"] == "warn");
@@ -82,7 +82,7 @@ fn a_control_client_that_cannot_be_accepted_is_logged_as_a_warning() {
     assert_reason(&line, "os error 24");
 }
 
-fn connect(setup: &Setup) -> UnixStream {
+fn connect(setup: &SystemdService) -> UnixStream {
     test_support::process::eventually("the control socket", || {
         UnixStream::connect(setup.path().join("admin.sock")).ok()
     })

@@ -90,8 +90,8 @@ async fn a_quiet_route_still_logs_its_problems() {
 #[test]
 fn a_reload_changes_the_level_without_restarting_the_route() {
     let text = process::route("orders", "orders", "x", "", "");
-    let setup = process::Setup::new(NO_BROKER, "", &[("orders", &text)]);
-    let mut bridge = setup.start();
+    let setup = Setup::with_broker(NO_BROKER, "", &[("orders", &text)]);
+    let mut bridge = setup.spawn();
     for (ordinal, level) in [(1, ""), (2, DEBUG), (3, "")] {
         std::fs::write(setup.path().join("routes/orders.toml"), level.to_owned() + &text).unwrap();
         assert!(mqbridge(&["reload", "--config", setup.config().to_str().unwrap()]).output().unwrap().status.success());

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use test_support::wait::median;
 
 use super::TIMEOUT;
-use super::process::{MockSystemd, Setup, is_renewal};
+use super::process::{MockSystemd, SystemdService, is_renewal};
 
-fn systemd_at(setup: &Setup) -> (MockSystemd, String) {
+fn systemd_at(setup: &SystemdService) -> (MockSystemd, String) {
     let path = setup.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -18,7 +18,7 @@ fn systemd_at(setup: &Setup) -> (MockSystemd, String) {
 
 #[test]
 fn systemd_is_notified_throughout_the_process_lifecycle() {
-    let setup = Setup::new("shutdown_timeout = \"1s\"");
+    let setup = SystemdService::new("shutdown_timeout = \"1s\"");
     let (systemd, path) = systemd_at(&setup);
     let mut process = setup.start(&[("NOTIFY_SOCKET", &path)]);
     let ready = systemd.word();
@@ -52,7 +52,7 @@ fn systemd_is_notified_throughout_the_process_lifecycle() {
 
 #[test]
 fn an_abstract_socket_name_works_and_the_status_is_refreshed() {
-    let setup = Setup::new("");
+    let setup = SystemdService::new("");
     let name = format!("mqbridge-test-{}-{}", std::process::id(), setup.path().file_name().unwrap().to_str().unwrap());
     let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -69,7 +69,7 @@ fn an_abstract_socket_name_works_and_the_status_is_refreshed() {
 
 #[test]
 fn the_watchdog_is_pinged_twice_in_each_timeout_and_again_after_a_pause() {
-    let setup = Setup::new("");
+    let setup = SystemdService::new("");
     let (systemd, path) = systemd_at(&setup);
     let process = setup.start(&[("NOTIFY_SOCKET", &path), ("WATCHDOG_USEC", "8000000")]);
     let time_to_next_ping = || {
@@ -91,7 +91,7 @@ fn the_watchdog_is_pinged_twice_in_each_timeout_and_again_after_a_pause() {
 
 #[test]
 fn an_unreachable_notify_socket_does_not_stop_the_bridge() {
-    let setup = Setup::new("");
+    let setup = SystemdService::new("");
     for name in ["relative", "/nonexistent/socket", "vsock:1:1"] {
         let mut process = setup.start(&[("NOTIFY_SOCKET", name), ("WATCHDOG_USEC", "100000")]);
         let line = process.wait_for_event("notify_failed");

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use test_support::process::{NO_BROKER, Setup, mqbridge, return_route, route};
+use test_support::process::{NO_BROKER, mqbridge, return_route, route};
+use test_support::setup::Setup;
 
 /// Runs a command without environment variables. Returns its exit code and combined output.
 fn run(setup: &Setup, words: &[&str]) -> (i32, String) {
@@ -34,7 +35,7 @@ fn the_prefixes_of_dotnet_change_nothing_in_files_and_flags() {
             ("pulled", &from("win01", "win01", pulling("win01"))),
             ("back", &return_route("back", &name("win02", "q"), "", &response_queue)),
         ];
-        let setup = Setup::new(NO_BROKER, "[machines.win01]\nuser = 'u'\npassword = 'p'", &routes);
+        let setup = Setup::with_broker(NO_BROKER, "[machines.win01]\nuser = 'u'\npassword = 'p'", &routes);
         let list = [name("bridge01", "orders"), name("win02", "q")].join(",");
         let explained = succeeds(&setup, &["route", "explain", &list, "--response-queue", &name("win02", "q")]);
         let lines = (succeeds(&setup, &["check"]) + &explained).replace(setup.path().to_str().unwrap(), "");
@@ -52,7 +53,7 @@ fn the_prefixes_of_dotnet_change_nothing_in_files_and_flags() {
 /// The default template ends with this table.
 #[test]
 fn a_key_among_the_addresses_gets_a_warning() {
-    let said = succeeds(&Setup::new(NO_BROKER, "[addresses]\nwin01 = 'a'\nlifetime = 'b'", &[]), &["check"]);
+    let said = succeeds(&Setup::with_broker(NO_BROKER, "[addresses]\nwin01 = 'a'\nlifetime = 'b'", &[]), &["check"]);
     let hint = "lifetime: is read as a name in [addresses]; if it is a key, move it to a new section [key_cache]";
     assert!(said.contains(hint) && said.matches("is read as a name").count() == 1, "{said}");
 }
@@ -85,7 +86,7 @@ entra.method = "client-secret"
 fn with_logins(more: &str) -> Setup {
     let routes =
         [("orders", &*route("orders", "x", "k", "", "")), ("win01", &pulling("win01")), ("win02", &pulling("win02"))];
-    let setup = Setup::new("amqp://u:${RABBIT_PASSWORD}@127.0.0.1:1", &format!("{LOGINS}{more}"), &routes);
+    let setup = Setup::with_broker("amqp://u:${RABBIT_PASSWORD}@127.0.0.1:1", &format!("{LOGINS}{more}"), &routes);
     fs::write(setup.path().join("directory.toml"), "").unwrap();
     setup
 }
@@ -154,7 +155,7 @@ fn the_file_of_an_unused_secret_is_not_opened_but_a_backup_is_never_without_it()
 fn a_route_for_replies_is_explained_as_it_behaves() {
     let routes =
         [("replies", &*route("replies", "", "{reply_to}", "", "")), ("orders", &route("orders", "", "k", "", ""))];
-    let setup = Setup::new(NO_BROKER, "", &routes);
+    let setup = Setup::with_broker(NO_BROKER, "", &routes);
     let said = succeeds(&setup, &["route", "explain", r"private$\replies"]);
     for statement in [
         "{reply_to}: the reply-to of the request",
@@ -202,8 +203,8 @@ fn stem(file: &Path) -> String {
 fn a_damaged_store_is_reported_without_a_panic_message() {
     const PAGE: usize = 4096;
     const OTHER_GUID: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
-    let setup = Setup::new(NO_BROKER, "", &[("orders", &route("orders", "x", "k", "", ""))]);
-    assert!(setup.start().stop().success());
+    let setup = Setup::with_broker(NO_BROKER, "", &[("orders", &route("orders", "x", "k", "", ""))]);
+    assert!(setup.spawn().stop().success());
     let store = setup.path().join("state/store.redb");
     let intact = fs::read(&store).unwrap();
     let used = intact.chunks(PAGE).enumerate().skip(1).filter(|(_, page)| page.iter().any(|byte| *byte != 0));

@@ -15,6 +15,7 @@ use mqbridge::identity::{CreatedParts, Identity, IdentityError};
 use mqbridge::security::PrivateKey;
 use tempfile::TempDir;
 use test_support::hex;
+use test_support::setup::Builder;
 
 const NOW: Timestamp = Timestamp::constant(1_795_760_543, 123_000_000);
 
@@ -211,13 +212,8 @@ fn run(command: impl FnOnce(&mut CommandContext<'_>) -> Exit) -> (Exit, String, 
 
 #[test]
 fn commands_make_and_show_the_identity() {
-    let dir = TempDir::new().unwrap();
-    let config = dir.path().join("mqbridge.toml");
-    let text = "[queue_manager]\nname = \"bridge01\"\naccept_as = [\"10.1.2.3\"]\nstate_dir = \"state\"\n";
-    fs::write(&config, text).unwrap();
-    fs::create_dir(dir.path().join("routes")).unwrap();
-    fs::write(dir.path().join("routes/a.toml"), "").unwrap();
-    let args = ConfigArgs { config: config.clone() };
+    let dir = Builder::new().settings("accept_as = [\"10.1.2.3\"]").route("a", "").build();
+    let args = ConfigArgs { config: dir.config() };
     let show = |json| JsonArgs { config: args.clone(), json };
 
     let make = InitArgs { config: args.clone(), id: None, json: false };
@@ -267,10 +263,8 @@ fn commands_make_and_show_the_identity() {
 /// A container started without its volume must not appear to senders as a different machine.
 #[test]
 fn with_require_state_a_missing_state_is_not_created() {
-    let dir = TempDir::new().unwrap();
-    let file = dir.path().join("mqbridge.toml");
-    fs::write(&file, "[queue_manager]\nname = \"bridge01\"\nstate_dir = \"state\"\n").unwrap();
-    fs::create_dir(dir.path().join("routes")).unwrap();
+    let dir = Builder::new().build();
+    let file = dir.config();
     fs::create_dir(dir.path().join("state")).unwrap();
     let config = mqbridge::config::load(&file, |_| None).unwrap();
     let state = dir.path().join("state");
@@ -353,7 +347,7 @@ fn the_running_bridge_is_found_whatever_its_configuration_has_become() {
 fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
     let dir = TempDir::new().unwrap();
     let config = dir.path().join("mqbridge.toml");
-    fs::write(&config, "[queue_manager]\nname = \"bridge01\"\nstate_dir = \"state\"\n").unwrap();
+    fs::write(&config, Builder::new().main_file()).unwrap();
     let args = ConfigArgs { config: config.clone() };
     let state = dir.path().join("state");
     let key = |command| move |surroundings: &mut CommandContext<'_>| cli::key(&KeyArgs { command }, surroundings);

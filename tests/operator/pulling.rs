@@ -4,9 +4,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
-use test_support::process::{BridgeProcess, NO_BROKER, Setup, mqbridge, until};
+use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, until};
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::{CallKind, Fault, LoginRefusal, RemoteReadServer, Request, Rights};
+use test_support::setup::Setup;
 
 const ACCOUNT: &str = r"CORP\mqbridge";
 const ORDERS: &str = r"private$\orders";
@@ -25,7 +26,7 @@ struct Operator(Setup);
 
 impl Operator {
     fn new() -> Self {
-        Self(Setup::new(NO_BROKER, "connect_timeout = '20s'", &[]))
+        Self(Setup::with_broker(NO_BROKER, "connect_timeout = '20s'", &[]))
     }
 
     /// Adds a machine, and for each queue a route of the same name.
@@ -236,7 +237,7 @@ fn no_name_leads_a_sender_to_a_pulling_route() {
     let server = windows(&["orders"]);
     let operator = Operator::new().pull("win01", &server, "s3cret", &["orders"]);
     operator.route("public", "machine = 'win01'\nqueue = 'public'");
-    let bridge = operator.0.start();
+    let bridge = operator.0.spawn();
     operator.wait_until_it_answers();
     let status = operator.json(&["status"]);
     let guid = status["queue_manager"]["guid"].as_str().unwrap();

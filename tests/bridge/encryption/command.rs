@@ -6,10 +6,10 @@ use std::process::{Command, Output};
 use connector_api::{Body, Value};
 use test_support::vectors::key;
 
-use super::fixture::{ALL_KEYS, Setup};
+use super::fixture::{ALL_KEYS, KeyedBridge};
 use super::reencryption::route;
 
-fn send(setup: &Setup, more: &[&str]) -> Output {
+fn send(setup: &KeyedBridge, more: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));
     command.args(["send", "--to", r"DIRECT=TCP:127.0.0.1\private$\orders", "--body", "from the command line"]);
     command.args(["--port", &setup.address.port().to_string()]).args(more).output().unwrap()
@@ -26,7 +26,7 @@ fn pair(first: &Path, second: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn send_signs_and_encrypts_a_message() {
-    let setup = Setup::start(&route(""), ALL_KEYS).await;
+    let setup = KeyedBridge::start(&route(""), ALL_KEYS).await;
     let files = tempfile::tempdir().unwrap();
     let receiver = files.path().join("bridge01.pem");
     std::fs::write(&receiver, key("qm-local-2048").public().to_pem().unwrap()).unwrap();
@@ -48,7 +48,7 @@ async fn send_signs_and_encrypts_a_message() {
 #[tokio::test(flavor = "multi_thread")]
 async fn send_encrypts_the_body_on_the_wire() {
     let strict = route("").replace("ignore_expiry", "ciphers = [\"rc4\"]\nprivacy = \"required\"\nignore_expiry");
-    let setup = Setup::start(&strict, ALL_KEYS).await;
+    let setup = KeyedBridge::start(&strict, ALL_KEYS).await;
     let files = tempfile::tempdir().unwrap();
     let receiver = files.path().join("bridge01.blob");
     std::fs::write(&receiver, key("qm-local-1024").public().to_blob()).unwrap();
@@ -63,7 +63,7 @@ async fn send_encrypts_the_body_on_the_wire() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_key_files_are_reported() {
-    let setup = Setup::start(&route(""), ALL_KEYS).await;
+    let setup = KeyedBridge::start(&route(""), ALL_KEYS).await;
     let private = vector("user-a-1024.pem");
     let other = pair(&private, &vector("user-b-1024-internal.der"));
     let certificate_for_key = format!("aes256,{}", vector("user-a-1024-internal.der").display());

@@ -2,7 +2,6 @@
 
 use std::fmt::Write;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,14 +13,15 @@ use mqbridge::security::Certificate;
 use test_support::bridge::{self, RunningBridge};
 use test_support::flaky_directory::FlakyDirectory;
 use test_support::machine::FakeQueueManager;
+use test_support::setup::{Builder, Setup};
 use test_support::vectors::{key, keyring};
 
 use super::until;
 
 pub(crate) const QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
 
-pub(crate) struct Setup {
-    home: tempfile::TempDir,
+pub(crate) struct KeyedBridge {
+    setup: Setup,
     pub(crate) system: MemoryBroker,
     pub(crate) machine: FakeQueueManager,
     pub(crate) directory: FlakyDirectory,
@@ -33,30 +33,27 @@ pub(crate) struct Setup {
 /// Directory entry that gives the machine a key for every provider.
 pub(crate) const ALL_KEYS: &str = "key_files = [\"win-a.pem\"]";
 
-impl Setup {
+impl KeyedBridge {
     /// Starts a bridge with one route and the given machine keys. The machine starts offline.
     pub(crate) async fn start(route: &str, keys: &str) -> Self {
-        let home = tempfile::tempdir().unwrap();
         test_support::thread_log::install();
         let process = "retry_interval = \"100ms\"\n[directory]\nkind = \"file\"\npath = \"directory.toml\"";
-        bridge::configure(home.path(), "bridge01", 0, process, &[("route", route.to_owned())]);
-        std::fs::write(home.path().join("win-a.pem"), key("qm-other-1024").public().to_pem().unwrap()).unwrap();
-        std::fs::write(home.path().join("short.pem"), key("qm-local-512").public().to_pem().unwrap()).unwrap();
+        let setup = Builder::in_process().settings(process).route("route", route).build();
+        setup.write("win-a.pem", key("qm-other-1024").public().to_pem().unwrap());
+        setup.write("short.pem", key("qm-local-512").public().to_pem().unwrap());
         let machine = FakeQueueManager::new("win-a");
-        write_directory(home.path(), &machine, keys);
-        let directory = FlakyDirectory::open(&home.path().join("directory.toml"));
-        let system = MemoryBroker::new();
-        system.declare("out");
+        write_directory(&setup, &machine, keys);
+        let directory = FlakyDirectory::open(&setup.path().join("directory.toml"));
         let own = key("qm-local-2048");
         let certificate = Certificate::internal(&own, "bridge01", "bridge01", 0, 365, &mut rand::rng()).unwrap();
         let credentials = Credentials { key: own, certificate };
-        let RunningBridge { bridge, address } = start(home.path(), &system, &directory, &credentials).await;
-        Self { home, system, machine, directory, credentials, bridge, address }
+        let RunningBridge { bridge, address } = start(&setup, &directory, &credentials).await;
+        Self { system: setup.system.clone(), setup, machine, directory, credentials, bridge, address }
     }
 
     /// Replaces the machine's keys in the directory and reloads it.
     pub(crate) fn give_keys(&self, keys: &str) {
-        write_directory(self.home.path(), &self.machine, keys);
+        write_directory(&self.setup, &self.machine, keys);
         self.directory.reload();
     }
 
@@ -77,7 +74,7 @@ impl Setup {
 
     /// Returns the current contents of the store file.
     pub(crate) fn disk(&self) -> Vec<u8> {
-        std::fs::read(self.home.path().join("store.redb")).unwrap()
+        std::fs::read(self.setup.path().join("store.redb")).unwrap()
     }
 
     /// Waits until the outgoing queues hold `count` messages.
@@ -119,25 +116,20 @@ impl Setup {
     }
 }
 
-fn write_directory(home: &Path, machine: &FakeQueueManager, keys: &str) {
+fn write_directory(setup: &Setup, machine: &FakeQueueManager, keys: &str) {
     let mut known = String::new();
     let (guid, address) = (machine.guid, machine.address);
     writeln!(known, "[[machine]]\nguid = \"{guid}\"\nname = \"win-a\"\naddresses = [\"{address}\"]\n{keys}").unwrap();
     writeln!(known, "[[queue]]\npath = 'win-a\\q'\nguid = \"{QUEUE}\"").unwrap();
-    std::fs::write(home.join("directory.toml"), known).unwrap();
+    setup.write("directory.toml", known);
 }
 
-async fn start(
-    home: &Path,
-    system: &MemoryBroker,
-    directory: &FlakyDirectory,
-    credentials: &Credentials,
-) -> RunningBridge {
+async fn start(setup: &Setup, directory: &FlakyDirectory, credentials: &Credentials) -> RunningBridge {
     let parts = BridgeParts {
         keyring: keyring(),
         credentials: Some(credentials.clone()),
         directory: Some(Arc::new(directory.clone())),
-        ..bridge::parts(home, system, bridge::store(home).await)
+        ..setup.parts().await
     };
     bridge::start(parts).await
 }

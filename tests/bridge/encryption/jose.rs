@@ -10,7 +10,7 @@ use proptest::test_runner::RngSeed;
 use test_support::vectors::{any_cipher, key, keyring};
 use test_support::wait::rejections;
 
-use super::fixture::{ALL_KEYS, Setup, route_out};
+use super::fixture::{ALL_KEYS, KeyedBridge, route_out};
 
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";
 const SECRET: &str = "CANARY-77ab: nobody but the receiver reads this";
@@ -131,7 +131,7 @@ fn vector(name: &str) -> IncomingMessage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_jwe_for_the_bridge_is_decrypted_by_its_route() {
-    let mut setup = Setup::start(&route_out(HERE, ""), ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, ""), ALL_KEYS).await;
     setup.machine.switch_on().await;
     let ours = key("qm-local-2048");
     setup.system.put("out", sealed(SECRET, ours.public()));
@@ -151,7 +151,7 @@ async fn a_jwe_for_the_bridge_is_decrypted_by_its_route() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_inner_content_type_determines_the_body_type() {
     let route = route_out(HERE, "").replace("[security]", "carry_headers = true\n[security]");
-    let mut setup = Setup::start(&route, ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route, ALL_KEYS).await;
     setup.machine.switch_on().await;
     setup.system.put("out", vector("RSA-OAEP A128CBC-HS256"));
     let plain = Jwe::seal(b"x", key("qm-local-2048").public(), &mut rand::rng()).unwrap();
@@ -171,7 +171,7 @@ async fn the_inner_content_type_determines_the_body_type() {
 /// The body is encrypted both in the broker and on the MSMQ session.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_jwe_is_reencrypted_for_the_destination_machine() {
-    let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
     setup.system.put("out", sealed(SECRET, key("qm-local-2048").public()));
     setup.wait_for_stored(1).await;
     assert!(!setup.disk().windows(12).any(|window| window == &SECRET.as_bytes()[..12]));
@@ -184,7 +184,7 @@ async fn a_jwe_is_reencrypted_for_the_destination_machine() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undecryptable_jwe_is_refused_without_blocking_the_route() {
-    let mut setup = Setup::start(&route_out(HERE, ""), ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, ""), ALL_KEYS).await;
     setup.machine.switch_on().await;
     let damaged = IncomingMessage {
         body: with_header(r#"{"enc":"A256GCM","alg":"RSA-OAEP-256"}"#).into(),
@@ -199,7 +199,7 @@ async fn an_undecryptable_jwe_is_refused_without_blocking_the_route() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transparent_route_does_not_decrypt_a_jwe() {
-    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
     setup.machine.switch_on().await;
     let message = sealed(SECRET, key("qm-local-2048").public());
     setup.system.put("out", message.clone());

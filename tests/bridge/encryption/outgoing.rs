@@ -13,7 +13,7 @@ use test_support::orders_route::replay;
 use test_support::thread_log;
 use test_support::vectors::{ANY_HASH, any_cipher, key, keyring};
 
-use super::fixture::{ALL_KEYS, QUEUE, Setup, route_out};
+use super::fixture::{ALL_KEYS, KeyedBridge, QUEUE, route_out};
 use super::{eventually, pass, until};
 
 const SECRET: &str = "CANARY-91c4: nobody but the receiver reads this";
@@ -30,14 +30,14 @@ fn contains(haystack: &[u8], needle: &str) -> bool {
 }
 
 /// Asserts that the message has a valid signature of the bridge.
-fn assert_signed_by_the_bridge(setup: &Setup, message: &UserMessage) {
+fn assert_signed_by_the_bridge(setup: &KeyedBridge, message: &UserMessage) {
     let mut body = opened(message);
     let authenticity = Authenticity::of(message, &mut body, &ANY_HASH).unwrap();
     let proof = authenticity.proof().expect("signed");
     assert_eq!((proof.version(), proof.hash()), (SignatureVersion::V2, HashAlgorithm::Sha256));
     let registered = [setup.credentials.certificate.der().clone()];
     let owner = SenderIdentity::of(message, &authenticity, |sender| {
-        assert_eq!(*sender, SenderId::QueueManager(Setup::own()));
+        assert_eq!(*sender, SenderId::QueueManager(KeyedBridge::own()));
         DirectoryAnswer::Certificates(&registered)
     });
     assert!(owner.unwrap().is_proven());
@@ -53,7 +53,7 @@ async fn only_the_recipient_decrypts_the_body_and_the_signature_verifies() {
         (Cipher::Rc4, Provider::Enhanced, "wire"),
     ] {
         let security = format!("sign = true\nencrypt = \"{cipher}\"\nsignature_form = \"{form}\"");
-        let mut setup = Setup::start(&route_out(HERE, &security), ALL_KEYS).await;
+        let mut setup = KeyedBridge::start(&route_out(HERE, &security), ALL_KEYS).await;
         setup.put(SECRET);
         setup.put(SECRET);
         setup.wait_for_stored(2).await;
@@ -78,7 +78,7 @@ async fn only_the_recipient_decrypts_the_body_and_the_signature_verifies() {
 #[tokio::test(flavor = "multi_thread")]
 async fn signing_and_encrypting_are_independent() {
     for security in ["", "sign = true", "encrypt = \"aes256\""] {
-        let mut setup = Setup::start(&route_out(HERE, security), ALL_KEYS).await;
+        let mut setup = KeyedBridge::start(&route_out(HERE, security), ALL_KEYS).await;
         setup.put(SECRET);
         setup.wait_for_stored(1).await;
         assert_eq!(contains(&setup.disk(), &SECRET[..12]), !security.contains("encrypt"), "{security}");
@@ -97,7 +97,7 @@ async fn signing_and_encrypting_are_independent() {
 #[tokio::test(flavor = "multi_thread")]
 async fn signed_or_encrypted_messages_cannot_be_moved_to_another_machine() {
     for (security, why) in [("sign = true", "its signature covers"), ("encrypt = \"aes256\"", "it is encrypted")] {
-        let mut setup = Setup::start(&route_out(HERE, security), ALL_KEYS).await;
+        let mut setup = KeyedBridge::start(&route_out(HERE, security), ALL_KEYS).await;
         setup.put(SECRET);
         setup.wait_for_stored(1).await;
         let order = MoveRequest {
@@ -122,7 +122,7 @@ async fn signed_or_encrypted_messages_cannot_be_moved_to_another_machine() {
 /// Messages that were stored before the key change keep their old signature.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_signing_key_takes_effect_immediately() {
-    let mut setup = Setup::start(&route_out(HERE, "sign = true"), ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "sign = true"), ALL_KEYS).await;
     setup.put(SECRET);
     setup.wait_for_stored(1).await;
     let first = setup.credentials.clone();
@@ -145,7 +145,7 @@ async fn the_key_is_found_by_every_name_of_a_queue() {
     let guid = FakeQueueManager::new("win-a").guid;
     for name in [HERE.to_owned(), format!("PRIVATE={guid}\\0000000a"), format!("PUBLIC={QUEUE}")] {
         let security = "sign = true\nencrypt = \"aes256\"";
-        let mut setup = Setup::start(&route_out(&name, security), ALL_KEYS).await;
+        let mut setup = KeyedBridge::start(&route_out(&name, security), ALL_KEYS).await;
         setup.machine.switch_on().await;
         setup.put(SECRET);
         let message = setup.machine.wait_for(1).await.pop().unwrap();
@@ -162,7 +162,7 @@ async fn the_provider_depends_on_the_cipher_and_the_available_keys() {
         ("key_files = { base = \"win-a.pem\", enhanced = \"win-a.pem\" }", "rc4", Provider::Enhanced),
         ("key_files = { aes = \"win-a.pem\" }", "aes128", Provider::Aes),
     ] {
-        let mut setup = Setup::start(&route_out(HERE, &format!("encrypt = \"{cipher}\"")), keys).await;
+        let mut setup = KeyedBridge::start(&route_out(HERE, &format!("encrypt = \"{cipher}\"")), keys).await;
         setup.machine.switch_on().await;
         setup.put(SECRET);
         let message = setup.machine.wait_for(1).await.pop().unwrap();
@@ -183,12 +183,12 @@ async fn no_plaintext_is_sent_when_the_machine_has_no_key() {
         (r"DIRECT=TCP:192.0.2.1\private$\q", ALL_KEYS, NO_MACHINE),
         ("PUBLIC=b0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a", ALL_KEYS, NO_MACHINE),
     ] {
-        let setup = Setup::start(&route_out(destination, "encrypt = \"aes256\""), keys).await;
+        let setup = KeyedBridge::start(&route_out(destination, "encrypt = \"aes256\""), keys).await;
         setup.put(SECRET);
         setup.wait_for_failure(missing).await;
         assert!(!contains(&setup.disk(), &SECRET[..12]), "{destination} {keys}");
         assert!(setup.bridge.view().report().outgoing.is_empty(), "{destination} {keys}");
-        let Setup { bridge, system, .. } = setup;
+        let KeyedBridge { bridge, system, .. } = setup;
         bridge.stop().await.unwrap();
         assert_eq!((system.waiting("out"), system.refused("out").len()), (1, 0), "{destination} {keys}");
     }
@@ -196,7 +196,7 @@ async fn no_plaintext_is_sent_when_the_machine_has_no_key() {
 
 #[tokio::test]
 async fn a_route_resumes_when_the_key_becomes_available() {
-    let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
     setup.machine.switch_on().await;
     for body in ["1", "2", "3"] {
         setup.put(body);
@@ -217,7 +217,7 @@ async fn a_route_resumes_when_the_key_becomes_available() {
 #[tokio::test]
 async fn deliveries_waiting_for_a_key_are_requeued_after_settle_after() {
     let route = route_out(HERE, "encrypt = \"aes256\"").replace("[to]", "settle_after = \"1s\"\n[to]");
-    let mut setup = Setup::start(&route, "").await;
+    let mut setup = KeyedBridge::start(&route, "").await;
     setup.machine.switch_on().await;
     for body in ["1", "2", "3"] {
         setup.put(body);
@@ -240,7 +240,7 @@ async fn deliveries_waiting_for_a_key_are_requeued_after_settle_after() {
 /// The bridge counts the waiting time itself: the broker does not expire messages that it has already delivered.
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_for_a_key_counts_against_the_time_limit() {
-    let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "encrypt = \"aes256\""), "").await;
     setup.machine.switch_on().await;
     setup.put_with("1", |message| message.expiration = Some(100_000));
     setup.wait_for_failure("machine win-a has no key").await;
@@ -254,7 +254,7 @@ async fn waiting_for_a_key_counts_against_the_time_limit() {
 /// When each message names its own destination, one missing key must not block messages for other machines.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reply_to_a_machine_without_a_key_is_refused_without_blocking_others() {
-    let mut setup = Setup::start(&route_out("{reply_to}", "encrypt = \"aes256\""), ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route_out("{reply_to}", "encrypt = \"aes256\""), ALL_KEYS).await;
     setup.machine.switch_on().await;
     setup.put_with(SECRET, |message| message.reply_to = Some(r"DIRECT=OS:nobody\private$\q".to_owned()));
     setup.put_with("next", |message| message.reply_to = Some(HERE.to_owned()));
@@ -266,7 +266,7 @@ async fn a_reply_to_a_machine_without_a_key_is_refused_without_blocking_others()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_reply_is_kept_encrypted_and_can_be_replayed_once_the_machine_has_a_key() {
-    let mut setup = Setup::start(&route_out("{reply_to}", "encrypt = \"aes256\""), "").await;
+    let mut setup = KeyedBridge::start(&route_out("{reply_to}", "encrypt = \"aes256\""), "").await;
     setup.machine.switch_on().await;
     setup.put_with(SECRET, |message| message.reply_to = Some(HERE.to_owned()));
     until("it is rejected", || setup.system.refused("out").len() == 1).await;
@@ -281,7 +281,7 @@ async fn a_refused_reply_is_kept_encrypted_and_can_be_replayed_once_the_machine_
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_wait_while_the_signing_certificate_is_missing() {
     for destination in [HERE, "{reply_to}"] {
-        let mut setup = Setup::start(&route_out(destination, "sign = true"), ALL_KEYS).await;
+        let mut setup = KeyedBridge::start(&route_out(destination, "sign = true"), ALL_KEYS).await;
         setup.machine.switch_on().await;
         setup.bridge.keys().replace(keyring(), None);
         setup.put_with("1", |message| message.reply_to = Some(HERE.to_owned()));
@@ -296,7 +296,7 @@ async fn messages_wait_while_the_signing_certificate_is_missing() {
 /// The destination is a local queue under a name that can be recognized as local only at run time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_route_to_a_local_queue_waits_to_be_corrected() {
-    let setup = Setup::start(&route_out(&format!("PRIVATE={}\\0000000a", Setup::own()), ""), "").await;
+    let setup = KeyedBridge::start(&route_out(&format!("PRIVATE={}\\0000000a", KeyedBridge::own()), ""), "").await;
     setup.put("1");
     setup.wait_for_failure("is a queue of this machine").await;
     assert!(setup.system.refused("out").is_empty());
@@ -305,7 +305,7 @@ async fn a_route_to_a_local_queue_waits_to_be_corrected() {
 /// Failed directory lookups are retried, and message order is preserved.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_wait_while_the_directory_is_unavailable() {
-    let mut setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
     setup.machine.switch_on().await;
     setup.put("1");
     setup.machine.wait_for(1).await;
@@ -326,11 +326,11 @@ async fn messages_wait_while_the_directory_is_unavailable() {
 /// Stopping the bridge during the wait requeues the message in the broker.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_during_a_key_lookup_leaves_messages_in_the_broker() {
-    let setup = Setup::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
+    let setup = KeyedBridge::start(&route_out(HERE, "encrypt = \"aes256\""), ALL_KEYS).await;
     setup.directory.set(Outage::Down);
     setup.put(SECRET);
     setup.wait_for_failure("the directory is unavailable").await;
-    let Setup { bridge, system, .. } = setup;
+    let KeyedBridge { bridge, system, .. } = setup;
     bridge.stop().await.unwrap();
     assert_eq!((system.waiting("out"), system.refused("out").len()), (1, 0));
 }
@@ -338,7 +338,7 @@ async fn a_stop_during_a_key_lookup_leaves_messages_in_the_broker() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_converted_body_is_what_is_signed_and_encrypted() {
     let route = route_out(HERE, "sign = true\nencrypt = 'aes256'").replace("[to]", "[to]\nbody = 'activex-string'");
-    let mut setup = Setup::start(&route, ALL_KEYS).await;
+    let mut setup = KeyedBridge::start(&route, ALL_KEYS).await;
     setup.machine.switch_on().await;
     setup.put_with("hi", |incoming| incoming.headers.set("msmq-body-type", connector_api::Value::Int(768)));
     let message = setup.machine.wait_for(1).await.remove(0);

@@ -11,7 +11,7 @@ use test_support::flaky_directory::Outage;
 use test_support::thread_log;
 use test_support::vectors::{ANY_HASH, any_cipher, key, keyring, message, sign};
 
-use super::fixture::{ALL_KEYS, Setup};
+use super::fixture::{ALL_KEYS, KeyedBridge};
 use super::{eventually, until};
 
 const SECRET: &[u8] = b"CANARY-5d20: nobody but the receiver reads this";
@@ -27,7 +27,7 @@ pub(crate) fn route(security: &str) -> String {
 /// Returns an anonymous message for the route's queue.
 fn to_the_bridge(body: &[u8], ordinal: u32) -> UserMessage {
     let mut message = message(body);
-    message.user.queue_manager_address = Setup::own();
+    message.user.queue_manager_address = KeyedBridge::own();
     message.user.message_id = ordinal;
     message.security = None;
     message
@@ -64,7 +64,7 @@ fn is_readable(message: &Message) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_consumer_decrypts_the_msmq_format_from_the_headers() {
-    let setup = Setup::start(&route("reseal_for = \"WIN-A\""), ALL_KEYS).await;
+    let setup = KeyedBridge::start(&route("reseal_for = \"WIN-A\""), ALL_KEYS).await;
     let sent = [signed_and_encrypted(1), to_the_bridge(SECRET, 2)];
     setup.send(&sent).await;
     let arrived = setup.arrived(2).await;
@@ -100,7 +100,7 @@ async fn the_consumer_decrypts_the_msmq_format_from_the_headers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bodies_are_reencrypted_as_jwe() {
-    let setup = Setup::start(&route("reseal_for = \"win-a\"\nreseal_as = \"jwe\""), ALL_KEYS).await;
+    let setup = KeyedBridge::start(&route("reseal_for = \"win-a\"\nreseal_as = \"jwe\""), ALL_KEYS).await;
     setup.send(&[signed_and_encrypted(1), to_the_bridge(SECRET, 2), to_the_bridge(b"", 3)]).await;
     for (arrived, expected) in setup.arrived(3).await.iter().zip([SECRET, SECRET, b""]) {
         assert_eq!(arrived.content_type, "application/jose");
@@ -115,7 +115,7 @@ async fn bodies_are_reencrypted_as_jwe() {
 /// RFC 7518 forbids such a short key, but the recipient has no other, so the route continues and warns once.
 #[tokio::test]
 async fn a_jwe_for_a_short_key_is_made_with_a_warning() {
-    let setup = Setup::start(&route("reseal_for = \"win-a\"\nreseal_as = \"jwe\""), ALL_KEYS).await;
+    let setup = KeyedBridge::start(&route("reseal_for = \"win-a\"\nreseal_as = \"jwe\""), ALL_KEYS).await;
     for ordinal in 1..4 {
         setup.send(&[to_the_bridge(SECRET, ordinal)]).await;
         setup.arrived(ordinal as usize).await;
@@ -127,7 +127,7 @@ async fn a_jwe_for_a_short_key_is_made_with_a_warning() {
 /// The message was decryptable on arrival, but its private key has since been retired. The route continues without it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_for_a_retired_key_is_set_aside_and_decrypted_once_the_key_is_restored() {
-    let setup = Setup::start(&route(""), ALL_KEYS).await;
+    let setup = KeyedBridge::start(&route(""), ALL_KEYS).await;
     setup.system.disconnect("the test says so");
     setup.send(&[signed_and_encrypted(1), to_the_bridge(SECRET, 2)]).await;
     until("both wait", || setup.bridge.view().report().routes[0].queue_messages == 2).await;
@@ -163,7 +163,7 @@ async fn a_message_for_a_retired_key_is_set_aside_and_decrypted_once_the_key_is_
 async fn a_route_waits_for_the_receiver_s_key() {
     for form in ["msmq", "jwe"] {
         let security = format!("reseal_for = \"win-a\"\nreseal_as = \"{form}\"");
-        let setup = Setup::start(&route(&security), ALL_KEYS).await;
+        let setup = KeyedBridge::start(&route(&security), ALL_KEYS).await;
         setup.send(&[to_the_bridge(SECRET, 1)]).await;
         setup.arrived(1).await;
         setup.directory.set(Outage::Down);
@@ -191,7 +191,7 @@ async fn a_receiver_without_a_key_is_named_as_the_reason() {
         ),
         (ALL_KEYS, "reseal_for = \"warehouse\"", "the directory has no machine warehouse"),
     ] {
-        let setup = Setup::start(&route(security), keys).await;
+        let setup = KeyedBridge::start(&route(security), keys).await;
         setup.send(&[signed_and_encrypted(1), to_the_bridge(SECRET, 2)]).await;
         setup.wait_for_failure(reason).await;
         let orders = Address { exchange: "orders".to_owned(), routing_key: "x".to_owned() };
@@ -212,7 +212,7 @@ async fn a_body_is_converted_after_signature_verification_and_before_reencryptio
     for form in ["msmq", "jwe"] {
         let route =
             route(&format!("reseal_for = 'win-a'\nreseal_as = '{form}'")).replace("[to]", "[to]\nbody = 'json'");
-        let setup = Setup::start(&route, ALL_KEYS).await;
+        let setup = KeyedBridge::start(&route, ALL_KEYS).await;
         setup.send(std::slice::from_ref(&sent)).await;
         let arrived = setup.arrived(1).await.remove(0);
         assert_eq!(arrived.headers.get("msmq-certificate-verified"), Some(&Value::Bool(true)));

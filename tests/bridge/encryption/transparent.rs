@@ -7,7 +7,7 @@ use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Key
 use test_support::vectors::{ANY_HASH, any_cipher, key, message, sign};
 
 use super::eventually;
-use super::fixture::{ALL_KEYS, Setup, route_out};
+use super::fixture::{ALL_KEYS, KeyedBridge, route_out};
 
 /// SID of the user who sent the test vector messages.
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
@@ -60,7 +60,7 @@ fn for_the_machine() -> UserMessage {
     message
 }
 
-fn put(setup: &Setup, message: &UserMessage, headers: Headers) {
+fn put(setup: &KeyedBridge, message: &UserMessage, headers: Headers) {
     let (body, id) = (message.properties.body.clone(), message.id().to_string());
     setup.put_with("", |incoming| {
         *incoming = IncomingMessage { body, message_id: Some(id), durable: true, headers, ..incoming.clone() };
@@ -69,7 +69,7 @@ fn put(setup: &Setup, message: &UserMessage, headers: Headers) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signature_certificate_and_key_arrive_unchanged() {
-    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "mode = \"transparent\""), "").await;
     setup.machine.switch_on().await;
     let receiver = key("qm-other-1024");
     let sealing_key =
@@ -108,7 +108,7 @@ async fn signature_certificate_and_key_arrive_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_without_security_headers_is_sent_as_a_plain_message() {
-    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "mode = \"transparent\""), "").await;
     setup.machine.switch_on().await;
     setup.put("plain");
     let received = setup.machine.wait_for(1).await.pop().unwrap();
@@ -118,7 +118,7 @@ async fn a_message_without_security_headers_is_sent_as_a_plain_message() {
 /// Older bridge versions, and programs that sign messages themselves, publish this form.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_administration_queue_comes_back_without_the_signed_headers() {
-    let mut setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    let mut setup = KeyedBridge::start(&route_out(HERE, "mode = \"transparent\""), "").await;
     setup.machine.switch_on().await;
     let mut sent = for_the_machine();
     sent.user.admin = message(b"").user.admin;
@@ -133,7 +133,7 @@ async fn the_administration_queue_comes_back_without_the_signed_headers() {
 /// plaintext.
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_security_headers_are_refused() {
-    let setup = Setup::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
+    let setup = KeyedBridge::start(&route_out(HERE, "mode = \"transparent\""), ALL_KEYS).await;
     let mut sent = for_the_machine();
     sign(&mut sent, SignatureVersion::V2);
     let receiver = key("qm-other-1024");

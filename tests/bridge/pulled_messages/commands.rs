@@ -2,8 +2,9 @@
 
 use base64ct::{Base64, Encoding};
 use serde_json::{Value, json};
-use test_support::process::{NO_BROKER, Setup, mqbridge, route, until};
+use test_support::process::{NO_BROKER, mqbridge, route, until};
 use test_support::queued_packet::QueueForm;
+use test_support::setup::Setup;
 
 use super::fixture::{ORIGIN, PULL, SilentMachine, frame, order, truncated};
 
@@ -18,8 +19,8 @@ fn queue(setup: &Setup, arguments: &[&str]) -> Result<String, String> {
 fn bodies_from_a_refusal_exchange_are_imported_shown_and_exported_with_their_original_bytes() {
     let machine = SilentMachine::new();
     let pulling = route("orders", "x", "x", "machine = 'win01'", "");
-    let setup = Setup::new(NO_BROKER, &machine.section(), &[("orders", &pulling)]);
-    let _bridge = setup.start();
+    let setup = Setup::with_broker(NO_BROKER, &machine.section(), &[("orders", &pulling)]);
+    let _bridge = setup.spawn();
     until("the bridge answers", || queue(&setup, &["list"]).is_ok());
     let path = |name: &str| setup.path().join(name).to_str().unwrap().to_owned();
     let import = |name: &str, content: &[u8]| {

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use test_support::process::{self, NO_BROKER, Setup, mqbridge, route, until};
+use test_support::process::{self, NO_BROKER, mqbridge, route, until};
+use test_support::setup::Setup;
 
 struct QueueCommandFixture {
     process: process::BridgeProcess,
@@ -12,8 +13,8 @@ struct QueueCommandFixture {
 
 impl QueueCommandFixture {
     fn start() -> Self {
-        let setup = Setup::new(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
-        let bridge = Self { process: setup.start(), setup };
+        let setup = Setup::with_broker(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
+        let bridge = Self { process: setup.spawn(), setup };
         until("the bridge answers", || bridge.run(&["queue", "list"]).0 == 0);
         bridge
     }

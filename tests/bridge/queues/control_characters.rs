@@ -2,7 +2,8 @@
 
 use mqbridge::mqqb::wire::{QueueField, WideText};
 use serde_json::Value;
-use test_support::process::{NO_BROKER, Setup, mqbridge, route, until};
+use test_support::process::{NO_BROKER, mqbridge, route, until};
+use test_support::setup::Setup;
 
 /// An escape sequence, line breaks, a C1 control and direction marks.
 const HOSTILE: &str = "a\u{1b}[2J\r\nforged\u{9b}1m\u{202e}\u{61c}\u{2028}z";
@@ -10,9 +11,12 @@ const ORDERS: &str = r"private$\orders";
 
 #[test]
 fn no_command_prints_control_characters_or_lines_from_a_message() {
-    let setup =
-        Setup::new(NO_BROKER, "[addresses]\nwin01 = '127.0.0.1:1'", &[("orders", &route("orders", "x", "x", "", ""))]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(
+        NO_BROKER,
+        "[addresses]\nwin01 = '127.0.0.1:1'",
+        &[("orders", &route("orders", "x", "x", "", ""))],
+    );
+    let bridge = setup.spawn();
     let run = |arguments: &[&str]| {
         let mut command = mqbridge(arguments);
         if !matches!(arguments[0], "send" | "decode") {

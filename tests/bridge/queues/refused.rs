@@ -5,9 +5,9 @@ use mqbridge::bridge::ReplayRequest;
 use mqbridge::mqqb::wire::{MessageClass, UserHeader, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::orders_route::{ORDERS, arrived, asking, classes, message, orders, replay, route, send, to};
-use test_support::setup::{RunningBridge, Setup};
+use test_support::sender;
+use test_support::setup::{Builder, RunningBridge, Setup};
 use test_support::transactional_sender::TransactionalSender;
-use test_support::{bridge, sender};
 
 const REFUSED: &str = "system$;refused";
 const DEAD_LETTERS: &str = "system$;deadletter";
@@ -28,7 +28,7 @@ fn with_dead_letter(mut message: UserMessage) -> UserMessage {
 
 async fn restart(running: RunningBridge, setup: &Setup, process: &str, routes: &[(&str, String)]) -> RunningBridge {
     running.bridge.stop().await.unwrap();
-    bridge::configure(setup.path(), "bridge01", 0, process, routes);
+    Builder::in_process().settings(process).routes(routes).write_to(setup.path());
     setup.start().await
 }
 

@@ -6,10 +6,11 @@ use std::net::TcpStream;
 use std::process::Output;
 
 use serde_json::Value;
-use test_support::process::{BridgeProcess, NO_BROKER, Setup, TIMEOUT, mqbridge, route, status};
+use test_support::process::{BridgeProcess, NO_BROKER, TIMEOUT, mqbridge, route, status};
+use test_support::setup::Setup;
 
 pub(crate) fn setup(process: &str) -> Setup {
-    let setup = Setup::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);
+    let setup = Setup::with_broker(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);
     write(&setup, "steady", &route("steady", "steady", "steady", "", ""));
     setup
 }
@@ -22,12 +23,6 @@ pub(crate) fn write(setup: &Setup, name: &str, text: &str) {
 }
 
 /// Replaces text in the main configuration file.
-pub(crate) fn replace(setup: &Setup, from: &str, to: &str) {
-    let text = fs::read_to_string(setup.config()).unwrap();
-    assert!(text.contains(from), "{from}");
-    fs::write(setup.config(), text.replace(from, to)).unwrap();
-}
-
 pub(crate) fn reload(setup: &Setup, arguments: &[&str]) -> (i32, String, String) {
     let config = setup.config();
     let fixed = ["reload", "--config", config.to_str().unwrap()];
@@ -45,7 +40,7 @@ pub(crate) fn count(bridge: &BridgeProcess, event: &str) -> usize {
 #[test]
 fn settings_rejected_by_a_connector_are_configuration_errors() {
     let setup = setup("");
-    replace(&setup, "127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4095");
+    setup.edit("127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4095");
     for command in ["check", "run"] {
         let output = mqbridge(&[command, "--config", setup.config().to_str().unwrap()]).output().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
@@ -70,7 +65,7 @@ fn the_daemon_and_the_commands_use_route_options() {
     };
     write("drop");
     assert!(run(&["check"]).contains("unroutable ones: dropped"));
-    let _bridge = setup.start();
+    let _bridge = setup.spawn();
     assert!(run(&["route", "explain", "events"]).contains("dropped and counted"));
     let restarts = || run(&["reload", "--json"]).replace([' ', '\n'], "").contains(r#""changed":["events"]"#);
     assert!(!restarts());
@@ -81,8 +76,8 @@ fn the_daemon_and_the_commands_use_route_options() {
 #[test]
 fn the_smallest_frame_size_starts_with_a_warning() {
     let setup = setup("");
-    replace(&setup, "127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4096");
-    let bridge = setup.start();
+    setup.edit("127.0.0.1:1/%2f", "127.0.0.1:1/%2f?frame_max=4096");
+    let bridge = setup.spawn();
     assert!(bridge.log().iter().any(|line| line["reason"].to_string().contains("frame_max is raised to 8192")));
 }
 
@@ -90,7 +85,7 @@ fn the_smallest_frame_size_starts_with_a_warning() {
 #[test]
 fn a_missing_routes_directory_removes_no_route() {
     let setup = setup("");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let (routes, away) = (setup.path().join("routes"), setup.path().join("away"));
     fs::rename(&routes, &away).unwrap();
     let (code, _, err) = reload(&setup, &[]);
@@ -111,7 +106,7 @@ fn a_missing_routes_directory_removes_no_route() {
 #[test]
 fn reload_reports_the_changes() {
     let setup = setup("");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let (code, out, err) = reload(&setup, &[]);
     assert_eq!((code, err.as_str()), (0, ""));
     assert!(
@@ -121,8 +116,8 @@ fn reload_reports_the_changes() {
 
     write(&setup, "orders", &route("orders", "elsewhere", "orders", "", ""));
     write(&setup, "more", &route("more", "more", "more", "", ""));
-    replace(&setup, "[admin]", "[store]\nquota = \"1GiB\"\n[admin]");
-    replace(&setup, "ping = []", "ping = []\nmax_sessions = 7");
+    setup.edit("[admin]", "[store]\nquota = \"1GiB\"\n[admin]");
+    setup.edit("ping = []", "ping = []\nmax_sessions = 7");
     let (code, out, err) = reload(&setup, &[]);
     assert_eq!((code, err.as_str()), (0, ""));
     for line in [
@@ -155,10 +150,10 @@ fn an_invalid_configuration_changes_nothing_and_all_errors_are_reported() {
     fs::write(setup.path().join("directory.toml"), "").unwrap();
     let former = setup.path().join("former.pem");
     assert!(mqbridge(&["key", "new", former.to_str().unwrap()]).output().unwrap().status.success());
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let before = status(&setup);
     write(&setup, "right", &route("right", "right", "right", "", ""));
-    replace(&setup, "level = \"info\"", "level = \"debug\"");
+    setup.edit("level = \"info\"", "level = \"debug\"");
     fs::write(setup.path().join("directory.toml"), "[[usr]]\n").unwrap();
     fs::write(former, "nonsense").unwrap();
     let said = |expected: &[&str], times: usize| {
@@ -194,7 +189,7 @@ fn an_invalid_configuration_changes_nothing_and_all_errors_are_reported() {
     assert_eq!((fault["line"].as_u64(), fault["key"].as_str()), (Some(3), Some("from.quoto")));
     fs::remove_file(setup.path().join("routes/wrong.toml")).unwrap();
     fs::write(setup.path().join("directory.toml"), "").unwrap();
-    replace(&setup, "former_key_files = [\"former.pem\"]", "");
+    setup.edit("former_key_files = [\"former.pem\"]", "");
     let after = status(&setup);
     assert_eq!(before["routes"], after["routes"]);
     assert_eq!(before["key_cache"]["private_keys"], after["key_cache"]["private_keys"]);
@@ -211,7 +206,7 @@ fn an_invalid_configuration_changes_nothing_and_all_errors_are_reported() {
 #[test]
 fn reload_results_are_counted_in_the_metrics() {
     let setup = setup("[http]\nlisten=\"127.0.0.1:0\"");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let listening = bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     let address = listening["address"].as_str().unwrap().to_owned();
     let counted = || {
@@ -238,7 +233,7 @@ fn reload_results_are_counted_in_the_metrics() {
 #[test]
 fn invalid_toml_in_the_main_file_is_reported_by_the_command_itself() {
     let setup = setup("");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let text = fs::read_to_string(setup.config()).unwrap();
     fs::write(setup.config(), text.clone() + "[[[\n").unwrap();
     let (code, out, err) = reload(&setup, &[]);
@@ -257,7 +252,7 @@ fn invalid_toml_in_the_main_file_is_reported_by_the_command_itself() {
 #[test]
 fn a_log_level_override_lasts_until_the_next_reload() {
     let setup = setup("");
-    let mut bridge = setup.start();
+    let mut bridge = setup.spawn();
     // Wait for the one-time broker warning, so that it does not appear later when the log must be empty.
     bridge.wait_for(|line| line["event"] == "connector_retry");
     let (code, out, _) = reload(&setup, &["--log-level", "debug"]);
@@ -272,7 +267,7 @@ fn a_log_level_override_lasts_until_the_next_reload() {
     assert_eq!(reload(&setup, &[]).0, 0);
     bridge.wait_for(|line| line["event"] == "log_level_changed" && line["to"] == "info");
     // Now set the level in the configuration file.
-    replace(&setup, "level = \"info\"", "level = \"warn\"");
+    setup.edit("level = \"info\"", "level = \"warn\"");
     assert_eq!(reload(&setup, &[]).0, 0);
     bridge.wait_for(|line| line["event"] == "log_level_changed" && line["to"] == "warn");
     let quiet = bridge.log().len();

@@ -13,20 +13,21 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId, UserMessage};
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::pki::{AUTHORITY, CertificateRequest, Pki};
-use test_support::process::{Setup, TIMEOUT, eventually, mqbridge, route, status};
+use test_support::process::{TIMEOUT, eventually, mqbridge, route, status};
 use test_support::sender::{deliver, message, message_to};
+use test_support::setup::Setup;
 
-use super::commands::{count, reload, replace, setup, write};
+use super::commands::{count, reload, setup, write};
 
 #[test]
 fn each_change_is_logged() {
     let setup = setup("");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     deliver(bridge.address, &[message("orders", 1), message("steady", 1)]);
     write(&setup, "more", &route("more", "more", "more", "", ""));
     write(&setup, "steady", &route("steady", "steady", "steady", "", "max_in_flight = 3"));
     fs::remove_file(setup.path().join("routes/orders.toml")).unwrap();
-    replace(&setup, "repeat_limit = 100000", "repeat_limit = 100001");
+    setup.edit("repeat_limit = 100000", "repeat_limit = 100001");
     bridge.signal("HUP");
     let line = bridge.wait_for(|line| line["event"] == "config_reloaded");
     assert_eq!(line["level"], "info");
@@ -53,7 +54,7 @@ fn each_change_is_logged() {
 #[test]
 fn reload_signals_are_coalesced_and_the_last_change_is_applied() {
     let setup = setup("");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let hang_up = || kill_process(Pid::from_raw(bridge.pid().cast_signed()).unwrap(), Signal::HUP).unwrap();
     // Hold the lock that a key rotation takes, which blocks the reload.
     let identity = fs::File::open(setup.path().join("state/identity")).unwrap();
@@ -88,8 +89,8 @@ fn reload_signals_are_coalesced_and_the_last_change_is_applied() {
 #[test]
 fn a_name_is_added_without_a_restart() {
     let setup = setup("");
-    replace(&setup, "name = \"bridge01\"", "name = \"bridge01\"\naccept_as = [\"old.example\"]");
-    let bridge = setup.start();
+    setup.edit("name = \"bridge01\"", "name = \"bridge01\"\naccept_as = [\"old.example\"]");
+    let bridge = setup.spawn();
     let messages = [1, 2, 3].map(|number| {
         let mut message = message_to(r"OS:shop.example\private$\orders", number);
         message.delivery = DeliveryMode::Transactional(TransactionHeader {
@@ -108,7 +109,7 @@ fn a_name_is_added_without_a_restart() {
     assert!(reason.contains("shop.example") && reason.contains("queue_manager.accept_as"), "{reason}");
     assert_eq!(count(&bridge, "message_left_with_sender"), 1, "the log says it once");
     assert_eq!(count(&bridge, "message_refused"), 0);
-    replace(&setup, "old.example", "shop.example");
+    setup.edit("old.example", "shop.example");
     let (code, out, err) = reload(&setup, &[]);
     assert_eq!(code, 0, "{err}");
     assert!(out.contains("queue_manager.accept_as: changed to shop.example"), "{out}");
@@ -126,8 +127,8 @@ fn a_file_that_a_connector_names_counts_as_part_of_it() {
         fs::set_permissions(&uris, fs::Permissions::from_mode(0o600)).unwrap();
     };
     put("amqp://guest:one@127.0.0.1:1/%2f\n");
-    replace(&setup, "uris = [\"amqp://guest:guest@127.0.0.1:1/%2f\"]", "uri_file = \"uris\"");
-    let bridge = setup.start();
+    setup.edit("uris = [\"amqp://guest:guest@127.0.0.1:1/%2f\"]", "uri_file = \"uris\"");
+    let bridge = setup.spawn();
     assert!(reload(&setup, &[]).1.contains("no route has changed"));
     put("amqp://guest:two@127.0.0.1:1/%2f\n");
     let (code, out, err) = reload(&setup, &[]);
@@ -152,13 +153,12 @@ fn changed_certificates_count_as_changes_of_their_route_or_connector() {
     let put = |name: &str, authority: &str| fs::write(setup.path().join(name), authorities.pem(authority)).unwrap();
     put("trusted.pem", "old");
     put("broker.pem", "old");
-    replace(
-        &setup,
+    setup.edit(
         "uris = [\"amqp://guest:guest@127.0.0.1:1/%2f\"]",
         "uris = [\"amqps://guest:guest@127.0.0.1:1/%2f\"]\ntls.ca_file = \"broker.pem\"",
     );
     write(&setup, "orders", &route("orders", "orders", "orders", "trust = [\"trusted.pem\"]", ""));
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let said = || {
         let (code, out, err) = reload(&setup, &[]);
         assert_eq!(code, 0, "{err}");
@@ -194,7 +194,7 @@ fn directory_access_lists_are_reloaded() {
         fs::write(path.join("directory.toml"), text).unwrap();
     };
     directory(&setup, "S-1-5-21-1-2-3-1104");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let (first, second) = ([0x50, 4, 0, 0], [0x51, 4, 0, 0]);
     deliver(bridge.address, &[from(first, 1), from(second, 2)]);
     let waiting = || status(&setup)["routes"][0]["queue_messages"].as_u64().unwrap();
@@ -216,7 +216,7 @@ fn directory_access_lists_are_reloaded() {
     assert!(again.status.code() == Some(1) && err.contains("does not exist, but had entries"), "{err}");
     // An empty file removes all entries explicitly.
     fs::write(setup.path().join("directory.toml"), "").unwrap();
-    assert!(setup.start().stop().success());
+    assert!(setup.spawn().stop().success());
 }
 
 /// SIGHUP can arrive at any point of startup. The test holds the process there by making it print more configuration

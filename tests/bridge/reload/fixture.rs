@@ -14,12 +14,14 @@ use mqbridge::net::OutgoingSession;
 use mqbridge::store::Store;
 use test_support::bridge;
 use test_support::sender;
+use test_support::setup::{Builder, Setup};
 use test_support::wait::TIMEOUT;
 
 use super::gate::{ConnectorGate, GatedConnector};
 
-pub(crate) struct Setup {
-    directory: tempfile::TempDir,
+/// A setup whose connectors pass through a gate that the test controls.
+pub(crate) struct ReloadRig {
+    setup: Setup,
     pub(crate) system: MemoryBroker,
     pub(crate) gate: Arc<ConnectorGate>,
 }
@@ -30,26 +32,19 @@ pub(crate) struct RunningBridge {
     in_force: ActiveConfig,
 }
 
-impl Setup {
+impl ReloadRig {
     pub(crate) fn new(process: &str) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        std::fs::create_dir(directory.path().join("routes")).unwrap();
-        let setup = Self { directory, system: MemoryBroker::new(), gate: ConnectorGate::open() };
-        setup.process(process, "");
-        setup
+        let setup = Builder::in_process().settings(process).build();
+        Self { system: setup.system.clone(), setup, gate: ConnectorGate::open() }
     }
 
     /// Writes the main file, with `process` added to `[queue_manager]` and `connectors` appended.
     pub(crate) fn process(&self, process: &str, connectors: &str) {
-        let text = format!(
-            "[queue_manager]\nname = \"bridge01\"\nstate_dir = \"state\"\nlisten = [\"127.0.0.1:0\"]\nping = []\n{process}\n\
-             [connectors.memory]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.1\"]\n{connectors}"
-        );
-        std::fs::write(self.path().join("mqbridge.toml"), text).unwrap();
+        Builder::in_process().settings(process).table(connectors).write_to(self.path());
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.directory.path()
+        self.setup.path()
     }
 
     /// Writes a route from `private$\queue` to the exchange of the same name.
@@ -58,7 +53,7 @@ impl Setup {
         let text = format!(
             "[from]\nqueue = 'private$\\{queue}'\n{from}\n[to]\nexchange = \"{queue}\"\nrouting_key = \"x\"\n{connector}\n{to}\n"
         );
-        std::fs::write(self.path().join(format!("routes/{name}.toml")), text).unwrap();
+        self.setup.write(&format!("routes/{name}.toml"), text);
     }
 
     pub(crate) fn remove(&self, name: &str) {
@@ -101,7 +96,7 @@ pub(crate) fn ordinal(message: &Message) -> u32 {
 
 impl RunningBridge {
     /// Reloads the configuration the way the daemon does.
-    pub(crate) async fn reload(&mut self, setup: &Setup) -> Result<ReloadChanges, Vec<Problem>> {
+    pub(crate) async fn reload(&mut self, setup: &ReloadRig) -> Result<ReloadChanges, Vec<Problem>> {
         let next = setup.read();
         let others = self.in_force.other_connectors(&next);
         let connectors: BTreeMap<_, _> = others.into_iter().map(|name| setup.connector(name)).collect();

@@ -8,12 +8,13 @@ use mqbridge::mqqb::wire::Ping;
 use test_support::process;
 use test_support::remote_read::RemoteReadServer;
 use test_support::sender;
+use test_support::setup::Setup;
 use test_support::wait::{TIMEOUT, pass, until};
 use testkit::PortBlock;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use super::fixture::{RunningBridge, Setup, send};
+use super::fixture::{ReloadRig, RunningBridge, send};
 
 const CONFIRMED: &str = "acknowledge = \"confirmed\"";
 const REFUSAL_EXCHANGE: &str = "[on_failure]\nrefused = \"exchange:refused\"";
@@ -37,7 +38,7 @@ async fn answers_ping(port: u16, patience: Duration) -> bool {
 
 #[tokio::test]
 async fn the_ports_close_during_a_broker_outage_and_reopen_once_they_are_free() {
-    let (setup, ports) = (Setup::new(""), PortBlock::claim().unwrap());
+    let (setup, ports) = (ReloadRig::new(""), PortBlock::claim().unwrap());
     let (file, ping) = (setup.path().join("mqbridge.toml"), ports.port(1));
     let text = std::fs::read_to_string(&file).unwrap().replace(":0\"", &format!(":{}\"", ports.port(0)));
     std::fs::write(file, text.replace("ping = []", &format!("ping = [\"127.0.0.1:{ping}\"]"))).unwrap();
@@ -65,7 +66,7 @@ async fn the_ports_close_during_a_broker_outage_and_reopen_once_they_are_free() 
 
 #[tokio::test]
 async fn the_ports_follow_reloads_and_keep_the_number_that_the_system_chose() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("orders", "orders", CONFIRMED, REFUSAL_EXCHANGE);
     setup.route("prices", "prices", "", "");
     let mut running = setup.start().await;
@@ -90,8 +91,8 @@ fn a_bridge_without_its_broker_starts_with_closed_ports_and_stops_cleanly() {
     let ports = PortBlock::claim().unwrap();
     let nobody = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
     let route = process::route("orders", "orders", "x", CONFIRMED, REFUSAL_EXCHANGE);
-    let setup = process::Setup::new(&format!("amqp://{nobody}"), "", &[("orders", &route)]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&format!("amqp://{nobody}"), "", &[("orders", &route)]);
+    let bridge = setup.spawn();
     assert!(bridge.wait_for_event("ports_closed")["reason"].as_str().unwrap().contains(CUT_OFF));
     process::until("status says so", || process::status(&setup)["not_ready"].to_string().contains(CUT_OFF));
     assert!(bridge.stop().success());
@@ -99,7 +100,7 @@ fn a_bridge_without_its_broker_starts_with_closed_ports_and_stops_cleanly() {
 
 #[tokio::test]
 async fn a_pulling_route_does_not_keep_the_ports_open() {
-    let (setup, server) = (Setup::new(""), RemoteReadServer::running());
+    let (setup, server) = (ReloadRig::new(""), RemoteReadServer::running());
     setup.process("", &format!("[machines.win01]\nhost = '127.0.0.1'\nport = {}\nlogin = 'none'", server.rpc_port()));
     setup.route("orders", "orders", CONFIRMED, REFUSAL_EXCHANGE);
     setup.route("pulled", "orders", "machine = 'win01'", "");

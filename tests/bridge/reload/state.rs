@@ -7,12 +7,12 @@ use test_support::sender;
 use test_support::wait::{TIMEOUT, eventually, until};
 use tokio::sync::Barrier;
 
-use super::fixture::{Setup, send};
+use super::fixture::{ReloadRig, send};
 
 /// A queue keeps its messages when its route is removed or replaced.
 #[tokio::test]
 async fn messages_of_a_removed_route_wait_for_its_successor() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("orders", "orders", "", "");
     setup.route("other", "other", "", "");
     let mut running = setup.start().await;
@@ -43,7 +43,7 @@ async fn messages_of_a_removed_route_wait_for_its_successor() {
 /// Messages that are waiting in the old queue stay there.
 #[tokio::test]
 async fn a_route_that_moves_to_another_queue_is_removed_and_added() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("orders", "orders", "", "");
     let mut running = setup.start().await;
     setup.route("orders", "invoices", "", "");
@@ -60,7 +60,7 @@ async fn a_route_that_moves_to_another_queue_is_removed_and_added() {
 async fn connectors_close_concurrently_on_removal_and_on_stop() {
     let (second, third) = ("[connectors.second]", "[connectors.third]");
     let another = "type = \"amqp091\"\nuris = [\"amqp://127.0.0.1\"]\n";
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     let three = format!("{second}\n{another}{third}\n{another}");
     let process = "shutdown_timeout = \"20s\"";
     setup.process(process, &three);
@@ -79,7 +79,7 @@ async fn connectors_close_concurrently_on_removal_and_on_stop() {
 /// A changed route inherits neither the stopped state nor the failure of its predecessor.
 #[tokio::test]
 async fn a_changed_route_starts_with_fresh_state() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("orders", "orders", "", "");
     setup.route("steady", "steady", "", "");
     let mut running = setup.start().await;
@@ -100,7 +100,7 @@ async fn a_changed_route_starts_with_fresh_state() {
 /// Two queues may swap their private numbers. A reload that gives both the same number is rejected.
 #[tokio::test]
 async fn private_queue_numbers_can_be_swapped_but_not_shared() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("one", "one", "private_id = 1001", "");
     setup.route("two", "two", "private_id = 1002", "");
     let mut running = setup.start().await;
@@ -129,7 +129,7 @@ async fn private_queue_numbers_can_be_swapped_but_not_shared() {
 #[tokio::test]
 async fn a_changed_connector_restarts_only_its_own_routes() {
     const SECOND: &str = "[connectors.second]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.2\"]\n";
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.process("", SECOND);
     setup.route("one", "one", "", "");
     setup.route("two", "two", "", "connector = \"second\"");
@@ -165,7 +165,7 @@ async fn a_changed_connector_restarts_only_its_own_routes() {
 #[tokio::test]
 async fn metrics_follow_the_current_routes_and_connectors() {
     const SECOND: &str = "[connectors.second]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.2\"]\n";
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("one", "one", "", "");
     let mut running = setup.start().await;
     setup.process("", SECOND);
@@ -199,7 +199,7 @@ async fn metrics_follow_the_current_routes_and_connectors() {
 /// A reload cannot add a route that needs a directory to a bridge that was started without one.
 #[tokio::test]
 async fn a_route_that_needs_a_directory_is_rejected_without_one() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("orders", "orders", "", "");
     let mut running = setup.start().await;
     setup.process("", "[directory]\nkind = \"file\"\n");
@@ -216,7 +216,7 @@ async fn a_route_that_needs_a_directory_is_rejected_without_one() {
 /// When an operator's move overlaps a route change, each message ends up in exactly one place.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operator_moves_messages_while_the_route_changes() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("orders", "orders", "", "max_in_flight = 8");
     setup.system.confirm_after(std::time::Duration::from_millis(2));
     let mut running = setup.start().await;
@@ -255,7 +255,7 @@ async fn an_operator_moves_messages_while_the_route_changes() {
 
 #[tokio::test]
 async fn a_changed_option_restarts_its_route() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     let back = |key: &str| {
         let route = "[from]\nconnector = 'memory'\nqueue = 'back'\n[to]\nqueue = '{reply_to}'";
         std::fs::write(setup.path().join("routes/back.toml"), format!("{route}\n{key}")).unwrap();
@@ -272,7 +272,7 @@ async fn a_changed_option_restarts_its_route() {
 /// A session caches the route of its last destination.
 #[tokio::test]
 async fn an_open_session_follows_changed_routes_and_names() {
-    let setup = Setup::new("accept_as = [\"old.example\"]");
+    let setup = ReloadRig::new("accept_as = [\"old.example\"]");
     setup.route("orders", "orders", "", "");
     let mut running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();

@@ -15,10 +15,10 @@ use test_support::sender;
 use test_support::wait::{TIMEOUT, eventually, pass, until};
 use tokio::sync::oneshot;
 
-use super::fixture::{RunningBridge, Setup, ordinal, send};
+use super::fixture::{ReloadRig, RunningBridge, ordinal, send};
 
 /// Waits until at least `count` messages have arrived at the exchange.
-async fn wait_for(setup: &Setup, exchange: &str, count: usize) {
+async fn wait_for(setup: &ReloadRig, exchange: &str, count: usize) {
     until(&format!("{count} messages at {exchange}"), || setup.arrived(exchange).len() >= count).await;
 }
 
@@ -29,7 +29,7 @@ fn up_to(last: u32) -> Vec<u32> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_reloads_do_not_lose_duplicate_or_reorder_messages() {
     const MESSAGES: u32 = 1500;
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("steady", "steady", "", "");
     setup.route("shifting", "shifting", "", "max_in_flight = 16");
     // Delay confirms, so that messages are always in flight.
@@ -95,14 +95,14 @@ async fn repeated_reloads_do_not_lose_duplicate_or_reorder_messages() {
 /// The old route waits for outstanding confirms. Messages that arrive meanwhile are stored and published afterwards.
 #[tokio::test]
 async fn a_changed_route_starts_after_in_flight_messages_are_confirmed() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("orders", "orders", "", "max_in_flight = 8");
     setup.route("other", "other", "", "");
     let mut running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
     setup.system.block("the test says so");
     send(&mut dialed, "orders", 1..=20).await;
-    let changed = |setup: &Setup| setup.route("orders", "orders", "", "max_in_flight = 4");
+    let changed = |setup: &ReloadRig| setup.route("orders", "orders", "", "max_in_flight = 4");
     changed(&setup);
     let changes = running.reload(&setup).await.unwrap();
     assert_eq!(
@@ -129,7 +129,7 @@ async fn a_changed_route_starts_after_in_flight_messages_are_confirmed() {
 /// redelivered.
 #[tokio::test]
 async fn a_route_change_does_not_wait_forever_for_an_unresponsive_broker() {
-    let setup = Setup::new("shutdown_timeout = \"1s\"");
+    let setup = ReloadRig::new("shutdown_timeout = \"1s\"");
     setup.route("orders", "orders", "", "max_in_flight = 8");
     let mut running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
@@ -176,7 +176,7 @@ async fn a_route_change_does_not_wait_forever_for_an_unresponsive_broker() {
 /// A removed connector is closed only when its last route has finished, even one stopped by an earlier reload.
 #[tokio::test]
 async fn a_removed_connector_closes_after_its_in_flight_messages_are_confirmed() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("orders", "orders", "", "max_in_flight = 32");
     let mut running = setup.start().await;
     let mut dialed = sender::connect(running.address).await.unwrap();
@@ -234,7 +234,7 @@ impl BlockedDisk {
 /// Other tasks on the same thread keep running while a reload waits for the disk to create a queue.
 #[tokio::test]
 async fn a_reload_waiting_for_the_disk_blocks_no_other_task() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("orders", "orders", "", "");
     let disk = MemoryDisk::new();
     let mut running = setup.start_on(Store::open_on(disk.clone(), OPTIONS).unwrap()).await;
@@ -254,7 +254,7 @@ async fn a_reload_waiting_for_the_disk_blocks_no_other_task() {
 #[tokio::test]
 async fn a_slow_disk_does_not_make_the_next_route_send_again_what_was_confirmed() {
     // Long enough for a busy machine.
-    let setup = Setup::new("shutdown_timeout = \"10s\"");
+    let setup = ReloadRig::new("shutdown_timeout = \"10s\"");
     let orders = |window: u32| {
         let to =
             format!("routing_key = \"{{label}}\"\nmax_in_flight = {window}\n[on_failure]\nrefused = \"dead-letter\"");
@@ -288,7 +288,7 @@ async fn a_slow_disk_does_not_make_the_next_route_send_again_what_was_confirmed(
 /// A stop during reloads is clean, and accepted messages are still there at the next start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stop_during_reloads_loses_nothing() {
-    let setup = Setup::new("");
+    let setup = ReloadRig::new("");
     setup.route("orders", "orders", "", "");
     setup.system.confirm_after(Duration::from_millis(5));
     let running = setup.start().await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use connector_api::{Body, IncomingMessage, Message, Value};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
+use test_support::setup::{Builder, RunningBridge, Setup, incoming, inward, route};
 use testkit::PortBlock;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -69,13 +69,13 @@ struct BridgePair {
 impl BridgePair {
     async fn new(to: &str) -> Self {
         let ports = PortBlock::claim().unwrap();
-        let port = ports.port(0);
-        let receiver =
-            Setup::named("bridge02", port, "", &[("in", inward("orders", "orders", "transactional = true"))]);
-        let line = BreakableProxy::to(([127, 0, 0, 1], port).into()).await;
+        let address = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
+        let orders = inward("orders", "orders", "transactional = true");
+        let receiver = Builder::in_process().name("bridge02").listen(address).impatient().route("in", &orders).build();
+        let line = BreakableProxy::to(address).await;
         let to = format!("delivery = \"transactional\"\n{to}");
         let sender = Setup::new("", &[("back", route(r"DIRECT=OS:bridge02\private$\orders", "", &to))]);
-        sender.know_bridge("bridge02", receiver.guid, line.address);
+        sender.know_machine("bridge02", receiver.guid, line.address);
         Self { sender, receiver, line, _ports: ports }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::setup::{RunningBridge, Setup, route};
+use test_support::setup::{Builder, RunningBridge, Setup, route};
 use test_support::thread_log;
 
 use super::acknowledgments::send_as;
@@ -20,7 +20,8 @@ const LEDGER: &str = "out.ledger";
 fn bridges(destination: &str) -> [Setup; 2] {
     thread_log::install();
     let back = route(destination, "acknowledge = 'confirmed'\nledger = 'out.ledger'", "delivery = 'transactional'");
-    let [first, mut second] = ["bridge01", "bridge02"].map(|name| Setup::named(name, 0, "", &[("back", back.clone())]));
+    let [first, mut second] =
+        ["bridge01", "bridge02"].map(|name| Builder::in_process().name(name).impatient().route("back", &back).build());
     first.system.single_active_consumer("out");
     first.system.replace_stream(LEDGER, Vec::new());
     second.system = first.system.clone();

@@ -2,10 +2,9 @@
 
 use connector_api::{IncomingMessage, Value};
 use mqbridge::bridge::ReplayRequest;
-use test_support::bridge;
 use test_support::machine::FakeQueueManager;
 use test_support::orders_route::replay;
-use test_support::setup::{RunningBridge, Setup, incoming, route};
+use test_support::setup::{Builder, RunningBridge, Setup, incoming, route};
 use test_support::wait::{rejections, until};
 
 const UNSENDABLE: &str = "system$;unsendable";
@@ -19,7 +18,7 @@ fn labelled(body: &str) -> IncomingMessage {
 
 async fn restart(running: RunningBridge, setup: &Setup, route: String) -> RunningBridge {
     running.bridge.stop().await.unwrap();
-    bridge::configure(setup.path(), "bridge01", 0, "retry_interval = '100ms'", &[("back", route)]);
+    Builder::in_process().settings("retry_interval = '100ms'").routes(&[("back", route)]).write_to(setup.path());
     setup.start().await
 }
 

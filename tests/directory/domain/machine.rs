@@ -5,7 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mqbridge::mqqb::wire::Guid;
-use test_support::process::{BridgeProcess, mqbridge, until};
+use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, until};
+use test_support::setup::Builder;
 use testkit::Domain;
 
 /// A bridge installation in a temporary folder.
@@ -33,21 +34,22 @@ impl BridgeInstallation {
     }
 
     pub(crate) fn configure(&self, domain: &Domain, login: &str, more: &str) {
-        let state = self.path("state");
-        let text = format!(
-            "[queue_manager]\nname = \"{name}\"\naccept_as = [\"{name}.test.lan\"]\nstate_dir = \"{state}\"\nlisten = [\"127.0.0.1:0\"]\nping = []\n\
-             [admin]\nsocket = \"{socket}\"\n\
-             [directory]\nkind = \"ldap\"\nuris = [\"{uri}\"]\nbase_dn = \"{base}\"\nbind_dn = \"{login}\"\n\
-             connect_timeout = \"30s\"\ntimeout = \"30s\"\nbind_password_file = \"login.password\"\ntls.ca_file = \"{ca}\"\n\
-             [connectors.rabbit]\ntype = \"amqp091\"\nuris = [\"amqp://guest:guest@127.0.0.1:1/%2f\"]\n{more}",
-            name = self.name,
-            state = state.display(),
-            socket = self.path("admin.sock").display(),
+        let directory = format!(
+            "[directory]\nkind = \"ldap\"\nuris = [\"{uri}\"]\nbase_dn = \"{base}\"\nbind_dn = \"{login}\"\n\
+             connect_timeout = \"30s\"\ntimeout = \"30s\"\nbind_password_file = \"login.password\"\ntls.ca_file = \"{ca}\"",
             uri = domain.uri(),
             base = Domain::BASE_DN,
             ca = domain.authority_file().display(),
         );
-        self.write("mqbridge.toml", &text);
+        let builder = Builder::new()
+            .name(&self.name)
+            .any_port()
+            .settings(&format!("accept_as = [\"{}.test.lan\"]", self.name))
+            .table("[admin]\nsocket = \"admin.sock\"")
+            .table(&directory)
+            .connector("rabbit", &[NO_BROKER])
+            .table(more);
+        self.write("mqbridge.toml", &builder.main_file());
     }
 
     /// Writes the route `name`, which reads from `queue`.

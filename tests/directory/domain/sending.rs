@@ -59,7 +59,7 @@ impl DomainUser {
     }
 
     /// A message to the setup's queue, signed and then encrypted for its machine.
-    fn message(&self, setup: &Setup, ordinal: u32) -> UserMessage {
+    fn message(&self, setup: &DomainBridge, ordinal: u32) -> UserMessage {
         let mut message = message(SECRET);
         message.user.message_id = ordinal;
         message.user.destination = QueueField::Public(setup.queue);
@@ -82,7 +82,7 @@ fn user_dn(name: &str) -> String {
 }
 
 /// A bridge registered in the domain, with one public queue that allows a group and denies one user.
-struct Setup {
+struct DomainBridge {
     _machine: BridgeInstallation,
     bridge: Bridge,
     address: SocketAddr,
@@ -91,7 +91,7 @@ struct Setup {
     system: MemoryBroker,
 }
 
-impl Setup {
+impl DomainBridge {
     /// Starts a bridge whose queue allows the SID `allowed` and denies the SID `denied`.
     async fn start(domain: &Domain, name: &str, allowed: &[u8], denied: Option<&Sid>) -> Self {
         // The bridge queries the directory as an unprivileged user.
@@ -192,7 +192,7 @@ async fn only_messages_of_a_registered_member_of_a_nested_group_are_delivered() 
     // Bob's certificate is registered, but for another user.
     let bob = bob.register(&domain, "e2e-other");
     let group = nested_groups(&domain, "e2e", &["e2e-alice", "e2e-bob", "e2e-denied"]);
-    let setup = Setup::start(&domain, "bre2e", &group, Some(&denied.sid)).await;
+    let setup = DomainBridge::start(&domain, "bre2e", &group, Some(&denied.sid)).await;
 
     setup.send(&[alice.message(&setup, 1)]).await.unwrap();
     let arrived = setup.arrived(1).await;
@@ -218,7 +218,7 @@ async fn messages_stay_with_their_senders_while_the_domain_is_down() {
     let domain = controller.domain();
     let alice = DomainUser::new(domain, "alice").register(domain, "alice");
     let group = nested_groups(domain, "clerks", &["alice"]);
-    let setup = Setup::start(domain, "braway", &group, None).await;
+    let setup = DomainBridge::start(domain, "braway", &group, None).await;
 
     controller.kill().unwrap();
     let sent = [alice.message(&setup, 1)];

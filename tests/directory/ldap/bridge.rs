@@ -16,22 +16,23 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::{Clock, DialError};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 use test_support::bridge::{self, RunningBridge};
+use test_support::setup::{Builder, Setup};
 use test_support::wait::until;
 
 use super::ber::entry;
 use super::fake_domain::{alice, but, domain, senders};
 use super::server::{FakeServer, ScriptedResponse};
 
-pub(crate) struct Setup {
+pub(crate) struct LdapBridge {
     pub(crate) system: MemoryBroker,
     pub(crate) bridge: Bridge,
     address: SocketAddr,
     behind: LdapDirectory,
     cache: CachedDirectory,
-    home: tempfile::TempDir,
+    setup: Setup,
 }
 
-impl Setup {
+impl LdapBridge {
     /// Starts the bridge as WIN01, with a public queue that exists in the domain.
     pub(crate) async fn start(server: &FakeServer) -> Self {
         Self::with_routes(server, &[]).await
@@ -39,32 +40,31 @@ impl Setup {
 
     /// Like `start`, with additional routes.
     pub(crate) async fn with_routes(server: &FakeServer, routes: &[(&str, String)]) -> Self {
-        let home = tempfile::tempdir().unwrap();
         let directory = "[directory]\nkind = \"ldap\"\nuris = [\"ldaps://dc1.corp.example\"]\nbase_dn = \"DC=corp,DC=example\"\n\
                     bind_dn = \"mqbridge@corp.example\"\nbind_password_file = \"password\"\n";
-        bridge::configure(home.path(), "win01", 0, directory, &[&[("orders", route(""))], routes].concat());
-        Self::run(server, home, MemoryBroker::new()).await
+        let builder = Builder::in_process().name("win01").settings(directory).route("orders", &route(""));
+        Self::run(server, builder.routes(routes).build()).await
     }
 
-    async fn run(server: &FakeServer, home: tempfile::TempDir, system: MemoryBroker) -> Self {
+    async fn run(server: &FakeServer, setup: Setup) -> Self {
         let behind = server.directory();
         let cache = CachedDirectory::new(Arc::new(behind.clone()), Duration::from_mins(20), Clock::start());
         let parts = BridgeParts {
             guid: super::fake_domain::win01(),
             directory: Some(Arc::new(cache.clone())),
-            ..bridge::parts(home.path(), &system, bridge::store(home.path()).await)
+            ..setup.parts().await
         };
         let RunningBridge { bridge, address } = bridge::start(parts).await;
-        Self { system, bridge, address, behind, cache, home }
+        Self { system: setup.system.clone(), bridge, address, behind, cache, setup }
     }
 
     /// Restarts the bridge with different `[from]` keys in its route.
     pub(crate) async fn restart(self, server: &FakeServer, from: &str) -> Self {
-        let Self { system, bridge, home, .. } = self;
+        let Self { system, bridge, setup, .. } = self;
         bridge.stop().await.unwrap();
         system.reconnect();
-        fs::write(home.path().join("routes/orders.toml"), route(from)).unwrap();
-        Self::run(server, home, system).await
+        setup.write("routes/orders.toml", route(from));
+        Self::run(server, setup).await
     }
 
     /// Sends a message as the user `sid`. Fails if the message is neither accepted nor refused.
@@ -154,7 +154,7 @@ async fn a_user_with_damaged_certificates_does_not_block_others() {
         (search.wants("mSMQSignCertificates") && is_asked_for)
             .then(|| ScriptedResponse::Entries(vec![super::fake_domain::user(DN, &sid, &[1])]))
     }));
-    let setup = Setup::start(&server).await;
+    let setup = LdapBridge::start(&server).await;
     // For unsigned messages the access check trusts the sender ID and does not read the certificates.
     setup.send_messages(&[message(1, &mallory), signed(2, &mallory), message(3, &alice())]).await.unwrap();
     assert_eq!(setup.taken().await, 2);
@@ -168,7 +168,7 @@ async fn senders_are_authorized_by_the_domain_and_wait_while_it_is_down() {
     let server = FakeServer::new(domain);
     server.set_down(true);
     // The bridge starts while the domain is down.
-    let setup = Setup::start(&server).await;
+    let setup = LdapBridge::start(&server).await;
     for number in 1..=3 {
         assert!(setup.send(number, &alice()).await.is_err(), "it was decided");
     }

@@ -5,46 +5,44 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output};
 
 use test_support::json_docs;
-use test_support::process::{BridgeProcess, mqbridge};
+use test_support::process::{BridgeProcess, NO_BROKER, mqbridge};
+use test_support::setup::{Builder, Setup};
 
 use super::fake_domain::{BASE, BIND_DN, PASSWORD, but, domain, pki, search_of_domain};
 use super::server::{FakeServer, ScriptedResponse};
 
-pub(crate) struct Setup(pub(crate) tempfile::TempDir);
+/// A bridge's folder whose directory is a fake LDAP server.
+pub(crate) struct LdapInstallation(pub(crate) Setup);
 
-impl Setup {
+impl LdapInstallation {
     pub(crate) fn new(server: &FakeServer, password: &str) -> Self {
-        let setup = Self(tempfile::tempdir().unwrap());
-        let text = format!(
-            "[queue_manager]\nname = \"WIN01\"\nstate_dir = \"state\"\n[directory]\nkind = \"ldap\"\nuris = [\"{}\"]\n\
-             base_dn = \"{BASE}\"\nbind_dn = \"{BIND_DN}\"\nbind_password_file = \"password\"\ntls.ca_file = \"{}\"\n\
-             connect_timeout = \"30s\"\ntimeout = \"30s\"\n\
-             [connectors.rabbit]\ntype = \"amqp091\"\nuris = [\"amqp://guest:guest@127.0.0.1:1/%2f\"]\n",
+        let directory = format!(
+            "[directory]\nkind = \"ldap\"\nuris = [\"{}\"]\nbase_dn = \"{BASE}\"\nbind_dn = \"{BIND_DN}\"\n\
+             bind_password_file = \"password\"\ntls.ca_file = \"{}\"\nconnect_timeout = \"30s\"\ntimeout = \"30s\"",
             server.uri(),
             pki().path("root").display()
         );
-        setup.write("mqbridge.toml", &text);
-        setup.write("password", password);
-        fs::set_permissions(setup.0.path().join("password"), fs::Permissions::from_mode(0o600)).unwrap();
-        fs::create_dir(setup.0.path().join("routes")).unwrap();
-        setup.write(
-            "routes/orders.toml",
-            "[from]\nqueue = 'orders'\n[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n",
-        );
-        setup
+        let setup = Builder::new()
+            .name("WIN01")
+            .table(&directory)
+            .connector("rabbit", &[NO_BROKER])
+            .route("orders", "[from]\nqueue = 'orders'\n[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n")
+            .file("password", password)
+            .build();
+        fs::set_permissions(setup.path().join("password"), fs::Permissions::from_mode(0o600)).unwrap();
+        Self(setup)
     }
 
     pub(crate) fn start(&self) -> BridgeProcess {
-        let main = fs::read_to_string(self.0.path().join("mqbridge.toml")).unwrap();
-        let main = main.replace("state_dir", "listen = [\"127.0.0.1:0\"]\nping = []\nstate_dir");
-        self.write("mqbridge.toml", &(main + "[log]\nformat = \"json\"\n"));
+        self.0.edit("state_dir", "listen = [\"127.0.0.1:0\"]\nping = []\nstate_dir");
+        self.0.append("[log]\nformat = \"json\"\n");
         let mut command = mqbridge(&["run", "--config", "mqbridge.toml"]);
         command.current_dir(self.0.path());
         BridgeProcess::follow(command)
     }
 
     pub(crate) fn write(&self, name: &str, text: &str) {
-        fs::write(self.0.path().join(name), text).unwrap();
+        self.0.write(name, text);
     }
 
     pub(crate) fn run(&self, arguments: &[&str]) -> (i32, String) {
@@ -76,7 +74,7 @@ pub(crate) fn counted() -> FakeServer {
 #[test]
 fn check_and_show_report_the_directory_contents() {
     let server = counted();
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     let (code, text) = setup.run(&["directory", "check"]);
     let line = format!("{BASE} at {}: 2 users with certificates, 2 machines, 2 queues\n", server.uri());
     assert_eq!((code, text), (0, line.clone()));
@@ -99,7 +97,7 @@ fn check_and_show_report_the_directory_contents() {
 #[test]
 fn json_output_matches_the_manual() {
     let server = counted();
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     let json = |arguments: &[&str], expected: i32| -> serde_json::Value {
         let (code, out, err) = setup.run_apart(&[arguments, &["--json"]].concat());
         assert_eq!(code, expected, "{arguments:?}: {err}");
@@ -121,7 +119,7 @@ fn json_output_matches_the_manual() {
 #[test]
 fn check_reports_why_the_directory_is_unusable() {
     let server = counted();
-    let setup = Setup::new(&server, "wrong");
+    let setup = LdapInstallation::new(&server, "wrong");
     let (code, text) = setup.run(&["directory", "check"]);
     assert!(code == 1 && text.contains("wrong name or password") && text.contains(&server.uri().to_string()), "{text}");
     setup.write("password", "");
@@ -154,7 +152,7 @@ fn check_reports_why_the_directory_is_unusable() {
 #[test]
 fn a_running_bridge_clears_its_directory_cache_on_sighup() {
     let server = counted();
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     let mut bridge = setup.start();
     bridge.signal("HUP");
     bridge.wait_for_event("directory_reloaded");

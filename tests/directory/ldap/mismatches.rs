@@ -1,6 +1,5 @@
 //! `check --online` and the running bridge report mismatches between the domain and the configuration.
 
-use std::fs;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
@@ -9,25 +8,19 @@ use mqbridge::mqqb::wire::Guid;
 use test_support::process::{BridgeProcess, mqbridge, until};
 
 use super::ber::entry;
-use super::commands::{Setup, counted};
+use super::commands::{LdapInstallation, counted};
 use super::fake_domain::{BASE, PASSWORD, WIN01_DN, alice, but, descriptor, orders, queue_that_takes, senders, win01};
 use super::server::{FakeServer, ScriptedResponse, SearchRequest};
 
-impl Setup {
+impl LdapInstallation {
     fn route(&self, name: &str, from: &str) {
         let text = format!("[from]\n{from}\n[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n");
         self.write(&format!("routes/{name}.toml"), &text);
     }
-
-    fn edit(&self, from: &str, to: &str) {
-        let main = fs::read_to_string(self.0.path().join("mqbridge.toml")).unwrap();
-        assert!(main.contains(from), "{main}");
-        self.write("mqbridge.toml", &main.replace(from, to));
-    }
 }
 
 /// Returns the output of `check --online` without the lines about the broker.
-fn online(setup: &Setup) -> String {
+fn online(setup: &LdapInstallation) -> String {
     // No broker is running, so ignore its errors.
     let (_, text) = setup.run(&["check", "--online"]);
     let lines = text.lines().filter(|line| !line.contains("connector rabbit"));
@@ -37,7 +30,7 @@ fn online(setup: &Setup) -> String {
 #[test]
 fn check_online_compares_guids_and_looks_for_the_queues() {
     let server = counted();
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     setup.route("orders", "queue = 'orders'");
     setup.route("nothing", "queue = 'nothing'");
     setup.route("private", "queue = 'private$\\other'");
@@ -81,7 +74,7 @@ fn check_online_lists_what_the_domain_will_refuse() {
         let is_survey = search.base == BASE && (search.wants("objectClass") || search.wants("1.1"));
         is_survey.then(|| ScriptedResponse::Entries(vec![entry(BASE, &[])]))
     }));
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     for (authenticate, privacy, from, expected) in [
         ("FALSE", "1", "", &[][..]),
         ("TRUE", "2", "authenticate = \"required\"\nprivacy = \"required\"", &[]),
@@ -107,7 +100,7 @@ fn check_online_lists_what_the_domain_will_refuse() {
 #[test]
 fn explain_resolves_a_public_name_in_the_domain() {
     let server = counted();
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     assert_eq!(setup.run(&["init"]).0, 0);
     let explain = || setup.run(&["route", "explain", &format!("PUBLIC={}", orders())]).1;
     let text = explain();
@@ -121,7 +114,7 @@ fn explain_resolves_a_public_name_in_the_domain() {
 #[test]
 fn explain_uses_the_public_names_that_the_bridge_has_stored() {
     let server = counted();
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     assert_eq!(setup.run(&["init"]).0, 0);
     let name = format!("PUBLIC={:X}", orders());
     let bridge = setup.start();
@@ -156,7 +149,7 @@ fn verify_accepts_the_full_name_without_accept_as() {
         let found = if search.is_about(WIN01_DN) { vec![entry(WIN01_DN, computer)] } else { Vec::new() };
         Some(ScriptedResponse::Entries(found))
     }));
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     assert_eq!(setup.run(&["init"]).0, 0);
     let (_, text) = setup.run(&["directory", "verify", "--computer-dn", WIN01_DN]);
     assert!(text.contains("ok  find the bridge's address: by the name win01.corp.example"), "{text}");
@@ -165,7 +158,7 @@ fn verify_accepts_the_full_name_without_accept_as() {
 #[test]
 fn ldif_is_printed_with_a_warning_when_the_site_cannot_be_looked_up() {
     let server = counted();
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     assert_eq!(setup.run(&["init"]).0, 0);
     server.set_down(true);
     let (code, text) = setup.run(&["directory", "register", "--ldif"]);
@@ -217,7 +210,7 @@ fn check_online_warns_of_senders_that_are_not_groups() {
                 .filter(|_| !search.is_about("sAMAccountName"))
         })
     }));
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     let of = |sender: &str| {
         setup.route("orders", &format!("queue = 'private$\\orders'\nsenders = ['{sender}']"));
         online(&setup)
@@ -252,8 +245,8 @@ async fn an_account_is_found_by_both_of_its_names() {
 #[test]
 fn check_online_tries_each_server() {
     let (first, second) = (counted(), counted());
-    let setup = Setup::new(&first, PASSWORD);
-    setup.edit(&format!("\"{}\"", first.uri()), &format!("\"{}\", \"{}\"", first.uri(), second.uri()));
+    let setup = LdapInstallation::new(&first, PASSWORD);
+    setup.0.edit(&format!("\"{}\"", first.uri()), &format!("\"{}\", \"{}\"", first.uri(), second.uri()));
     let good = |server: &FakeServer| format!("directory server {}: connected and logged in", server.uri());
     let bad = |server: &FakeServer| format!("mqbridge: warning: directory server {}: ", server.uri());
     let text = online(&setup);
@@ -271,8 +264,8 @@ fn check_online_tries_each_server() {
 #[test]
 fn registering_tries_a_refused_login_at_no_other_server() {
     let (first, second) = (counted(), counted());
-    let setup = Setup::new(&first, "a wrong one");
-    setup.edit(&format!("\"{}\"", first.uri()), &format!("\"{}\", \"{}\"", first.uri(), second.uri()));
+    let setup = LdapInstallation::new(&first, "a wrong one");
+    setup.0.edit(&format!("\"{}\"", first.uri()), &format!("\"{}\", \"{}\"", first.uri(), second.uri()));
     assert_eq!(setup.run(&["init"]).0, 0);
     let (code, text) = setup.run(&["directory", "register", "--apply"]);
     assert!(code == 1 && text.contains("invalidCredentials"), "{code}: {text}");
@@ -282,7 +275,7 @@ fn registering_tries_a_refused_login_at_no_other_server() {
 #[test]
 fn a_running_bridge_logs_each_domain_mismatch_once() {
     let server = counted();
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     setup.route("orders", "queue = 'orders'\nignore_expiry = true\nguid = '11111111-2222-4333-8444-555555555555'");
     setup.route("nothing", "queue = 'nothing'\nignore_expiry = true");
     let running = setup.start();
@@ -327,7 +320,7 @@ fn a_running_bridge_logs_each_domain_mismatch_once() {
 #[test]
 fn a_queue_deleted_from_the_domain_is_logged_again() {
     let server = counted();
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     setup.route("orders", &format!("queue = 'orders'\nignore_expiry = true\nguid = '{}'", orders()));
     let running = setup.start();
     let address = running.address.to_string();
@@ -365,7 +358,7 @@ fn a_queue_deleted_from_the_domain_is_logged_again() {
 fn status_reports_whether_the_domain_is_reachable() {
     let server = counted();
     server.set_down(true);
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     let running = setup.start();
     running.wait_for_event("directory_unreachable");
     let object = || {
@@ -400,7 +393,7 @@ fn status_reports_whether_the_domain_is_reachable() {
 #[test]
 fn a_refusal_by_the_domain_access_list_suggests_remedies_for_a_domain() {
     let server = counted();
-    let setup = Setup::new(&server, PASSWORD);
+    let setup = LdapInstallation::new(&server, PASSWORD);
     setup.route("orders", "queue = 'orders'\nignore_expiry = true");
     let running = setup.start();
     let port = running.address.port().to_string();

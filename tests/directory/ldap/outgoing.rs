@@ -12,7 +12,7 @@ use test_support::machine::FakeQueueManager;
 use testkit::skip;
 
 use super::ber::entry;
-use super::bridge::Setup;
+use super::bridge::LdapBridge;
 use super::fake_domain::{BASE, but, descriptor, key, senders};
 use super::server::{FakeServer, ScriptedResponse, SearchRequest};
 
@@ -83,7 +83,7 @@ async fn outgoing_messages_use_the_address_and_key_from_the_domain() {
         ("private", route(1, &names[1], "")),
         ("sealed", route(2, &names[0], "[security]\nencrypt = \"aes256\"\n")),
     ];
-    let setup = Setup::with_routes(&server, &routes).await;
+    let setup = LdapBridge::with_routes(&server, &routes).await;
     for number in 0..3 {
         let address = Address { exchange: String::new(), routing_key: format!("out{number}") };
         setup.system.put(format!("out{number}"), IncomingMessage::new(address, Bytes::from(format!("body {number}"))));

@@ -9,7 +9,7 @@ use mqbridge::directory::published::write_sign_certificates;
 use mqbridge::mqqb::wire::{Guid, Sid, UserMessage};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 
-use super::bridge::{Setup, message, message_to, route};
+use super::bridge::{LdapBridge, message, message_to, route};
 use super::fake_domain::{ALICE_DN, alice, but, descriptor, domain, orders, queue_that_takes, senders, user};
 use super::server::{FakeServer, LdapRequest, ScriptedResponse};
 
@@ -18,7 +18,7 @@ fn public(guid: Guid, number: u32) -> UserMessage {
 }
 
 /// Resends until the message is accepted or refused, because the bridge queries the domain in the background.
-async fn send_in_the_end(setup: &Setup, message: &UserMessage) {
+async fn send_in_the_end(setup: &LdapBridge, message: &UserMessage) {
     let deadline = std::time::Instant::now() + Duration::from_secs(60);
     while setup.send_messages(std::slice::from_ref(message)).await.is_err() {
         assert!(std::time::Instant::now() < deadline, "still held");
@@ -31,11 +31,11 @@ fn without_object() -> impl Fn(&LdapRequest) -> ScriptedResponse + Send + Sync {
     but(|search| search.is_about("mSMQQueue").then(|| ScriptedResponse::Entries(Vec::new())))
 }
 
-fn refused(setup: &Setup) -> u64 {
+fn refused(setup: &LdapBridge) -> u64 {
     setup.bridge.view().report().routes[0].rejected_messages
 }
 
-fn names(setup: &Setup) -> String {
+fn names(setup: &LdapBridge) -> String {
     setup.bridge.view().report().routes[0].format_names.join(" ")
 }
 
@@ -43,7 +43,7 @@ fn names(setup: &Setup) -> String {
 async fn a_queue_waits_for_and_adopts_its_guid_from_the_domain() {
     let server = FakeServer::new(domain);
     server.set_down(true);
-    let setup = Setup::start(&server).await;
+    let setup = LdapBridge::start(&server).await;
     let (ours, stranger) = (public(orders(), 1), public(Guid::derived(Guid::NULL, "nobody's"), 2));
     for message in [&ours, &stranger] {
         assert!(setup.send_messages(std::slice::from_ref(message)).await.is_err(), "it was decided");
@@ -76,7 +76,7 @@ async fn a_queue_waits_for_and_adopts_its_guid_from_the_domain() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_deleted_from_the_domain_admits_no_sender() {
     let server = FakeServer::new(domain);
-    let setup = Setup::start(&server).await;
+    let setup = LdapBridge::start(&server).await;
     setup.send(1, &alice()).await.unwrap();
     assert_eq!(setup.taken().await, 1);
     server.say(without_object());
@@ -100,7 +100,7 @@ async fn a_queue_deleted_from_the_domain_admits_no_sender() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_that_was_never_in_the_domain_uses_the_route_access_rules() {
     let server = FakeServer::new(without_object());
-    let setup = Setup::start(&server).await;
+    let setup = LdapBridge::start(&server).await;
     setup.send(1, &alice()).await.unwrap();
     assert_eq!(setup.taken().await, 1);
     setup.bridge.stop().await.unwrap();
@@ -109,7 +109,7 @@ async fn a_queue_that_was_never_in_the_domain_uses_the_route_access_rules() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_stricter_of_route_and_object_counts() {
     let server = FakeServer::new(domain);
-    let setup = Setup::start(&server).await;
+    let setup = LdapBridge::start(&server).await;
     for (number, (authenticate, privacy, is_taken)) in
         (1..).zip([("TRUE", "1", false), ("FALSE", "2", false), ("FALSE", "0", true), ("FALSE", "1", true)])
     {
@@ -139,7 +139,7 @@ async fn a_certificate_counts_as_soon_as_it_is_registered() {
             ScriptedResponse::Entries(vec![user(ALICE_DN, &alice(), &certificates)])
         })
     }));
-    let setup = Setup::start(&server).await;
+    let setup = LdapBridge::start(&server).await;
     setup.send(1, &alice()).await.unwrap();
     let file = format!("{}/tests/fixtures/vectors/keys/user-a-2048.pem", env!("CARGO_MANIFEST_DIR"));
     let key = PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap();
@@ -167,7 +167,7 @@ async fn senders_are_matched_by_their_windows_names() {
         ("alice", false),
     ]) {
         let routes = [("orders", route(&format!("senders = ['{name}']")))];
-        let setup = Setup::with_routes(&server, &routes).await;
+        let setup = LdapBridge::with_routes(&server, &routes).await;
         setup.send(number, &alice()).await.unwrap();
         assert_eq!((setup.taken().await, refused(&setup)), (usize::from(is_taken), u64::from(!is_taken)), "{name}");
         setup.bridge.stop().await.unwrap();

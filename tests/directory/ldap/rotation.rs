@@ -10,7 +10,7 @@ use mqbridge::net::Clock;
 use test_support::process::{mqbridge, until};
 use test_support::projected_volume::ProjectedVolume;
 
-use super::commands::{Setup, counted};
+use super::commands::{LdapInstallation, counted};
 use super::fake_domain::{PASSWORD, alice, config, domain, pki};
 use super::server::FakeServer;
 
@@ -37,7 +37,7 @@ async fn the_previous_password_is_used_while_the_file_is_unusable() {
 #[test]
 fn a_refused_login_is_repeated_only_with_a_new_password() {
     let server = counted();
-    let setup = Setup::new(&server, "");
+    let setup = LdapInstallation::new(&server, "");
     let mut secret = ProjectedVolume::at(&setup.0.path().join("secret"));
     secret.publish(&[("password", "old-s3cret")]);
     fs::remove_file(setup.0.path().join("password")).unwrap();

@@ -49,7 +49,7 @@ fn a_round_trip_is_unchanged_through_service_bus_and_in_the_form_for_jms() {
             message.properties.set_body(body.into(), body_type);
             message
         }));
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         deliver(bridge.address, &sent);
         assert_same(&sent, machine.wait_for(sent.len()));
     }
@@ -65,7 +65,7 @@ fn a_message_over_a_limit_of_service_bus_is_set_aside_once() {
         let queues = [json!({ "queue": "q" }), json!({ "queue": "refused", "max_size": max_size })];
         let broker = broker_with(BrokerProfile::ServiceBus, &queues);
         let setup = setup(&broker.uri(), "dialect = 'service-bus'", &[("orders", &route_to("orders", "q", "", to))]);
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         deliver(bridge.address, &[with_extension(8, 30 << 10)]);
         let event = if set_aside == 1 { "message_set_aside" } else { "message_dead_lettered" };
         bridge.wait_for_words(event, &["40960 bytes", "allows 32767", "to.extension_limit"]);
@@ -84,7 +84,7 @@ fn a_text_message_gets_the_encoding_of_its_body_type() {
     let broker = broker_with(BrokerProfile::Generic, &[json!({ "queue": "q", "put": ["005377a1045a6fc3ab"] })]);
     let setup = setup(&broker.uri(), JMS, &[("back", &return_route("q", WINDOWS_QUEUE, "", "body_type = '8'"))]);
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let _bridge = setup.start();
+    let _bridge = setup.spawn();
     assert_eq!(machine.wait_for(1)[0].properties.body, utf16("Zoë"));
 }
 
@@ -97,10 +97,10 @@ fn a_reply_has_the_type_of_its_request_id_after_a_restart() {
     let (calls, replies) = (return_route("q", WINDOWS_QUEUE, "", ""), route_to("replies", "{reply_to}", "", ""));
     let setup = setup(&broker.uri(), "", &[("calls", &calls), ("replies", &replies)]);
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let requests = machine.wait_for(4);
     assert!(bridge.stop().success());
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let replies: Vec<_> = requests.iter().zip(1..).map(|(request, ordinal)| reply(request, ordinal, false)).collect();
     deliver(bridge.address, &replies);
     let ids: Vec<_> = accepted(&broker, 4).iter().map(|one| one["correlation_id"].clone()).collect();

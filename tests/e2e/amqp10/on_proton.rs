@@ -31,7 +31,7 @@ fn a_round_trip_is_unchanged_after_a_malformed_message() {
     let (there, back) = (route_to("orders", "q", "", ""), return_route("q", WINDOWS_QUEUE, "", ""));
     let setup = setup(&broker.uri(), "", &[("there", &there), ("back", &back)]);
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let (bridge, sent) = (setup.start(), assorted());
+    let (bridge, sent) = (setup.spawn(), assorted());
     deliver(bridge.address, &sent);
     assert_same(&sent, machine.wait_for(sent.len()));
     assert_eq!(bridge.wait_for_event("delivery_unreadable")["queue"], "q");
@@ -48,7 +48,7 @@ fn service_bus_idle_disconnects_cause_no_loss_and_no_failure() {
     fs::write(setup.path().join("key"), "\u{FEFF}guest\r\n").unwrap();
     fs::set_permissions(setup.path().join("key"), fs::Permissions::from_mode(0o600)).unwrap();
     assert_command(&setup, &["check", "--online"], true, &["connected and logged in"]);
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let mut sent = full(1, 10, DeliveryMode::Recoverable);
     sent.user.time_to_be_received = 3600;
     deliver(bridge.address, std::slice::from_ref(&sent));
@@ -82,7 +82,7 @@ fn nothing_is_lost_when_the_broker_is_killed_and_frozen_under_load() {
     let broker = broker_with(&queue);
     let proxy = Proxy::to(broker.port()).unwrap();
     let setup = setup(&proxy.uri(), "heartbeat = '1s'", &[("orders", &route_to("orders", "q", "", ""))]);
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let (address, sent) = (bridge.address, (1..=3000).map(|ordinal| message("orders", ordinal)).collect::<Vec<_>>());
     let has_message = |index: usize| {
         let id = sent[index].id().to_string();

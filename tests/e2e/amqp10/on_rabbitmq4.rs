@@ -1,8 +1,9 @@
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
 use mqbridge::mqqb::wire::{DeliveryMode, WideText};
-use test_support::process::{Setup, return_route, route};
+use test_support::process::{return_route, route};
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::{WINDOWS_QUEUE, assert_command, route_to, setup};
@@ -16,12 +17,12 @@ fn a_reader_of_0_9_1_sees_the_same_message() {
     let (uri, name, runtime) = (SharedBroker::newest_uri().unwrap(), unique("same"), runtime());
     let application = runtime.block_on(QueueConsumer::declare(&uri, &name));
     let newer = setup(&uri, "", &[("orders", &route_to("orders", &format!("/exchanges/{name}/a.{{label}}"), "", ""))]);
-    let older = Setup::new(&uri, "", &[("orders", &route("orders", &name, "a.{label}", "", ""))]);
+    let older = Setup::with_broker(&uri, "", &[("orders", &route("orders", &name, "a.{label}", "", ""))]);
     assert_command(&newer, &["check", "--online"], true, &["connected and logged in"]);
     let mut sent = [full(4, 100, DeliveryMode::Recoverable), full(8, 0, DeliveryMode::Express)];
     sent[0].properties.label = Some(WideText::from_text(&format!("50% a/b+c?{}", "ü".repeat(100))));
     let [newer, older] = [newer, older].map(|setup| {
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         deliver(bridge.address, &sent);
         let mut received = runtime.block_on(application.receive(sent.len()));
         received.sort_by_key(ReceivedDelivery::ordinal);
@@ -57,7 +58,7 @@ fn a_round_trip_is_unchanged_with_either_protocol() {
         let back = return_route(&queue, WINDOWS_QUEUE, "", "").replace("rabbit", back);
         let setup = setup(&uri, &older, &[("there", &there), ("back", &back)]);
         let machine = BlockingMachine::known_to(&setup, "win01");
-        let (bridge, sent) = (setup.start(), assorted());
+        let (bridge, sent) = (setup.spawn(), assorted());
         deliver(bridge.address, &sent);
         assert_same(&sent, machine.wait_for(sent.len()));
     }
@@ -70,7 +71,7 @@ fn an_unroutable_message_of_a_confirmed_route_goes_to_the_exchange() {
     let aside = format!("[on_failure]\nrefused = 'exchange:{name}'");
     let setup = setup(&uri, "", &[("orders", &route_to("orders", "nowhere", "acknowledge = 'confirmed'", &aside))]);
     assert_command(&setup, &["check", "--online"], false, &["can't send to \"/queues/nowhere\"", "amqp:not-found"]);
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     deliver(bridge.address, &[message("orders", 1)]);
     let refused = runtime.block_on(application.receive(1)).remove(0);
     assert_eq!(refused.0.routing_key.as_str(), "orders");
@@ -88,7 +89,7 @@ fn reply_to_of_a_0_9_1_publisher_finds_the_route_to_that_queue() {
     let (answers, back) = (route_to("answers", "/queues/a%2Fb", "", ""), return_route(&queue, WINDOWS_QUEUE, "", ""));
     let setup = setup(&uri, "", &[("answers", &answers), ("back", &back)]);
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let _bridge = setup.start();
+    let _bridge = setup.spawn();
     assert_eq!(machine.wait_for(1)[0].response_queue().unwrap().to_string(), r"DIRECT=OS:bridge01\private$\answers");
 }
 
@@ -99,7 +100,7 @@ fn rpc_clients_get_their_replies() {
     let (calls, replies) = (return_route(&queue, WINDOWS_QUEUE, "", ""), route_to("replies", "{reply_to}", "", ""));
     let setup = setup(&uri, "", &[("calls", &calls), ("replies", &replies)]);
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let clients = ["exclusive", "direct"].map(|kind| (call(&uri, &queue, kind, &IDS), kind));
     let requests = machine.wait_for(2 * IDS.len());
     let replies: Vec<_> =

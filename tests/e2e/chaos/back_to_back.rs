@@ -10,8 +10,9 @@ use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
-use test_support::process::{BridgeProcess, RETURNING, Setup, mqbridge, return_route, route, status};
+use test_support::process::{BridgeProcess, RETURNING, mqbridge, return_route, route, status};
 use test_support::sender::runtime;
+use test_support::setup::{Builder, Setup};
 use testkit::{PortBlock, PrivateBroker, Proxy};
 
 use super::balance::assert_balanced;
@@ -56,7 +57,7 @@ fn two_bridges_deliver_exactly_once_and_in_order_under_faults() {
     // There is one publisher for each direction, and it also waits for each confirm.
     let pace = Duration::from_micros(u64::from(number("MQBRIDGE_CHAOS_PACE_US", 25_000)) / 20);
     let world = BackToBackTopology::new();
-    let mut bridges = world.sites.each_ref().map(|setup| Some(setup.start()));
+    let mut bridges = world.sites.each_ref().map(|setup| Some(setup.spawn()));
     let began = Instant::now();
     let feeders =
         [0, 1].map(|from| PublisherThread::start(world.broker.uri(), &world.sources[from], from, messages, pace));
@@ -131,13 +132,18 @@ impl BackToBackTopology {
             let here = route("in", &sinks[own], "in", "transactional = true", "");
             let address = format!("127.0.0.1:{}", ports.port(own as u16));
             let routes: [(&str, &str); 2] = [("there", &there), ("here", &here)];
-            Setup::called(NAMES[own], &address, &to_broker[own].uri(), RETURNING, &routes)
+            Builder::with_broker(&to_broker[own].uri())
+                .name(NAMES[own])
+                .listen(&address)
+                .settings(RETURNING)
+                .routes(&routes)
+                .build()
         });
         let world = Self { broker, to_broker, to_bridge, sites, sources, sinks, _ports: ports };
         let guids = world.sites.each_ref().map(identity);
         for own in [0, 1] {
             let address = ([127, 0, 0, 1], world.to_bridge[1 - own].port()).into();
-            world.sites[own].know(NAMES[1 - own], guids[1 - own], address);
+            world.sites[own].know_machine(NAMES[1 - own], guids[1 - own], address);
         }
         world
     }
@@ -147,7 +153,7 @@ impl BackToBackTopology {
             bridges[*victim].take().unwrap().kill();
         }
         for victim in victims {
-            bridges[*victim] = Some(self.sites[*victim].start());
+            bridges[*victim] = Some(self.sites[*victim].spawn());
         }
     }
 

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
-use tempfile::TempDir;
 use test_support::process::{BridgeProcess, RETURNING, route, until};
+use test_support::setup::{Builder, Setup};
 use testkit::PortBlock;
 
 use super::balance::assert_balanced;
@@ -25,7 +25,7 @@ pub(super) struct BridgeHost {
     /// Identifies the current state directory. Used as the routing key, so each message shows which state it came from.
     life: String,
     exchange: String,
-    directory: TempDir,
+    setup: Setup,
     ports: PortBlock,
 }
 
@@ -44,31 +44,18 @@ impl BridgeHost {
 
     /// Like `new`, but without a sink. `machines` is the text of `directory.toml`.
     pub(super) fn with_directory(uris: &[String], machines: &str, shutdown_timeout: &str) -> Self {
-        let (directory, ports) = (tempfile::tempdir().unwrap(), PortBlock::claim().unwrap());
+        let ports = PortBlock::claim().unwrap();
         let port = ports.port(0);
-        let configuration = format!(
-            r#"
-[queue_manager]
-name = "bridge{port}"
-accept_as = ["{SHARED_NAME}"]
-state_dir = "state"
-listen = ["127.0.0.1:{port}"]
-ping = []
-shutdown_timeout = "{shutdown_timeout}"
-{RETURNING}
-
-[connectors.rabbit]
-type = "amqp091"
-uris = {uris:?}
-
-[log]
-format = "json"
-"#
-        );
-        fs::write(directory.path().join("mqbridge.toml"), configuration).unwrap();
-        fs::write(directory.path().join("directory.toml"), machines).unwrap();
-        fs::create_dir(directory.path().join("routes")).unwrap();
-        Self { bridge: None, program: program(), life: unique("life"), exchange: String::new(), directory, ports }
+        let setup = Builder::new()
+            .name(&format!("bridge{port}"))
+            .listen(format!("127.0.0.1:{port}"))
+            .settings(&format!("accept_as = [\"{SHARED_NAME}\"]\nshutdown_timeout = \"{shutdown_timeout}\""))
+            .settings(RETURNING)
+            .connector("rabbit", uris)
+            .table("[log]\nformat = \"json\"")
+            .directory(machines)
+            .build();
+        Self { bridge: None, program: program(), life: unique("life"), exchange: String::new(), setup, ports }
     }
 
     /// Writes the route of a queue. `acknowledge` is optional because the released version lacks that key.
@@ -82,13 +69,13 @@ format = "json"
     }
 
     pub(super) fn write_route(&self, name: &str, text: &str) {
-        fs::write(self.directory.path().join(format!("routes/{name}.toml")), text).unwrap();
+        self.setup.write(&format!("routes/{name}.toml"), text);
     }
 
     /// Adds an AMQP 1.0 connector and switches the route of `queue` to it.
     pub(super) fn switch_to_amqp10(&self, queue: &str, uri: &str) {
         let edit = |file: &str, old: &str, new: &str| {
-            let path = self.directory.path().join(file);
+            let path = self.setup.path().join(file);
             let text = fs::read_to_string(&path).unwrap();
             assert!(text.contains(old), "{text}");
             fs::write(path, text.replace(old, new)).unwrap();
@@ -124,7 +111,7 @@ format = "json"
     }
 
     pub(super) fn lose_disk(&mut self) {
-        fs::remove_dir_all(self.directory.path().join("state")).unwrap();
+        fs::remove_dir_all(self.setup.path().join("state")).unwrap();
         self.life = unique("life");
     }
 
@@ -176,7 +163,7 @@ format = "json"
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
-        command.args(arguments).arg("--config").arg(self.directory.path().join("mqbridge.toml"));
+        command.args(arguments).arg("--config").arg(self.setup.config());
         command.env("LIFE", &self.life).stdin(Stdio::null());
         command
     }

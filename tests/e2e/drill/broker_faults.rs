@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use lapin::options::{QueueBindOptions, QueuePurgeOptions};
 use lapin::types::{AMQPValue, FieldTable};
-use test_support::process::{Setup, return_route, route, status, until};
+use test_support::process::{return_route, route, status, until};
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use testkit::{BrokerOptions, PrivateBroker, SharedBroker, Tls};
 
 use super::{Drill, HTTP};
@@ -159,9 +160,8 @@ fn an_untrusted_certificate_a_missing_permission_and_a_memory_alarm() {
     let other = tempfile::tempdir().unwrap();
     let other = testkit::Certificates::make(other.path(), "guest").map(|it| (it.authority_file(), other)).unwrap();
     let [wrong, right] = [other.0, broker.certificates().unwrap().authority_file()].map(|it| it.display().to_string());
-    let setup = Setup::new(&broker.tls_uri(), HTTP, &[("orders", &orders("shop"))]);
-    let config = std::fs::read_to_string(setup.config()).unwrap();
-    std::fs::write(setup.config(), config.replace("\n[admin]", &format!("tls.ca_file = '{wrong}'\n[admin]"))).unwrap();
+    let setup = Setup::with_broker(&broker.tls_uri(), HTTP, &[("orders", &orders("shop"))]);
+    setup.edit("\n[admin]", &format!("tls.ca_file = '{wrong}'\n[admin]"));
     let drill = Drill::on("untrusted-certificate", setup);
     let problem = drill.expect("is not trusted", WAIT, "set tls.ca_file to its CA's file");
     drill.correct("mqbridge.toml", &wrong, &right);

@@ -2,14 +2,15 @@
 
 use std::fs;
 
-use test_support::process::{Setup, route};
+use test_support::process::route;
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::{Drill, HTTP};
 use crate::volume::Volume;
 
 fn setup() -> Setup {
-    Setup::new(&SharedBroker::uri().unwrap(), HTTP, &[("orders", &route("orders", "amq.topic", "new", "", ""))])
+    Setup::with_broker(&SharedBroker::uri().unwrap(), HTTP, &[("orders", &route("orders", "amq.topic", "new", "", ""))])
 }
 
 #[test]

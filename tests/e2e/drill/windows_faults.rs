@@ -5,8 +5,9 @@ use std::path::Path;
 use lapin::BasicProperties;
 use serde_json::Value;
 use test_support::machine::FakeQueueManager;
-use test_support::process::{RETURNING, Setup, return_route, route, status, until};
+use test_support::process::{RETURNING, return_route, route, status, until};
 use test_support::sender::{deliver, message, message_to, now, runtime};
+use test_support::setup::Setup;
 use testkit::{ScapyServer, SharedBroker};
 
 use super::{Drill, HTTP, http};
@@ -32,8 +33,8 @@ fn windows_is_off() {
         client.publish(&queue, BasicProperties::default(), b"reply").await;
     });
     let replies = return_route(&queue, &machine.queue("replies"), "", "");
-    let setup = Setup::new(&uri, &format!("{RETURNING}\n{HTTP}"), &[("replies", &replies)]);
-    setup.know("win01", machine.guid, machine.address);
+    let setup = Setup::with_broker(&uri, &format!("{RETURNING}\n{HTTP}"), &[("replies", &replies)]);
+    setup.know_machine("win01", machine.guid, machine.address);
     let drill = Drill::on("windows-off", setup);
     let problem = drill.expect(
         &format!("cannot connect to {}", machine.address),
@@ -139,8 +140,8 @@ fn a_refused_cipher_and_a_wrong_key_are_two_problems() {
     let drill = orders("cipher-and-key", "");
     let id: Value = serde_json::from_str(&drill.command(&["id", "--json", "--config", "mqbridge.toml"])).unwrap();
     std::fs::write(drill.setup.path().join("bridge.pem"), id["public_keys"][0]["pem"].as_str().unwrap()).unwrap();
-    let former = Setup::new("amqp://127.0.0.1:1", "", &[]);
-    assert!(former.start().stop().success());
+    let former = Setup::with_broker("amqp://127.0.0.1:1", "", &[]);
+    assert!(former.spawn().stop().success());
     let id = drill.command(&["id", "--json", "--config", former.config().to_str().unwrap()]);
     let id: Value = serde_json::from_str(&id).unwrap();
     std::fs::write(drill.setup.path().join("former.pem"), id["public_keys"][0]["pem"].as_str().unwrap()).unwrap();

@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use test_support::process::{NO_BROKER, Setup, mqbridge, return_route, route};
+use test_support::process::{NO_BROKER, mqbridge, return_route, route};
+use test_support::setup::Setup;
 use testkit::{PortBlock, SharedBroker};
 
 use super::declare::declaring;
@@ -16,7 +17,7 @@ const SLOW_RETRY: &str = "retry_interval = \"10m\"\nretry_interval_max = \"10m\"
 fn setup(name: &str, process: &str, destination: &str) -> Setup {
     let queue = format!("{name}-{}", std::process::id());
     let routes = [route("in", "", &queue, "", ""), return_route(&queue, destination, "", "")].map(|it| declaring(&it));
-    Setup::new(&SharedBroker::uri().unwrap(), process, &[("in", &routes[0]), ("out", &routes[1])])
+    Setup::with_broker(&SharedBroker::uri().unwrap(), process, &[("in", &routes[0]), ("out", &routes[1])])
 }
 
 fn set_addresses(setup: &Setup, lines: &str) {
@@ -31,7 +32,7 @@ fn a_reload_redirects_waiting_messages_and_an_open_session() {
     let [closed, first, second] = [0, 1, 2].map(|offset| ports.port(offset));
     let (mut at_first, mut at_second) = (receiver(first), receiver(second));
     set_addresses(&setup, &format!("win01 = '127.0.0.1:{closed}'"));
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     send(bridge.address.port(), "in", "has-waited");
     bridge.wait_for_event("outgoing_failing");
 
@@ -58,11 +59,11 @@ fn an_entry_overrides_the_address_in_the_directory() {
     let process = format!("{SLOW_RETRY}\n[directory]\nkind = 'file'");
     let (setup, ports) =
         (setup("overrides", &process, &format!(r"PRIVATE={GUID}\0000000a")), PortBlock::claim().unwrap());
-    setup.know("win01", GUID.parse().unwrap(), ([127, 0, 0, 1], ports.port(0)).into());
+    setup.know_machine("win01", GUID.parse().unwrap(), ([127, 0, 0, 1], ports.port(0)).into());
     let address = format!("127.0.0.1:{}", ports.port(1));
     let mut machine = CapturedCommand::start(&mut mqbridge(&["receive", "--listen", &address, "--id", GUID]));
     machine.wait_for("listening");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     send(bridge.address.port(), "in", "by-guid");
     bridge.wait_for_event("outgoing_failing");
     set_addresses(&setup, &format!("win01 = '{address}'"));
@@ -72,7 +73,7 @@ fn an_entry_overrides_the_address_in_the_directory() {
 
 #[test]
 fn a_wrong_entry_is_named_with_its_remedy() {
-    let setup = Setup::new(NO_BROKER, "", &[("in", &route("in", "x", "x", "", ""))]);
+    let setup = Setup::with_broker(NO_BROKER, "", &[("in", &route("in", "x", "x", "", ""))]);
     for (lines, expected) in [
         ("win01 = '10.1.2.3:0'", "addresses.win01: \"10.1.2.3:0\" is not a valid address"),
         ("win01 = 1802", "a string or a list of strings is expected, not an integer"),

@@ -5,7 +5,8 @@ use std::fs;
 use lapin::options::{BasicGetOptions, BasicRejectOptions, ExchangeDeclareOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
-use test_support::process::{NO_BROKER, Setup, eventually, mqbridge, return_route, route, status, until};
+use test_support::process::{NO_BROKER, eventually, mqbridge, return_route, route, status, until};
+use test_support::setup::Setup;
 use testkit::{BrokerOptions, PrivateBroker, Release};
 
 use super::terminal::{finish, operate, send};
@@ -58,10 +59,10 @@ fn creates_and_repairs(release: Release) {
     let on_failure = "[on_failure]\nrefused = 'exchange:refused'\nunroutable = 'drop'";
     let orders = declaring(&route("orders", "shop", "{queue}.{label}", "", on_failure));
     let replies = declaring(&return_route("replies", MACHINE, "", ""));
-    let sites = [(); 3].map(|()| Setup::new(&broker.uri(), "", &[("orders", &orders), ("replies", &replies)]));
+    let sites = [(); 3].map(|()| Setup::with_broker(&broker.uri(), "", &[("orders", &orders), ("replies", &replies)]));
 
     // Three bridges start before their broker.
-    let bridges = sites.each_ref().map(Setup::start);
+    let bridges = sites.each_ref().map(Setup::spawn);
     let port = bridges[0].address.port();
     send(port, "orders", "with.dots");
     broker.start().unwrap();
@@ -145,7 +146,7 @@ fn existing_objects_stay_and_a_missing_permission_holds_up_only_its_route() {
     let before = objects();
     let [old, fresh] = ["old", "fresh"].map(|name| declaring(&route(name, name, "key", "", "")));
     let back = declaring(&return_route("back", MACHINE, "", ""));
-    let setup = Setup::new(&broker.uri(), "", &[("old", &old), ("fresh", &fresh), ("back", &back)]);
+    let setup = Setup::with_broker(&broker.uri(), "", &[("old", &old), ("fresh", &fresh), ("back", &back)]);
     let checked = operate(&setup, &["check", "--online"]);
     let line =
         r#"  creates if missing: queue "fresh", bound to exchange "fresh" with "key", dead letters in "fresh.dead""#;
@@ -153,7 +154,7 @@ fn existing_objects_stay_and_a_missing_permission_holds_up_only_its_route() {
     assert_eq!(objects(), before);
 
     broker.rabbitmqctl(&["set_permissions", "guest", "^$", ".*", ".*"]).unwrap();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     send(bridge.address.port(), "fresh", "");
     send(bridge.address.port(), "old", "");
     assert_eq!(reject_next(&broker, "old", false), "key");
@@ -169,7 +170,7 @@ fn existing_objects_stay_and_a_missing_permission_holds_up_only_its_route() {
 
     // A user who may only publish can't bind, and uses the binding that exists.
     broker.rabbitmqctl(&["set_permissions", "guest", "^$", "^old$", "^$"]).unwrap();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     send(bridge.address.port(), "old", "");
     bridge.wait_for(|line| line["event"] == "declare_failed" && line["route"] == "old");
     until("the message is in its queue", || {
@@ -190,11 +191,11 @@ fn check_refuses_what_can_not_be_declared() {
         (declaring(&return_route("amq.q", MACHINE, "", "")), "are reserved"),
         (format!("{plain}declare = true"), "move this line to the top of the file"),
     ] {
-        let setup = Setup::new(NO_BROKER, amqp10, &[("it", &text)]);
+        let setup = Setup::with_broker(NO_BROKER, amqp10, &[("it", &text)]);
         let (code, said) = finish(mqbridge(&["check", "--config"]).arg(setup.config()));
         assert!(code == 78 && said.contains("declare: ") && said.contains(expected), "{text}: {said}");
     }
-    let setup = Setup::new(NO_BROKER, "", &[("it", &declaring(&plain))]);
+    let setup = Setup::with_broker(NO_BROKER, "", &[("it", &declaring(&plain))]);
     let warnings = mqbridge::config::load(&setup.config(), |_| None).unwrap().warnings;
     assert!(warnings.iter().any(|warning| warning.text.contains("this program creates nothing")), "{warnings:?}");
 }

@@ -1,6 +1,7 @@
 //! What `check --online` finds missing in a real RabbitMQ, and what it advises.
 
-use test_support::process::{Setup, mqbridge, route};
+use test_support::process::{mqbridge, route};
+use test_support::setup::Setup;
 use testkit::{PrivateBroker, SharedBroker};
 
 use super::terminal::finish;
@@ -10,7 +11,7 @@ use crate::broker::unique;
 fn the_queue_that_the_routing_key_names_must_exist() {
     let (uri, queue) = (SharedBroker::uri().unwrap(), unique("absent"));
     let check = |text: &str| {
-        let setup = Setup::new(&uri, "", &[("it", text)]);
+        let setup = Setup::with_broker(&uri, "", &[("it", text)]);
         finish(mqbridge(&["check", "--online", "--config"]).arg(setup.config()))
     };
     let to = |key| route(&queue, "", key, "", "");

@@ -5,7 +5,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use tempfile::NamedTempFile;
-use test_support::process::{Setup, TIMEOUT, mqbridge};
+use test_support::process::{TIMEOUT, mqbridge};
+use test_support::setup::Setup;
 
 /// A running command with captured output. It is killed on drop.
 pub(crate) struct CapturedCommand {

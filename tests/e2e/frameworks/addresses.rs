@@ -1,8 +1,9 @@
 //! The warnings for addresses without a route, and for headers that did not survive forwarding.
 
 use lapin::BasicProperties;
-use test_support::process::{RETURNING, Setup, return_route, route};
+use test_support::process::{RETURNING, return_route, route};
 use test_support::sender::{deliver, runtime};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::example::{headers, table};
@@ -25,9 +26,9 @@ fn a_message_passes_with_a_warning_that_names_what_is_missing() {
         ("shop", return_route(&shop, on_win01, "", "pack = 'nservicebus'\ntranslate_addresses = true")),
         ("plain", return_route(&plain, on_win01, "", "[security]\nmode = 'transparent'")),
     ];
-    let setup = Setup::new(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
+    let setup = Setup::with_broker(&uri, RETURNING, &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
     let machine = BlockingMachine::known_to(&setup, "win01");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
 
     let unknown = with_extension("sales", 1, list(&[("NServiceBus.ReplyToAddress", "billing@WIN02")]));
     let bson = with_extension("sales", 2, r#"{"Content-Type":"application/vnd.masstransit+bson"}"#);

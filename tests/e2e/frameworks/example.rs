@@ -12,7 +12,8 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Confirmation, ExchangeKind};
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, TransactionHeader, TxSequenceId, UserMessage};
 use serde_json::{Value, json};
-use test_support::process::{BridgeProcess, RETURNING, Setup, eventually};
+use test_support::process::{BridgeProcess, RETURNING, eventually};
+use test_support::setup::Setup;
 use test_support::{bridge, sender};
 use testkit::{BrokerOptions, PrivateBroker};
 use tokio::runtime::Runtime;
@@ -160,12 +161,12 @@ impl Windows {
     /// Starts a bridge with the example's routes.
     pub(super) fn with_bridge(example: &str, rabbit: &Rabbit) -> Self {
         // The fake machine sends no order acknowledgments, for which a stopping bridge would wait.
-        let setup = Setup::new(&rabbit.uri, &format!("shutdown_timeout = '1s'\n{RETURNING}"), &[]);
+        let setup = Setup::with_broker(&rabbit.uri, &format!("shutdown_timeout = '1s'\n{RETURNING}"), &[]);
         for route in fs::read_dir(file(example, "routes")).unwrap().map(Result::unwrap) {
             fs::copy(route.path(), setup.path().join("routes").join(route.file_name())).unwrap();
         }
         let machine = BlockingMachine::known_to(&setup, "win01");
-        Self { bridge: setup.start(), machine, sent: BTreeMap::new(), received: BTreeSet::new(), _setup: setup }
+        Self { bridge: setup.spawn(), machine, sent: BTreeMap::new(), received: BTreeSet::new(), _setup: setup }
     }
 
     /// Sends a message to a private queue of `machine`, which must be the bridge.

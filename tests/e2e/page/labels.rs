@@ -6,8 +6,9 @@ use std::net::{SocketAddr, TcpStream};
 
 use mqbridge::mqqb::wire::{UserMessage, WideText};
 use serde_json::json;
-use test_support::process::{Setup, TIMEOUT, mqbridge, route, until};
+use test_support::process::{TIMEOUT, mqbridge, route, until};
 use test_support::sender::{deliver, message};
+use test_support::setup::Setup;
 use testkit::{PortBlock, ProtonBroker, SharedBroker};
 
 const SECRET: &str = "Salary";
@@ -23,7 +24,11 @@ impl HttpFixture {
     fn new(uri: &str, routes: &[(&str, &str)]) -> Self {
         let ports = PortBlock::claim().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
-        Self { setup: Setup::new(uri, &format!("[http]\nlisten = \"{address}\""), routes), address, _ports: ports }
+        Self {
+            setup: Setup::with_broker(uri, &format!("[http]\nlisten = \"{address}\""), routes),
+            address,
+            _ports: ports,
+        }
     }
 
     fn get(&self, path: &str) -> String {
@@ -65,7 +70,7 @@ fn reasons_show_the_template_and_not_the_label() {
     let stuck = route("stuck", "", "orders.{label}", "", "");
     let routes = [("stuck", &*stuck), ("aside", &aside("orders.{label}")), ("bodies", &converting)];
     let served = HttpFixture::new(&SharedBroker::uri().unwrap(), &routes);
-    let bridge = served.setup.start();
+    let bridge = served.setup.spawn();
     let mut xml = message("bodies", 3);
     xml.properties.set_body(format!("<?xml version='1.0' encoding='{SECRET}'?><a/>").into(), 0);
     deliver(bridge.address, &[labelled("stuck", 1), labelled("aside", 2), xml]);
@@ -79,7 +84,7 @@ fn reasons_show_the_template_and_not_the_label() {
 
     // The stored reason must stay redacted after the template changes.
     fs::write(served.setup.path().join("routes/aside.toml"), aside("fixed")).unwrap();
-    let _bridge = served.setup.start();
+    let _bridge = served.setup.spawn();
     served.wait_for("/set-aside.json", r#"routing key \"…\""#);
 }
 
@@ -92,9 +97,8 @@ mod on_proton {
         broker.order(&json!({ "queue": "q" })).unwrap();
         let route = "[from]\nqueue = 'private$\\stuck'\n[to]\nconnector = 'rabbit'\naddress = 'orders.{label}'\n";
         let served = HttpFixture::new(&broker.uri(), &[("stuck", route)]);
-        let text = fs::read_to_string(served.setup.config()).unwrap();
-        fs::write(served.setup.config(), text.replace("amqp091", "amqp10")).unwrap();
-        let bridge = served.setup.start();
+        served.setup.edit("amqp091", "amqp10");
+        let bridge = served.setup.spawn();
         deliver(bridge.address, &[labelled("stuck", 1)]);
         served.wait_for("/status.json", "amqp:not-found");
         until("status has the address", || served.command(&["status"]).contains(SECRET));

@@ -5,8 +5,9 @@ use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
 use serde_json::Value;
-use test_support::process::{BridgeProcess, Setup, TIMEOUT, eventually, mqbridge, route};
+use test_support::process::{BridgeProcess, TIMEOUT, eventually, mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
+use test_support::setup::Setup;
 use testkit::{PortBlock, SharedBroker};
 
 use super::mock_server::HOSTILE;
@@ -28,12 +29,12 @@ fn start(http: &str) -> StatusPageFixture {
     let exchange = unique("page");
     let application = runtime().block_on(QueueConsumer::declare(&uri, &exchange));
     let aside = route("aside", "", &unique("nowhere"), "", "") + "\n[on_failure]\nunroutable = \"dead-letter\"\n";
-    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &exchange, "x", "", "")), ("aside", &aside)]);
-    let config = std::fs::read_to_string(setup.config()).unwrap();
+    let setup =
+        Setup::with_broker(&uri, "", &[("orders", &route("orders", &exchange, "x", "", "")), ("aside", &aside)]);
     let ports = PortBlock::claim().unwrap();
     let address = format!("127.0.0.1:{}", ports.port(0));
-    std::fs::write(setup.config(), format!("{config}\n[http]\nlisten = \"{address}\"\n{http}\n")).unwrap();
-    let bridge = setup.start();
+    setup.append(&format!("\n[http]\nlisten = \"{address}\"\n{http}\n"));
+    let bridge = setup.spawn();
     bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
     StatusPageFixture { setup, bridge, http: address, _ports: ports, _application: application }
 }
@@ -104,7 +105,7 @@ fn the_page_shows_live_activity() {
     wait(&mut browser, "!document.getElementById('stale').hidden");
     assert!(text(&mut browser, "#stale").starts_with("No answer from the bridge since "));
     assert!(browser.evaluate("document.title").unwrap().as_str().unwrap().contains("no answer"));
-    let _bridge = setup.start();
+    let _bridge = setup.spawn();
     wait(&mut browser, "document.getElementById('stale').hidden");
     wait(&mut browser, &format!("{in_column} === '0/s\\n0'"));
 }

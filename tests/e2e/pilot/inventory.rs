@@ -2,7 +2,8 @@
 
 use mqbridge::config::{self, Accepts, Authenticate, Privacy, Senders};
 use serde_json::json;
-use test_support::process::{NO_BROKER, RETURNING, Setup, mqbridge};
+use test_support::process::{NO_BROKER, RETURNING, mqbridge};
+use test_support::setup::Setup;
 
 use super::message::USER;
 use super::powershell::{PowerShell, error, value};
@@ -26,7 +27,7 @@ fn the_inventory_becomes_routes_with_the_settings_of_the_queues() {
     });
     assert!(code == 0 && said.contains("Queues: 2, outgoing queues: 1, problems: 2."), "{said}");
 
-    let setup = Setup::new(NO_BROKER, RETURNING, &[]);
+    let setup = Setup::with_broker(NO_BROKER, RETURNING, &[]);
     let mut import = mqbridge(&["route", "import", "--into"]);
     let output = import.arg(setup.path().join("routes")).arg(shell.file("inventory.json")).output().unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

@@ -9,10 +9,11 @@ use std::os::unix::fs::PermissionsExt;
 
 use lapin::uri::AMQPUri;
 use serde_json::Value;
-use test_support::process::{BridgeProcess, RETURNING, Setup, TIMEOUT, eventually, mqbridge, route, until};
+use test_support::process::{BridgeProcess, RETURNING, TIMEOUT, eventually, mqbridge, route, until};
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::RemoteReadServer;
 use test_support::sender::runtime;
+use test_support::setup::Setup;
 use testkit::{PortBlock, Proxy, ScapyServer};
 use tokio::runtime::Runtime;
 
@@ -113,7 +114,7 @@ impl PullSetup {
     pub(crate) fn with(uri: &str, machines: &str, routes: &[(&str, &str)]) -> Self {
         let ports = PortBlock::claim().unwrap();
         let http = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
-        let setup = Setup::new(uri, &format!("{RETURNING}\n[http]\nlisten = '{http}'\n{machines}"), routes);
+        let setup = Setup::with_broker(uri, &format!("{RETURNING}\n[http]\nlisten = '{http}'\n{machines}"), routes);
         fs::write(setup.path().join("directory.toml"), "").unwrap();
         let pull = Self { setup, http, _ports: ports };
         pull.edit("level = \"info\"", "level = \"debug\"");
@@ -123,9 +124,7 @@ impl PullSetup {
 
     /// Replaces text in `mqbridge.toml`.
     pub(crate) fn edit(&self, old: &str, new: &str) {
-        let text = fs::read_to_string(self.setup.config()).unwrap();
-        assert!(text.contains(old), "{text}");
-        fs::write(self.setup.config(), text.replace(old, new)).unwrap();
+        self.setup.edit(old, new);
     }
 
     /// Replaces the file in one step, so that the bridge never reads a part of it.
@@ -138,7 +137,7 @@ impl PullSetup {
 
     /// Starts the bridge, and waits until it answers commands and HTTP requests.
     pub(crate) fn start(&self) -> BridgeProcess {
-        let bridge = self.setup.start();
+        let bridge = self.setup.spawn();
         bridge.wait_for(|line| line["event"] == "listening" && line["protocol"] == "http");
         until("the bridge answers", || self.try_command(&["status"]).is_ok());
         bridge

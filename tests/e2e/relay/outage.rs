@@ -2,8 +2,9 @@
 
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;
-use test_support::process::{RETURNING, Setup, eventually, return_route};
+use test_support::process::{RETURNING, eventually, return_route};
 use test_support::sender::runtime;
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::standby::declare;
@@ -16,7 +17,7 @@ fn a_full_route_stops_consuming_so_that_no_delivery_can_time_out() {
     let look = || runtime().block_on(declare(&uri, &queue, "x-delivery-limit", AMQPValue::LongInt(3)));
     look();
     let back = return_route(&queue, r"DIRECT=OS:win01\private$\in", "settle_after = \"1s\"", "quota = \"1 MiB\"");
-    let setup = Setup::called("bridge01", "127.0.0.1:0", &uri, RETURNING, &[("back", &back)]);
+    let setup = Setup::with_broker(&uri, RETURNING, &[("back", &back)]);
     let mut machine = BlockingMachine::known_to(&setup, "win01");
     machine.switch_off();
     runtime().block_on(async {
@@ -25,7 +26,7 @@ fn a_full_route_stops_consuming_so_that_no_delivery_can_time_out() {
             publisher.publish(&queue, BasicProperties::default().with_delivery_mode(2), &vec![number; 300 << 10]).await;
         }
     });
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     eventually("three are back, and nobody consumes", || {
         Some(look()).filter(|queue| (queue.message_count(), queue.consumer_count()) == (3, 0))
     });

@@ -6,8 +6,9 @@ use lapin::options::QueueDeclareOptions;
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Connection, ConnectionProperties};
 use serde_json::json;
-use test_support::process::{BridgeProcess, RETURNING, Setup, eventually, return_route, status};
+use test_support::process::{BridgeProcess, RETURNING, eventually, return_route, status};
 use test_support::sender::runtime;
+use test_support::setup::{Builder, Setup};
 use testkit::SharedBroker;
 
 use crate::broker::{Publisher, unique};
@@ -28,7 +29,7 @@ fn the_standby_is_healthy_and_quiet_and_takes_over_in_order_from_a_bridge_that_i
 fn a_stopped_bridge_sends_its_stored_messages_after_a_restart() {
     let mut arrived = take_over(|active, setup| {
         assert!(active.stop().success());
-        Some(setup.start())
+        Some(setup.spawn())
     });
     arrived.sort_unstable();
     assert!(arrived.into_iter().eq(0..MESSAGES));
@@ -41,12 +42,13 @@ fn take_over(end: fn(BridgeProcess, &Setup) -> Option<BridgeProcess>) -> Vec<u32
     runtime().block_on(declare(&uri, &queue, "x-single-active-consumer", AMQPValue::Boolean(true)));
     let back = return_route(&queue, r"DIRECT=OS:win01\private$\in", "prefetch = 50\nsettle_after = \"25m\"", "");
     let process = format!("shutdown_timeout = \"1s\"\n{RETURNING}");
-    let sites = ["first", "second"].map(|name| Setup::called(name, "127.0.0.1:0", &uri, &process, &[("back", &back)]));
+    let sites = ["first", "second"]
+        .map(|name| Builder::with_broker(&uri).name(name).settings(&process).route("back", &back).build());
     let mut machine = BlockingMachine::known_to(&sites[0], "win01");
     machine.introduce_to(&sites[1]);
     machine.take_no_more_than(100);
     let [active, standby] = sites.each_ref().map(|setup| {
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         bridge.wait_for_event("route_forwarding");
         bridge
     });

@@ -5,8 +5,9 @@ use std::process::{Child, Command, Stdio};
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::{Value, json};
-use test_support::process::{RETURNING, Setup, return_route, route};
+use test_support::process::{RETURNING, return_route, route};
 use test_support::sender::{deliver, message_to, runtime};
+use test_support::setup::Setup;
 use testkit::{Proxy, SharedBroker};
 
 use crate::broker::{Publisher, unique};
@@ -32,7 +33,7 @@ impl Service {
         runtime().block_on(async { Publisher::connect(&uri).await.declare(&queue, None).await });
         let calls = return_route(&queue, r"DIRECT=OS:win01\private$\service", "", "");
         let replies = route("replies", "", "{reply_to}", "", "");
-        let setup = Setup::new(bridge_uri, RETURNING, &[("calls", &calls), ("replies", &replies)]);
+        let setup = Setup::with_broker(bridge_uri, RETURNING, &[("calls", &calls), ("replies", &replies)]);
         let machine = BlockingMachine::known_to(&setup, "win01");
         Self { uri, queue, setup, machine }
     }
@@ -70,11 +71,11 @@ pub(crate) fn assert_replied(client: Child, kind: &str, ids: &[&str]) {
 fn clients_with_the_same_ids_get_their_own_replies_under_both_conventions_after_a_crash() {
     for echoes in [false, true] {
         let service = Service::new();
-        let bridge = service.setup.start();
+        let bridge = service.setup.spawn();
         let clients = ["exclusive", "direct"].map(|kind| (service.call(kind, &IDS), kind));
         let requests = service.machine.wait_for(2 * IDS.len());
         bridge.kill();
-        let bridge = service.setup.start();
+        let bridge = service.setup.spawn();
         let replies: Vec<_> =
             requests.iter().zip(1..).map(|(request, number)| reply(request, number, echoes)).collect();
         deliver(bridge.address, &replies);
@@ -90,7 +91,7 @@ fn clients_with_the_same_ids_get_their_own_replies_under_both_conventions_after_
 #[test]
 fn replies_for_clients_that_have_gone_are_set_aside_and_delay_no_other() {
     let service = Service::new();
-    let bridge = service.setup.start();
+    let bridge = service.setup.spawn();
     let gone = ["amq.gen-gone", "amq.rabbitmq.reply-to.g1h2AA5yZXBseUA1NTU2MjYxMwAAAewAAAAAay++KQ==.a2V5"];
     runtime().block_on(async {
         let publisher = Publisher::connect(&service.uri).await;
@@ -125,7 +126,7 @@ fn a_direct_reply_is_published_with_a_warning_if_the_broker_allows_no_more_conne
     let broker: lapin::uri::AMQPUri = SharedBroker::uri().unwrap().parse().unwrap();
     let proxy = Proxy::to(broker.authority.port).unwrap();
     let service = Service::with_bridge_uri(&proxy.uri());
-    let bridge = service.setup.start();
+    let bridge = service.setup.spawn();
     for (kind, number) in [("exclusive", 1), ("direct", 2)] {
         let client = service.call(kind, &["1"]);
         let request = service.machine.wait_for(number as usize).pop().unwrap();

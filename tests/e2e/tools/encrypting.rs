@@ -3,7 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use test_support::process::{NO_BROKER, Setup, route};
+use test_support::process::{NO_BROKER, route};
+use test_support::setup::Setup;
 
 use super::streaming_command::{ORDERS, StreamingCommand, done, key_file, run, send};
 
@@ -15,7 +16,7 @@ fn as_powershell_saves(text: &str) -> Vec<u8> {
 #[test]
 fn the_output_of_id_gives_the_key_of_the_ciphers_provider() {
     let keys = "[keys]\nprivate_key_file = \"aes.pem\"\n[keys.enhanced]\nprivate_key_file = \"enhanced.pem\"";
-    let setup = Setup::new(NO_BROKER, keys, &[("orders", &route("orders", "x", "x", "", ""))]);
+    let setup = Setup::with_broker(NO_BROKER, keys, &[("orders", &route("orders", "x", "x", "", ""))]);
     let path = |name: &str| setup.path().join(name).to_str().unwrap().to_owned();
     for (name, vector) in [("aes.pem", "qm-local-2048.pem"), ("enhanced.pem", "qm-other-1024.pem")] {
         fs::copy(key_file(vector), path(name)).unwrap();

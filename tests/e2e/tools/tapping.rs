@@ -4,8 +4,9 @@ use base64ct::{Base64, Encoding};
 use lapin::BasicProperties;
 use serde_json::{Value, json};
 use test_support::json_docs;
-use test_support::process::{NO_BROKER, RETURNING, Setup, return_route, route, status, until};
+use test_support::process::{NO_BROKER, RETURNING, return_route, route, status, until};
 use test_support::sender::{runtime, source};
+use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::streaming_command::{ORDERS, StreamingCommand, done, key_file, run, send, signer};
@@ -42,9 +43,12 @@ fn messages_to_rabbitmq_are_shown_as_they_are_published() {
     let (uri, sink, runtime) = (SharedBroker::uri().unwrap(), unique("tapped"), runtime());
     let application = runtime.block_on(QueueConsumer::declare(&uri, &sink));
     let transparent = route("sealed", &sink, "s", "", "[security]\nmode = \"transparent\"");
-    let setup =
-        Setup::new(&uri, "", &[("orders", &route("orders", &sink, "{label}", "", "")), ("sealed", &transparent)]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(
+        &uri,
+        "",
+        &[("orders", &route("orders", &sink, "{label}", "", "")), ("sealed", &transparent)],
+    );
+    let bridge = setup.spawn();
     let id = setup.path().join("id.txt");
     std::fs::write(&id, done(&words(&command(&setup, &["id"])))).unwrap();
     let (encrypt, signer) = (format!("aes256,{}", id.display()), signer());
@@ -99,13 +103,13 @@ fn messages_to_msmq_are_shown_as_they_are_sent() {
     let receiver = StreamingCommand::receive(&["--json", "--count", "3", "--key", &key, "--id", &source().to_string()]);
     let secured = "delivery = \"transactional\"\n[security]\nsign = true\nencrypt = \"aes256\"";
     let replies = return_route(&queue, r"DIRECT=OS:win01\private$\replies", "", secured);
-    let setup = Setup::new(&uri, RETURNING, &[("replies", &replies)]);
-    setup.know("win01", source(), receiver.address());
+    let setup = Setup::with_broker(&uri, RETURNING, &[("replies", &replies)]);
+    setup.know_machine("win01", source(), receiver.address());
     let public = mqbridge::security::PrivateKey::from_file(&std::fs::read(&key).unwrap()).unwrap().public().to_pem();
     std::fs::write(setup.path().join("win01.pub"), public.unwrap()).unwrap();
     let directory = setup.path().join("directory.toml");
     std::fs::write(&directory, std::fs::read_to_string(&directory).unwrap() + "key_files = [\"win01.pub\"]\n").unwrap();
-    let _bridge = setup.start();
+    let _bridge = setup.spawn();
     let tap = tap(&setup, &["replies", "--body", "--json", "--count", "4"]);
 
     let mut headers = lapin::types::FieldTable::default();
@@ -134,8 +138,8 @@ fn a_slow_reader_is_notified_of_dropped_events_and_blocks_nothing() {
     const SENT: usize = 200;
     let (uri, sink, runtime) = (SharedBroker::uri().unwrap(), unique("tapped"), runtime());
     let application = runtime.block_on(QueueConsumer::declare(&uri, &sink));
-    let setup = Setup::new(&uri, "", &[("orders", &route("orders", &sink, "x", "", ""))]);
-    let bridge = setup.start();
+    let setup = Setup::with_broker(&uri, "", &[("orders", &route("orders", &sink, "x", "", ""))]);
+    let bridge = setup.spawn();
     let (mut slow, _never_read) = (unread_tap(&setup, &["--body", "--json"]), unread_tap(&setup, &["--body"]));
     send(bridge.address, ORDERS, &["--count", &SENT.to_string(), "--body", &"x".repeat(70_000)]);
     assert_eq!(runtime.block_on(application.receive(SENT)).len(), SENT);
@@ -160,10 +164,11 @@ fn a_slow_reader_is_notified_of_dropped_events_and_blocks_nothing() {
 #[test]
 fn a_tap_outlives_reloads_and_ends_with_the_bridge() {
     let transactional = |name: &str| route(name, "x", "x", "transactional = true", "");
-    let setup = Setup::new(NO_BROKER, "", &[("orders", &transactional("orders")), ("later", &transactional("later"))]);
+    let setup =
+        Setup::with_broker(NO_BROKER, "", &[("orders", &transactional("orders")), ("later", &transactional("later"))]);
     let absent = run(&words(&command(&setup, &["tap"])), b"");
     assert!(absent.code == Some(1) && absent.err.contains("no bridge answers"), "{absent:?}");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let unknown = run(&words(&command(&setup, &["tap", "ordres"])), b"");
     assert!(unknown.code == Some(1) && unknown.err.contains("\"ordres\"; it has: later, orders"), "{unknown:?}");
 
@@ -180,7 +185,7 @@ fn a_tap_outlives_reloads_and_ends_with_the_bridge() {
     assert!(endless.out.contains(" orders refused message_id="), "{}", endless.out);
     assert!(counting.code == Some(1) && counting.err.contains("stopped after 1 of 2 messages"), "{counting:?}");
 
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let cut_off = tap(&setup, &[]);
     bridge.kill();
     let cut_off = cut_off.wait();

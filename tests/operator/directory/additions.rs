@@ -6,14 +6,14 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use mqbridge::directory::digest;
 
 use super::commands::{configured, run};
-use super::{ALICE, KEY_PEM, ORDERS, Setup, WIN01, certificate};
+use super::{ALICE, DirectoryFolder, KEY_PEM, ORDERS, WIN01, certificate};
 
-fn text(setup: &Setup) -> String {
+fn text(setup: &DirectoryFolder) -> String {
     fs::read_to_string(setup.file()).unwrap()
 }
 
 /// As run, with file names of the setup.
-fn add(setup: &Setup, arguments: &[&str]) -> (i32, String, String) {
+fn add(setup: &DirectoryFolder, arguments: &[&str]) -> (i32, String, String) {
     let named: Vec<String> = arguments
         .iter()
         .map(|argument| match argument.strip_prefix('@') {

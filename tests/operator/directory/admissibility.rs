@@ -1,13 +1,13 @@
 //! `check` warns of every combination of security settings that admits nothing.
 
 use super::commands::{configured, run};
-use super::{ALICE, Setup, WIN01};
+use super::{ALICE, DirectoryFolder, WIN01};
 
 const TRANSPARENT: &str = "\n[security]\nmode = \"transparent\"";
 const BOB: &str = "[[user]]\nsid = \"S-1-5-21-1-2-3-1105\"\nname = 'CORP\\bob'\ngroups = [\"readers\"]\n";
 
 /// Returns the warnings for a route with these keys in `[from]`.
-fn warnings(setup: &Setup, from: &str) -> String {
+fn warnings(setup: &DirectoryFolder, from: &str) -> String {
     let route =
         format!("[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n[from]\nqueue = 'private$\\orders'\n{from}\n");
     setup.write("routes/orders.toml", route);

@@ -3,23 +3,21 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
+use test_support::setup::Builder;
 
-use super::{ALICE, ORDERS, Setup, WIN01};
+use super::{ALICE, DirectoryFolder, ORDERS, WIN01};
 
-pub(crate) fn configured(directory: &str) -> Setup {
-    let setup = Setup::new(directory);
-    std::fs::create_dir(setup.dir.path().join("routes")).unwrap();
-    setup.write(
-        "routes/orders.toml",
-        "[from]\nqueue = 'private$\\orders'\n[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n",
-    );
-    let main = "[queue_manager]\nname = \"bridge01\"\nstate_dir = \"state\"\n[directory]\nkind = \"file\"\n\
-                [connectors.rabbit]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.1\"]\n";
-    setup.write("mqbridge.toml", main);
+pub(crate) fn configured(directory: &str) -> DirectoryFolder {
+    let setup = DirectoryFolder::new(directory);
+    Builder::new()
+        .table("[directory]\nkind = \"file\"")
+        .connector("rabbit", &["amqp://127.0.0.1"])
+        .route("orders", "[from]\nqueue = 'private$\\orders'\n[to]\nconnector = \"rabbit\"\nexchange = \"orders\"\n")
+        .write_to(setup.dir.path());
     setup
 }
 
-pub(crate) fn run(setup: &Setup, arguments: &[&str]) -> (i32, String, String) {
+pub(crate) fn run(setup: &DirectoryFolder, arguments: &[&str]) -> (i32, String, String) {
     let config = setup.dir.path().join("mqbridge.toml");
     let output =
         Command::new(env!("CARGO_BIN_EXE_mqbridge")).args(arguments).arg("--config").arg(config).output().unwrap();
@@ -206,7 +204,7 @@ fn the_shipped_directory_shows_every_key_and_is_valid() {
     assert_eq!(super::wrong(&text), [] as [String; 0], "as it is");
     let is_key = |line: &&str| line.starts_with('#') && !line.starts_with("# ") && line.len() > 1;
     let keys: Vec<&str> = text.lines().filter(is_key).map(|line| &line[1..]).collect();
-    let setup = Setup::new(&keys.join("\n"));
+    let setup = DirectoryFolder::new(&keys.join("\n"));
     std::fs::create_dir(setup.dir.path().join("certs")).unwrap();
     std::fs::create_dir(setup.dir.path().join("keys")).unwrap();
     setup.write("certs/alice.der", super::certificate("alice"));

@@ -1,6 +1,6 @@
 //! All errors in a directory file are reported together, with line, key and remedy.
 
-use super::{ALICE, ORDERS, Setup, WIN01, wrong};
+use super::{ALICE, DirectoryFolder, ORDERS, WIN01, wrong};
 
 #[test]
 fn an_empty_file_and_minimal_entries_are_valid() {
@@ -129,7 +129,7 @@ fn invalid_toml_and_wrong_list_types_are_reported() {
     let lines = wrong("[[user]]\nname = \"CORP\\alice\"\n");
     assert_eq!(lines.len(), 1);
     assert!(lines[0].starts_with("directory.toml:2: not TOML: ") && lines[0].contains("single quotes"), "{lines:?}");
-    let setup = Setup::new("");
+    let setup = DirectoryFolder::new("");
     std::fs::remove_file(setup.file()).unwrap();
     assert_eq!(
         setup.problems(),
@@ -167,7 +167,7 @@ fn thousands_of_users_are_read_and_found() {
             number % 50
         );
     }
-    let snapshot = Setup::new(&text).read();
+    let snapshot = DirectoryFolder::new(&text).read();
     assert_eq!(snapshot.users().len(), 8000);
     let user = snapshot.user_by_sid(&"S-1-5-21-1-2-3-7999".parse().unwrap()).unwrap();
     assert_eq!(user.name, r"CORP\user7999");

@@ -1,13 +1,13 @@
 //! How `check` validates and shows `[foreign_computers]`.
 
 use super::commands::{configured, run};
-use super::{Setup, WIN01};
+use super::{DirectoryFolder, WIN01};
 
 const TRANSPARENT: &str = "[security]\nmode = \"transparent\"";
 
 /// Runs `check` with `sections` in the main file and a route from `queue`. The directory contains the machine `win01`.
 fn check(sections: &str, queue: &str, more: &str) -> (i32, String, String) {
-    let setup: Setup = configured(WIN01);
+    let setup: DirectoryFolder = configured(WIN01);
     let main = std::fs::read_to_string(setup.dir.path().join("mqbridge.toml")).unwrap();
     setup.write("mqbridge.toml", format!("{main}{sections}\n"));
     let other = std::fs::read_to_string("tests/fixtures/vectors/keys/partner-2048.pem").unwrap();

@@ -3,17 +3,17 @@
 use mqbridge::directory::PublicKeys;
 use mqbridge::security::{PrivateKey, PublicKey};
 
-use super::{KEY_PEM, Setup, certificate, key_blob, pem};
+use super::{DirectoryFolder, KEY_PEM, certificate, key_blob, pem};
 
 fn certificates(bytes: impl AsRef<[u8]>) -> Result<Vec<u8>, String> {
-    let setup = Setup::new("[[user]]\nsid = \"S-1-1-0\"\nname = \"x\"\ncertificates = [\"file\"]\n");
+    let setup = DirectoryFolder::new("[[user]]\nsid = \"S-1-1-0\"\nname = \"x\"\ncertificates = [\"file\"]\n");
     setup.write("file", bytes);
     let problems = setup.problems();
     if problems.is_empty() { Ok(setup.read().users()[0].certificates[0].to_vec()) } else { Err(problems.concat()) }
 }
 
 fn keys(key_files: &str, bytes: impl AsRef<[u8]>) -> Result<PublicKeys, String> {
-    let setup = Setup::new(&format!(
+    let setup = DirectoryFolder::new(&format!(
         "[[machine]]\nguid = \"c778ca24-7c5a-4060-80c0-aeee428d53ae\"\nname = \"x\"\nkey_files = {key_files}\n"
     ));
     setup.write("file", bytes);
@@ -79,7 +79,7 @@ fn a_key_is_pem_or_publickeyblob_for_all_providers_or_for_each() {
 
 #[test]
 fn a_pipe_is_not_waited_for() {
-    let setup = Setup::new("[[user]]\nsid = \"S-1-1-0\"\nname = \"x\"\ncertificates = [\"pipe\"]\n");
+    let setup = DirectoryFolder::new("[[user]]\nsid = \"S-1-1-0\"\nname = \"x\"\ncertificates = [\"pipe\"]\n");
     let pipe = setup.dir.path().join("pipe");
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let problems = setup.problems().concat();

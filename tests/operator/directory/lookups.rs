@@ -7,7 +7,7 @@ use mqbridge::directory::{Directory, Unavailable, digest};
 use mqbridge::mqqb::wire::{Guid, Sid};
 use mqbridge::security::Trustee;
 
-use super::{ALICE, ORDERS, Setup, WIN01, certificate};
+use super::{ALICE, DirectoryFolder, ORDERS, WIN01, certificate};
 
 fn sid(text: &str) -> Sid {
     text.parse().unwrap()
@@ -19,7 +19,7 @@ fn guid(text: &str) -> Guid {
 
 #[tokio::test]
 async fn entries_are_found_by_every_identifier_and_unknown_ones_are_absent() {
-    let setup = Setup::new(&format!("{ALICE}{WIN01}{ORDERS}"));
+    let setup = DirectoryFolder::new(&format!("{ALICE}{WIN01}{ORDERS}"));
     let directory: Arc<dyn Directory> = Arc::new(setup.open());
 
     let alice = directory.user_by_sid(&sid("S-1-5-21-1-2-3-1104")).await.unwrap().unwrap();
@@ -68,7 +68,7 @@ fn absent_and_unavailable_are_different_answers() {
     let down = Unavailable { reason: "no answer from ldaps://dc1 for 10s".to_owned() };
     assert_eq!(down.to_string(), "the directory is unavailable: no answer from ldaps://dc1 for 10s");
     // A loaded file directory stays available even if the file is deleted.
-    let setup = Setup::new(ALICE);
+    let setup = DirectoryFolder::new(ALICE);
     let directory = setup.open();
     std::fs::remove_file(setup.file()).unwrap();
     let answer = directory.user_by_sid(&sid("S-1-5-21-9-9-9-9")).now_or_never().expect("nothing to wait for");
@@ -77,7 +77,7 @@ fn absent_and_unavailable_are_different_answers() {
 
 #[tokio::test]
 async fn a_reload_replaces_the_directory_or_keeps_the_old_one() {
-    let setup = Setup::new(ALICE);
+    let setup = DirectoryFolder::new(ALICE);
     let directory = setup.open();
     let clone = directory.clone();
     let before = directory.snapshot();

@@ -15,11 +15,11 @@ use mqbridge::directory::file::{self, FileDirectory, Snapshot};
 use tempfile::TempDir;
 
 /// A temporary folder with a directory file and the files that it refers to.
-struct Setup {
+struct DirectoryFolder {
     dir: TempDir,
 }
 
-impl Setup {
+impl DirectoryFolder {
     fn new(text: &str) -> Self {
         let setup = Self { dir: TempDir::new().unwrap() };
         setup.write("alice.der", certificate("alice"));
@@ -67,7 +67,7 @@ impl Setup {
 }
 
 fn wrong(text: &str) -> Vec<String> {
-    Setup::new(text).problems()
+    DirectoryFolder::new(text).problems()
 }
 
 /// Returns a dummy certificate with the outer structure of X.509, distinct for each name.

@@ -189,7 +189,7 @@ fn the_next_certificate_can_be_registered_before_it_is_signed_with() {
     fs::write(setup.path().join("routes/out.toml"), route).unwrap();
     done(&setup, &["key", "new", "one.pem"]);
     done(&setup, &["key", "new", "two.pem"]);
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let certificate = || Certificate::from_der(fs::read(state(&setup, "qm-cert.der")).unwrap().into()).unwrap();
     let signs_with = || certificate().key() == key(&setup.path().join("one.pem")).public();
     assert!(signs_with());
@@ -326,7 +326,7 @@ fn an_interrupted_rotation_loses_no_key() {
     let route = "[from]\nconnector = \"rabbit\"\nqueue = \"out\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\in'\n\
                  [security]\nsign = true\n";
     fs::write(setup.path().join("routes/out.toml"), route).unwrap();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     bridge.wait_for(|line| line["event"] == "certificate_made");
     let made = Certificate::from_der(fs::read(state(&setup, "qm-cert.der")).unwrap().into()).unwrap();
     assert!(made.key() == key(&state(&setup, "qm.pem")).public());

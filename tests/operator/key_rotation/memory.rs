@@ -60,7 +60,7 @@ fn a_retired_key_is_nowhere_in_memory() {
     let setup = setup("");
     done(&setup, &["init"]);
     let former = KeyPatterns::of(&state(&setup, "qm.pem"));
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let limits = fs::read_to_string(format!("/proc/{}/limits", bridge.pid()));
     // The limits may be unreadable without access to the process.
     if let Ok(limits) = limits {

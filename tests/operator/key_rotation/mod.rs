@@ -11,13 +11,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mqbridge::security::PrivateKey;
-use test_support::process::{NO_BROKER, Setup, mqbridge, route};
+use test_support::process::{NO_BROKER, mqbridge, route};
+use test_support::setup::Setup;
 
 /// Returns a site that accepts encrypted messages for `private$\orders`.
 fn setup(process: &str) -> Setup {
-    let setup = Setup::new(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);
-    let config = fs::read_to_string(setup.config()).unwrap();
-    fs::write(setup.config(), config.replace("level = \"info\"", "level = \"debug\"")).unwrap();
+    let setup = Setup::with_broker(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);
+    setup.edit("level = \"info\"", "level = \"debug\"");
     setup
 }
 

@@ -43,7 +43,7 @@ fn old_and_new_key_overlap_until_the_old_one_is_retired() {
     let setup = setup("");
     done(&setup, &["init"]);
     let old = key(&state(&setup, "qm.pem"));
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let kept_for_old = sealing(&old, Provider::Aes, Cipher::Aes256);
     assert!(is_stored(&bridge, &sealed(1, &kept_for_old)));
 
@@ -89,7 +89,7 @@ fn a_faulty_key_file_changes_nothing_in_a_running_bridge() {
     done(&setup, &["key", "new", "former.pem"]);
     done(&setup, &["init"]);
     let (own, former) = (key(&state(&setup, "qm.pem")), key(&setup.path().join("former.pem")));
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let to = |key: &PrivateKey, ordinal| sealed(ordinal, &sealing(key, Provider::Aes, Cipher::Aes128));
     assert!(is_stored(&bridge, &to(&own, 1)) && is_stored(&bridge, &to(&former, 2)));
     std::fs::write(setup.path().join("former.pem"), "nonsense").unwrap();
@@ -113,7 +113,7 @@ fn each_provider_has_its_own_key_and_status_shows_which_without_showing_any() {
     std::fs::write(&route, text.replace("[to]", "ciphers = [\"aes256\", \"rc4\"]\nkey_salt = \"none\"\n[to]")).unwrap();
     done(&setup, &["init"]);
     let (own, base) = (key(&state(&setup, "qm.pem")), key(&setup.path().join("base.pem")));
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     assert!(is_stored(&bridge, &sealed(1, &sealing(&own, Provider::Aes, Cipher::Aes256))));
     assert!(is_stored(&bridge, &sealed(2, &sealing(&own, Provider::Enhanced, Cipher::Rc4))));
     assert!(is_stored(&bridge, &sealed(3, &sealing(&base, Provider::Base, Cipher::Rc4))));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use mqbridge::identity::Identity;
-use test_support::process::Setup;
+use test_support::setup::Setup;
 use test_support::wait::median;
 
 use super::{done, key, setup, state};
@@ -37,7 +37,7 @@ fn keys_are_not_read_in_the_middle_of_a_rotation() {
     let setup = with_directory();
     fs::write(setup.path().join("routes/out.toml"), SIGNING).unwrap();
     done(&setup, &["key", "new-cert"]);
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let rotating = locked(&setup);
     done(&setup, &["key", "new", "fresh.pem"]);
     fs::rename(state(&setup, "qm.pem"), state(&setup, "qm-key.former-1.pem")).unwrap();
@@ -67,7 +67,7 @@ fn keys_are_not_read_in_the_middle_of_a_rotation() {
 fn shutdown_does_not_wait_for_a_blocked_reload() {
     let setup = with_directory();
     let time_to_stop = || {
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         let busy = locked(&setup);
         let began = Instant::now();
         bridge.signal("HUP");
@@ -84,7 +84,7 @@ fn shutdown_does_not_wait_for_a_blocked_reload() {
 #[test]
 fn a_pipe_in_the_directory_is_an_error_and_does_not_block() {
     let setup = with_directory();
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let mkfifo = |path: &Path| assert!(Command::new("mkfifo").arg(path).status().unwrap().success());
     mkfifo(&setup.path().join("pipe"));
     let user = "[[user]]\nsid = \"S-1-1-0\"\nname = \"x\"\ncertificates = [\"pipe\"]\n";

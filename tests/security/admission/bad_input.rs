@@ -7,7 +7,7 @@ use mqbridge::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage}
 use mqbridge::security::{Certificate, Cipher, SignatureForm, SignatureVersion};
 use test_support::vectors::{certificate_der, file, key, message, sign, sign_with, tagged};
 
-use super::fixture::{Setup, asking};
+use super::fixture::{GuardedBridge, asking};
 use super::{SID_A, log, numbered, sealed, sealing_key, without_sender};
 use super::{eventually, until};
 
@@ -77,7 +77,7 @@ fn long_certificate() -> Bytes {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_bad_input_logs_one_line_and_affects_no_other_message() {
     log::install();
-    let setup = Setup::start("insecure_nacks = true", "").await;
+    let setup = GuardedBridge::start("insecure_nacks = true", "").await;
     let (signature, encryption) = ("NACK_BAD_SIGNATURE", "NACK_BAD_ENCRYPTION");
     let elliptic = file("keys/user-a-p256-external.der");
     let unknown_hash = |calg| {
@@ -184,7 +184,7 @@ async fn the_log_says_which_list_refuses_and_what_is_missing() {
         ),
     ];
     for (ordinal, (from, message, reason)) in (5000..).zip(cases) {
-        let setup = Setup::start("", from).await;
+        let setup = GuardedBridge::start("", from).await;
         setup.send(&[numbered(message, ordinal)]).await;
         let lines = log::lines(&format!("message_id={}\\{ordinal} ", source()));
         assert_eq!(lines.len(), 1, "{lines:?}");
@@ -196,7 +196,7 @@ async fn the_log_says_which_list_refuses_and_what_is_missing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_certificate_is_logged_with_an_escaped_subject() {
     log::install();
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     let key = key("user-b-1024");
     let made = |name: &str| Certificate::internal(&key, name, "office", 0, 365, &mut rand::rng()).unwrap();
     let long = "a".repeat(60);
@@ -237,7 +237,7 @@ fn signed_by_nobody() -> UserMessage {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unsigned_message_is_not_refused_for_its_other_security_fields() {
     log::install();
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     let source = Guid::from_random([0xBE; 16]);
     let unsigned = |change: &dyn Fn(&mut SecurityHeader)| {
         let mut message = from_source(b"unsigned");
@@ -273,7 +273,7 @@ async fn an_unsigned_message_is_not_refused_for_its_other_security_fields() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_sizes_close_only_their_own_session() {
     log::install();
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     let good = from_source(b"good").to_packet().unwrap();
     let sid = SID_A.parse::<Sid>().unwrap();
     let at = good.windows(sid.as_wire().len()).position(|bytes| bytes == &sid.as_wire()[..]).unwrap();

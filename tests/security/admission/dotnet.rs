@@ -5,11 +5,11 @@ use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, Sig
 use test_support::vectors::{certificate, key, message, signed};
 use test_support::wait::eventually;
 
-use super::fixture::Setup;
+use super::fixture::GuardedBridge;
 use super::{log, numbered, sealed, sealing_key};
 
 /// Sends a message with this ordinal, and returns the log line of its refusal.
-async fn refusal(setup: &Setup, message: UserMessage, ordinal: u32) -> String {
+async fn refusal(setup: &GuardedBridge, message: UserMessage, ordinal: u32) -> String {
     log::install();
     setup.send(&[numbered(message, ordinal)]).await;
     let is_it = |line: &String| line.contains("message_refused");
@@ -52,9 +52,9 @@ async fn the_line_that_a_refusal_names_admits_the_message() {
         (r#"min_signature = "2.0""#, signed(b"order", SignatureVersion::V1), r#"min_signature = "1.0""#),
     ];
     for (ordinal, (from, message, expected)) in (26_001..).zip(cases) {
-        let logged = refusal(&Setup::start("", from).await, message.clone(), ordinal).await;
+        let logged = refusal(&GuardedBridge::start("", from).await, message.clone(), ordinal).await;
         assert_eq!(advised_line(&logged), expected, "{logged}");
-        let setup = Setup::start("", advised_line(&logged)).await;
+        let setup = GuardedBridge::start("", advised_line(&logged)).await;
         setup.send(&[message]).await;
         assert_eq!(setup.wait_for(1).await[0].body.bytes(), b"order".as_slice());
     }
@@ -62,7 +62,8 @@ async fn the_line_that_a_refusal_names_admits_the_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transparent_route_says_why_it_cannot_verify_a_signed_and_encrypted_message() {
-    let setup = Setup::start("", "[security]\nmode = \"transparent\"\n[from]\nauthenticate = \"required\"").await;
+    let setup =
+        GuardedBridge::start("", "[security]\nmode = \"transparent\"\n[from]\nauthenticate = \"required\"").await;
     let both = sealed(signed(b"order", SignatureVersion::V2), &sealing_key("qm-other-1024", Cipher::Aes256));
     let logged = refusal(&setup, both, 26_101).await;
     assert!(logged.contains("is signed and encrypted, and a transparent route can't verify"), "{logged}");

@@ -14,21 +14,21 @@ use mqbridge::net::DialError;
 use test_support::bridge::{self, RunningBridge};
 use test_support::flaky_directory::FlakyDirectory;
 use test_support::machine::FakeQueueManager;
+use test_support::setup::{Builder, Setup};
 
-pub(crate) struct Setup {
-    home: tempfile::TempDir,
+pub(crate) struct GuardedBridge {
+    setup: Setup,
     pub(crate) system: MemoryBroker,
     pub(crate) machine: FakeQueueManager,
     pub(crate) directory: FlakyDirectory,
     running: RunningBridge,
 }
 
-impl Setup {
+impl GuardedBridge {
     /// Starts a bridge with the extra keys `process` in `[queue_manager]` and `from` in `[from]`.
     pub(crate) async fn start(process: &str, from: &str) -> Self {
         // A log statement that first runs while the subscriber is being installed can stay disabled.
         super::log::install();
-        let home = tempfile::tempdir().unwrap();
         let process = format!("retry_interval = \"100ms\"\n{process}\n[directory]\nkind = \"file\"");
         // Keys after "[[queue]]" go into the queue's directory entry.
         let (from, queue) = from.split_once("[[queue]]").unwrap_or((from, ""));
@@ -42,7 +42,6 @@ impl Setup {
             "{before}\n[from]\nqueue = 'private$\\orders'\n{number}\nignore_expiry = true\n{from}\n\
              [to]\nconnector = \"memory\"\nexchange = \"orders\"\nrouting_key = \"x\"\n"
         );
-        bridge::configure(home.path(), "bridge01", 0, &process, &[("orders", route)]);
         let mut machine = FakeQueueManager::new("win-a");
         machine.switch_on().await;
         let keys = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors/keys");
@@ -55,19 +54,19 @@ impl Setup {
             machine.guid,
             machine.address,
         );
-        std::fs::write(home.path().join("directory.toml"), people).unwrap();
-        let system = MemoryBroker::new();
-        let directory = FlakyDirectory::open(&home.path().join("directory.toml"));
-        let running = start(&home, &system, &directory).await;
-        Self { home, system, machine, directory, running }
+        let setup = Builder::in_process().settings(&process).route("orders", &route).directory(&people).build();
+        let system = setup.system.clone();
+        let directory = FlakyDirectory::open(&setup.path().join("directory.toml"));
+        let running = start(&setup, &directory).await;
+        Self { setup, system, machine, directory, running }
     }
 
     pub(crate) async fn restart(self) -> Self {
-        let Self { home, system, machine, directory, running } = self;
+        let Self { setup, system, machine, directory, running } = self;
         running.bridge.stop().await.unwrap();
         system.reconnect();
-        let running = start(&home, &system, &directory).await;
-        Self { home, system, machine, directory, running }
+        let running = start(&setup, &directory).await;
+        Self { setup, system, machine, directory, running }
     }
 
     /// Replaces `from` with `to` in the directory file and reloads it, as SIGHUP does.
@@ -77,8 +76,7 @@ impl Setup {
         assert!(text.contains(from), "{text}");
         std::fs::write(&file, text.replace(from, to)).unwrap();
         self.directory.reload();
-        let (config, options) =
-            mqbridge::config::Settings::load(&self.path().join("mqbridge.toml"), |_| None).unwrap().split();
+        let (config, options) = bridge::settings(self.path());
         let renewal = ReloadInput {
             config: &config,
             connectors: BTreeMap::new(),
@@ -91,7 +89,7 @@ impl Setup {
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.home.path()
+        self.setup.path()
     }
 
     pub(crate) async fn send(&self, messages: &[UserMessage]) {
@@ -153,12 +151,12 @@ pub(crate) fn asking(mut message: UserMessage) -> UserMessage {
     message
 }
 
-async fn start(home: &tempfile::TempDir, system: &MemoryBroker, directory: &FlakyDirectory) -> RunningBridge {
+async fn start(setup: &Setup, directory: &FlakyDirectory) -> RunningBridge {
     let parts = BridgeParts {
         guid: "c778ca24-7c5a-4060-80c0-aeee428d53ae".parse().unwrap(),
         keyring: test_support::vectors::keyring(),
         directory: Some(Arc::new(directory.clone())),
-        ..bridge::parts(home.path(), system, bridge::store(home.path()).await)
+        ..setup.parts().await
     };
     bridge::start(parts).await
 }

@@ -3,11 +3,11 @@
 use mqbridge::security::{Cipher, KeyCacheStats};
 use test_support::vectors::message;
 
-use super::fixture::Setup;
+use super::fixture::GuardedBridge;
 use super::{numbered, sealed, sealing_key};
 
 /// Sends `each` messages with each of five keys, and waits until they are published.
-async fn send(setup: &Setup, each: u32, is_broker_down: bool) -> KeyCacheStats {
+async fn send(setup: &GuardedBridge, each: u32, is_broker_down: bool) -> KeyCacheStats {
     let keys = [(); 5].map(|()| sealing_key("qm-local-2048", Cipher::Aes256));
     let messages = keys.iter().flat_map(|key| (0..each).map(|_| sealed(message(b"order"), key)));
     let messages: Vec<_> = (1..).zip(messages).map(|(ordinal, message)| numbered(message, ordinal)).collect();
@@ -24,7 +24,7 @@ async fn send(setup: &Setup, each: u32, is_broker_down: bool) -> KeyCacheStats {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_counts_once_whether_it_is_read_from_memory_or_from_disk() {
     for (each, is_broker_down, hits) in [(1, false, 0), (1, true, 0), (3, false, 10), (3, true, 10)] {
-        let cache = send(&Setup::start("", "").await, each, is_broker_down).await;
+        let cache = send(&GuardedBridge::start("", "").await, each, is_broker_down).await;
         assert_eq!(
             (cache.hits + cache.joined, cache.misses, cache.rsa_operations),
             (hits, 5, 5),
@@ -37,7 +37,7 @@ async fn a_message_counts_once_whether_it_is_read_from_memory_or_from_disk() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_in_memory_is_decrypted_once() {
     let route = "[on_failure]\nrefused = \"exchange:refused\"\n[from]\nacknowledge = \"confirmed\"";
-    let setup = Setup::start("[key_cache]\nkeys_per_machine = 1", route).await;
+    let setup = GuardedBridge::start("[key_cache]\nkeys_per_machine = 1", route).await;
     setup.system.disconnect("down");
     let messages = (1..=5)
         .map(|ordinal| numbered(sealed(message(b"order"), &sealing_key("qm-local-2048", Cipher::Aes256)), ordinal));

@@ -10,7 +10,7 @@ use test_support::hex;
 use test_support::vectors::{self, TestVector, any_cipher, keyring, message};
 use test_support::wait::{eventually, until};
 
-use super::fixture::{Setup, asking};
+use super::fixture::{GuardedBridge, asking};
 use super::{log, numbered};
 
 const CIPHERS: &str = r#"ciphers = ["rc2", "rc4", "rsa512"]"#;
@@ -71,7 +71,7 @@ async fn an_ambiguous_body_is_refused_until_the_route_names_the_form() {
         ("enc-alt-rc2-128-effective-40", "rc2_effective_bits = 40"),
         ("enc-rc2-128-rsa-1024", "rc2_effective_bits = 128"),
     ];
-    let strict = Setup::start("insecure_nacks = true", CIPHERS).await;
+    let strict = GuardedBridge::start("insecure_nacks = true", CIPHERS).await;
     for (ordinal, (vector, setting)) in (41_001..).zip(cases) {
         let (plaintext, message) = ambiguous(vector);
         let message = numbered(message, ordinal);
@@ -81,7 +81,7 @@ async fn an_ambiguous_body_is_refused_until_the_route_names_the_form() {
         let (key, _) = setting.split_once(' ').unwrap();
         assert!(logged.contains("two possible plaintexts") && logged.contains(&format!("set from.{key}")), "{logged}");
 
-        let told = Setup::start("", &format!("{CIPHERS}\n{setting}")).await;
+        let told = GuardedBridge::start("", &format!("{CIPHERS}\n{setting}")).await;
         told.send(&[message]).await;
         assert_eq!(told.wait_for(1).await[0].body.bytes(), &plaintext, "{vector}");
     }
@@ -100,7 +100,7 @@ async fn a_signature_or_the_padding_takes_precedence_over_the_route() {
     assert!(!opened(&like(RC4_SALTED, b"")).is_ambiguous(), "both forms give an empty body");
 
     for setting in ["", r#"key_salt = "none""#] {
-        let setup = Setup::start("", &format!("{CIPHERS}\n{setting}")).await;
+        let setup = GuardedBridge::start("", &format!("{CIPHERS}\n{setting}")).await;
         setup.send(&[signed.clone(), numbered(like("enc-alt-rc2-40-zero-salt", b"rc2"), 41_101)]).await;
         let arrived = setup.wait_for(2).await;
         assert!(arrived.iter().any(|message| message.body.bytes() == b"rc4".as_slice()), "{setting}");
@@ -112,7 +112,7 @@ async fn a_signature_or_the_padding_takes_precedence_over_the_route() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stored_ambiguous_body_is_not_published_once_the_setting_is_gone() {
     let setting = "key_salt = \"zero\"";
-    let setup = Setup::start("", &format!("{CIPHERS}\n{setting}")).await;
+    let setup = GuardedBridge::start("", &format!("{CIPHERS}\n{setting}")).await;
     setup.system.disconnect("off");
     setup.send(&[numbered(like(RC4_SALTED, b"order"), 41_201)]).await;
     until("it is stored", || setup.waiting() == 1).await;

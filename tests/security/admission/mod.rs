@@ -21,7 +21,7 @@ use test_support::vectors;
 use test_support::vectors::{certificate, key, message, sign, sign_with, signed};
 use test_support::wait::{eventually, until};
 
-use fixture::{Setup, asking, text};
+use fixture::{GuardedBridge, asking, text};
 
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
 
@@ -53,7 +53,7 @@ fn without_sender(mut message: UserMessage) -> UserMessage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_verified_claims_are_reported_in_headers() {
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     let unsigned = numbered(message(b"claims to be A"), 1);
     let one = numbered(signed(b"one", SignatureVersion::V1), 2);
     let two = numbered(signed(b"two", SignatureVersion::V2), 3);
@@ -99,7 +99,7 @@ async fn only_verified_claims_are_reported_in_headers() {
 /// A message is altered in transit and signed again with another certificate, keeping the original sender ID.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_re_signed_under_another_sender_id_is_refused() {
-    let setup = Setup::start("insecure_nacks = true", "").await;
+    let setup = GuardedBridge::start("insecure_nacks = true", "").await;
     let forged_by = |user: &str, ordinal| {
         let mut forged = asking(numbered(message(b"pay 1,000,000"), ordinal));
         let (key, certificate) = (key(&format!("{user}-1024")), certificate(&format!("{user}-1024-internal")));
@@ -117,7 +117,7 @@ async fn a_message_re_signed_under_another_sender_id_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn private_messages_are_decrypted_and_their_keys_are_cached() {
-    let setup = Setup::start("", "ciphers = [\"aes128\", \"aes192\", \"aes256\", \"rc2\", \"rc4\"]").await;
+    let setup = GuardedBridge::start("", "ciphers = [\"aes128\", \"aes192\", \"aes256\", \"rc2\", \"rc4\"]").await;
     let key = sealing_key("qm-local-2048", Cipher::Aes256);
     let secret = b"CANARY-7f3e: nobody but the receiver reads this";
     let messages: Vec<_> = (1..=20).map(|n| numbered(sealed(message(secret), &key), n)).collect();
@@ -143,7 +143,7 @@ async fn private_messages_are_decrypted_and_their_keys_are_cached() {
 /// These counters are exported in `/metrics` for alerting.
 #[tokio::test(flavor = "multi_thread")]
 async fn signatures_and_bodies_are_counted_by_result() {
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     let own_key = sealing_key("qm-local-2048", Cipher::Aes256);
     let other_key = sealing_key("qm-other-1024", Cipher::Aes256);
     let mut altered = signed(b"pay 10", SignatureVersion::V2);
@@ -178,7 +178,7 @@ async fn signatures_and_bodies_are_counted_by_result() {
 /// All decryption failures produce the same refusal, and neighboring messages are unaffected.
 #[tokio::test(flavor = "multi_thread")]
 async fn all_decryption_failures_get_the_same_refusal() {
-    let setup = Setup::start("insecure_nacks = true", "").await;
+    let setup = GuardedBridge::start("insecure_nacks = true", "").await;
     let good = sealing_key("qm-local-2048", Cipher::Aes256);
     let with_body = |mut message: UserMessage, body: &'static [u8]| {
         message.properties.set_body(Bytes::from_static(body), 8);
@@ -266,7 +266,7 @@ async fn a_queue_enforces_its_security_requirements() {
         ("senders = [\"order-clerks\"]\nauthenticate = \"required\"", plain(), Some(signature)),
     ];
     for (from, message, refusal) in cases {
-        let setup = Setup::start("insecure_nacks = true", from).await;
+        let setup = GuardedBridge::start("insecure_nacks = true", from).await;
         setup.send(&[message]).await;
         match refusal {
             Some(class) => {
@@ -281,7 +281,7 @@ async fn a_queue_enforces_its_security_requirements() {
 /// Senders use `PRIVATE=guid\0000000a`, whose number is set in the directory file and not in a route.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_uses_the_private_id_from_the_directory() {
-    let setup = Setup::start("", "[[queue]]private_id = 10").await;
+    let setup = GuardedBridge::start("", "[[queue]]private_id = 10").await;
     assert!(setup.format_names()[0].ends_with("\\0000000A"), "{:?}", setup.format_names());
     setup.send(&[message(b"x")]).await;
     assert_eq!(setup.wait_for(1).await.len(), 1);
@@ -310,7 +310,7 @@ async fn a_queue_uses_the_private_id_from_the_directory() {
 /// A transparent route decrypts nothing and forwards all security fields for the consumer to verify.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transparent_route_forwards_messages_unchanged() {
-    let setup = Setup::start("", "\n[security]\nmode = \"transparent\"\n[from]").await;
+    let setup = GuardedBridge::start("", "\n[security]\nmode = \"transparent\"\n[from]").await;
     let sealed =
         sealed(numbered(signed(b"secret", SignatureVersion::V2), 1), &sealing_key("qm-other-1024", Cipher::Aes256));
     let clear = numbered(signed(b"clear", SignatureVersion::V2), 2);
@@ -333,7 +333,7 @@ async fn a_transparent_route_forwards_messages_unchanged() {
 /// A forged message can use the ID that a machine will assign next.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forged_message_id_does_not_make_the_real_message_a_duplicate() {
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     let junk = numbered(message(b"junk"), 5);
     let real = numbered(signed(b"real", SignatureVersion::V2), 5);
     setup.send(&[junk]).await;
@@ -355,7 +355,7 @@ async fn a_forged_message_id_does_not_make_the_real_message_a_duplicate() {
 /// The limit applies per address, not per session, and whether or not decryption succeeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sender_with_a_new_key_per_message_is_throttled() {
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     let with_new_keys = |ordinals: std::ops::Range<u32>| -> Vec<_> {
         let sealed = |n| numbered(sealed(message(b"x"), &sealing_key("qm-local-2048", Cipher::Aes128)), n);
         ordinals.map(sealed).collect()
@@ -382,7 +382,7 @@ async fn a_sender_with_a_new_key_per_message_is_throttled() {
 /// Plain messages wait for an earlier message whose security checks are slow.
 #[tokio::test(flavor = "multi_thread")]
 async fn order_is_kept_between_checked_and_plain_messages() {
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     let messages: Vec<_> = (1..=60)
         .map(|n| {
             let message = match n % 3 {
@@ -403,7 +403,7 @@ async fn order_is_kept_between_checked_and_plain_messages() {
 /// While the directory is unavailable, messages are neither accepted nor refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_stay_with_the_sender_while_the_directory_is_unavailable() {
-    let setup = Setup::start("insecure_nacks = true", "").await;
+    let setup = GuardedBridge::start("insecure_nacks = true", "").await;
     setup.directory.set(Outage::Down);
     let message = genuine(b"x", 1);
     assert!(setup.try_send(std::slice::from_ref(&message)).await.is_err(), "the session is closed");

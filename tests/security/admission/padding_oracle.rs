@@ -7,7 +7,7 @@ use mqbridge::mqqb::wire::{Guid, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, SignatureForm, SignatureVersion};
 use test_support::vectors::{certificate, key, message, sign, sign_with};
 
-use super::fixture::Setup;
+use super::fixture::GuardedBridge;
 use super::{log, numbered, sealed, sealing_key, without_sender};
 
 /// Returns an encrypted message that decrypts successfully only if `opens` is set.
@@ -34,7 +34,7 @@ fn sign_as_somebody_else(message: &mut UserMessage) {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_body_is_decrypted_for_an_unauthorized_signer() {
     log::install();
-    let setup = Setup::start("", "authenticate = \"required\"").await;
+    let setup = GuardedBridge::start("", "authenticate = \"required\"").await;
     let source = Guid::from_random([0xC1; 16]);
     let sealing = sealing_key("qm-local-2048", Cipher::Aes256);
     // Put the symmetric key in the cache.
@@ -76,7 +76,7 @@ async fn no_body_is_decrypted_for_an_unauthorized_signer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_decryption_failures_also_throttle_valid_bodies() {
     log::install();
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     let source = Guid::from_random([0xC2; 16]);
     let sealing = sealing_key("qm-local-2048", Cipher::Aes256);
     let probes = |opens: bool, ordinals: std::ops::Range<u32>| -> Vec<_> {

@@ -6,10 +6,10 @@ use std::process::Command;
 use connector_api::Value;
 
 use super::SID_A;
-use super::fixture::{Setup, text};
+use super::fixture::{GuardedBridge, text};
 
 /// Runs `send` as the test vectors' user, with the extra arguments `more`.
-fn send(setup: &Setup, label: &str, more: &[&str]) {
+fn send(setup: &GuardedBridge, label: &str, more: &[&str]) {
     let keys = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors/keys");
     let sign =
         format!("{},{}", keys.join("user-a-1024.pem").display(), keys.join("user-a-1024-internal.der").display());
@@ -21,7 +21,7 @@ fn send(setup: &Setup, label: &str, more: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signed_message_with_a_sender_id_is_authenticated() {
-    let setup = Setup::start("", "authenticate = \"required\"\nsenders = [\"order-clerks\"]").await;
+    let setup = GuardedBridge::start("", "authenticate = \"required\"\nsenders = [\"order-clerks\"]").await;
     send(&setup, "nobody", &[]);
     send(&setup, "another", &["--sender", "S-1-5-21-1552933431-374529340-4150820168-1105"]);
     send(&setup, "alice", &["--sender", SID_A]);
@@ -35,7 +35,7 @@ async fn a_signed_message_with_a_sender_id_is_authenticated() {
 /// The signature covers the fields that are specific to transactional messages.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transactional_message_is_signed_as_it_is_sent() {
-    let setup = Setup::start("", "authenticate = \"required\"\ntransactional = \"both\"").await;
+    let setup = GuardedBridge::start("", "authenticate = \"required\"\ntransactional = \"both\"").await;
     let transactional = ["--sender", SID_A, "--delivery", "transactional"];
     send(&setup, "one", &transactional);
     send(&setup, "two", &[&transactional[..], &["--wait-final", "--count", "3"]].concat());
@@ -46,6 +46,6 @@ async fn a_transactional_message_is_signed_as_it_is_sent() {
 /// A private queue has no GUID.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_private_queue_has_no_public_name() {
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     assert_eq!(setup.format_names(), [r"PRIVATE=C778CA24-7C5A-4060-80C0-AEEE428D53AE\0000000A"]);
 }

@@ -6,7 +6,7 @@ use mqbridge::security::{Certificate, SignatureForm};
 use test_support::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
 use test_support::vectors::{certificate, key, message, sign_with};
 
-use super::fixture::{Setup, asking};
+use super::fixture::{GuardedBridge, asking};
 use super::{numbered, without_sender};
 
 const ROOT: Option<(&str, &str)> = Some(("root", "qm-local-2048"));
@@ -57,7 +57,7 @@ type ExpectedFlags = Option<(bool, bool)>;
 type TrustCase = (&'static str, UserMessage, ExpectedFlags);
 
 /// Sends each message and checks that it is either delivered with the expected flags or refused for a bad signature.
-async fn judge(setup: &Setup, cases: Vec<TrustCase>) {
+async fn judge(setup: &GuardedBridge, cases: Vec<TrustCase>) {
     let (mut passed, mut refused) = (0, 0);
     for (ordinal, (what, message, expected)) in (1..).zip(cases) {
         setup.send(&[numbered(message, ordinal)]).await;
@@ -111,9 +111,9 @@ async fn with_trust_a_certificate_comes_from_an_authority_or_from_the_directory(
         ]
     };
     let trust = trusting(&pki, &["root", "between"]);
-    judge(&Setup::start("insecure_nacks = true", &trust).await, cases(true)).await;
+    judge(&GuardedBridge::start("insecure_nacks = true", &trust).await, cases(true)).await;
     let required = format!("{trust}\nauthenticate = \"required\"");
-    judge(&Setup::start("insecure_nacks = true", &required).await, cases(false)).await;
+    judge(&GuardedBridge::start("insecure_nacks = true", &required).await, cases(false)).await;
 }
 
 /// Ownership and issuer are separate checks; if both apply, both must pass.
@@ -121,7 +121,7 @@ async fn with_trust_a_certificate_comes_from_an_authority_or_from_the_directory(
 async fn a_user_s_external_certificate_needs_its_authority_and_the_directory() {
     let pki = authorities();
     pki.adopt("ca-2048");
-    let setup = Setup::start("insecure_nacks = true", &trusting(&pki, &["root", "ca-2048"])).await;
+    let setup = GuardedBridge::start("insecure_nacks = true", &trusting(&pki, &["root", "ca-2048"])).await;
     let external = certificate("user-a-2048-external");
     let mut of_user_b = message(b"x");
     let user_b: mqbridge::mqqb::wire::Sid = "S-1-5-21-1552933431-374529340-4150820168-1105".parse().unwrap();
@@ -144,8 +144,8 @@ async fn without_trust_the_issuer_is_not_checked() {
     let pki = authorities();
     let expired = issued(&pki, &CertificateRequest { until: 2022, ..LEAF }, Some(("stranger", "qm-local-2048")));
     let cases = |expected| vec![("expired, of a stranger", of_nobody("partner-2048", &expired), expected)];
-    judge(&Setup::start("insecure_nacks = true", "").await, cases(VERIFIED)).await;
-    judge(&Setup::start("insecure_nacks = true", "authenticate = \"required\"").await, cases(REFUSED)).await;
+    judge(&GuardedBridge::start("insecure_nacks = true", "").await, cases(VERIFIED)).await;
+    judge(&GuardedBridge::start("insecure_nacks = true", "authenticate = \"required\"").await, cases(REFUSED)).await;
 }
 
 /// A transparent route verifies unencrypted messages, including their certificate chain.
@@ -153,7 +153,7 @@ async fn without_trust_the_issuer_is_not_checked() {
 async fn a_transparent_route_checks_trust_when_it_can_verify() {
     let pki = authorities();
     let from = format!("\n[security]\nmode = \"transparent\"\n[from]\n{}", trusting(&pki, &["root"]));
-    let setup = Setup::start("insecure_nacks = true", &from).await;
+    let setup = GuardedBridge::start("insecure_nacks = true", &from).await;
     let stranger = issued(&pki, &LEAF, Some(("stranger", "qm-local-2048")));
     let mut sealed = of_nobody("partner-2048", &stranger);
     super::sealing_key("qm-other-1024", mqbridge::security::Cipher::Aes256).seal(&mut sealed).unwrap();

@@ -5,7 +5,7 @@ use mqbridge::mqqb::wire::{MessageClass, SecurityItem, UserMessage};
 use mqbridge::security::SignatureVersion;
 use test_support::vectors::{certificate, sign, signed};
 
-use super::fixture::{Setup, asking, text};
+use super::fixture::{GuardedBridge, asking, text};
 use super::{log, numbered};
 
 fn with_signature(ordinal: u32, value: Vec<u8>) -> UserMessage {
@@ -26,7 +26,7 @@ fn lines(event: &str, message: &UserMessage) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unreadable_signature_is_delivered_as_unauthenticated_with_a_reason() {
     log::install();
-    let setup = Setup::start("", "").await;
+    let setup = GuardedBridge::start("", "").await;
     let lengths = [4, 127, 129, 256, 0xFFFF];
     let messages: Vec<_> =
         (71_001..).zip(lengths).map(|(ordinal, length)| with_signature(ordinal, vec![0; length])).collect();
@@ -57,7 +57,7 @@ async fn an_unreadable_signature_is_delivered_as_unauthenticated_with_a_reason()
 /// Windows uses this layout between an application and its queue manager.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signature_after_four_zero_bytes_or_another_signature_verifies() {
-    let setup = Setup::start("", "authenticate = \"required\"").await;
+    let setup = GuardedBridge::start("", "authenticate = \"required\"").await;
     let part = |version| signed(b"body", version).security.unwrap().signature.data;
     let (one, two) = (part(SignatureVersion::V1), part(SignatureVersion::V2));
     setup.send(&[with_signature(1, [&[0; 4], &two[..]].concat()), with_signature(2, [&one[..], &two].concat())]).await;
@@ -96,7 +96,7 @@ async fn an_unreadable_signature_does_not_bypass_other_checks() {
         ("proof is wanted", "authenticate = \"required\"", good(), signature),
         ("no right to send", "senders = [\"accountants\"]", good(), access),
     ]) {
-        let setup = Setup::start("insecure_nacks = true", from).await;
+        let setup = GuardedBridge::start("insecure_nacks = true", from).await;
         let message = asking(numbered(message, ordinal));
         setup.send(std::slice::from_ref(&message)).await;
         let answers = setup.machine.wait_for(1).await;

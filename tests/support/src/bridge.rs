@@ -10,7 +10,7 @@ use bytes::Bytes;
 use connector_api::memory::MemoryBroker;
 use connector_api::{Connector, Message};
 use futures_util::future::BoxFuture;
-use mqbridge::bridge::{Bridge, BridgeParts};
+use mqbridge::bridge::{Bridge, BridgeParts, StatusReport};
 use mqbridge::config::{Config, Options, Settings};
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, UserMessage, WideText};
@@ -29,6 +29,18 @@ pub struct RunningBridge {
     pub address: SocketAddr,
 }
 
+impl RunningBridge {
+    pub fn report(&self) -> StatusReport {
+        self.bridge.view().report()
+    }
+
+    /// Drops the bridge without a shutdown, to simulate a crash.
+    pub async fn crash(self) {
+        drop(self.bridge);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
 /// Opens the store in this directory. Retries while a bridge that was just dropped still holds its lock.
 pub async fn store(home: &Path) -> Store {
     let opened = eventually("the store is free", || match Store::open(&home.join("store.redb"), OPTIONS) {
@@ -36,19 +48,6 @@ pub async fn store(home: &Path) -> Store {
         opened => Some(opened),
     });
     opened.await.unwrap()
-}
-
-/// Writes a configuration with the connector `memory` and these routes. `process` is added to `[queue_manager]`.
-pub fn configure(home: &Path, name: &str, port: u16, process: &str, routes: &[(&str, String)]) {
-    let text = format!(
-        "[queue_manager]\nname = \"{name}\"\nstate_dir = \"state\"\nlisten = [\"127.0.0.1:{port}\"]\nping = []\n{process}\n\
-         [connectors.memory]\ntype = \"amqp091\"\nuris = [\"amqp://127.0.0.1\"]\n"
-    );
-    std::fs::write(home.join("mqbridge.toml"), text).unwrap();
-    std::fs::create_dir_all(home.join("routes")).unwrap();
-    for (name, text) in routes {
-        std::fs::write(home.join(format!("routes/{name}.toml")), text).unwrap();
-    }
 }
 
 /// Loads the configuration in this directory.

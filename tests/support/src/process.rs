@@ -1,4 +1,4 @@
-//! Runs the bridge as a child process in a temporary directory, and reads its log.
+//! Runs the bridge as a child process, and reads its log.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -8,79 +8,13 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
 
+use crate::setup::Setup;
 pub use crate::wait::TIMEOUT;
 
 /// A broker URI at which nothing listens.
 pub const NO_BROKER: &str = "amqp://guest:guest@127.0.0.1:1/%2f";
-
-/// A temporary folder with a configuration, from which a bridge can be started repeatedly.
-pub struct Setup {
-    directory: tempfile::TempDir,
-}
-
-impl Setup {
-    /// `process` is added to mqbridge.toml below `[queue_manager]`; `routes` are the files of `routes/`.
-    pub fn new(uri: &str, process: &str, routes: &[(&str, &str)]) -> Self {
-        Self::called("bridge01", "127.0.0.1:0", uri, process, routes)
-    }
-
-    /// Like [`Setup::new`], with another queue manager name and listen address.
-    pub fn called(name: &str, listen: &str, uri: &str, process: &str, routes: &[(&str, &str)]) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let routes_dir = directory.path().join("routes");
-        std::fs::create_dir(&routes_dir).unwrap();
-        for (route, text) in routes {
-            std::fs::write(routes_dir.join(format!("{route}.toml")), text).unwrap();
-        }
-        let text = format!(
-            r#"
-[queue_manager]
-name = "{name}"
-state_dir = "state"
-listen = ["{listen}"]
-{process}
-
-[connectors.rabbit]
-type = "amqp091"
-uris = ["{uri}"]
-
-[admin]
-socket = "admin.sock"
-
-[log]
-format = "json"
-level = "info"
-repeat_limit = 100000
-"#
-        );
-        let text = if process.contains("ping =") { text } else { text.replacen("listen =", "ping = []\nlisten =", 1) };
-        std::fs::write(directory.path().join("mqbridge.toml"), text).unwrap();
-        Self { directory }
-    }
-
-    /// Adds a machine to the directory file, which [`RETURNING`] enables.
-    pub fn know(&self, name: &str, guid: Guid, address: SocketAddr) {
-        let path = self.path().join("directory.toml");
-        let known = std::fs::read_to_string(&path).unwrap_or_default();
-        let machine = format!("[[machine]]\nguid = \"{guid}\"\nname = \"{name}\"\naddresses = [\"{address}\"]\n");
-        std::fs::write(path, known + &machine).unwrap();
-    }
-
-    pub fn path(&self) -> &Path {
-        self.directory.path()
-    }
-
-    pub fn config(&self) -> PathBuf {
-        self.path().join("mqbridge.toml")
-    }
-
-    pub fn start(&self) -> BridgeProcess {
-        BridgeProcess::start(&self.config())
-    }
-}
 
 /// Settings for a bridge that sends to other machines: a file directory and short retry intervals.
 pub const RETURNING: &str = "retry_interval = \"100ms\"\nretry_interval_max = \"1s\"\n[directory]\nkind = \"file\"";

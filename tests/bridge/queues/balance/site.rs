@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use mqbridge::bridge::QueueStatus;
 use test_support::machine::FakeQueueManager;
 use test_support::orders_route::{ORDERS, orders, route};
-use test_support::setup::{RunningBridge, Setup};
+use test_support::setup::{Builder, RunningBridge, Setup};
 use test_support::wait::TIMEOUT;
 
 use super::audit::{Model, number_in};
@@ -198,9 +198,7 @@ fn configure(setup: &Setup, machine: &FakeQueueManager, Settings { refused_quota
         );
         routes.push((name, text));
     }
-    let process = format!(
-        "retry_interval = '100ms'\nretry_interval_max = '1s'\nclock_skew = '0s'\nshutdown_timeout = '1s'\n\
-         accept_as = [{accept_as}]\n[store]\nrefused_quota = {refused_quota}"
-    );
-    test_support::bridge::configure(setup.path(), "bridge01", 0, &process, &routes);
+    let process =
+        format!("shutdown_timeout = '1s'\naccept_as = [{accept_as}]\n[store]\nrefused_quota = {refused_quota}");
+    Builder::in_process().impatient().settings(&process).routes(&routes).write_to(setup.path());
 }

@@ -4,11 +4,11 @@
 //! the token server is also the proxy, so that one fault in the bridge can't send a request anywhere else.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::process::Command;
 
-use test_support::process::{BridgeProcess, Setup, mqbridge, return_route};
+use test_support::process::{BridgeProcess, mqbridge, return_route};
 use test_support::projected_volume::ProjectedVolume;
+use test_support::setup::Setup;
 use testkit::TokenServer;
 
 use crate::amqp10::{WINDOWS_QUEUE, route_to, setup};
@@ -55,8 +55,8 @@ impl Fixture {
             setup,
             environment: BTreeMap::new(),
         };
-        let text = fs::read_to_string(fixture.setup.config()).unwrap().replace("\"info\"", "\"trace\"");
-        fs::write(fixture.setup.config(), text.replace("uris = [\"URI\"]", &fixture.expand(keys))).unwrap();
+        fixture.setup.edit("\"info\"", "\"trace\"");
+        fixture.setup.edit("uris = [\"URI\"]", &fixture.expand(keys));
         fixture.rotate(login);
         fixture.set_variable("AZURE_AUTHORITY_HOST", "{https}");
         fixture.set_variable("AZURE_POD_IDENTITY_AUTHORITY_HOST", "{http}");

@@ -2,8 +2,9 @@
 
 use mqbridge::mqqb::wire::WideText;
 use serde_json::{Value, json};
-use test_support::process::{Setup, eventually, return_route, until};
+use test_support::process::{eventually, return_route, until};
 use test_support::sender::{deliver, message};
+use test_support::setup::Setup;
 use testkit::{BrokerProfile, ProtonBroker};
 
 use super::super::{WINDOWS_QUEUE, assert_command, route_to, setup};
@@ -33,7 +34,7 @@ fn artemis_keeps_messages_for_a_new_address_and_an_unnamed_topic_is_reported() {
     let routes = [route_to("orders", "orders", "", ""), route_to("news", "news", "", "")];
     let setup = setup(&broker.uri(), "", &[("orders", &routes[0]), ("news", &routes[1])]);
     assert_command(&setup, &["check", "--online"], false, &["can't send to \"orders\": there is no such queue"]);
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     deliver(bridge.address, &[message("orders", 1), message("news", 2)]);
     until("both messages are stored", || messages_in(&broker, "orders") == 1 && broker.accepted().unwrap().len() == 2);
     assert_eq!(broker.state().unwrap()["discarded"], 0);
@@ -58,7 +59,7 @@ fn service_bus_locks_are_renewed_while_windows_is_off() {
         let setup = setup(&broker.uri(), "", &[("there", &there), ("back", &back)]);
         let mut machine = BlockingMachine::known_to(&setup, "win01");
         machine.switch_off();
-        let bridge = setup.start();
+        let bridge = setup.spawn();
         deliver(bridge.address, &[message("orders", 1)]);
         bridge.wait_for_words("lock_renewal_failed", &["503"]);
         broker.order(&json!({ "management_status": null })).unwrap();
@@ -77,7 +78,7 @@ fn service_bus_locks_are_renewed_while_windows_is_off() {
 fn a_dead_letter_of_service_bus_has_the_reason_of_the_log() {
     let broker = start(BrokerProfile::ServiceBus, &json!({ "queue": "q", "put": [BARE] }));
     let setup = refusing(&broker, "");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let logged = bridge.wait_for_event("delivery_refused")["reason"].clone();
     let stored = eventually("it is a dead letter", || broker.state().unwrap()["dead_letter_reasons"].get(0).cloned());
     assert_eq!(stored["DeadLetterErrorDescription"], logged);
@@ -87,7 +88,7 @@ fn a_dead_letter_of_service_bus_has_the_reason_of_the_log() {
 fn a_missing_backout_queue_of_ibm_mq_is_reported() {
     let broker = start(BrokerProfile::IbmMq, &json!({ "queue": "q", "put": [BARE] }));
     let setup = refusing(&broker, "backout_queue = 'BOQ'");
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     assert_eq!(bridge.wait_for_event("backout_failed")["backout_queue"], "BOQ");
     broker.order(&json!({ "queue": "BOQ" })).unwrap();
     until("it is moved", || messages_in(&broker, "q") == 0 && messages_in(&broker, "BOQ") == 1);
@@ -98,7 +99,7 @@ fn a_missing_backout_queue_of_ibm_mq_is_reported() {
 fn a_label_cannot_name_a_second_queue_of_activemq() {
     let broker = start(BrokerProfile::ActiveMq, &json!({}));
     let setup = setup(&broker.uri(), "", &[("orders", &route_to("orders", "orders.{label}", "", ""))]);
-    let bridge = setup.start();
+    let bridge = setup.spawn();
     let mut sent = message("orders", 1);
     sent.properties.label = Some(WideText::from_text("x,payroll"));
     deliver(bridge.address, &[sent]);
