@@ -1,6 +1,7 @@
 //! `[machines.NAME]`: the Windows machines whose queues are pulled.
 
 pub(super) mod login;
+mod lost_source;
 pub(crate) mod queue;
 pub(super) mod section;
 pub(super) mod source;

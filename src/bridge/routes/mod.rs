@@ -306,7 +306,8 @@ pub enum RouteTableError {
         /// Which file failed, and why.
         why: String,
     },
-    /// The task that builds the table panicked or was cancelled.
+    /// A bug: the task that builds the table panicked or was cancelled, or the program left out the options of a pulling
+    /// route.
     #[error("cannot build the route table: {0}; this is a bug, please report it")]
     Lost(String),
     /// Two routes have the same private queue number.

@@ -3,6 +3,8 @@
 pub(super) mod reload;
 mod start;
 pub(super) mod supervisor;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -96,7 +96,8 @@ impl Reloader {
         self.0.operations.counters()
     }
 
-    /// Calls [`Self::plan_with`] with the default options.
+    /// Calls [`Self::plan_with`] with the default options. Refuses a route whose file has `from.machine`, because it
+    /// would listen instead of pulling.
     ///
     /// # Errors
     /// Returns every problem found in the new configuration.
@@ -113,6 +114,9 @@ impl Reloader {
         let ReloadInput { config, connectors: others, routes: renewed, directory } = renewal;
         let before = operations.active_routes();
         let fault = |route: &str, key: Option<&str>, text: String| of_route(config, route, key, text);
+        options
+            .check_pull_sources(config)
+            .map_err(|lost| vec![fault(&lost.route, Some("from.machine"), lost.to_string())])?;
         let mut faults = Vec::new();
         let listed = match listed_access(&config.routes, options, name, directory).await {
             Ok(listed) => listed,

@@ -39,7 +39,7 @@ use crate::bridge::routes::admission::{ACKS, Admission};
 use crate::bridge::routes::registered::DirectoryPoller;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
-use crate::bridge::routes::{RouteServices, RouteTable, listed_access};
+use crate::bridge::routes::{RouteServices, RouteTable, RouteTableError, listed_access};
 use crate::bridge::security_checks::SecurityChecker;
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::Balances;
@@ -66,7 +66,8 @@ const SEND_KEY_LIFETIME: Duration = Duration::from_mins(10);
 const ACK_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Bridge {
-    /// Calls [`Self::start_with`] with the default options.
+    /// Calls [`Self::start_with`] with the default options. Refuses a route whose file has `from.machine`, because it
+    /// would listen instead of pulling.
     pub async fn start(parts: BridgeParts) -> Result<Self, StartError> {
         Self::start_with(parts, &Options::default()).await
     }
@@ -76,6 +77,7 @@ impl Bridge {
         let BridgeParts { mut config, guid, store, connectors, places, keyring, credentials, directory, clock, chance } =
             parts;
         check_connectors(&config, &connectors)?;
+        options.check_pull_sources(&config).map_err(|lost| RouteTableError::Lost(lost.to_string()))?;
         let opener = BodyDecryptor::from_config(&config, keyring, clock);
         let services = Arc::new(services(store, &config, clock, chance, &opener));
         let routing =
