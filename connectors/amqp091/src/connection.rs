@@ -7,10 +7,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use async_rs::Runtime;
+use async_rs::traits::Reactor;
 use connector_api::BrokerUri;
-use futures_util::future::join_all;
-use lapin::tcp::{AsyncTcpStream, RustlsConnector};
+use futures_util::future::{Either, join_all};
+use lapin::tcp::AsyncTcpStream;
 use lapin::{Channel, Connection, ConnectionProperties};
+use mqbridge_tls::ClientConfig;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -66,7 +68,7 @@ impl BrokerConnection {
             Some(own) => own,
             None => limit,
         };
-        let tls = if uri.is_tls() { Some(tls::connector(settings.broker.tls.clone()).await?) } else { None };
+        let tls = if uri.is_tls() { Some(tls::config(settings.broker.tls.clone()).await?) } else { None };
         let (line, cork) = (SocketGuard::default(), WriteCork::default());
         let connecting = connect(uri, settings, purpose, tls, Arc::clone(&line.0), cork.clone(), limit);
         let connection = match timeout(limit, connecting).await {
@@ -148,7 +150,7 @@ async fn connect(
     uri: &BrokerUri,
     settings: &Settings,
     purpose: ConnectionPurpose,
-    tls: Option<RustlsConnector>,
+    tls: Option<Arc<ClientConfig>>,
     line: Arc<SocketHandle>,
     cork: WriteCork,
     limit: Duration,
@@ -183,7 +185,7 @@ async fn connect(
                 let share = limit / u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
                 let mut outcome = Err(ConnectError::from_connect(&peer, std::io::ErrorKind::AddrNotAvailable.into()));
                 for address in addresses {
-                    let attempt = timeout(share, AsyncTcpStream::connect(runtime.bare(), address)).await;
+                    let attempt = timeout(share, runtime.bare().tcp_connect_addr(address)).await;
                     outcome = attempt
                         .unwrap_or_else(|late| Err(late.into()))
                         .map_err(|source| ConnectError::from_connect(&peer, source));
@@ -191,17 +193,18 @@ async fn connect(
                         break;
                     }
                 }
-                let mut stream = outcome?;
-                if let AsyncTcpStream::Plain(plain) = &stream {
-                    let copy = plain.get_ref().as_fd().try_clone_to_owned();
-                    line.take_up(copy.map_err(|source| ConnectError::from_connect(&peer, source))?.into());
-                }
+                let plain = outcome?;
+                let copy = plain.get_ref().as_fd().try_clone_to_owned();
+                line.take_up(copy.map_err(|source| ConnectError::from_connect(&peer, source))?.into());
 
-                if let Some(tls) = &tls {
-                    line.reach(ConnectStage::Tls);
-                    stream =
-                        stream.into_rustls(tls, &host).await.map_err(|error| ConnectError::from_tls(&peer, &error))?;
-                }
+                let stream = match tls.clone() {
+                    None => Either::Left(plain),
+                    Some(config) => {
+                        line.reach(ConnectStage::Tls);
+                        let encrypted = tls::handshake(plain.into_inner(), &host, config).await;
+                        Either::Right(encrypted.map_err(|error| ConnectError::from_tls(&peer, &error))?)
+                    }
+                };
                 line.reach(ConnectStage::Handshake);
                 Ok(AsyncTcpStream::Plain(SanitizedStream::new(cork.on(stream), line.backlog.clone())))
             };

@@ -7,15 +7,16 @@ use std::time::{Duration, Instant};
 use async_rs::Tokio;
 use async_rs::traits::{Executor, Reactor, RuntimeKit};
 use async_rs::util::Task;
+use futures_util::future::Either;
 use futures_util::{AsyncRead, AsyncWrite, Stream};
-use lapin::tcp::AsyncTcpStream;
 
 use crate::backlog::Backlog;
 use crate::cork::{CorkedStream, WriteCork};
 use crate::sanitize::SanitizedStream;
+use crate::tls::EncryptedStream;
 
 /// The underlying TCP or TLS stream.
-pub(crate) type BareStream = AsyncTcpStream<<Tokio as Reactor>::TcpStream>;
+pub(crate) type BareStream = Either<<Tokio as Reactor>::TcpStream, EncryptedStream>;
 
 /// An adapter for the tokio runtime in which it was created.
 #[derive(Clone, Debug)]
@@ -75,11 +76,6 @@ impl Reactor for SanitizingRuntime {
         address: SocketAddr,
     ) -> impl Future<Output = io::Result<Self::TcpStream>> + Send + 'static {
         let connecting = self.0.tcp_connect_addr(address);
-        async {
-            Ok(SanitizedStream::new(
-                WriteCork::default().on(AsyncTcpStream::Plain(connecting.await?)),
-                Backlog::default(),
-            ))
-        }
+        async { Ok(SanitizedStream::new(WriteCork::default().on(Either::Left(connecting.await?)), Backlog::default())) }
     }
 }
