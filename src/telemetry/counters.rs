@@ -1,9 +1,12 @@
 //! The counters behind `/metrics`, `mqbridge status` and the log summaries.
+//!
+//! The two tables here are released API and cannot grow. A new route counter is a row in [`super::counter_table`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use super::counter_table::TableCounts;
 use super::pull::PullCounters;
 use super::refusal_causes::RefusalCauses;
 use super::tap::Taps;
@@ -92,10 +95,7 @@ counters! {
     RouteCounters[RouteCounter] -> RouteReading {
         /// The histogram of forwarding latency.
         pub latency: Latency,
-        /// Unroutable messages dropped. Not a row below, because the released enum and snapshot cannot grow.
-        dropped: AtomicU64,
-        /// Deliveries that were sent although they may be repeats.
-        possible_duplicates: AtomicU64,
+        pub(super) table: TableCounts,
         pub(crate) pull: PullCounters,
     }
     "Messages that a route has received and stored, from MSMQ or from a broker."
@@ -144,23 +144,6 @@ counters! {
 }
 
 impl RouteCounters {
-    /// Counts an unroutable message that was dropped.
-    pub(crate) fn dropped(&self) {
-        self.dropped.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(crate) fn read_dropped(&self) -> u64 {
-        self.dropped.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn possible_duplicate(&self) {
-        self.possible_duplicates.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(crate) fn read_possible_duplicates(&self) -> u64 {
-        self.possible_duplicates.load(Ordering::Relaxed)
-    }
-
     /// Counts a stored message of `size` bytes.
     pub fn received(&self, kind: Kind, size: usize) {
         let counter = match kind {

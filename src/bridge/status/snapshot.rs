@@ -20,6 +20,7 @@ use crate::directory::cached::{CacheCounts, CacheReport};
 use crate::mqqb::Moment;
 use crate::net::{SessionCounts, SessionLimits, SessionRole};
 use crate::store::StoreCondition;
+use crate::telemetry::counter_table::{self, CounterFamily, Direction};
 use crate::telemetry::{LatencyReading, OutwardReading, Refusal, RouteCounters, RouteReading, SkewReading};
 
 /// A snapshot of the state and statistics of a bridge.
@@ -233,22 +234,14 @@ impl BridgeView {
         }
     }
 
-    /// Unroutable messages dropped, by route. Separate from [`BridgeSnapshot`], whose public fields are fixed.
-    pub(crate) fn dropped(&self) -> Vec<(String, u64)> {
+    /// Reads the route counters that the released [`BridgeSnapshot`] has no fields for.
+    pub(crate) fn counter_families(&self) -> Vec<CounterFamily> {
         let active_routes = self.active_routes.now();
-        active_routes
-            .routes
-            .entries()
-            .iter()
-            .map(|route| (route.config.name.clone(), route.counters.read_dropped()))
-            .collect()
-    }
-
-    /// Deliveries that were sent although they may be repeats, by route.
-    pub(crate) fn possible_duplicates(&self) -> Vec<(String, u64)> {
-        let active_routes = self.active_routes.now();
-        let routes = active_routes.return_routes.iter();
-        routes.map(|route| (route.config.name.clone(), route.counters.read_possible_duplicates())).collect()
+        let from_msmq = active_routes.routes.entries().iter();
+        let from_msmq = from_msmq.map(|route| (route.config.name.as_str(), Direction::FromMsmq, &*route.counters));
+        let to_msmq = active_routes.return_routes.iter();
+        let to_msmq = to_msmq.map(|route| (route.config.name.as_str(), Direction::ToMsmq, &*route.counters));
+        counter_table::read(&from_msmq.chain(to_msmq).collect::<Vec<_>>())
     }
 
     /// Seconds without progress for each row of outgoing queues in `rows`; for the shared row, the longest.

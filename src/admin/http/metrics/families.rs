@@ -1,33 +1,26 @@
 //! The metric families of `/metrics`, with their help texts.
 
+use super::snapshot::MetricsSnapshot;
 use super::text::PrometheusWriter;
 use crate::bridge::{BridgeSnapshot, Discards, PullStatus, RefusalCode, RouteBalance, RouteStats};
+use crate::telemetry::counter_table::{CounterFamily, Direction};
 use crate::telemetry::pull::PullState;
 use crate::telemetry::{Latency, Metric, OutwardCounter, RouteCounter};
 use crate::version::{COMMIT, RELEASE};
 
 /// Renders all metrics in the Prometheus text format.
-pub(super) fn write(
-    figures: &BridgeSnapshot,
-    [dropped, possible_duplicates]: [&[(String, u64)]; 2],
-    stalled: &[(String, u64)],
-    pulls: &[PullStatus],
-    (balances, discards): (&[RouteBalance], &[Discards]),
-) -> String {
+pub(super) fn write(snapshot: &MetricsSnapshot) -> String {
+    let MetricsSnapshot { figures, counters, stalled, pulls, balances, discards } = snapshot;
     let mut text = PrometheusWriter::default();
     process(&mut text, figures);
     routes(&mut text, figures);
     balance(&mut text, balances, discards);
     messages_in(&mut text, figures);
     pulling(&mut text, pulls);
-    messages_on(&mut text, &figures.routes, dropped);
+    messages_on(&mut text, &figures.routes, counters);
     queues(&mut text, figures);
     outward(&mut text, figures, stalled);
-    text.family(
-        "mqbridge_possible_duplicates_total",
-        "Deliveries that were sent to MSMQ although they may be repeats.",
-    )
-    .by("route", possible_duplicates.iter().map(|(route, count)| (route, count)));
+    table_counters(&mut text, counters, Direction::ToMsmq);
     sessions(&mut text, figures);
     security(&mut text, figures);
     connectors_and_directory(&mut text, figures);
@@ -62,6 +55,14 @@ fn counted<'a>(text: &mut PrometheusWriter, counters: &[RouteCounter], routes: i
                 samples.sample(&labels, route.reading.of(*counter));
             }
         }
+    }
+}
+
+/// Writes the counters of the private table that belong beside the other metrics of `direction`. A counter of both
+/// directions is written once, with its first.
+fn table_counters(text: &mut PrometheusWriter, counters: &[CounterFamily], direction: Direction) {
+    for family in counters.iter().filter(|family| family.directions.first() == Some(&direction)) {
+        text.family(family.name, family.help).by("route", family.by_route.iter().map(|(route, count)| (route, count)));
     }
 }
 
@@ -136,11 +137,10 @@ fn pulling(text: &mut PrometheusWriter, pulls: &[PullStatus]) {
 }
 
 /// Writes the metrics of forwarding from MSMQ to the broker.
-fn messages_on(text: &mut PrometheusWriter, routes: &[RouteStats], dropped: &[(String, u64)]) {
+fn messages_on(text: &mut PrometheusWriter, routes: &[RouteStats], counters: &[CounterFamily]) {
     use RouteCounter::{Confirmed, DeadLettered, InFlight, Retried, Returned, SetAside, Unparsed};
     counted(text, &[Confirmed, Retried, Returned, SetAside, DeadLettered, Unparsed], routes.iter());
-    text.family("mqbridge_dropped_messages_total", "Unroutable messages that a route dropped, as configured.")
-        .by("route", dropped.iter().map(|(route, count)| (route, count)));
+    table_counters(text, counters, Direction::FromMsmq);
     text.family("mqbridge_set_aside_messages", "Messages currently set aside in the sub-queues of a route.")
         .by("route", routes.iter().map(|route| (&route.name, route.set_aside)));
     counted(text, &[InFlight], routes.iter());

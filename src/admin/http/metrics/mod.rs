@@ -1,6 +1,7 @@
 //! `/metrics` for Prometheus. The metric names are a stable interface, documented in docs/monitoring.md.
 
 mod families;
+mod snapshot;
 mod text;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use axum::routing::get;
 
 use crate::admin::read_gate::BlockingReadGate;
 use crate::bridge::BridgeView;
+use snapshot::MetricsSnapshot;
 use text::PrometheusWriter;
 
 /// The shared state of `/metrics`: the bridge, and a gate that runs one scrape at a time, since each reads the store.
@@ -29,17 +31,7 @@ pub(super) fn router(view: Arc<BridgeView>) -> Router {
 async fn metrics(
     State(MetricsState { view, turn }): State<MetricsState>,
 ) -> (StatusCode, [(HeaderName, &'static str); 1], String) {
-    let write = move || {
-        let figures = view.figures();
-        let stalled = view.stalled_seconds(&figures.queues);
-        families::write(
-            &figures,
-            [&view.dropped(), &view.possible_duplicates()],
-            &stalled,
-            &view.pulls(),
-            (&view.balances(), &view.discards()),
-        )
-    };
+    let write = move || families::write(&MetricsSnapshot::take(&view));
     if let Ok(text) = turn.read(write).await {
         return (StatusCode::OK, [(CONTENT_TYPE, PrometheusWriter::MEDIA_TYPE)], text);
     }

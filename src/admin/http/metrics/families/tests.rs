@@ -282,15 +282,38 @@ fn every_value_is_exported_under_its_metric_name() {
     let balance =
         RouteBalance { route: route(), accepted: 701, delivered: 702, waiting: 703, kept: 704, discarded: 705 };
     let discards = Discards { route: route(), reason: "purged", messages: 706 };
-    let text = write(
-        &figures(),
-        [&[(route(), 299)], &[("back".to_owned(), 399)]],
-        &[("outgoing:*".to_owned(), 423)],
-        &[pull],
-        (&[balance], &[discards]),
-    );
+    let counter = |name, directions, route: &str, count| CounterFamily {
+        name,
+        help: "",
+        directions,
+        by_route: vec![(route.to_owned(), count)],
+    };
+    let text = write(&MetricsSnapshot {
+        figures: figures(),
+        counters: vec![
+            counter("mqbridge_dropped_messages_total", &[Direction::FromMsmq], "in", 299),
+            counter("mqbridge_possible_duplicates_total", &[Direction::ToMsmq], "back", 399),
+        ],
+        stalled: vec![("outgoing:*".to_owned(), 423)],
+        pulls: vec![pull],
+        balances: vec![balance],
+        discards: vec![discards],
+    });
     let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
     let (build, rest) = samples.split_first().unwrap();
     assert_eq!(*build, format!("mqbridge_build_info{{version=\"{RELEASE}\",commit=\"{COMMIT}\"}} 1"));
     assert_eq!(rest, EXPECTED.lines().collect::<Vec<_>>());
+}
+
+#[test]
+fn a_counter_of_both_directions_is_one_family() {
+    let directions = &[Direction::FromMsmq, Direction::ToMsmq];
+    let by_route = vec![("in".to_owned(), 1), ("back".to_owned(), 2)];
+    let counters = [CounterFamily { name: "a_total", help: "A.", directions, by_route }];
+    let mut text = PrometheusWriter::default();
+    for direction in directions {
+        table_counters(&mut text, &counters, *direction);
+    }
+    let expected = "# HELP a_total A.\n# TYPE a_total counter\na_total{route=\"in\"} 1\na_total{route=\"back\"} 2\n";
+    assert_eq!(text.finish(), expected);
 }
