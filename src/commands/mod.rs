@@ -1,5 +1,6 @@
 //! The command line. Each command has a file or folder with its arguments, logic and output.
 
+mod action;
 pub(crate) mod check;
 pub(crate) mod completions;
 mod config_file;
@@ -37,11 +38,9 @@ use clap::{Parser, Subcommand};
 use self::check::CheckArgs;
 use self::completions::CompletionsArgs;
 use self::configuration::JsonArgs;
-use self::context::report_failure;
 use self::decode::DecodeArgs;
 use self::directory::DirectoryArgs;
 use self::init::InitArgs;
-use self::invocation::Action;
 use self::key::KeyArgs;
 use self::man::ManualArgs;
 use self::output::TextOnly;
@@ -60,14 +59,18 @@ pub use self::invocation::Invocation;
 #[doc(hidden)]
 pub use crate::compat::names::commands::*;
 
-/// An MSMQ queue manager for Linux that bridges to RabbitMQ.
-#[derive(Debug, Parser)]
-#[command(name = "mqbridge", version = VERSION, arg_required_else_help = true, after_help = "\
+const ABOUT: &str = "An MSMQ queue manager for Linux that bridges to RabbitMQ";
+const AFTER_HELP: &str = "\
 Begin with:
   mqbridge new
   mqbridge run
 
-Exit codes: 0 done, 1 failed, 2 usage, 78 configuration.")]
+Exit codes: 0 done, 1 failed, 2 usage, 78 configuration.";
+
+/// A command line with one of the commands in [`Command`]. [`Invocation`] parses all commands.
+#[derive(Debug, Parser)]
+#[command(name = "mqbridge", version = VERSION, about = ABOUT, long_about = None, after_help = AFTER_HELP)]
+#[command(arg_required_else_help = true)]
 pub struct Cli {
     /// The command to run.
     #[command(subcommand)]
@@ -228,46 +231,6 @@ impl Invocation {
     ) -> Exit {
         let (out, err) = (&mut TextOnly(context.out), &mut TextOnly(context.err));
         let context = &mut CommandContext { out, err, environment: context.environment, now: context.now };
-        let command = match self.action {
-            Action::Released(command) => command,
-            Action::Receive(args) => return wait_for(async |world| receive::run(&args, world).await, context),
-            Action::KeyPair(args) => return key_pair::run(&args, context),
-            Action::New(args) => return new::run(&args, context),
-            Action::PullImport(args) => return args.run(context),
-            Action::RemotePeek(args) => return wait_for(async |world| args.run(world).await, context),
-            Action::Replay(args) => return wait_for(async |world| args.run(world).await, context),
-            Action::Tap(args) => return wait_for(async |world| tap::run(&args, world).await, context),
-            Action::Store(args) => return wait_for(async |world| store::run(args, world).await, context),
-        };
-        match command {
-            Command::Run(args) => run::run(&args, built_in, shielded, context),
-            Command::Check(args) => {
-                wait_for(async |world| check::run(&args, built_in.make_connector, world).await, context)
-            }
-            Command::Init(args) => init::run(&args, context),
-            Command::Id(args) => id::run(&args, context),
-            Command::Send(args) => wait_for(async |world| send::run(*args, world).await, context),
-            Command::Status(args) => wait_for(async |world| status::run(&args, world).await, context),
-            Command::Reload(args) => wait_for(async |world| reload::run(&args, world).await, context),
-            Command::Queue(args) => wait_for(async |world| queue::run(args, world).await, context),
-            Command::Route(args) => wait_for(async |world| route::run(args, world).await, context),
-            Command::Directory(args) => wait_for(async |world| directory::run(&args, world).await, context),
-            Command::Key(args) => key::run(&args, context),
-            Command::Decode(args) => decode::run(&args, context),
-            Command::Completions(args) => completions::run(&args, context),
-            Command::Man(args) => man::run(&args, context),
-            Command::Version(args) => version::run(&args, context),
-        }
-    }
-}
-
-/// Runs an async command on a single-threaded runtime.
-fn wait_for<'a, 'w>(
-    command: impl AsyncFnOnce(&'a mut CommandContext<'w>) -> Exit,
-    context: &'a mut CommandContext<'w>,
-) -> Exit {
-    match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(command(context)),
-        Err(error) => report_failure(context, &format!("the runtime can't be started: {error}")),
+        self.action.run(built_in, shielded, context)
     }
 }
