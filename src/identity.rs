@@ -48,7 +48,7 @@ const FORMAT: u32 = 1;
 /// The GUID and private key of this queue manager.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// The queue manager's identifier (`FakeQueueManager.Identifier`, MS-MQDMPR 3.1.1.1).
+    /// The queue manager's identifier (`QueueManager.Identifier`, MS-MQDMPR 3.1.1.1).
     pub guid: Guid,
     /// When the identity was created.
     pub created: Timestamp,

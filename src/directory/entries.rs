@@ -10,7 +10,7 @@ pub(super) use crate::config::machine_address::is_host_name;
 pub use crate::config::machine_address::{Host, MachineAddress, ParseMachineAddressError};
 use crate::config::queue_name::check_name;
 use crate::mqqb::wire::{Guid, QueuePath, Sid};
-use crate::security::{AccessList, Cipher, Provider, PublicKey};
+use crate::security::{AccessList, Cipher, Hex, Provider, PublicKey};
 
 /// A user (`User`, MS-MQDMPR 3.1.1.15).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct User {
     pub has_damaged_certificates: bool,
 }
 
-/// A machine with a queue manager (`FakeQueueManager`, MS-MQDMPR 3.1.1.1).
+/// A machine with a queue manager (`QueueManager`, MS-MQDMPR 3.1.1.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Machine {
     /// The queue manager's identifier.
@@ -177,7 +177,7 @@ pub fn digest(certificate: &[u8]) -> CertificateDigest {
 /// Formats the digest as hexadecimal.
 impl fmt::Display for CertificateDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        fmt::Display::fmt(&Hex(&self.0), f)
     }
 }
 

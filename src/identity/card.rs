@@ -1,12 +1,12 @@
 //! The public identity of a queue manager, as printed by `mqbridge id`.
 
-use std::fmt::{self, Write};
+use std::fmt;
 
 use serde::Serialize;
 
 use super::{FormerKey, Identity, PrivateKeys, PublishedKey};
 use crate::config::QueueManagerConfig;
-use crate::security::{KeyError, Provider, PublicKey};
+use crate::security::{Hex, KeyError, Provider, PublicKey};
 
 /// The public identity of a queue manager: names, GUID and public keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -76,7 +76,7 @@ impl PublicKeyCard {
             bits: key.bits(),
             fingerprint: key.fingerprint()?,
             pem: key.to_pem()?,
-            publickeyblob: hexadecimal(&key.to_blob()),
+            publickeyblob: Hex(&key.to_blob()).to_string(),
         })
     }
 
@@ -118,13 +118,6 @@ impl fmt::Display for FormerKeyCard {
         }
         write!(f, ", fingerprint {fingerprint}")
     }
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 /// Formats the identity as `mqbridge id` prints it.

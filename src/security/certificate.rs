@@ -21,7 +21,7 @@ use x509_cert::serial_number::SerialNumber;
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 use x509_cert::time::{Time, Validity};
 
-use super::{HashAlgorithm, KeyError, PrivateKey, PublicKey};
+use super::{HashAlgorithm, Hex, KeyError, PrivateKey, PublicKey};
 use crate::mqqb::wire::Guid;
 
 /// An X.509 certificate with an RSA key. Issuer and validity period are not checked here: as in MSMQ, the directory
@@ -238,8 +238,6 @@ impl UserCertificate {
 /// Shows only the key size and digest, because a certificate's names are untrusted.
 impl fmt::Debug for Certificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Certificate({} bits, md5 ", self.key.bits())?;
-        self.digest().iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
-        f.write_str(")")
+        write!(f, "Certificate({} bits, md5 {})", self.key.bits(), Hex(&self.digest()))
     }
 }

@@ -19,6 +19,7 @@ mod cipher;
 mod decryption;
 mod encryption;
 mod hash;
+mod hex;
 mod jwe;
 mod key_cache;
 mod keyring;
@@ -47,6 +48,7 @@ pub use decryption::{
 };
 pub use encryption::{BodyEncryptionKey, EncryptError};
 pub use hash::HashAlgorithm;
+pub(crate) use hex::Hex;
 pub use jwe::{BadJwe, DecryptedJwe, Jwe, JweDecryptError, JweEncryptError, ReceivedJwe};
 pub use key_cache::{CacheLimits, KeyCache, KeyCacheStats, Lookup};
 pub use keyring::{Keyring, PrivateKeyInfo};

@@ -84,7 +84,7 @@ pub struct RegistrationOptions {
     pub foreign: bool,
     /// Whether the published keys belong to a party other than the bridge.
     pub has_others_keys: bool,
-    /// The queue manager's sites (`FakeQueueManager.SiteIdentifierList`).
+    /// The queue manager's sites (`QueueManager.SiteIdentifierList`).
     pub sites: Vec<Guid>,
 }
 

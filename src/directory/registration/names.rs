@@ -78,7 +78,7 @@ mod tests {
     fn the_name_hash_matches_the_specification() {
         // For a single unit below 256, the high byte selects table entry 0, which is 0, so the hash is the low byte's
         // entry.
-        for (unit, value) in [(1_u8, 0x82E0_FE45_u32), (14, 0x990C_1663), (0x20, hash(" "))] {
+        for (unit, value) in [(1_u8, 0x82E0_FE45_u32), (14, 0x990C_1663), (32, 0x6B68_AC19)] {
             assert_eq!(hash(&char::from(unit).to_string()), value);
         }
         // Entry 224 is reached by the byte 0xE0, the letter à.
