@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::imports;
+use crate::source;
 
 /// The modules of the crate, lowest layer first. `compat` is above all of them.
 const CRATE: &[&[&str]] = &[
@@ -31,7 +31,6 @@ const BRIDGE: &[&[&str]] = &[
     &["queue_admin", "explain"],
     &["status"],
     &["runtime"],
-    &["simulation"],
 ];
 
 /// Returns each import between the children of `parent` that does not point to a lower layer. A name that is in no layer,
@@ -40,12 +39,14 @@ fn violations(parent: &[&str], layers: &[&[&str]]) -> BTreeSet<String> {
     let child = |path: &[String]| path.get(parent.len()).filter(|_| path[..parent.len()] == *parent).cloned();
     let layer = |name: &str| layers.iter().position(|layer| layer.contains(&name));
     let (mut found, mut checked) = (BTreeSet::new(), 0);
-    for import in imports::of_crate() {
-        let (Some(from), Some(to)) = (child(&import.from), child(&import.to)) else { continue };
-        checked += 1;
-        let points_down = layer(&from).zip(layer(&to)).is_some_and(|(from, to)| to < from);
-        if from != to && !points_down && to != "compat" {
-            found.insert(format!("{} imports {}", import.file.display(), import.to.join("::")));
+    for source in source::read("src") {
+        for path in source.paths.iter().filter_map(|path| path.strip_prefix(&["crate".to_owned()])) {
+            let (Some(from), Some(to)) = (child(&source.module), child(path)) else { continue };
+            checked += 1;
+            let points_down = layer(&from).zip(layer(&to)).is_some_and(|(from, to)| to < from);
+            if from != to && !points_down && to != "compat" {
+                found.insert(format!("{} imports {}", source.file.display(), path.join("::")));
+            }
         }
     }
     assert!(checked > 100, "only {checked} imports were found");
@@ -73,7 +74,7 @@ fn an_import_from_a_higher_layer_is_reported() {
 
 #[test]
 fn former_names_are_only_reexported_and_hidden() {
-    for file in crate::files("src").into_iter().filter(|file| !file.starts_with("src/compat")) {
+    for file in source::files("src").into_iter().filter(|file| !file.starts_with("src/compat")) {
         let text = std::fs::read_to_string(&file).unwrap();
         let hidden = ["#[doc(hidden)]\npub use crate::compat::", "#[doc(hidden)]\npub use compat::"];
         let hidden: usize = hidden.iter().map(|form| text.matches(form).count()).sum();
