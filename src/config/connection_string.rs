@@ -97,7 +97,6 @@ fn host_and_port(endpoint: &str) -> Result<&str, ConnectionStringError> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -169,7 +168,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1801), cases: 2000, ..ProptestConfig::default() })]
+        #![proptest_config(test_support::seeds::properties(2000))]
 
         #[test]
         fn no_edit_makes_the_key_printable(edits in prop::collection::vec((0..PORTAL.len(), 0..60_usize, "[;=/:@\" \né]{0,2}"), 0..4)) {

@@ -11,7 +11,6 @@ use mqbridge::admin::describe::capture::{CaptureCounts, CapturedPacket, Ports, i
 use mqbridge::admin::describe::{Looking as DecodeOptions, Piece as DecodedRange, decode_file, in_words};
 use mqbridge::security::{Keyring, PrivateKey};
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use test_support::hex;
 use test_support::oracles::captures;
 
@@ -457,9 +456,7 @@ fn the_corpus_satisfies_the_invariants() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 64, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(64))]
 
     /// Splitting, duplicating and reordering segments does not change the decoded packets.
     #[test]

@@ -8,7 +8,6 @@ use mqbridge::security::{
     PrivateKey, Provider, SignError, SignatureForm, SignatureVersion, Signer,
 };
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use test_support::corpus;
 use test_support::oracles::security;
 use test_support::strategies;
@@ -17,10 +16,6 @@ use test_support::vectors::{ANY_HASH, any_cipher, certificate, key, sent};
 static USER: LazyLock<(PrivateKey, Certificate)> =
     LazyLock::new(|| (key("user-a-1024"), certificate("user-a-1024-internal")));
 static RECEIVER: LazyLock<PrivateKey> = LazyLock::new(|| key("qm-local-512"));
-
-fn config(cases: u32) -> ProptestConfig {
-    ProptestConfig { cases, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default() }
-}
 
 /// Generates messages that are neither signed nor encrypted.
 fn plain_message() -> impl Strategy<Value = UserMessage> {
@@ -53,7 +48,7 @@ fn cipher() -> impl Strategy<Value = (Provider, Cipher)> {
 }
 
 proptest! {
-    #![proptest_config(config(128))]
+    #![proptest_config(test_support::seeds::properties(128))]
 
     #[test]
     fn signed_messages_verify_and_altered_ones_do_not(

@@ -10,7 +10,6 @@ use mqbridge::store::{
     Depth, Enqueued, NewMessage, Position, QueueId, Reader, SetAside, Store, StoreError, StoreOptions,
 };
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use test_support::memory_store::{LIFETIME, MemoryDisk, NOW, SeededRng, block_on, id, options, submit_together};
 
 const QUEUES: usize = 3;
@@ -332,9 +331,7 @@ impl StoreModel {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 300, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(300))]
 
     #[test]
     fn the_store_does_what_the_model_says(steps in steps()) {

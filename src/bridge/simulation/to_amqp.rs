@@ -203,14 +203,14 @@ fn run_with_faults(seed: u64, bridges: usize) {
 
 #[test]
 fn one_bridge_survives_faults() {
-    for seed in super::seeds(SEEDS) {
+    for seed in test_support::seeds::range(SEEDS) {
         assert!(catch_unwind(|| run_with_faults(seed, 1)).is_ok(), "seed {seed}");
     }
 }
 
 #[test]
 fn two_bridges_survive_faults() {
-    for seed in super::seeds(SEEDS) {
+    for seed in test_support::seeds::range(SEEDS) {
         assert!(catch_unwind(|| run_with_faults(seed, 2)).is_ok(), "seed {seed}");
     }
 }

@@ -160,7 +160,7 @@ fn number(body: &[u8]) -> u32 {
 /// Returns the number of messages that were resent for another bridge.
 fn simulate(scenario: Scenario) -> usize {
     let (routes, mut taken_over) = (bridge::routes(scenario), 0);
-    for seed in super::seeds(SEEDS) {
+    for seed in test_support::seeds::range(SEEDS) {
         println!("seed {seed}: {scenario:?}");
         let mut world = World {
             scenario,

@@ -25,7 +25,7 @@ pub(crate) struct PullStatus {
 impl BridgeView {
     pub(crate) fn pulls(&self) -> Vec<PullStatus> {
         let status = |route: &RouteEntry| {
-            let queue = route.options.pull.as_ref()?.origin();
+            let queue = route.pull()?.origin();
             let PullReading { state, pulled, given_back, repeated, last_age } = route.counters.pull.read();
             Some(PullStatus {
                 route: route.config.name.clone(),
@@ -44,5 +44,5 @@ impl BridgeView {
 
 /// Returns whether the route pulls, and cannot.
 pub(super) fn is_failing(route: &RouteEntry) -> bool {
-    route.options.pull.is_some() && matches!(route.counters.pull.read().state, PullState::Failing { .. })
+    route.is_pulling() && matches!(route.counters.pull.read().state, PullState::Failing { .. })
 }

@@ -38,7 +38,7 @@ impl BridgeView {
             health.fail(Obstacle::Space, reason, self.clock.unix_now());
         }
         // A standby is ready.
-        match route.options.pull.is_some().then(|| route.counters.pull.read().state) {
+        match route.is_pulling().then(|| route.counters.pull.read().state) {
             Some(PullState::Failing { reason, since }) => health.fail(Obstacle::Pulling, reason, since),
             Some(state)
                 if health.obstacles.is_empty()

@@ -240,7 +240,6 @@ impl From<InvalidResponse> for io::Error {
 mod tests {
     use ldap3::asn1::parse_tag;
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -395,9 +394,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig {
-            failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-        })]
+        #![proptest_config(test_support::seeds::properties(256))]
 
         #[test]
         fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..2000)) {

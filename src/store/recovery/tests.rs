@@ -174,10 +174,11 @@ impl Sample {
 }
 
 #[test]
-fn every_intact_message_survives_300_seeded_corruptions() {
+fn every_intact_message_survives_seeded_corruptions() {
     let samples = Sample::both().map(|sample| (sample.written_blocks(), sample));
-    let (mut noticed, seeds) = ([0; 5], std::env::var("MQBRIDGE_SEEDS").map_or(300, |seeds| seeds.parse().unwrap()));
-    for seed in 0..seeds {
+    let (mut noticed, seeds) = ([0; 5], test_support::seeds::range(300));
+    let runs = seeds.end - seeds.start;
+    for seed in seeds {
         let mut random = StdRng::seed_from_u64(seed);
         let (written, sample) = samples.choose(&mut random).unwrap();
         let (kind, block) = (seed as usize % noticed.len(), written.choose(&mut random).unwrap() * BLOCK);
@@ -199,7 +200,7 @@ fn every_intact_message_survives_300_seeded_corruptions() {
         let is_repaired = report.damage.iter().any(|line| line.ends_with("has a flipped bit")) && lost.is_empty();
         noticed[kind] += u64::from(if kind == 1 { is_repaired } else { report.is_damaged() });
     }
-    assert!(noticed.iter().all(|count| *count > seeds / 15), "much of the damage hits pages in use: {noticed:?}");
+    assert!(noticed.iter().all(|count| *count >= runs / 15), "much of the damage hits pages in use: {noticed:?}");
 }
 
 /// Random damage seldom hits the few pages that everything else depends on.

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use connector_api::{Address, IncomingMessage, Value};
 use mqbridge::security::{BadJwe, DecryptedJwe, Jwe, Keyring, PrivateKey, PublicKey, ReceivedJwe};
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use test_support::vectors::{any_cipher, key, keyring};
 use test_support::wait::rejections;
 
@@ -93,9 +92,7 @@ fn an_undecryptable_jwe_for_the_bridge_reports_the_reason() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 256, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(256))]
 
     #[test]
     fn malformed_jwes_never_panic(

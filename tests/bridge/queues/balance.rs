@@ -30,9 +30,7 @@ async fn run(seed: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_acknowledged_message_is_delivered_queued_or_counted_as_discarded() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first = number("MQBRIDGE_FIRST_SEED", 0);
-    let seeds = stream::iter(first..first + number("MQBRIDGE_SEEDS", SEEDS));
+    let seeds = stream::iter(test_support::seeds::range(SEEDS));
     seeds.for_each_concurrent(CONCURRENT_RUNS, |seed| Box::pin(run(seed))).await;
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mqbridge::bridge::{MoveRequest, Record};
 use proptest::prelude::*;
-use proptest::test_runner::{RngSeed, TestRunner};
+use proptest::test_runner::TestRunner;
 use test_support::orders_route::{FAILED, ORDERS, between, message, orders, send};
 use test_support::setup::{RunningBridge, Setup};
 
@@ -116,13 +116,7 @@ impl QueueModel {
 #[test]
 fn any_sequence_of_operator_commands_conserves_messages() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let config = ProptestConfig {
-        cases: 24,
-        max_shrink_iters: 50,
-        failure_persistence: None,
-        rng_seed: RngSeed::Fixed(1801),
-        ..ProptestConfig::default()
-    };
+    let config = ProptestConfig { max_shrink_iters: 50, ..test_support::seeds::properties(24) };
     TestRunner::new(config)
         .run(&steps(), |steps| {
             runtime.block_on(async {

@@ -89,7 +89,7 @@ impl BridgePair {
 
 /// Returns the generator for the moments of faults. The harness shows the seed if the test fails.
 fn seeded() -> StdRng {
-    let seed = std::env::var("MQBRIDGE_FIRST_SEED").map_or(0, |seed| seed.parse().unwrap());
+    let seed = test_support::seeds::first();
     eprintln!("MQBRIDGE_FIRST_SEED={seed}");
     StdRng::seed_from_u64(seed)
 }

@@ -5,7 +5,6 @@ mod forwarding;
 mod round_trip;
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use test_support::corpus;
 use test_support::oracles::frameworks::frameworks;
 
@@ -22,9 +21,7 @@ fn the_fuzz_corpus_does_not_panic() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 512, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(512))]
 
     /// Mutated corpus files reach deeper into the parser than random bytes.
     #[test]

@@ -121,7 +121,7 @@ fn routes_declare_missing_objects_and_recreate_deleted_ones() {
 }
 
 #[test]
-fn routes_declare_missing_objects_on_rabbitmq_4() {
+fn routes_declare_missing_objects_on_rabbitmq4() {
     let Some(()) = testkit::require("rabbitmq-4", Release::Newest.install_if_missing()) else { return };
     creates_and_repairs(Release::Newest);
 }

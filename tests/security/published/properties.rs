@@ -10,14 +10,9 @@ use mqbridge::directory::published::{
 use mqbridge::mqqb::wire::{SenderId, Sid};
 use mqbridge::security::{Groups, PublicKey};
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use test_support::corpus;
 use test_support::hex;
 use test_support::oracles::published;
-
-fn config(cases: u32) -> ProptestConfig {
-    ProptestConfig { cases, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default() }
-}
 
 const SIDS: [&str; 3] = ["S-1-5-21-1-2-3-1104", "S-1-5-21-1-2-3-513", "S-1-1-0"];
 
@@ -65,7 +60,7 @@ fn may_send(aces: &[Ace], token: &[usize]) -> bool {
 }
 
 proptest! {
-    #![proptest_config(config(512))]
+    #![proptest_config(test_support::seeds::properties(512))]
 
     #[test]
     fn arbitrary_values_satisfy_the_invariants(input in prop::collection::vec(any::<u8>(), 0..400)) {

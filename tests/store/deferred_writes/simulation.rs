@@ -133,8 +133,7 @@ impl StoreSimulation {
 
 #[test]
 fn nothing_is_lost_or_reordered_and_every_redelivery_is_marked() {
-    let seeds = std::env::var("MQBRIDGE_SEEDS").map_or(90, |seeds| seeds.parse().unwrap());
-    for seed in 0..seeds {
+    for seed in test_support::seeds::range(90) {
         let mut world = StoreSimulation::new(seed, WRITE_POLICIES[seed as usize % 3]);
         for _ in 0..150 {
             world.step(seed % 2 == 1);

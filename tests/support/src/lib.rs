@@ -49,6 +49,7 @@ pub mod receiver;
 #[cfg(feature = "connector")]
 pub mod relay;
 pub mod remote_read;
+pub mod seeds;
 #[cfg(feature = "bridge")]
 pub mod sender;
 #[cfg(feature = "bridge")]

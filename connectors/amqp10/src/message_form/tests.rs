@@ -7,7 +7,6 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::RngSeed;
 
 use super::{MessageForm, jms_names};
 use crate::dialect::BrokerKind;
@@ -87,9 +86,7 @@ fn messages() -> impl Strategy<Value = Message> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(256))]
 
     #[test]
     fn a_message_is_unchanged_in_every_form(message in messages()) {

@@ -4,7 +4,6 @@ use std::fs;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use proptest::test_runner::RngSeed;
 use test_support::oracles::bodies;
 
 fn corpus() -> Vec<Vec<u8>> {
@@ -130,9 +129,7 @@ fn the_corpus_satisfies_the_invariants() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 5000, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(5000))]
 
     #[test]
     fn damaged_bodies_satisfy_the_invariants(
@@ -156,9 +153,7 @@ proptest! {
 
 // Fewer cases, because each of these is converted in every format instead of being refused early.
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 1500, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(1500))]
 
     #[test]
     fn generated_documents_satisfy_the_invariants(document in prop_oneof![json(), xml()]) {

@@ -37,7 +37,7 @@ use transactional::TransactionalSimulation;
 
 #[test]
 fn nothing_acknowledged_is_lost_and_everything_recoverable_arrives() {
-    let seeds = seeds(4_000);
+    let seeds = test_support::seeds::range(4_000);
     let networks = on_all_processors(&seeds, |seed| NetworkSimulation::new(seed).run());
     let report = networks.into_iter().fold(network::Report::default(), network::Report::plus);
     println!("{report:#?}");
@@ -46,7 +46,7 @@ fn nothing_acknowledged_is_lost_and_everything_recoverable_arrives() {
 
 #[test]
 fn transactional_messages_are_accepted_once_in_order_and_acknowledged() {
-    let seeds = seeds(4_000);
+    let seeds = test_support::seeds::range(4_000);
     let orders = on_all_processors(&seeds, |seed| TransactionalSimulation::new(seed).run());
     let report = orders.into_iter().fold(transactional::Report::default(), transactional::Report::plus);
     println!("{report:#?}");
@@ -55,18 +55,9 @@ fn transactional_messages_are_accepted_once_in_order_and_acknowledged() {
 
 #[test]
 fn one_seed() {
-    let seed = number_from("MQBRIDGE_SEED").unwrap_or(1);
+    let seed = std::env::var("MQBRIDGE_SEED").map_or(1, |seed| seed.parse().expect("a number"));
     println!("{:#?}", told(seed, |seed| NetworkSimulation::new(seed).run()));
     println!("{:#?}", told(seed, |seed| TransactionalSimulation::new(seed).run()));
-}
-
-fn seeds(usual: u64) -> Range<u64> {
-    let first = number_from("MQBRIDGE_FIRST_SEED").unwrap_or(0);
-    first..first + number_from("MQBRIDGE_SEEDS").unwrap_or(usual)
-}
-
-fn number_from(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().map(|number| number.parse().expect("a number"))
 }
 
 fn on_all_processors<R: Send>(seeds: &Range<u64>, run: impl Fn(u64) -> R + Sync) -> Vec<R> {

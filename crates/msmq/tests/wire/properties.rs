@@ -9,7 +9,6 @@ use msmq::wire::{
     SessionHeader, UserMessage, append_session_header,
 };
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use serde_json::Value;
 use test_support::hex;
 use test_support::length_fields::length_fields;
@@ -26,12 +25,8 @@ fn decoded(bytes: &Bytes) -> Result<Packet, Malformed> {
     Frame::new(bytes.clone()).and_then(|frame| Packet::decode(&frame))
 }
 
-fn config() -> ProptestConfig {
-    ProptestConfig { failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default() }
-}
-
 proptest! {
-    #![proptest_config(config())]
+    #![proptest_config(test_support::seeds::properties(256))]
 
     #[test]
     fn a_written_message_is_read_as_the_same(message in strategies::user_message()) {
@@ -178,7 +173,7 @@ impl Corruption {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, ..config() })]
+    #![proptest_config(test_support::seeds::properties(48))]
 
     /// Each case corrupts every packet. Half of the time the size is corrected so that the packet passes the frame
     /// splitter.

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use msmq::remote::QueuedPacket;
 use msmq::wire::{BaseHeader, Frame, Guid, MAX_PACKET_SIZE, QueueField, UserHeader, UserMessage};
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use test_support::oracles::queued_packet::queued_packet;
 use test_support::packets::{self, guid};
 use test_support::queued_packet::{Allocation, EnvelopeLength, Placement, QueueForm, Security, from_session};
@@ -132,9 +131,7 @@ fn the_corpora_satisfy_the_invariants() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 1000, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(1000))]
 
     #[test]
     fn a_damaged_packet_is_refused_or_decodes_consistently(input in corpus::damaged("queued_packet")) {

@@ -3,7 +3,6 @@ use std::fs;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use proptest::test_runner::RngSeed;
 use test_support::oracles::rpc::rpc;
 
 fn corpus() -> Vec<Vec<u8>> {
@@ -23,9 +22,7 @@ fn the_corpus_satisfies_the_invariants() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 4000, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(4000))]
 
     #[test]
     fn damaged_inputs_satisfy_the_invariants(

@@ -7,7 +7,6 @@ use std::sync::LazyLock;
 use bytes::{Bytes, BytesMut};
 use msmq::wire::{FrameSplitter, MAX_PACKET_SIZE, Malformed, Packet, Ping};
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use serde_json::Value;
 use test_support::hex;
 
@@ -207,9 +206,7 @@ static STREAM: LazyLock<(Vec<Bytes>, Bytes)> = LazyLock::new(|| {
 });
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 24, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(24))]
 
     /// Packets are recovered unchanged however TCP segments the stream.
     #[test]

@@ -5,44 +5,56 @@ mod lints;
 mod output;
 mod plan;
 mod runner;
+mod scope;
 mod servers;
 
 use self::build::Build;
 use self::runner::Runner;
+use self::scope::Scope;
 use self::servers::Servers;
 use crate::command::{TaskError, cargo, headline};
 use crate::report::{Report, with_report};
 use crate::{disk_space, python};
 
 pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
-    let (quick, others): (Vec<_>, Vec<_>) = arguments.iter().cloned().partition(|argument| argument == "--quick");
-    with_report(&others, if quick.is_empty() { run_everything } else { run_quick })
+    let scope = Scope::of(arguments);
+    let others: Vec<_> = arguments.iter().filter(|argument| *argument != "--quick").cloned().collect();
+    with_report(&others, |report| {
+        let (build, mut runner) = prepare(report)?;
+        runner.set_variable("MQBRIDGE_SEED_PERCENT", scope.seed_percent().to_string());
+        let jobs = plan::jobs(&build.tests, scope);
+        if scope == Scope::Quick {
+            headline("tests that need no broker and no domain controller");
+            report.merge(runner.run(jobs));
+        } else {
+            headline("starting the servers that the tests share");
+            let servers = Servers::start(report, scope)?;
+            runner.use_servers(&servers);
+            headline("tests");
+            report.merge(runner.run(jobs));
+            drop(servers);
+            // Not beside the tests: even at a low priority, the compiler takes processor time and disk bandwidth from
+            // them.
+            headline("lints and API documentation");
+            report.merge(lints::run());
+        }
+        print_omissions(scope);
+        Ok(())
+    })
 }
 
-fn run_everything(report: &mut Report) -> Result<(), TaskError> {
-    let (build, mut runner) = prepare(report)?;
-    headline("starting the servers that the tests share");
-    let servers = Servers::start(report)?;
-    runner.use_servers(&servers);
-    headline("tests");
-    report.merge(runner.run(plan::full(&build.tests)));
-    drop(servers);
-    // Not beside the tests: even at a low priority, the compiler takes processor time and disk bandwidth from them.
-    headline("lints and API documentation");
-    report.merge(lints::run());
-    Ok(())
-}
-
-fn run_quick(report: &mut Report) -> Result<(), TaskError> {
-    let (build, runner) = prepare(report)?;
-    headline("tests that need no broker and no domain controller");
-    report.merge(runner.run(plan::quick(&build.tests)));
-    println!(
-        "\n--quick leaves these out, and does not count them:\n    the test binaries {}\n    the seeded \
-         simulations of the bridge and the store\n    Clippy, rustdoc, documentation tests, actionlint and the build for Windows",
-        plan::NEED_SERVERS.join(", ")
-    );
-    Ok(())
+fn print_omissions(scope: Scope) {
+    if scope == Scope::Ci {
+        return;
+    }
+    println!("\nThis run left these out, and does not count them; --ci runs everything:");
+    println!("    {} % of the seeds of simulations and property tests", 100 - scope.seed_percent());
+    if scope == Scope::Quick {
+        println!("    the test binaries {}", plan::NEED_SERVERS.join(", "));
+        println!("    Clippy, rustdoc, documentation tests, actionlint and the build for Windows");
+    } else {
+        println!("    the tests on RabbitMQ 4");
+    }
 }
 
 /// Installs the tools that every run needs, checks the formatting and builds the tests.

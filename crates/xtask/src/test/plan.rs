@@ -1,12 +1,13 @@
 //! Divides the test binaries into jobs, and orders the jobs.
 
 use super::build::TestBinary;
+use super::scope::Scope;
 
 /// The test binaries that need RabbitMQ, Qpid Proton or Samba.
 pub(super) const NEED_SERVERS: [&str; 5] = ["e2e", "rabbitmq", "brokers", "directory", "private_broker"];
 
 /// The slowest binaries start first, so that the run does not end with one of them running alone.
-const SLOWEST: [&str; 7] = ["rabbitmq", "e2e", "bridge", "mqbridge-lib", "directory", "store", "brokers"];
+const SLOWEST: [&str; 7] = ["e2e", "rabbitmq", "bridge", "mqbridge-lib", "directory", "store", "brokers"];
 
 /// The modules of `e2e` that depend on the broker's behaviour under load and faults. They also run on RabbitMQ 4.
 const BROKER_FAULTS: [&str; 8] = [
@@ -19,6 +20,9 @@ const BROKER_FAULTS: [&str; 8] = [
     "stalled_peers::",
     "crash_recovery::",
 ];
+
+/// The tests that need RabbitMQ 4 whichever version the shared broker has.
+const NEED_RABBITMQ_4: [&str; 3] = ["on_rabbitmq4", "chaos::cluster", "the_newest_release"];
 
 const CORES_PER_HEAVY_JOB: usize = 2;
 
@@ -58,20 +62,21 @@ impl<'a> Schedule<'a> {
     }
 }
 
-pub(super) fn full(binaries: &[TestBinary]) -> Vec<Job<'_>> {
+/// Returns the jobs of a run, in the order in which they start.
+pub(super) fn jobs(binaries: &[TestBinary], scope: Scope) -> Vec<Job<'_>> {
     let mut jobs: Vec<_> = binaries.iter().flat_map(jobs_of).collect();
+    if scope == Scope::Quick {
+        jobs.retain(|job| !NEED_SERVERS.contains(&job.binary.name.as_str()));
+    }
+    if scope != Scope::Ci {
+        jobs.retain(|job| !job.on_rabbitmq4);
+        for job in &mut jobs {
+            job.except.extend(NEED_RABBITMQ_4);
+        }
+    }
     let rank = |job: &Job<'_>| SLOWEST.iter().position(|name| *name == job.binary.name).unwrap_or(SLOWEST.len());
     // Heavy jobs may have to run one after the other, so they start first.
     jobs.sort_by_key(|job| (!job.is_heavy, rank(job)));
-    jobs
-}
-
-pub(super) fn quick(binaries: &[TestBinary]) -> Vec<Job<'_>> {
-    let mut jobs = full(binaries);
-    jobs.retain(|job| !NEED_SERVERS.contains(&job.binary.name.as_str()));
-    for job in &mut jobs {
-        job.except.push("simulation::");
-    }
     jobs
 }
 
@@ -122,9 +127,9 @@ mod tests {
     }
 
     #[test]
-    fn every_test_is_in_a_job() {
+    fn with_ci_every_test_is_in_a_job() {
         let binaries = binaries(&["new_binary", "bridge", "e2e", "rabbitmq"]);
-        let jobs = full(&binaries);
+        let jobs = jobs(&binaries, Scope::Ci);
         for binary in &binaries {
             let own: Vec<_> = jobs.iter().filter(|job| job.binary.name == binary.name).collect();
             for test in own.iter().flat_map(|job| &job.except).chain(&["any_other"]) {
@@ -138,19 +143,31 @@ mod tests {
     #[test]
     fn heavy_jobs_run_one_after_the_other_on_two_cores() {
         let binaries = binaries(&["store", "e2e"]);
-        let mut schedule = Schedule::new(full(&binaries), 2);
+        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci), 2);
         let running = [(); 3].map(|()| schedule.next(None).unwrap());
         assert_eq!(running.each_ref().map(|job| job.name.as_str()), ["e2e-faults", "e2e", "store"]);
         assert!(schedule.next(Some(&running[1])).is_none());
         assert_eq!(schedule.next(Some(&running[0])).unwrap().name, "e2e-faults-on-4");
 
-        let mut schedule = Schedule::new(full(&binaries), 4);
+        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci), 4);
         assert!((0..2).all(|_| schedule.next(None).unwrap().is_heavy));
+    }
+
+    #[test]
+    fn a_default_run_uses_one_version_of_rabbitmq() {
+        let binaries = binaries(&["brokers", "e2e", "rabbitmq"]);
+        let jobs = jobs(&binaries, Scope::Default);
+        let names: Vec<_> = jobs.iter().map(|job| job.name.as_str()).collect();
+        assert_eq!(names, ["e2e-faults", "e2e", "rabbitmq", "brokers"]);
+        assert!(jobs.iter().all(|job| !job.on_rabbitmq4 && job.except.contains(&"on_rabbitmq4")));
     }
 
     #[test]
     fn a_quick_run_starts_no_server_and_includes_new_binaries() {
         let binaries = binaries(&["new_binary", "e2e", "store"]);
-        assert_eq!(quick(&binaries).iter().map(|job| job.name.as_str()).collect::<Vec<_>>(), ["store", "new_binary"]);
+        assert_eq!(
+            jobs(&binaries, Scope::Quick).iter().map(|job| job.name.as_str()).collect::<Vec<_>>(),
+            ["store", "new_binary"]
+        );
     }
 }

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use testkit::{Release, SKIP_FILE_VARIABLE, SharedBroker, SharedDomain};
+use testkit::{PrivateBroker, Release, SKIP_FILE_VARIABLE, SharedBroker, SharedDomain};
 
 use super::output;
 use super::plan::{Job, Schedule};
@@ -30,7 +30,7 @@ pub(super) struct Runner {
     cores: usize,
     environment: Vec<(&'static str, OsString)>,
     missing_tools: Vec<MissingTool>,
-    /// The URI of the shared RabbitMQ 4; `None` if no servers are in use.
+    /// The URI of the shared RabbitMQ 4; `None` if this run has none.
     rabbitmq4: Option<Result<String, MissingTool>>,
 }
 
@@ -51,14 +51,18 @@ impl Runner {
         if let Some(domain) = &servers.domain {
             self.set_variable(SharedDomain::VARIABLE, domain.domain().directory());
         }
-        let rabbitmq4 = servers.rabbitmq4.as_ref().map(testkit::PrivateBroker::uri).map_err(MissingTool::clone);
+        let uri = |started: &Result<PrivateBroker, MissingTool>| {
+            started.as_ref().map(PrivateBroker::uri).map_err(Clone::clone)
+        };
+        let rabbitmq4 = servers.rabbitmq4.as_ref().map(uri);
         match &rabbitmq4 {
-            Ok(uri) => self.set_variable(SharedBroker::NEWEST_VARIABLE, uri),
-            Err(tool) => self.missing_tools.push(tool.clone()),
+            Some(Ok(uri)) => self.set_variable(SharedBroker::NEWEST_VARIABLE, uri),
+            Some(Err(tool)) => self.missing_tools.push(tool.clone()),
+            None => {}
         }
         self.missing_tools.extend(servers.proton.clone().err());
         self.missing_tools.extend(servers.scapy.clone().err());
-        self.rabbitmq4 = Some(rabbitmq4);
+        self.rabbitmq4 = rabbitmq4;
     }
 
     /// Starts the jobs in the given order, and prints one line for each as it ends.

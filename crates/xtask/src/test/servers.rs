@@ -4,6 +4,7 @@ use std::thread;
 
 use testkit::{PrivateBroker, PrivateDomain, ProtonBroker, Release, ScapyServer, SharedBroker, TestkitError};
 
+use super::scope::Scope;
 use crate::command::{TaskError, joined};
 use crate::report::Report;
 
@@ -19,7 +20,8 @@ pub(super) struct MissingTool {
 /// The servers stop when this is dropped.
 pub(super) struct Servers {
     pub(super) rabbitmq3: PrivateBroker,
-    pub(super) rabbitmq4: Result<PrivateBroker, MissingTool>,
+    /// `None` if the run uses only one version.
+    pub(super) rabbitmq4: Option<Result<PrivateBroker, MissingTool>>,
     /// Each test starts its own Proton broker.
     pub(super) proton: Result<(), MissingTool>,
     /// Each test starts its own Scapy server.
@@ -30,10 +32,10 @@ pub(super) struct Servers {
 
 impl Servers {
     /// Installs and starts the servers. One that is installed and does not start is reported as a failure.
-    pub(super) fn start(report: &mut Report) -> Result<Self, TaskError> {
-        let (rabbitmq3, rabbitmq4, domain) = thread::scope(|scope| {
-            let rabbitmq4 = scope.spawn(|| SharedBroker::start(Release::Newest));
-            let domain = scope.spawn(PrivateDomain::running);
+    pub(super) fn start(report: &mut Report, scope: Scope) -> Result<Self, TaskError> {
+        let (rabbitmq3, rabbitmq4, domain) = thread::scope(|threads| {
+            let rabbitmq4 = threads.spawn(|| (scope == Scope::Ci).then(|| SharedBroker::start(Release::Newest)));
+            let domain = threads.spawn(PrivateDomain::running);
             (SharedBroker::start(Release::Packaged), joined(rabbitmq4), joined(domain))
         });
         let mut note = |requirement, filter, error: TestkitError| {
@@ -44,7 +46,7 @@ impl Servers {
         };
         Ok(Self {
             rabbitmq3: rabbitmq3?,
-            rabbitmq4: rabbitmq4.map_err(|error| note("rabbitmq-4", "on_rabbitmq4::", error)),
+            rabbitmq4: rabbitmq4.map(|started| started.map_err(|error| note("rabbitmq-4", "on_rabbitmq4::", error))),
             proton: ProtonBroker::install_if_missing().map_err(|error| note("qpid-proton", "on_proton::", error)),
             scapy: ScapyServer::install_if_missing().map_err(|error| note("scapy", "on_scapy::", error)),
             domain: domain.map_err(|error| note("samba", "", error)).ok(),

@@ -29,7 +29,6 @@ pub fn check_ledger(mut input: &[u8]) {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
     use test_support::corpus;
 
     use super::*;
@@ -44,9 +43,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig {
-            cases: 5000, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-        })]
+        #![proptest_config(test_support::seeds::properties(5000))]
 
         #[test]
         fn a_damaged_stream_passes(input in corpus::damaged("ledger")) {

@@ -35,7 +35,7 @@ impl BridgeView {
             }
             Dependency::Keys => {
                 let keys: Vec<_> = self.opener.figures().private_keys.into_iter().map(|key| key.fingerprint).collect();
-                format!("{:?}", (keys, route.map(|route| route.options.key_forms)))
+                format!("{:?}", (keys, route.map(|route| route.key_forms())))
             }
             // Every reload reads these again, and only the next message shows whether that helped.
             Dependency::Directory => {

@@ -175,7 +175,6 @@ fn content(extension: &[u8]) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -228,9 +227,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig {
-            cases: 256, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-        })]
+        #![proptest_config(test_support::seeds::properties(256))]
 
         #[test]
         fn headers_round_trip_regardless_of_trailing_bytes(

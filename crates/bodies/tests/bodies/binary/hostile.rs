@@ -3,7 +3,7 @@
 use msmq_bodies::JsonShape::{Literal, Stable};
 use proptest::prelude::*;
 use proptest::sample::Index;
-use proptest::test_runner::{RngSeed, TestRunner};
+use proptest::test_runner::TestRunner;
 use serde::de::IgnoredAny;
 use test_support::body_encoders::{boxed, class, nrbf, record};
 
@@ -84,12 +84,7 @@ fn damaged_bodies_give_json_or_a_reason() {
     if bodies.is_empty() {
         return;
     }
-    let config = ProptestConfig {
-        cases: 5000,
-        failure_persistence: None,
-        rng_seed: RngSeed::Fixed(1801),
-        ..ProptestConfig::default()
-    };
+    let config = test_support::seeds::properties(5000);
     // Small numbers are record types, ids and lengths.
     let changes = prop::collection::vec((any::<Index>(), prop_oneof![0..18_u8, any::<u8>()]), 1..4);
     let result = TestRunner::new(config).run(&(any::<Index>(), changes), |(case, changes)| {

@@ -5,7 +5,6 @@ use base64::prelude::BASE64_STANDARD;
 use msmq_bodies::{BodyEncodeError, JsonShape, OutputFormat, ReadOptions, WcfOptions, WriteFormat, read, read_with};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use proptest::test_runner::RngSeed;
 use test_support::body_encoders::datagram;
 
 use super::{assert_received, assert_refused, lists, received, written};
@@ -328,9 +327,7 @@ fn samples() -> Vec<String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 3000, failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..ProptestConfig::default()
-    })]
+    #![proptest_config(test_support::seeds::properties(3000))]
 
     #[test]
     fn damaged_input_is_refused_or_gives_well_formed_xml(

@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use proptest::test_runner::{Config, RngSeed};
+use proptest::test_runner::Config;
 
 use crate::remote::{Fragment, Ntlm, SecurityContext, SecurityError};
 
@@ -20,7 +20,7 @@ pub(crate) const CHALLENGE: &str = "4e544c4d53535000 02000000 0c000c0038000000 3
     02000c00 44006f006d00610069006e00 01000c00 530065007200760065007200 00000000";
 
 pub(crate) fn seeded() -> Config {
-    Config { failure_persistence: None, rng_seed: RngSeed::Fixed(1801), ..Config::default() }
+    test_support::seeds::properties(256)
 }
 
 pub(crate) fn hex(text: &str) -> Vec<u8> {
