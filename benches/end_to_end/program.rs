@@ -14,10 +14,11 @@ pub(super) struct Program {
 }
 
 impl Program {
-    /// The one that Cargo has built, unless `MQBRIDGE_BENCH_PROGRAM` names another.
+    /// The one that `cargo build --release` has built, unless `MQBRIDGE_BENCH_PROGRAM` names another.
     pub(super) fn under_test() -> Self {
-        let path = std::env::var_os("MQBRIDGE_BENCH_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_mqbridge").into());
-        Self { words: vec![path.into()], suffix: String::new(), always_stores: false }
+        let built = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("mqbridge");
+        let path = std::env::var_os("MQBRIDGE_BENCH_PROGRAM").map_or_else(built, PathBuf::from);
+        Self { words: vec![path], suffix: String::new(), always_stores: false }
     }
 
     /// The program under test, followed by those in `MQBRIDGE_BENCH_BESIDE`, a list like `PATH`.

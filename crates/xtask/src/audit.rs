@@ -1,16 +1,23 @@
-//! `cargo xtask audit`: checks the dependencies with cargo-deny.
+//! `cargo xtask audit`: checks the dependencies with cargo-deny, and how other packages resolve ours.
 
 use std::process::Command;
 
-use crate::command::{TaskError, cargo, succeeds};
+use crate::command::{TaskError, cargo, root, succeeds};
 use crate::report::Report;
-use crate::tool;
+use crate::{dependents, tool};
 
 pub(crate) fn run(report: &mut Report) -> Result<(), TaskError> {
     tool::install_cargo_subcommand("deny")?;
     report.step("licences, sources, duplicate and banned crates", || {
         cargo(&["deny", "--log-level", "error", "check", "bans", "licenses", "sources"])
     })?;
+    report.step("the benchmark shares the release build", dependents::benchmark_shares_the_release_build)?;
+    let title = "every package resolves by git URL";
+    if root().join(".git").exists() {
+        report.step(title, dependents::resolve_by_git_url)?;
+    } else {
+        report.skip(title, "git-repository", &"this folder is not a git repository");
+    }
     let title = "security advisories (RustSec)";
     if !succeeds(Command::new("cargo").args(["deny", "--log-level", "off", "fetch", "db"])) {
         report.skip(title, "rustsec-database", &"`cargo deny fetch db` cannot download it");

@@ -8,6 +8,7 @@ mod chaos;
 mod command;
 mod contents;
 mod demo;
+mod dependents;
 mod disk_space;
 mod fuzz;
 mod package;
@@ -145,13 +146,17 @@ fn bench(names: &[String]) -> Result<(), TaskError> {
     testkit::PrivateBroker::install_if_missing()?;
     let all = ["codec", "forms", "security", "store", "end_to_end"].map(str::to_owned);
     for name in if names.is_empty() { all.as_slice() } else { names } {
-        if name == "instructions" {
-            let mut command = command::cargo_command(&["bench", "--package", "mqbridge", "--bench", "end_to_end"]);
-            command::run(command.env("MQBRIDGE_BENCH_ONLY", name))?;
-            continue;
+        if name == "end_to_end" || name == "instructions" {
+            command::cargo(&["build", "--release", "--package", "mqbridge"])?;
+            let mut command = command::cargo_command(&["bench", "--package", "end-to-end-bench"]);
+            if name == "instructions" {
+                command.env("MQBRIDGE_BENCH_ONLY", name);
+            }
+            command::run(&mut command)?;
+        } else {
+            let package = if name == "forms" { "msmq-bodies" } else { "mqbridge" };
+            command::cargo(&["bench", "--package", package, "--bench", name])?;
         }
-        let package = if name == "forms" { "msmq-bodies" } else { "mqbridge" };
-        command::cargo(&["bench", "--package", package, "--bench", name])?;
     }
     Ok(())
 }

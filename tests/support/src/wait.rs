@@ -36,6 +36,7 @@ pub async fn rejections(broker: &MemoryBroker, queue: &str, count: usize) {
 }
 
 /// Advances this runtime's clock, and lets the tasks that become due run.
+#[cfg(feature = "virtual-time")]
 pub async fn pass(time: Duration) {
     tokio::time::pause();
     tokio::time::advance(time).await;

@@ -1,0 +1,65 @@
+//! Checks how other packages resolve ours: a user's crate by git URL, and the benchmark.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::fs;
+use std::process::Command;
+
+use crate::command::{TaskError, cargo_command, command_line, file_error, root, run, spawn_error, target};
+
+/// The released libraries. Cargo finds them in a repository by name, wherever their folders are.
+const PACKAGES: [&str; 12] = [
+    "connector-amqp091",
+    "connector-amqp10",
+    "connector-api",
+    "connector-entra",
+    "mqbridge",
+    "mqbridge-backoff",
+    "mqbridge-kerberos",
+    "mqbridge-tls",
+    "msmq",
+    "msmq-bodies",
+    "test-support",
+    "testkit",
+];
+
+/// Resolves a crate outside the workspace that depends on every package of the last commit.
+pub(crate) fn resolve_by_git_url() -> Result<(), TaskError> {
+    let folder = target().join("dependent");
+    let mut manifest = "[workspace]\n[package]\nname = \"dependent\"\nedition = \"2024\"\n".to_owned();
+    manifest.push_str("[lib]\npath = \"lib.rs\"\n[dependencies]\n");
+    let url = serde_json::Value::from(format!("file://{}", root().display()));
+    for package in PACKAGES {
+        let _ = writeln!(manifest, "{package} = {{ git = {url} }}");
+    }
+    fs::create_dir_all(&folder).map_err(file_error(&folder))?;
+    fs::write(folder.join("Cargo.toml"), manifest).map_err(file_error(&folder))?;
+    run(cargo_command(&["generate-lockfile", "--quiet", "--manifest-path"]).arg(folder.join("Cargo.toml")))
+}
+
+/// Fails if the benchmark enables a feature in one of the program's libraries, which Cargo would then compile again.
+pub(crate) fn benchmark_shares_the_release_build() -> Result<(), TaskError> {
+    let program = libraries("mqbridge", "normal,build")?;
+    let benchmark = libraries("end-to-end-bench", "normal,build,dev")?;
+    let changed: Vec<_> = program.difference(&benchmark).collect();
+    if changed.is_empty() {
+        return Ok(());
+    }
+    Err(TaskError::Other(format!("the benchmark compiles these with other features: {changed:?}")))
+}
+
+/// Returns name, version and features of everything that a package depends on.
+fn libraries(package: &str, edges: &str) -> Result<BTreeSet<String>, TaskError> {
+    let mut tree = cargo_command(&["tree", "--locked", "--prefix=none", "--format={p} {f}", "-p", package, "-e", edges]);
+    let text = output(tree.current_dir(root()))?;
+    Ok(text.lines().map(|line| line.trim_end_matches("(*)").trim_end().to_owned()).collect())
+}
+
+fn output(command: &mut Command) -> Result<String, TaskError> {
+    let output = command.output().map_err(|source| spawn_error(command, source))?;
+    if !output.status.success() {
+        eprintln!("{}", String::from_utf8_lossy(&output.stderr));
+        return Err(TaskError::Command { line: command_line(command), code: output.status.code() });
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
