@@ -105,14 +105,9 @@ impl Rule {
     }
 }
 
-fn sources() -> Vec<SourceFile> {
-    let files = ["src", "crates", "connectors"].into_iter().flat_map(source::read);
-    files.filter(|source| source.file.iter().any(|part| part == "src")).collect()
-}
-
 #[test]
 fn the_code_keeps_every_rule() {
-    let sources = sources();
+    let sources = source::read("");
     let violations: Vec<_> =
         RULES.iter().flat_map(|rule| sources.iter().flat_map(|source| rule.violations(source))).collect();
     assert!(violations.is_empty(), "{violations:#?}");
@@ -135,7 +130,7 @@ fn every_rule_can_fail() {
 
 #[test]
 fn every_rule_covers_a_file_and_every_exception_is_needed() {
-    let sources = sources();
+    let sources = source::read("");
     let mut unused = Vec::new();
     for rule in RULES {
         assert!(sources.iter().any(|source| rule.covers(source)), "there is nothing in {}", rule.folder);

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
@@ -12,17 +13,23 @@ pub(crate) struct SourceFile {
     pub(crate) module: Vec<String>,
     /// Those with `super` and `self` begin with `crate` here.
     pub(crate) paths: Vec<Vec<String>>,
+    /// All paths, each between `::` on a line of its own.
+    text_of_paths: String,
     /// The modules that the file declares only for tests.
     test_modules: Vec<String>,
 }
 
-/// Reads the files below `folder`, except those that only tests compile.
-pub(crate) fn read(folder: &str) -> Vec<SourceFile> {
-    let parse = |file: &PathBuf| SourceFile::parse(file, &fs::read_to_string(file).unwrap());
-    let mut sources: Vec<_> = files(folder).iter().map(parse).collect();
-    let for_tests: Vec<_> = sources.iter().flat_map(SourceFile::test_paths).collect();
-    sources.retain(|source| !for_tests.iter().any(|path| source.file.with_extension("").starts_with(path)));
-    sources
+/// Returns the product's files below `folder`: those in a `src`, except what only tests compile.
+pub(crate) fn read(folder: &str) -> Vec<&'static SourceFile> {
+    static ALL: LazyLock<Vec<SourceFile>> = LazyLock::new(|| {
+        let files = ["src", "crates", "connectors"].into_iter().flat_map(files);
+        let parse = |file: PathBuf| SourceFile::parse(&file, &fs::read_to_string(&file).unwrap());
+        let mut sources: Vec<_> = files.filter(|file| file.iter().any(|part| part == "src")).map(parse).collect();
+        let for_tests: Vec<_> = sources.iter().flat_map(SourceFile::test_paths).collect();
+        sources.retain(|source| !for_tests.iter().any(|path| source.file.with_extension("").starts_with(path)));
+        sources
+    });
+    ALL.iter().filter(|source| source.file.starts_with(folder)).collect()
 }
 
 pub(crate) fn files(root: impl AsRef<Path>) -> Vec<PathBuf> {
@@ -47,16 +54,22 @@ impl SourceFile {
         let stem = file.with_extension("");
         let parts = stem.iter().map(|part| part.to_str().unwrap().to_owned()).skip_while(|part| part != "src").skip(1);
         let module: Vec<_> = parts.filter(|part| !is_index(part)).collect();
-        let mut source =
-            Self { file: file.to_owned(), module: module.clone(), paths: Vec::new(), test_modules: Vec::new() };
+        let mut source = Self {
+            file: file.to_owned(),
+            module: module.clone(),
+            paths: Vec::new(),
+            text_of_paths: String::new(),
+            test_modules: Vec::new(),
+        };
         source.scan(text.parse().unwrap(), &module);
+        source.text_of_paths = source.paths.iter().map(|path| ["::", &path.join("::"), "::\n"].concat()).collect();
         source
     }
 
     /// Returns whether a path contains `name`, such as `std::fs`. A name that ends with `*` matches every ending.
     pub(crate) fn mentions(&self, name: &str) -> bool {
         let part = name.strip_suffix('*').map_or_else(|| format!("::{name}::"), |start| format!("::{start}"));
-        self.paths.iter().any(|path| format!("::{}::", path.join("::")).contains(&part))
+        self.text_of_paths.contains(&part)
     }
 
     /// Returns where the test modules are, without `.rs`.

@@ -279,15 +279,16 @@ fn look_once(store: &Store) -> StoreSnapshot {
     StoreSnapshot { queues, total: store.total_depth() }
 }
 
-/// Runs `test` for each seed below `count`. It uses several threads because the tests mostly wait.
-fn for_each_seed(count: u64, test: impl Fn(u64) + Sync) {
-    let next = AtomicU64::new(0);
+/// Runs `test` for each seed, and returns their number. It uses several threads because the tests mostly wait.
+fn for_each_seed(full_run: u64, test: impl Fn(u64) + Sync) -> u64 {
+    let seeds = test_support::seeds::range(full_run);
+    let next = AtomicU64::new(seeds.start);
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= count {
+                    if seed >= seeds.end {
                         break;
                     }
                     test(seed);
@@ -295,6 +296,7 @@ fn for_each_seed(count: u64, test: impl Fn(u64) + Sync) {
             });
         }
     });
+    seeds.end - seeds.start
 }
 
 /// Opens a new store on a disk that loses power at operation `dies_at`. Returns `None` if that happens before the store is
@@ -313,7 +315,7 @@ fn create_before_power_loss(dies_at: u64) -> Option<(Arc<MemoryDisk>, Store)> {
 #[test]
 fn acknowledged_messages_survive_a_power_loss_at_any_point() {
     let checked = AtomicU64::new(0);
-    for_each_seed(2000, |seed| {
+    let runs = for_each_seed(2000, |seed| {
         let mut random = SeededRng(seed);
         // The power loss falls anywhere between file creation and the end of the workload.
         let Some((disk, store)) = create_before_power_loss(random.below(600) as u64) else { return };
@@ -329,7 +331,7 @@ fn acknowledged_messages_survive_a_power_loss_at_any_point() {
     });
     let checked = checked.into_inner();
     assert!(
-        (1200..2000).contains(&checked),
+        (runs * 3 / 5..runs).contains(&checked),
         "most runs, but not all, lose power after the store is created: {checked}"
     );
 }
@@ -357,7 +359,7 @@ fn a_failed_operation_is_atomic_and_the_store_recovers() {
         let mut random = SeededRng(seed);
         let disk = MemoryDisk::new();
         let store = Store::open_on(disk.clone(), options()).unwrap();
-        disk.fail_in(seed);
+        disk.fail_in(seed % 600);
         let mut known = work(&store, &mut random, 25);
         known.check(&store, false);
         disk.heal();

@@ -133,7 +133,8 @@ impl SequenceFixture {
 #[test]
 fn each_message_is_stored_or_refused_once_and_in_order_despite_power_losses() {
     let mut losses = 0;
-    for seed in 0..150 {
+    let seeds = test_support::seeds::range(150);
+    for seed in seeds.clone() {
         let mut bench = SequenceFixture::new(seed);
         let mut senders: Vec<_> = (1..=3).map(|source| SequenceSender { source, told: 0, made: 0 }).collect();
         for _ in 0..12 {
@@ -157,7 +158,7 @@ fn each_message_is_stored_or_refused_once_and_in_order_despite_power_losses() {
         }
         bench.audit(&senders);
     }
-    assert!(losses > 300, "{losses}");
+    assert!(losses > 2 * seeds.count(), "{losses}");
 }
 
 #[test]

@@ -119,7 +119,7 @@ impl MemoryBroker {
         self.0.wake_inlets();
     }
 
-    /// Delays each confirm by this long after the message has arrived.
+    /// Delays each confirm by this long after the message was published.
     pub fn confirm_after(&self, delay: Duration) {
         self.0.state().delay = delay;
     }
@@ -273,11 +273,13 @@ impl MemoryOutlet {
         let mut link = self.link.clone();
         let generation = self.generation;
         let lost = DeliveryError::retry(format!("connection to {PEER} lost, route {}", self.route));
+        // Counted from now, so that it does not matter when the caller first polls.
+        let delay = (!delay.is_zero()).then(|| tokio::time::sleep(delay));
         async move {
             let settled = async {
                 let outcome = outcome.await;
-                if !delay.is_zero() {
-                    tokio::time::sleep(delay).await;
+                if let Some(delay) = delay {
+                    delay.await;
                 }
                 outcome
             };

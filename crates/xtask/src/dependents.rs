@@ -50,7 +50,8 @@ pub(crate) fn benchmark_shares_the_release_build() -> Result<(), TaskError> {
 
 /// Returns name, version and features of everything that a package depends on.
 fn libraries(package: &str, edges: &str) -> Result<BTreeSet<String>, TaskError> {
-    let mut tree = cargo_command(&["tree", "--locked", "--prefix=none", "--format={p} {f}", "-p", package, "-e", edges]);
+    let mut tree =
+        cargo_command(&["tree", "--locked", "--prefix=none", "--format={p} {f}", "-p", package, "-e", edges]);
     let text = output(tree.current_dir(root()))?;
     Ok(text.lines().map(|line| line.trim_end_matches("(*)").trim_end().to_owned()).collect())
 }

@@ -1,15 +1,11 @@
 //! The fuzz target's checks, on its corpus, on damaged copies of it, and on generated documents.
 
-use std::fs;
-
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use test_support::oracles::bodies;
 
 fn corpus() -> Vec<Vec<u8>> {
-    let folder = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/bodies")).unwrap();
-    let mut inputs: Vec<_> = folder.map(|entry| fs::read(entry.unwrap().path()).unwrap()).collect();
-    inputs.sort();
+    let inputs = test_support::corpus::read("bodies");
     assert!(inputs.len() > 20);
     inputs
 }

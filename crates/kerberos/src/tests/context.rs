@@ -131,7 +131,7 @@ proptest! {
 
 #[test]
 fn no_input_of_the_fuzz_corpus_is_accepted() {
-    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/kerberos")).unwrap();
+    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/kerberos")).unwrap();
     let accepted: Vec<_> = folder.map(|file| crate::accepts(&std::fs::read(file.unwrap().path()).unwrap())).collect();
     assert!(!accepted.is_empty() && !accepted.contains(&true), "{accepted:?}");
 }

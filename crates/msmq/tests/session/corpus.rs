@@ -5,12 +5,11 @@ use test_support::packets::SeededRng;
 
 #[test]
 fn the_corpus_satisfies_the_invariants() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/session");
-    let files: Vec<_> = std::fs::read_dir(folder).expect("the corpus").map(|file| file.unwrap().path()).collect();
-    assert!(!files.is_empty());
-    for file in files {
-        println!("{}", file.display());
-        session::session(&std::fs::read(&file).expect("a file of the corpus"));
+    let inputs = test_support::corpus::read("session");
+    assert!(!inputs.is_empty());
+    for (number, input) in inputs.iter().enumerate() {
+        println!("input {number}");
+        session::session(input);
     }
 }
 

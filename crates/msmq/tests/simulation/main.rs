@@ -35,9 +35,11 @@ use std::ops::Range;
 use network::NetworkSimulation;
 use transactional::TransactionalSimulation;
 
+const FULL_RUN: u64 = 4_000;
+
 #[test]
 fn nothing_acknowledged_is_lost_and_everything_recoverable_arrives() {
-    let seeds = test_support::seeds::range(4_000);
+    let seeds = test_support::seeds::range(FULL_RUN);
     let networks = on_all_processors(&seeds, |seed| NetworkSimulation::new(seed).run());
     let report = networks.into_iter().fold(network::Report::default(), network::Report::plus);
     println!("{report:#?}");
@@ -46,7 +48,7 @@ fn nothing_acknowledged_is_lost_and_everything_recoverable_arrives() {
 
 #[test]
 fn transactional_messages_are_accepted_once_in_order_and_acknowledged() {
-    let seeds = test_support::seeds::range(4_000);
+    let seeds = test_support::seeds::range(FULL_RUN);
     let orders = on_all_processors(&seeds, |seed| TransactionalSimulation::new(seed).run());
     let report = orders.into_iter().fold(transactional::Report::default(), transactional::Report::plus);
     println!("{report:#?}");
@@ -69,10 +71,11 @@ fn on_all_processors<R: Send>(seeds: &Range<u64>, run: impl Fn(u64) -> R + Sync)
     })
 }
 
-/// Asserts that every kind of event and fault occurred often enough for the runs to be meaningful.
+/// Asserts that every kind of event and fault occurred often enough for the runs to be meaningful. A short run can
+/// miss the rare ones.
 fn assert_everything_happened(counts: &[(&'static str, u64)], seeds: u64) {
     for (what, count) in counts {
-        assert!(*count > seeds / 200, "{what} happened only {count} times in {seeds} runs");
+        assert!(seeds < FULL_RUN || *count > seeds / 200, "{what} happened only {count} times in {seeds} runs");
     }
 }
 

@@ -1,16 +1,12 @@
 //! Replays the corpus of the fuzz target `rpc`, and damaged copies of it, in every test run.
-use std::fs;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use test_support::oracles::rpc::rpc;
 
 fn corpus() -> Vec<Vec<u8>> {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/rpc");
-    let mut inputs: Vec<_> =
-        fs::read_dir(folder).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap()).collect();
+    let inputs = test_support::corpus::read("rpc");
     assert!(!inputs.is_empty());
-    inputs.sort();
     inputs
 }
 

@@ -24,7 +24,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
         runner.set_variable("MQBRIDGE_SEED_PERCENT", scope.seed_percent().to_string());
         let jobs = plan::jobs(&build.tests, scope);
         if scope == Scope::Quick {
-            headline("tests that need no broker and no domain controller");
+            headline("tests that need no server");
             report.merge(runner.run(jobs));
         } else {
             headline("starting the servers that the tests share");
@@ -51,6 +51,7 @@ fn print_omissions(scope: Scope) {
     println!("    {} % of the seeds of simulations and property tests", 100 - scope.seed_percent());
     if scope == Scope::Quick {
         println!("    the test binaries {}", plan::NEED_SERVERS.join(", "));
+        println!("    the modules {}", plan::START_SERVERS.join(", "));
         println!("    Clippy, rustdoc, documentation tests, actionlint and the build for Windows");
     } else {
         println!("    the tests on RabbitMQ 4");

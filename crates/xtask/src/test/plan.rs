@@ -6,6 +6,9 @@ use super::scope::Scope;
 /// The test binaries that need RabbitMQ, Qpid Proton or Samba.
 pub(super) const NEED_SERVERS: [&str; 5] = ["e2e", "rabbitmq", "brokers", "directory", "private_broker"];
 
+/// The tests in other binaries that start a server: Prometheus, journald or rsyslog.
+pub(super) const START_SERVERS: [&str; 2] = ["prometheus::", "alerting::"];
+
 /// The slowest binaries start first, so that the run does not end with one of them running alone.
 const SLOWEST: [&str; 7] = ["e2e", "rabbitmq", "bridge", "mqbridge-lib", "directory", "store", "brokers"];
 
@@ -67,6 +70,9 @@ pub(super) fn jobs(binaries: &[TestBinary], scope: Scope) -> Vec<Job<'_>> {
     let mut jobs: Vec<_> = binaries.iter().flat_map(jobs_of).collect();
     if scope == Scope::Quick {
         jobs.retain(|job| !NEED_SERVERS.contains(&job.binary.name.as_str()));
+        for job in &mut jobs {
+            job.except.extend(START_SERVERS);
+        }
     }
     if scope != Scope::Ci {
         jobs.retain(|job| !job.on_rabbitmq4);
