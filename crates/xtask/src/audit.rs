@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::command::{TaskError, cargo, root, succeeds};
+use crate::command::{TaskError, cargo, succeeds};
 use crate::report::Report;
 use crate::{dependents, tool};
 
@@ -12,12 +12,7 @@ pub(crate) fn run(report: &mut Report) -> Result<(), TaskError> {
         cargo(&["deny", "--log-level", "error", "check", "bans", "licenses", "sources"])
     })?;
     report.step("the benchmark shares the release build", dependents::benchmark_shares_the_release_build)?;
-    let title = "every package resolves by git URL";
-    if root().join(".git").exists() {
-        report.step(title, dependents::resolve_by_git_url)?;
-    } else {
-        report.skip(title, "git-repository", &"this folder is not a git repository");
-    }
+    report.step("every package resolves by git URL", dependents::resolve_by_git_url)?;
     let title = "security advisories (RustSec)";
     if !succeeds(Command::new("cargo").args(["deny", "--log-level", "off", "fetch", "db"])) {
         report.skip(title, "rustsec-database", &"`cargo deny fetch db` cannot download it");

@@ -23,16 +23,28 @@ const PACKAGES: [&str; 12] = [
     "testkit",
 ];
 
-/// Resolves a crate outside the workspace that depends on every package of the last commit.
+/// Resolves a crate outside the workspace that depends on every package of this work tree.
 pub(crate) fn resolve_by_git_url() -> Result<(), TaskError> {
     let folder = target().join("dependent");
+    // A repository of its own, because Cargo can't fetch from a shallow clone, and an unpacked archive has none.
+    let repository = folder.join("repository.git");
+    if folder.exists() {
+        fs::remove_dir_all(&folder).map_err(file_error(&folder))?;
+    }
+    run(Command::new("git").args(["init", "--quiet", "--bare"]).arg(&repository))?;
+    for arguments in
+        [&["add", "--all"][..], &["commit", "--quiet", "--no-gpg-sign", "--no-verify", "--message=Snapshot"]]
+    {
+        let mut git = Command::new("git");
+        git.args(["-c", "user.name=xtask", "-c", "user.email=xtask@localhost", "--work-tree=.", "--git-dir"]);
+        run(git.arg(&repository).args(arguments))?;
+    }
     let mut manifest = "[workspace]\n[package]\nname = \"dependent\"\nedition = \"2024\"\n".to_owned();
     manifest.push_str("[lib]\npath = \"lib.rs\"\n[dependencies]\n");
-    let url = serde_json::Value::from(format!("file://{}", root().display()));
+    let url = serde_json::Value::from(format!("file://{}", repository.display()));
     for package in PACKAGES {
         let _ = writeln!(manifest, "{package} = {{ git = {url} }}");
     }
-    fs::create_dir_all(&folder).map_err(file_error(&folder))?;
     fs::write(folder.join("Cargo.toml"), manifest).map_err(file_error(&folder))?;
     run(cargo_command(&["generate-lockfile", "--quiet", "--manifest-path"]).arg(folder.join("Cargo.toml")))
 }
