@@ -22,7 +22,7 @@ const CRATE: &[&[&str]] = &[
 /// The modules of `src/bridge`, lowest layer first.
 const BRIDGE: &[&[&str]] = &[
     &["services"],
-    &["peers", "ids", "deliveries", "requests", "tap"],
+    &["peers", "ids", "deliveries", "requests", "review", "tap"],
     &["encryption"],
     &["routes"],
     &["translate", "queues", "security_checks"],

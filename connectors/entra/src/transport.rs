@@ -1,21 +1,18 @@
 //! The HTTP client for `azure_identity`: one connection for each request, and no redirects.
 
-use std::error::Error;
 use std::sync::Arc;
 
 use azure_core::error::ErrorKind;
 use azure_core::http::headers::Headers;
 use azure_core::http::{AsyncRawResponse, Body, HttpClient, Request, StatusCode};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::HOST;
 use hyper::{Response, Uri};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
-use hyper_util::rt::TokioIo;
+use mqbridge_http::{BoxError, exchange};
 use mqbridge_tls::ClientConfig;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tower_service::Service;
 use url::{Position, Url};
@@ -26,8 +23,6 @@ use crate::settings::Proxy;
 
 /// Tokens have a few kilobytes.
 const MAX_RESPONSE: usize = 256 << 10;
-
-type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Where requests go.
 #[derive(Clone)]
@@ -93,12 +88,12 @@ impl Client {
         };
         let message = to_hyper(request, host).map_err(unreachable)?;
         let socket = self.connect(host).await.map_err(unreachable)?;
-        let Some(tls) = &self.tls else { return exchange(socket, message).await.map_err(unreachable) };
+        let Some(tls) = &self.tls else { return exchange(socket, message, MAX_RESPONSE).await.map_err(unreachable) };
         let name = host.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let stream = mqbridge_tls::handshake(socket, name, Arc::clone(tls)).await.map_err(|error| {
             failed(format!("TLS failed: {error}").into(), "if a proxy inspects TLS, set entra.ca_file to its CA")
         })?;
-        exchange(stream, message).await.map_err(unreachable)
+        exchange(stream, message, MAX_RESPONSE).await.map_err(unreachable)
     }
 
     async fn connect(&self, host: &Url) -> Result<TcpStream, BoxError> {
@@ -122,7 +117,7 @@ impl std::fmt::Debug for Client {
     }
 }
 
-fn to_hyper(request: &Request, host: &Url) -> Result<hyper::Request<Full<Bytes>>, BoxError> {
+fn to_hyper(request: &Request, host: &Url) -> Result<hyper::Request<Bytes>, BoxError> {
     let Body::Bytes(body) = request.body() else { return Err("the request's body is a stream".into()) };
     let mut message = hyper::Request::builder()
         .method(request.method().as_str())
@@ -131,22 +126,5 @@ fn to_hyper(request: &Request, host: &Url) -> Result<hyper::Request<Full<Bytes>>
     for (name, value) in request.headers().iter() {
         message = message.header(name.as_str(), value.as_str());
     }
-    Ok(message.body(Full::new(body.clone()))?)
-}
-
-async fn exchange<S>(stream: S, message: hyper::Request<Full<Bytes>>) -> Result<Response<Bytes>, BoxError>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let answer = async {
-        let (head, body) = sender.send_request(message).await?.into_parts();
-        Ok::<_, BoxError>(Response::from_parts(head, Limited::new(body, MAX_RESPONSE).collect().await?.to_bytes()))
-    };
-    let mut answer = std::pin::pin!(answer);
-    tokio::select! {
-        result = &mut answer => result,
-        // The answer may be complete although the connection has ended, even with an error.
-        ended = connection => answer.await.map_err(|error| ended.err().map_or(error, BoxError::from)),
-    }
+    Ok(message.body(body.clone())?)
 }

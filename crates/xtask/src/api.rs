@@ -9,9 +9,10 @@ use serde_json::Value;
 use crate::command::{TaskError, cargo_command, root, run, target};
 
 /// Every library of the workspace but `test-support`, each before those that re-export from it.
-const CRATES: [&str; 11] = [
+const CRATES: [&str; 13] = [
     "mqbridge_backoff",
     "mqbridge_tls",
+    "mqbridge_http",
     "msmq",
     "msmq_bodies",
     "mqbridge_kerberos",
@@ -19,6 +20,7 @@ const CRATES: [&str; 11] = [
     "connector_amqp091",
     "connector_amqp10",
     "connector_entra",
+    "connector_management",
     "mqbridge",
     "testkit",
 ];

@@ -8,13 +8,15 @@ use std::process::Command;
 use crate::command::{TaskError, cargo_command, command_line, file_error, root, run, spawn_error, target};
 
 /// The released libraries. Cargo finds them in a repository by name, wherever their folders are.
-const PACKAGES: [&str; 12] = [
+const PACKAGES: [&str; 14] = [
     "connector-amqp091",
     "connector-amqp10",
     "connector-api",
     "connector-entra",
+    "connector-management",
     "mqbridge",
     "mqbridge-backoff",
+    "mqbridge-http",
     "mqbridge-kerberos",
     "mqbridge-tls",
     "msmq",

@@ -31,6 +31,7 @@ pub mod json_docs;
 pub mod length_fields;
 #[cfg(feature = "bridge")]
 pub mod machine;
+pub mod management;
 #[cfg(feature = "bridge")]
 pub mod memory_store;
 pub mod oracles;

@@ -4,7 +4,7 @@ use super::build::TestBinary;
 use super::scope::Scope;
 
 /// The test binaries that need RabbitMQ, Qpid Proton or Samba.
-pub(super) const NEED_SERVERS: [&str; 5] = ["e2e", "rabbitmq", "brokers", "directory", "private_broker"];
+pub(super) const NEED_SERVERS: [&str; 6] = ["e2e", "rabbitmq", "brokers", "management", "directory", "private_broker"];
 
 /// The tests in other binaries that start a server: Prometheus, journald or rsyslog.
 pub(super) const START_SERVERS: [&str; 2] = ["prometheus::", "alerting::"];
@@ -13,9 +13,10 @@ pub(super) const START_SERVERS: [&str; 2] = ["prometheus::", "alerting::"];
 const SLOWEST: [&str; 7] = ["e2e", "rabbitmq", "bridge", "mqbridge-lib", "directory", "store", "brokers"];
 
 /// The modules of `e2e` that depend on the broker's behaviour under load and faults. They also run on RabbitMQ 4.
-const BROKER_FAULTS: [&str; 8] = [
+const BROKER_FAULTS: [&str; 9] = [
     "chaos::",
     "full_disk::",
+    "management::",
     "prefetch::",
     "relay::",
     "replies::",
@@ -101,6 +102,7 @@ fn jobs_of(binary: &TestBinary) -> Vec<Job<'_>> {
             // RabbitMQ 3.10 has no channel limit for a node.
             job("", &[], &["limit_of_a_node"]),
         ],
+        "management" => vec![job("", &[], &[]), Job { on_rabbitmq4: true, ..job("-on-4", &["rabbitmq::"], &[]) }],
         "e2e" => vec![
             job("", &[], &BROKER_FAULTS),
             Job { is_heavy: true, ..job("-faults", &BROKER_FAULTS, &[]) },

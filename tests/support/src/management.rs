@@ -1,0 +1,169 @@
+//! RabbitMQ's management API: a client that sets a real broker up, and a fake server.
+
+use std::collections::HashMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, Weak};
+use std::thread;
+
+use serde_json::{Value, json};
+
+/// Changes a broker as the user `guest`. Names are used in paths as they are.
+pub struct Administrator {
+    pub port: u16,
+}
+
+impl Administrator {
+    pub fn url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.port)
+    }
+
+    /// Panics unless the request succeeds.
+    pub fn request(&self, method: &str, path: &str, body: &Value) {
+        let (mut stream, body) = (TcpStream::connect(("127.0.0.1", self.port)).unwrap(), body.to_string());
+        let head = "Host: localhost\r\nConnection: close\r\nContent-Type: application/json\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=";
+        let request =
+            format!("{method} /api/{path} HTTP/1.1\r\n{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        assert!(answer.starts_with("HTTP/1.1 20"), "{method} {path}: {answer}");
+    }
+
+    /// Adds a user whose password is its name.
+    pub fn user(&self, name: &str, tags: &str, permission: &str) {
+        self.request("PUT", &format!("users/{name}"), &json!({ "password": name, "tags": tags }));
+        let permissions = json!({ "configure": permission, "write": permission, "read": permission });
+        self.request("PUT", &format!("permissions/%2f/{name}"), &permissions);
+    }
+
+    pub fn exchange(&self, name: &str, kind: &str) {
+        self.request("PUT", &format!("exchanges/%2f/{name}"), &json!({ "type": kind, "durable": true }));
+    }
+
+    pub fn queue(&self, name: &str, arguments: &Value) {
+        self.request("PUT", &format!("queues/%2f/{name}"), &json!({ "durable": true, "arguments": arguments }));
+    }
+
+    /// `destination` is `q/NAME` or `e/NAME`.
+    pub fn bind(&self, exchange: &str, key: &str, destination: &str) {
+        self.request("POST", &format!("bindings/%2f/e/{exchange}/{destination}"), &json!({ "routing_key": key }));
+    }
+
+    /// Sets the policy of the queue or exchange `name`. `kind` is `policies` or `operator-policies`.
+    pub fn policy(&self, kind: &str, name: &str, definition: &Value) {
+        let applies = if definition.get("alternate-exchange").is_some() { "exchanges" } else { "queues" };
+        let policy = json!({ "pattern": format!("^{name}$"), "apply-to": applies, "definition": definition });
+        self.request("PUT", &format!("{kind}/%2f/{name}"), &policy);
+    }
+}
+
+/// What a [`FakeManagement`] answers for a resource.
+#[derive(Clone, Debug)]
+pub enum Answer {
+    /// In pages if the request asks for that.
+    Json(Value),
+    /// These bytes, which include the status line.
+    Raw(String),
+    /// Nothing, until the client leaves.
+    Silence,
+}
+
+/// A management API on loopback. It begins as RabbitMQ 4.2 with an empty virtual host.
+pub struct FakeManagement {
+    port: u16,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    answers: HashMap<String, Answer>,
+    requests: Vec<String>,
+}
+
+impl FakeManagement {
+    pub fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let fake = Self { port: listener.local_addr().unwrap().port(), state: Arc::default() };
+        fake.set("overview", json!({ "rabbitmq_version": "4.2.5" }));
+        let state = Arc::downgrade(&fake.state);
+        thread::spawn(move || {
+            for stream in listener.incoming().flatten().take_while(|_| state.strong_count() > 0) {
+                let state = state.clone();
+                thread::spawn(move || serve(stream, &state));
+            }
+        });
+        fake
+    }
+
+    pub fn url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.port)
+    }
+
+    pub fn set(&self, resource: &str, value: Value) {
+        self.answer(resource, Answer::Json(value));
+    }
+
+    pub fn answer(&self, resource: &str, answer: Answer) {
+        self.state.lock().unwrap().answers.insert(resource.to_owned(), answer);
+    }
+
+    /// Sets the queues, each with its arguments. They are classic unless an argument gives another type.
+    pub fn queues(&self, queues: &[(&str, Value)]) {
+        let row = |(name, arguments): &(&str, Value)| {
+            let kind = arguments["x-queue-type"].as_str().unwrap_or("classic");
+            json!({ "name": name, "type": kind, "durable": true, "arguments": arguments, "effective_policy_definition": [] })
+        };
+        self.set("queues", queues.iter().map(row).collect());
+    }
+
+    /// Sets the exchanges, by name and type, and the bindings of queues, by exchange, key and queue.
+    pub fn routing(&self, exchanges: &[(&str, &str)], bindings: &[(&str, &str, &str)]) {
+        let exchange = |(name, kind): &(&str, &str)| json!({ "name": name, "type": kind, "arguments": {} });
+        self.set("exchanges", exchanges.iter().map(exchange).collect());
+        let binding = |(exchange, key, queue): &(&str, &str, &str)| json!({ "source": exchange, "routing_key": key, "destination": queue, "destination_type": "queue" });
+        self.set("bindings", bindings.iter().map(binding).collect());
+    }
+
+    /// Returns the heads of all requests so far.
+    pub fn requests(&self) -> Vec<String> {
+        self.state.lock().unwrap().requests.clone()
+    }
+}
+
+impl Drop for FakeManagement {
+    /// Wakes the listening thread, which then ends.
+    fn drop(&mut self) {
+        self.state = Arc::default();
+        drop(TcpStream::connect(("127.0.0.1", self.port)));
+    }
+}
+
+fn serve(mut stream: TcpStream, state: &Weak<Mutex<State>>) -> Option<()> {
+    let head: Vec<_> =
+        BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let target = head.first()?.split(' ').nth(1)?;
+    let resource = target.strip_prefix("/api/")?.split(['/', '?']).next()?;
+    let answer = {
+        let state = state.upgrade()?;
+        let mut state = state.lock().unwrap();
+        state.requests.push(head.join("\n"));
+        state.answers.get(resource).cloned().unwrap_or(Answer::Json(json!([])))
+    };
+    let number =
+        |name: &str| target.split(['?', '&']).find_map(|option| option.strip_prefix(name)?.parse::<usize>().ok());
+    let text = match answer {
+        Answer::Json(value) => {
+            let body = match (&value, number("page=").zip(number("page_size="))) {
+                (Value::Array(all), Some((page, size))) => {
+                    json!({ "items": all.chunks(size).nth(page - 1).unwrap_or_default(), "page_count": all.len().div_ceil(size) })
+                }
+                _ => value,
+            };
+            format!("HTTP/1.1 200 OK\r\n\r\n{body}")
+        }
+        Answer::Raw(text) => text,
+        Answer::Silence => return stream.read_to_end(&mut Vec::new()).ok().map(drop),
+    };
+    stream.write_all(text.as_bytes()).ok()
+}
