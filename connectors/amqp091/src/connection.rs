@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub(crate) struct BrokerConnection {
     pub(crate) connection: Connection,
     /// The broker's URI, without credentials.
     pub(crate) peer: String,
+    /// The URI that the connection was opened with.
+    pub(crate) login: BrokerUri,
     /// The negotiated maximum frame size, in bytes.
     pub(crate) frame_max: usize,
     /// The reason why the connection was lost; `None` while it is up.
@@ -88,6 +91,7 @@ impl BrokerConnection {
         Ok(Self {
             connection,
             peer: uri.to_string(),
+            login: uri.clone(),
             frame_max,
             lost: watch::Sender::new(None),
             blocked: watch::Sender::new(false),
@@ -96,6 +100,23 @@ impl BrokerConnection {
             inlets: Mutex::default(),
             line,
         })
+    }
+
+    /// Opens another connection to the node `peer`. Reads the credentials first, because they may have been rotated
+    /// while the first connection stayed up.
+    pub(crate) async fn open_beside(peer: &str, settings: &Settings, limit: Duration) -> Result<Self, ConnectError> {
+        let reloaded = settings.broker.uris.reload().await;
+        let uris = &settings.broker.uris.current().uris;
+        let uri = uris.iter().find(|uri| uri.to_string() == peer).or(uris.first()).ok_or(ConnectError::NoUri)?;
+        Self::open(uri, settings, ConnectionPurpose::Probing, limit).await.map_err(|error| match reloaded {
+            Ok(()) => error,
+            Err(reload) => ConnectError::Outdated { error: Box::new(error), reload },
+        })
+    }
+
+    /// Returns whether the broker has introduced itself as RabbitMQ.
+    pub(crate) fn is_rabbitmq(&self) -> bool {
+        self.line.0.is_rabbitmq.load(Ordering::Relaxed)
     }
 
     /// Opens a channel. The returned slot must be kept as long as the channel is open.
@@ -206,7 +227,8 @@ async fn connect(
                     }
                 };
                 line.reach(ConnectStage::Handshake);
-                Ok(AsyncTcpStream::Plain(SanitizedStream::new(cork.on(stream), line.backlog.clone())))
+                let stream = SanitizedStream::new(cork.on(stream), line.backlog.clone());
+                Ok(AsyncTcpStream::Plain(stream.noting_product(Arc::clone(&line.is_rabbitmq))))
             };
             steps.await.map_err(|error| line.fail(error))
         },
@@ -231,6 +253,7 @@ impl Drop for SocketGuard {
 struct SocketHandle {
     state: Mutex<SocketState>,
     backlog: Backlog,
+    is_rabbitmq: Arc<AtomicBool>,
 }
 
 #[derive(Debug)]

@@ -15,7 +15,6 @@ use tokio::time::{Sleep, sleep, timeout};
 use crate::connection::BrokerConnection;
 use crate::pool::OpenError;
 use crate::settings::{CONNECT_TIMEOUT, Settings};
-use crate::supervised::ConnectionPurpose;
 use crate::topology::{DeclareError, Declarer};
 use crate::{CONNECTION_LOST, PROBE_CLOSE_LIMIT};
 
@@ -110,12 +109,8 @@ impl Declarations {
         queues: &[QueueDeclaration],
         link: &BrokerConnection,
     ) -> Result<Option<DeclareError>, DeclareError> {
-        let uris = &self.settings.broker.uris.current().uris;
-        let uri = uris.iter().find(|uri| uri.to_string() == link.peer).or(uris.first());
-        let uri = uri.ok_or_else(|| DeclareError::Connection("the connector has no URI".to_owned()))?;
-        let own = BrokerConnection::open(uri, &self.settings, ConnectionPurpose::Probing, CONNECT_TIMEOUT)
-            .await
-            .map_err(|error| {
+        let own =
+            BrokerConnection::open_beside(&link.peer, &self.settings, CONNECT_TIMEOUT).await.map_err(|error| {
                 DeclareError::Connection(format!("cannot connect to declare the topology (declare = true): {error}"))
             })?;
         // Must outlive the connection: lapin cannot close a connection cleanly while a dropped channel is closing.

@@ -20,7 +20,6 @@ use crate::connection::BrokerConnection;
 use crate::entity_checks::{inspect, refuses_access};
 use crate::error::describe;
 use crate::settings::Settings;
-use crate::supervised::ConnectionPurpose;
 
 const PREFIX: &str = "amq.rabbitmq.reply-to.";
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -101,11 +100,7 @@ impl DirectReplies {
         {
             return found;
         }
-        let uris = &self.settings.broker.uris.current().uris;
-        let Some(uri) = uris.iter().find(|uri| uri.to_string() == peer).or(uris.first()) else {
-            return Requester::Unknown("the connector has no URI".to_owned());
-        };
-        match BrokerConnection::open(uri, &self.settings, ConnectionPurpose::Probing, CHECK_TIMEOUT).await {
+        match BrokerConnection::open_beside(peer, &self.settings, CHECK_TIMEOUT).await {
             Ok(link) => {
                 let found = Probe { link, channel: None }.check(name, slot).await;
                 found.unwrap_or_else(|error| Requester::Unknown(describe(&error)))

@@ -1,7 +1,7 @@
 //! Converts the connector API's message type to an AMQP 0-9-1 publish.
 
 use bytes::Bytes;
-use connector_api::{DeliveryError, Headers, Message, Value};
+use connector_api::{DeliveryError, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, DecimalValue, FieldTable, ShortString};
 
@@ -38,8 +38,19 @@ impl Publish {
         let correlation_id = property_or_header(correlation_id, CORRELATION_ID, &mut headers);
         let reply_to = property_or_header(reply_to, REPLY_TO, &mut headers);
         let expiration = message.expiration.filter(|time| *time <= EXPIRATION_MAX).map(|time| time.to_string());
+        let priority = headers.remove(NO_PRIORITY).is_none().then_some(message.priority);
+        let kind = match headers.remove(MESSAGE_TYPE) {
+            Some(Value::Text(kind)) => Some(kind),
+            _ => None,
+        };
 
-        let strings = [Some(&message.content_type), correlation_id.as_ref(), reply_to.as_ref(), expiration.as_ref()];
+        let strings = [
+            Some(&message.content_type),
+            correlation_id.as_ref(),
+            reply_to.as_ref(),
+            expiration.as_ref(),
+            kind.as_ref(),
+        ];
         let header_frame = 1 // frame type
             + 2 // channel
             + 4 // frame size
@@ -50,7 +61,7 @@ impl Publish {
             + strings.into_iter().flatten().map(|text| 1 + text.len()).sum::<usize>()
             + 4 + headers.table_size()
             + 1 // delivery mode
-            + 1 // priority
+            + usize::from(priority.is_some())
             + 1 + message_id.len()
             + if message.timestamp.is_some() { 8 } else { 0 }
             + 1; // frame end
@@ -61,8 +72,13 @@ impl Publish {
         let mut properties = BasicProperties::default()
             .with_content_type(short("content type", message.content_type)?)
             .with_delivery_mode(if message.durable { PERSISTENT } else { TRANSIENT })
-            .with_priority(message.priority)
             .with_message_id(short("message id", message_id)?);
+        if let Some(priority) = priority {
+            properties = properties.with_priority(priority);
+        }
+        if let Some(kind) = kind {
+            properties = properties.with_type(short("type", kind)?);
+        }
         if !headers.is_empty() {
             properties = properties.with_headers(table(headers)?);
         }

@@ -96,7 +96,12 @@ pub(crate) fn stream(queue: &str) -> String {
 /// AMQP cannot query a queue's type. But only a stream accepts `x-stream-offset`, and a stream refuses a consumer
 /// without a prefetch. So a consumer with an offset and no prefetch is refused by every queue type, and the reply text
 /// reveals the type. The broker logs the refusal, so call this only for suspected streams.
+///
+/// Other brokers are not asked. LavinMQ, for one, would accept that consumer and deliver the whole queue to it.
 pub(crate) async fn is_stream(link: &BrokerConnection, queue: &ShortString) -> Result<bool, OpenError> {
+    if !link.is_rabbitmq() {
+        return Ok(false);
+    }
     let (channel, _place) = link.channel().await?;
     channel.basic_qos(0, BasicQosOptions::default()).await?;
     let mut arguments = FieldTable::default();

@@ -61,6 +61,10 @@ pub(crate) enum ConnectError {
     Limit { peer: String, reason: String },
     #[error("{peer} aborted the AMQP handshake ({reason}); {hint}")]
     Handshake { peer: String, reason: String, hint: &'static str },
+    #[error("the connector has no URI")]
+    NoUri,
+    #[error("{error}; {reload}")]
+    Outdated { error: Box<Self>, reload: connector_api::ReloadError },
     #[error("{peer}: {reason}")]
     Other { peer: String, reason: String },
 }

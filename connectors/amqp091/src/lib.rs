@@ -53,6 +53,7 @@ mod stream;
 mod supervised;
 mod supervisor;
 mod tls;
+mod token_renewal;
 mod topology;
 
 use std::fmt;

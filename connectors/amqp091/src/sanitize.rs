@@ -13,6 +13,8 @@
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
 use connector_api::{MAX_DEPTH, MAX_VALUES};
@@ -36,6 +38,9 @@ const READ: usize = 0x4000;
 
 /// Class and method of `basic.deliver`.
 const BASIC_DELIVER: [u8; 4] = [0, 60, 0, 60];
+const CONNECTION_START: [u8; 4] = [0, 10, 0, 10];
+/// The entry of the server properties in `connection.start`: name, type, length and value. lapin discards them.
+const RABBITMQ: &[u8] = b"\x07productS\0\0\0\x08RabbitMQ";
 
 /// A stream whose incoming frames are sanitized.
 #[derive(Debug)]
@@ -53,11 +58,27 @@ pub(crate) struct SanitizedStream<S> {
     /// The last method was a delivery, whose content header follows.
     is_delivery: bool,
     backlog: Backlog,
+    is_rabbitmq: Option<Arc<AtomicBool>>,
 }
 
 impl<S> SanitizedStream<S> {
     pub(crate) const fn new(stream: S, backlog: Backlog) -> Self {
-        Self { stream, buffer: Vec::new(), filled: 0, taken: 0, cleared: 0, passing: 0, is_delivery: false, backlog }
+        Self {
+            stream,
+            buffer: Vec::new(),
+            filled: 0,
+            taken: 0,
+            cleared: 0,
+            passing: 0,
+            is_delivery: false,
+            backlog,
+            is_rabbitmq: None,
+        }
+    }
+
+    /// Sets the flag if the broker introduces itself as RabbitMQ.
+    pub(crate) fn noting_product(self, is_rabbitmq: Arc<AtomicBool>) -> Self {
+        Self { is_rabbitmq: Some(is_rabbitmq), ..self }
     }
 
     /// Sanitizes as many of the buffered bytes as possible.
@@ -107,6 +128,9 @@ impl<S> SanitizedStream<S> {
                 self.is_delivery = true;
             } else {
                 self.is_delivery = false;
+                if let Some(flag) = self.is_rabbitmq.take_if(|_| payload.starts_with(&CONNECTION_START)) {
+                    flag.store(payload.windows(RABBITMQ.len()).any(|entry| entry == RABBITMQ), Ordering::Relaxed);
+                }
             }
         }
     }

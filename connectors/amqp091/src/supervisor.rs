@@ -11,13 +11,13 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::backlog;
 use crate::channels::{ChannelLimit, ChannelLimiter};
 use crate::connection::BrokerConnection;
 use crate::error::describe;
 use crate::pool_status::PoolStatus;
 use crate::settings::Settings;
 use crate::supervised::ConnectionPurpose;
+use crate::{backlog, token_renewal};
 
 /// Timeout for closing a connection gracefully.
 pub(crate) const CLOSE_LIMIT: Duration = Duration::from_secs(5);
@@ -134,6 +134,7 @@ impl Supervisor {
         backlog_tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut steady = Box::pin(sleep(reconnect::STEADY));
         let mut is_steady = false;
+        let mut renewal = Box::pin(token_renewal::keep_current(link, &self.settings));
         *failures = failures.saturating_add(1);
         loop {
             tokio::select! {
@@ -145,6 +146,7 @@ impl Supervisor {
                     Some(Event::Error(error)) if !connection.status().connected() => return ConnectionEnd::Lost(describe(&error)),
                     _ => {}
                 },
+                why = &mut renewal => return ConnectionEnd::Lost(why),
                 _ = state_poll.tick() => {}
                 _ = backlog_tick.tick(), if self.purpose == ConnectionPurpose::Consuming => link.backlog().tick(),
                 () = &mut steady, if !is_steady => {

@@ -18,6 +18,15 @@ pub(crate) enum NodeKind {
     Topic,
 }
 
+/// The address syntax that a route's messages may use.
+#[derive(Clone, Debug)]
+pub(crate) enum AddressLimit {
+    /// As much as this address has.
+    Like(String),
+    /// None, except for the prefix of a temporary queue.
+    Queue,
+}
+
 /// The broker's end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Node<'a> {
@@ -93,8 +102,14 @@ impl Dialect {
         format!("/exchanges/{exchange}/{key}")
     }
 
-    /// Returns a piece of the broker's address syntax that `address` has more often than `example`.
-    pub(crate) fn added_syntax(&self, address: &str, example: &str) -> Option<&'static str> {
+    /// Returns a piece of the broker's address syntax that `address` has beyond the limit.
+    pub(crate) fn added_syntax(&self, address: &str, limit: &AddressLimit) -> Option<&'static str> {
+        let (address, example) = match limit {
+            AddressLimit::Like(example) => (address, example.as_str()),
+            AddressLimit::Queue => {
+                (self.temporary_prefix.and_then(|it| address.strip_prefix(it)).unwrap_or(address), "x")
+            }
+        };
         let words =
             |text: &str, wildcard| Node::prefixed(text).address.split('.').filter(|word| *word == wildcard).count();
         let separator = self.separators.iter().find(|it| address.matches(**it).count() > example.matches(**it).count());

@@ -112,7 +112,9 @@ impl Cbs {
         self.last_request += 1;
         let audience = format!("amqp://{}/{node}", self.host);
         let properties = [("operation", "put-token"), ("type", "jwt"), ("name", &audience)];
-        let request = Request::new(self.last_request, &properties, |body| body.text(Some(self.token.secret())));
+        let request = Request::expiring(self.last_request, &properties, Some(self.token.expires_at()), |body| {
+            body.text(Some(self.token.secret()));
+        });
         if self.links.is_none() {
             let (links, frames) = RequestLinks::new(NODE, self.handles, ResponseAddress::Node);
             frames.into_iter().try_for_each(|attach| session.send(FrameBody::Attach(attach)))?;

@@ -12,6 +12,7 @@ use tokio::time::{Duration, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::address::AddressLimit;
 use crate::connection::Connection;
 use crate::error::{BrokerError, FORCED};
 use crate::{Options, Settings};
@@ -50,7 +51,7 @@ struct DirectionState {
     /// The number of consecutive failures and the last reason, by route.
     failures: HashMap<String, (u32, String)>,
     /// By route; see [`Connector::restrict_addresses`](connector_api::Connector::restrict_addresses).
-    example_addresses: HashMap<String, String>,
+    address_limits: HashMap<String, AddressLimit>,
     outlets: BTreeMap<task::Id, (String, Option<FlowControlReason>)>,
 }
 
@@ -126,16 +127,16 @@ impl Direction {
         self.state().failures.remove(route);
     }
 
-    pub(crate) fn set_example_address(&self, route: &str, example: Option<&str>) {
-        let examples = &mut self.state().example_addresses;
-        match example {
-            Some(example) => examples.insert(route.to_owned(), example.to_owned()),
-            None => examples.remove(route),
+    pub(crate) fn set_address_limit(&self, route: &str, limit: Option<AddressLimit>) {
+        let limits = &mut self.state().address_limits;
+        match limit {
+            Some(limit) => limits.insert(route.to_owned(), limit),
+            None => limits.remove(route),
         };
     }
 
-    pub(crate) fn example_address(&self, route: &str) -> Option<String> {
-        self.state().example_addresses.get(route).cloned()
+    pub(crate) fn address_limit(&self, route: &str) -> Option<AddressLimit> {
+        self.state().address_limits.get(route).cloned()
     }
 
     pub(crate) fn held_up(&self, route: &str) -> Option<String> {

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use connector_api::{DeliveryError, GROUP_ID, Message, Value};
+use connector_api::{DeliveryError, GROUP_ID, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 
 use crate::encoded_value::{Section, code};
 use crate::message_form::ids::{self, ID_TYPE};
@@ -31,7 +31,10 @@ pub(crate) fn sections(message: &Message, to: &str, form: MessageForm) -> Result
     let mut out = Writer(Vec::with_capacity(message.body.bytes().len() + 1024));
     out.section(Section::Header).compound(code::LIST32, 3, |out| {
         out.value(&Value::Bool(message.durable));
-        out.fixed(code::UBYTE, &[message.priority]);
+        match message.headers.get(NO_PRIORITY) {
+            Some(_) => out.null(),
+            None => out.fixed(code::UBYTE, &[message.priority]),
+        }
         match message.expiration.and_then(|limit| rules.expiry.ttl(limit)) {
             Some(ttl) => out.fixed(code::UINT, &ttl.to_be_bytes()),
             None => out.null(),
@@ -45,12 +48,23 @@ pub(crate) fn sections(message: &Message, to: &str, form: MessageForm) -> Result
     // RabbitMQ does not store the header section, so 0-9-1 consumers would see no delivery mode.
     let states_mode = rules.converts_to_amqp091 && !message.durable;
     let states_bytes = rules.marks_false_text && is_false_text(message);
-    let annotations = usize::from(states_mode) + usize::from(states_bytes) + usize::from(!nested.is_empty());
+    let header = |name| match message.headers.get(name) {
+        Some(Value::Text(text)) => Some(text.as_str()),
+        _ => None,
+    };
+    // RabbitMQ gives 0-9-1 consumers an annotation as the type. JMS and Service Bus use the subject.
+    let basic_type = header(MESSAGE_TYPE).filter(|_| rules.converts_to_amqp091);
+    let annotations = [states_mode, states_bytes, basic_type.is_some(), !nested.is_empty()];
+    let annotations = annotations.into_iter().filter(|is_present| *is_present).count();
     if annotations > 0 {
         out.section(Section::Annotations).compound(code::MAP32, 2 * annotations, |out| {
             if states_mode {
                 out.variable(code::SYMBOL8, b"x-basic-delivery-mode");
                 out.fixed(code::UBYTE, &[TRANSIENT]);
+            }
+            if let Some(kind) = basic_type {
+                out.variable(code::SYMBOL8, b"x-basic-type");
+                out.text(Some(kind));
             }
             if states_bytes {
                 out.variable(code::SYMBOL8, b"x-opt-jms-msg-type");
@@ -62,15 +76,11 @@ pub(crate) fn sections(message: &Message, to: &str, form: MessageForm) -> Result
             }
         });
     }
-    let header = |name| match message.headers.get(name) {
-        Some(Value::Text(text)) => Some(text.as_str()),
-        _ => None,
-    };
     out.section(Section::Properties).compound(code::LIST32, 11, |out| {
         out.text(Some(&message.message_id));
         out.null(); // user-id
         out.text(Some(to));
-        out.text(header(LABEL));
+        out.text(header(MESSAGE_TYPE).filter(|_| basic_type.is_none()).or(header(LABEL)));
         out.text(message.reply_to.as_deref().map(|queue| dialect.node(queue)).as_deref());
         match &message.correlation_id {
             Some(id) => ids::write(out, id, header(ID_TYPE), rules),
@@ -131,7 +141,9 @@ fn split_headers(message: &Message) -> (Vec<HeaderEntry<'_>>, Vec<HeaderEntry<'_
     // RabbitMQ cannot convert a decimal to a 0-9-1 header.
     let is_simple = |value: &Value| !matches!(value, Value::Table(_) | Value::List(_) | Value::Decimal { .. });
     let (mut simple, mut nested) = (Vec::with_capacity(message.headers.len() + 2), Vec::new());
-    for (name, value) in message.headers.iter().filter(|(name, _)| !matches!(*name, GROUP_ID | ID_TYPE)) {
+    for (name, value) in
+        message.headers.iter().filter(|(name, _)| !matches!(*name, GROUP_ID | ID_TYPE | MESSAGE_TYPE | NO_PRIORITY))
+    {
         if let (TRANSACTION, Value::Table(table)) = (name, value) {
             let parts = TRANSACTION_PARTS.into_iter().filter_map(|(key, flat)| Some((flat, table.get(key)?)));
             if parts.clone().filter(|part| is_simple(part.1)).count() == table.len() {

@@ -133,11 +133,15 @@ impl Connector for Amqp10Connector {
     fn begin(&self, route: &str) {
         self.publishing.reset_backoff(route);
         self.consuming.reset_backoff(route);
-        self.publishing.set_example_address(route, None);
+        self.publishing.set_address_limit(route, None);
     }
 
     fn restrict_addresses(&self, route: &str, example: &str) {
-        self.publishing.set_example_address(route, Some(example));
+        self.publishing.set_address_limit(route, Some(address::AddressLimit::Like(example.to_owned())));
+    }
+
+    fn restrict_to_queues(&self, route: &str) {
+        self.publishing.set_address_limit(route, Some(address::AddressLimit::Queue));
     }
 
     fn held_up(&self, route: &str) -> Option<String> {

@@ -95,8 +95,8 @@ impl OutletTask {
         while let Some(burst) = self.inbox.recv().await {
             *first = burst;
             let connection = self.direction.connect(&self.route).await?;
-            let example = self.direction.example_address(&self.route);
-            let sender = slot.insert(Sender::new(connection, self.route.clone(), example));
+            let limit = self.direction.address_limit(&self.route);
+            let sender = slot.insert(Sender::new(connection, self.route.clone(), limit));
             sender.push(std::mem::take(first));
             match self.serve(sender).await {
                 Err(fault) if sender.is_idle() && fault.condition != TOO_LARGE => log_idle(&self.route, &fault),

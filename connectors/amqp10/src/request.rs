@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use connector_api::Value;
 use fe2o3_amqp::frames::amqp::FrameBody;
 use fe2o3_amqp::types::definitions::{Role, SenderSettleMode};
 use fe2o3_amqp::types::messaging::{Accepted, Source};
@@ -31,10 +30,28 @@ pub(crate) struct Request {
 impl Request {
     /// `body` writes one value.
     pub(crate) fn new(id: u64, properties: &[(&str, &str)], body: impl FnOnce(&mut Writer)) -> Self {
-        let values: Vec<_> = properties.iter().map(|(name, text)| (*name, Value::Text((*text).to_owned()))).collect();
+        Self::expiring(id, properties, None, body)
+    }
+
+    /// Like [`Self::new`], with the property `expiration` in milliseconds since 1970.
+    pub(crate) fn expiring(
+        id: u64,
+        properties: &[(&str, &str)],
+        expiration: Option<i64>,
+        body: impl FnOnce(&mut Writer),
+    ) -> Self {
         let mut out = Writer(Vec::new());
-        out.section(Section::ApplicationProperties)
-            .map(&values.iter().map(|(name, value)| (*name, value)).collect::<Vec<_>>());
+        let entries = properties.len() + usize::from(expiration.is_some());
+        out.section(Section::ApplicationProperties).compound(code::MAP32, 2 * entries, |out| {
+            for (name, text) in properties {
+                out.text(Some(name));
+                out.text(Some(text));
+            }
+            if expiration.is_some() {
+                out.text(Some("expiration"));
+                out.time(expiration);
+            }
+        });
         body(out.section(Section::Value));
         Self { id, content: out.0 }
     }

@@ -14,6 +14,7 @@ use fe2o3_amqp::types::performatives::{Disposition, Flow};
 use tokio::sync::oneshot;
 
 use self::links::{Link, LinkPhase};
+use crate::address::AddressLimit;
 use crate::address::forbids_topic;
 use crate::connection::Connection;
 use crate::direction::FlowControlReason;
@@ -56,8 +57,7 @@ pub(crate) struct Sender {
     pub(crate) starved: Duration,
     pub(crate) has_succeeded: bool,
     route: String,
-    /// An address with all the syntax that the route's addresses may have.
-    example_address: Option<String>,
+    address_limit: Option<AddressLimit>,
     /// The links, by local handle.
     links: BTreeMap<u32, Link>,
     waiting: VecDeque<(PendingDelivery, Bytes)>,
@@ -70,14 +70,14 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    pub(crate) const fn new(connection: Connection, route: String, example_address: Option<String>) -> Self {
+    pub(crate) const fn new(connection: Connection, route: String, address_limit: Option<AddressLimit>) -> Self {
         Self {
             connection,
             unanswered: Duration::ZERO,
             starved: Duration::ZERO,
             has_succeeded: false,
             route,
-            example_address,
+            address_limit,
             links: BTreeMap::new(),
             waiting: VecDeque::new(),
             partial: None,
@@ -96,8 +96,8 @@ impl Sender {
             let (to, payload) = match content {
                 Content::Message(message) => {
                     let to = dialect.target(&message.address);
-                    let example = self.example_address.as_deref().filter(|_| message.address.exchange.is_empty());
-                    let payload = match example.and_then(|example| dialect.added_syntax(&to, example)) {
+                    let limit = self.address_limit.as_ref().filter(|_| message.address.exchange.is_empty());
+                    let payload = match limit.and_then(|limit| dialect.added_syntax(&to, limit)) {
                         Some(syntax) => Err(DeliveryError::Refused {
                             reason: format!(
                                 "a placeholder put {syntax:?} into the address {to:?}, which the broker would read as syntax"

@@ -70,6 +70,10 @@ impl RenewedToken {
         Ok(Self { connector, source, clock: settings.clock, current, next, has_failed: false })
     }
 
+    pub(crate) const fn expires_at(&self) -> i64 {
+        self.current.expires_at
+    }
+
     pub(crate) fn secret(&self) -> &str {
         self.current.secret.expose()
     }

@@ -34,7 +34,7 @@ use tokio::sync::watch;
 pub use broker::{BrokerConfig, ClientCertificate, TlsFiles};
 pub use credentials::{CredentialSource, Credentials, ReloadError, SharedCredentials};
 pub use incoming::{Delivery, Disposition, IncomingMessage, MAX_DEPTH, MAX_VALUES, Receipt};
-pub use message::{Address, Body, GROUP_ID, Headers, Message, Value};
+pub use message::{Address, Body, GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 pub use secret::Secret;
 pub use topology::QueueDeclaration;
 pub use uri::{BrokerUri, Mechanism, UriError};
@@ -82,6 +82,12 @@ pub trait Connector: Send + Sync + fmt::Debug {
     /// values would add address syntax of the broker, such as a wildcard. Does nothing by default.
     fn restrict_addresses(&self, route: &str, example: &str) {
         let _ = (route, example);
+    }
+
+    /// Like [`restrict_addresses`](Self::restrict_addresses), for a route whose whole routing key comes from a
+    /// requester. The connector refuses anything but the name of one queue, which may be a temporary one.
+    fn restrict_to_queues(&self, route: &str) {
+        self.restrict_addresses(route, "x");
     }
 
     /// Returns why a route is waiting for its outlet or inlet although the broker is connected, for example a channel

@@ -6,6 +6,12 @@ use bytes::Bytes;
 /// The header that names the group of a [`Message`]. Brokers with message groups use it as the group id.
 pub const GROUP_ID: &str = "msmq-group-id";
 
+/// The header that gives the type of a [`Message`]. A connector publishes it as the broker's property for types.
+pub const MESSAGE_TYPE: &str = "msmq-message-type";
+
+/// The header that marks a [`Message`] as having no priority. A connector publishes neither it nor the priority.
+pub const NO_PRIORITY: &str = "msmq-no-priority";
+
 /// A message to publish, in the form that all connectors share.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Message {
@@ -178,6 +184,12 @@ impl Headers {
     /// Returns the value of the named header.
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.0.iter().find(|(present, _)| *present == name).map(|(_, value)| value)
+    }
+
+    /// Removes the named header, and returns its value.
+    pub fn remove(&mut self, name: &str) -> Option<Value> {
+        let index = self.0.iter().position(|(present, _)| *present == name)?;
+        Some(self.0.remove(index).1)
     }
 
     /// Returns the number of headers.

@@ -51,6 +51,16 @@ async fn a_consumer_timeout_is_named_when_the_consumer_is_cancelled_under_an_ope
     }
 }
 
+/// LavinMQ accepts a consumer with a stream offset on any queue. The scripted broker names no product either.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_check_takes_no_deliveries_from_another_broker() {
+    let (seen, calls) = std::sync::mpsc::channel();
+    let broker = ScriptedBroker::start(move |call| seen.send(call.method).ok().and(None)).unwrap();
+    assert_eq!(connector(&[&broker.uri()]).unfit(&["queue".to_owned()], TIMEOUT).await, Ok(Vec::new()));
+    let methods: Vec<_> = calls.try_iter().collect();
+    assert!(!methods.is_empty() && !methods.contains(&CONSUME), "{methods:?}");
+}
+
 /// RabbitMQ 4.2.6 and 4.3.0 require the configure permission for a passive declaration.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_can_be_consumed_without_the_configure_permission() {

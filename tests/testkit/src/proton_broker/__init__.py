@@ -32,7 +32,7 @@ A profile ignores the commands of the others.
                      lock_renewals, session_lock_renewals, expired_locks (of messages and sessions)
                      locked_sessions the ids of the sessions that are locked now
                      dead_letter_reasons  the info of each rejection that made a dead letter
-                     tokens          [{token, audience, type, status}], one for each put-token
+                     tokens          [{token, audience, type, status, expiration}], one for each put-token
 
 Artemis and ActiveMQ Classic:
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from weakref import WeakKeyDictionary
 
-from proton import Message
+from proton import Message, timestamp
 
 from .client import Client
 from .nodes import Json
@@ -52,7 +52,9 @@ class Tokens:
             self.grants.setdefault(client, {})[path] = self.expiries[token]
             self.deadlines.pop(client, None)
             status = 202, "Accepted"
-        self.log.append({"token": token, "audience": audience, "type": kind, "status": status[0]})
+        expiration = properties.get("expiration")
+        expires_at = int(expiration) if isinstance(expiration, timestamp) else None
+        self.log.append({"token": token, "audience": audience, "type": kind, "status": status[0], "expiration": expires_at})
         return status
 
     def allow(self, client: Client, address: str, now: float) -> bool:

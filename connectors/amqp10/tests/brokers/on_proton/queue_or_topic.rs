@@ -158,3 +158,27 @@ async fn a_placeholder_cannot_add_address_syntax() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_requester_can_name_only_one_queue() {
+    for (profile, refused) in [
+        (Artemis, &["topic://t", "t::subscription", "#", "temp-queue://x"][..]),
+        (ActiveMq, &["topic://t", "q,topic://t", "q,other", ">", "temp-topic://t", "temp-queue://a,topic://t"]),
+        (IbmMq, &["topic://t", "a/b"]),
+    ] {
+        let broker = broker(profile);
+        let (connector, options) = (connector(&broker.uri()), options());
+        connector.restrict_to_queues(&options.route);
+        let mut outlet = connector.outlet(options).await;
+        let mut publish =
+            async |address: &str| join_all(outlet.deliver(vec![numbered(&at(address), 0)]).await).await.remove(0);
+        assert_eq!(publish("q").await, Ok(()));
+        for address in refused {
+            assert_says(&publish(address).await, &["Refused", "a placeholder put"]);
+        }
+        if profile == ActiveMq {
+            // The broker is asked, and does not have it.
+            assert_says(&publish("temp-queue://ID:host-1:1:1").await, &["Unroutable"]);
+        }
+    }
+}

@@ -56,13 +56,14 @@ fn count_puts(state: &Value, token: &str, status: u16) -> usize {
 #[tokio::test]
 async fn links_outlive_their_first_token_although_a_renewal_is_refused() {
     let broker = start(BrokerProfile::ServiceBus, &[json!({ "queue": "q", "lock": 300, "tokens": { TOKEN: 100 } })]);
-    let tokens = TestTokens::new(2000);
+    let (before, tokens) = (now(), TestTokens::new(2000));
     let connector = tokens.connector(&broker);
     let (mut outlet, mut inlet) = (connector.outlet(options()).await, inlet(&connector, "q").await);
     assert_eq!(join_all(outlet.deliver(vec![numbered(&at("q"), 0)]).await).await, [Ok(())]);
     let unsettled = receive(&mut *inlet).await;
     let first = &broker.state().unwrap()["tokens"][0];
     assert_eq!((&first["audience"], &first["type"]), (&json!("amqp://127.0.0.1/q"), &json!("jwt")));
+    assert!((before + 2000..=now() + 2000).contains(&first["expiration"].as_i64().unwrap()), "{first}");
 
     tokens.set(Ok("second"));
     state_when(&broker, |state| count_puts(state, "second", 401) >= 2).await;
