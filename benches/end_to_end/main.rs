@@ -88,7 +88,10 @@ fn main() {
     };
     let sections: Vec<_> = text("MQBRIDGE_BENCH_ONLY", &all).split(',').map(find).collect();
     println!("{messages} messages of {BODY} bytes; medians of {rounds} rounds; load before: {}", figures::load());
-    let options = testkit::BrokerOptions { plugins: vec!["rabbitmq_shovel"], ..Default::default() };
+    let mut options = testkit::BrokerOptions { plugins: vec!["rabbitmq_shovel"], ..Default::default() };
+    if sections.iter().any(|(section, _)| *section == "transactional") {
+        options.plugins.push("rabbitmq_management");
+    }
     let broker = PrivateBroker::new(options).unwrap();
     broker.start().unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();

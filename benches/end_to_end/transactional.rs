@@ -31,7 +31,7 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
     let plain = publish(None).await;
     table.add("publisher", plain.beside(plain));
     table.add("publisher, msmq-transaction", publish(Some(transaction())).await.beside(plain));
-    let base = Case { kind: Kind::Recoverable, senders: SOURCES, transactional_order: false };
+    let base = Case { kind: Kind::Recoverable, senders: SOURCES, transactional_order: false, has_management: false };
     let recoverable = run(queue, messages, base).await;
     table.add("recoverable", recoverable.beside(recoverable));
     // With transactional_order each sender waits for every confirm, so those rows get fewer messages.
@@ -42,9 +42,14 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
         ("transactional_order false, 1 sender", Kind::Ordered, 1, false, 2),
         ("transactional_order true, 1 sender", Kind::Ordered, 1, true, 20),
     ] {
-        let case = Case { kind, senders, transactional_order };
+        let case = Case { kind, senders, transactional_order, has_management: false };
         table.add(name, run(queue, messages / divisor, case).await.beside(recoverable));
     }
+    let case = Case { kind: Kind::Ordered, senders: 1, transactional_order: true, has_management: true };
+    // One machine has no more than its window in flight, so neither has its peer.
+    let alone = publisher::run(queue, messages, Flow::MSMQ, properties(Some(transaction()))).await;
+    table.add("publisher, window of 1 sender", alone.beside(plain));
+    table.add("management API, 1 sender, beside that", run(queue, messages, case).await.beside(alone));
 }
 
 #[derive(Clone, Copy)]
@@ -52,6 +57,7 @@ struct Case {
     kind: Kind,
     senders: usize,
     transactional_order: bool,
+    has_management: bool,
 }
 
 /// The kind of message that is sent.
@@ -74,12 +80,18 @@ fn transaction() -> FieldTable {
 }
 
 async fn run(queue: &Queue<'_>, messages: usize, case: Case) -> Figures {
-    let Case { kind, senders, transactional_order } = case;
+    let Case { kind, senders, transactional_order, has_management } = case;
     let directory = tempfile::tempdir().unwrap();
     let keys = format!("transactional = 'both'\n[to]\ntransactional_order = {transactional_order}");
     let route = route("bench", &queue.name, "safe").replacen("[to]", &keys, 1);
-    let bridge = Bridge::with_route(directory.path(), &queue.broker.uri(), &route, "");
+    let api = format!("[connectors.rabbit.management]\nurl = 'http://127.0.0.1:{}'", queue.broker.management_port());
+    let bridge =
+        Bridge::with_route(directory.path(), &queue.broker.uri(), &route, if has_management { &api } else { "" });
     bridge.wait_until_forwarding().await;
+    if has_management {
+        // The two readings after a start are no part of the steady state.
+        tokio::time::sleep(Duration::from_secs(6)).await;
+    }
     let each = messages / senders;
     let machines: Vec<_> = (0..senders).map(|number| Machine::new(number, each, kind)).collect();
     let inboxes: Vec<_> = machines.iter().map(|machine| machine.inbox.clone()).collect();

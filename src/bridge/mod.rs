@@ -18,6 +18,7 @@ mod pulling;
 mod queue_admin;
 mod queues;
 mod requests;
+pub(crate) mod review;
 mod routes;
 mod runtime;
 mod security_checks;

@@ -1,6 +1,7 @@
 //! `mqbridge check`.
 
 mod machines;
+mod management;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -156,7 +157,7 @@ async fn check_online(
     context: &mut CommandContext<'_>,
 ) -> (Exit, Problems) {
     const TIMEOUT: Duration = Duration::from_secs(10);
-    let mut exit = Exit::Done;
+    let (mut exit, mut findings) = (Exit::Done, Vec::new());
     let all = config.all_connectors();
     let connectors: BTreeMap<_, Result<Arc<dyn Connector>, _>> = all
         .iter()
@@ -180,13 +181,18 @@ async fn check_online(
         for why in broker_problems {
             exit = report_failure(context, &format!("connector {name}: {why}"));
         }
+        let (of_api, more) = management::check(config, name, context).await;
+        exit = if of_api == Exit::Done { exit } else { of_api };
+        findings.extend(more);
     }
+    let findings = Problems::sorted(findings, &config.source_files);
+    show(&findings, context.err);
     if machines::check(config, context).await != Exit::Done {
         exit = Exit::Failed;
     }
-    let Some(DirectoryConfig::Ldap(ldap)) = &config.directory else { return (exit, Problems::default()) };
+    let Some(DirectoryConfig::Ldap(ldap)) = &config.directory else { return (exit, findings) };
     let (of_domain, problems) = check_domain_with(config, ldap, context).await;
-    (if of_domain == Exit::Done { exit } else { Exit::Failed }, problems)
+    (if of_domain == Exit::Done { exit } else { Exit::Failed }, findings.and(problems))
 }
 
 /// Returns a description of each broker resource that is missing or unusable, and why there may be more.

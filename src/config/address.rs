@@ -22,7 +22,9 @@ pub(super) enum AddressError {
     Template(#[from] BadRoutingKey),
 }
 
-pub(super) fn parse(text: &str) -> Result<RoutingKeyTemplate, AddressError> {
+/// Returns the exchange and the template. The exchange is empty, and part of the template, except in
+/// `/exchanges/NAME/{reply_to}`.
+pub(super) fn parse(text: &str) -> Result<(String, RoutingKeyTemplate), AddressError> {
     if text.is_empty() || text.len() > RoutingKeyTemplate::MAX_LENGTH || text.trim() != text {
         return Err(AddressError::Length);
     }
@@ -34,7 +36,15 @@ pub(super) fn parse(text: &str) -> Result<RoutingKeyTemplate, AddressError> {
             return Err(AddressError::Path(text.to_owned()));
         }
     }
-    Ok(RoutingKeyTemplate::of_route(text)?)
+    let path = text.strip_prefix(EXCHANGES).and_then(|path| path.split_once('/'));
+    Ok(match path.filter(|(exchange, key)| *key == RoutingKeyTemplate::REPLY_TO && !exchange.contains('{')) {
+        Some((exchange, key)) => (unescape(exchange).into_owned(), RoutingKeyTemplate::of_route(key)?),
+        None => (String::new(), RoutingKeyTemplate::of_route(text)?),
+    })
+}
+
+pub(super) fn of_exchange(exchange: &str, key: &RoutingKeyTemplate) -> String {
+    format!("{EXCHANGES}{}/{key}", escape(exchange))
 }
 
 /// Returns the address of the exchange, if the `beginning` of an address names one in full.

@@ -63,6 +63,8 @@ pub(crate) struct PullSource {
     pub(crate) exclusive: bool,
     /// Maximum number of messages locked at once.
     pub(crate) prefetch: u16,
+    /// `from.transactional`, which is only for the addresses of frameworks.
+    pub(crate) is_transactional: Option<bool>,
 }
 
 impl PullSource {

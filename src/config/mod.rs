@@ -12,6 +12,7 @@ mod address;
 mod addresses;
 pub(crate) mod admissibility;
 mod body;
+mod brokers;
 mod changes;
 pub(crate) mod connection_string;
 pub(crate) mod connector;
@@ -29,8 +30,10 @@ pub(crate) mod machine_address;
 pub(crate) mod machines;
 mod misplaced;
 pub(crate) mod own_names;
+mod priority;
 pub(crate) mod problem;
 mod process;
+mod properties;
 pub(crate) mod queue_name;
 pub(crate) mod queue_name_error;
 pub(crate) mod raw;
@@ -58,7 +61,9 @@ use std::path::{Path, PathBuf};
 pub(crate) use addresses::Addresses;
 pub use body::{BodyConversion, BodyPolicy};
 pub(crate) use body::{BodyReading, BodyWriting};
+pub(crate) use brokers::Brokers;
 pub use changes::{ActiveConfig, FileFingerprints};
+pub(crate) use connector::ManagementConfig;
 pub use connector::{Amqp10Config, Amqp091Config, AnyConnector, ClientCertificate, ConnectorConfig, TlsFiles};
 pub(crate) use directory::USUAL_DIRECTORY;
 pub use directory::{DirectoryConfig, LdapConfig, LdapSecurity, LdapUri, Password, PasswordSource};
@@ -67,11 +72,13 @@ pub(crate) use foreign::{ForeignComputer, ForeignComputers};
 pub use framework::{Framework, Unpack};
 pub(crate) use ledger::unopened_ledger;
 pub(crate) use log_options::{LogOptions, LogStyle};
+pub(crate) use priority::PriorityRule;
 pub use problem::{Problem, Problems, Severity};
 pub use process::{
     AdminConfig, HttpConfig, KeyCacheConfig, KeysConfig, LogConfig, LogFormat, LogLevel, ParseLogLevelError,
     QueueManagerConfig, StoreConfig,
 };
+pub(crate) use properties::FixedProperties;
 pub use queue_name::check_sub_queue;
 pub(crate) use replies::{ReplyOptions, ResponseQueue};
 pub(crate) use resolved::UnroutablePolicy;
@@ -228,6 +235,9 @@ pub(crate) fn load_for(
     if main.as_ref().is_some_and(|main| main.process.directory.is_none()) {
         warn_without_directory(&routes, path, &context);
     }
+    for (route, text) in topology::shared_bindings(&routes, &options) {
+        context.report(Severity::Warning, &route_file(&source_files, route), None, Some("declare".to_owned()), text);
+    }
     if let Some(main) = &main {
         warn_of_store_quota(main.process.store, &routes, path, &context);
         warn_of_refusals(&routes, main.process.has_directory, &source_files, &context);
@@ -255,7 +265,14 @@ pub(crate) fn load_for(
     };
     let refused_quota = process.refused_quota;
     let log = LogOptions { routes: options.log.routes, ..process.log_options };
-    let options = Options { addresses, connectors: connectors.options, refused_quota, log, ..options };
+    let options = Options {
+        addresses,
+        connectors: connectors.options,
+        management: connectors.management,
+        refused_quota,
+        log,
+        ..options
+    };
     Ok(Settings { config, options })
 }
 

@@ -230,6 +230,12 @@ impl<'a> Section<'a> {
         self.inner(path, found)
     }
 
+    /// Like [`Self::section`], for a table that is usually written on one line, and so can be misplaced like a key.
+    pub(crate) fn inline_section(&self, key: &'static str) -> Section<'a> {
+        self.value(key);
+        self.section(key)
+    }
+
     /// Returns the nested sections with user-defined names.
     pub(crate) fn entries(&self) -> Vec<(&'a str, Section<'a>)> {
         let mut entries = Vec::new();
@@ -251,17 +257,21 @@ impl<'a> Section<'a> {
 
     /// Returns the user-defined keys, each with its line and its string or list of strings.
     pub(crate) fn named_texts(&self) -> Vec<(&'a str, u32, Vec<Located<String>>)> {
-        const EXPECTED: &str = "a string or a list of strings";
+        self.named_values("a string or a list of strings")
+    }
+
+    /// Like [`Self::named_texts`], with other words for what is `expected`.
+    pub(crate) fn named_values(&self, expected: &str) -> Vec<(&'a str, u32, Vec<Located<String>>)> {
         let mut entries = Vec::new();
         for (name, value) in self.table.into_iter().flatten() {
             let (name, line): (&str, _) = (name.get_ref(), self.line_of(value));
             let texts = match value.get_ref() {
-                DeValue::Array(items) => items.iter().map(|item| self.string(name, item, EXPECTED)).collect(),
+                DeValue::Array(items) => items.iter().map(|item| self.string(name, item, expected)).collect(),
                 DeValue::Table(_) => {
-                    self.error(name, line, format!("{EXPECTED} is expected; put a name that contains dots in quotes"));
+                    self.error(name, line, format!("{expected} is expected; put a name that contains dots in quotes"));
                     None
                 }
-                _ => self.string(name, value, EXPECTED).map(|text| vec![text]),
+                _ => self.string(name, value, expected).map(|text| vec![text]),
             };
             entries.extend(texts.map(|texts| (name, line, texts)));
         }
@@ -372,7 +382,15 @@ impl<'a> Section<'a> {
 
     /// Reads an integer within `range`.
     pub(crate) fn integer(&self, key: &'static str, range: RangeInclusive<u64>) -> Option<Located<u64>> {
-        let value = self.value(key)?;
+        self.integer_in(key, self.value(key)?, &range)
+    }
+
+    fn integer_in(
+        &self,
+        key: &'static str,
+        value: &Spanned<DeValue<'_>>,
+        range: &RangeInclusive<u64>,
+    ) -> Option<Located<u64>> {
         let number = self.number(key, value, "a whole number")?;
         if !range.contains(&number.value) {
             let text = format!("{} is not in the range {} to {}", number.value, range.start(), range.end());
@@ -380,6 +398,21 @@ impl<'a> Section<'a> {
             return None;
         }
         Some(number)
+    }
+
+    /// Reads an integer or a list of integers within `range`.
+    pub(super) fn integers(&self, key: &'static str, range: RangeInclusive<u64>) -> Option<Vec<u64>> {
+        let value = self.value(key)?;
+        let items: Vec<_> = match value.get_ref() {
+            DeValue::Array(items) => items.iter().collect(),
+            _ => vec![value],
+        };
+        items.into_iter().map(|item| Some(self.integer_in(key, item, &range)?.value)).collect()
+    }
+
+    /// Returns whether the key has a string as its value.
+    pub(super) fn has_text(&self, key: &str) -> bool {
+        self.table.and_then(|table| table.get(key)).is_some_and(|value| value.get_ref().is_str())
     }
 
     /// Reads a size in bytes within `range`.

@@ -100,6 +100,7 @@ impl Options {
             routes: _,
             return_routes: _,
             connectors: _,
+            management: _,
             addresses: _,
             foreign: _,
             refused_quota,

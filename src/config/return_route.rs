@@ -130,6 +130,8 @@ impl AckWanted {
 /// MSMQ's `LONG_LIVED`: the default time to reach the queue.
 const LONG_LIVED: Duration = Duration::from_hours(4 * 24);
 
+const HIGHEST_PRIORITY: u8 = 7;
+
 /// The default of `from.prefetch`.
 const PREFETCH: u16 = 256;
 /// Transactional deliveries stay open until the order acknowledgment, which Windows delays by 500 ms.
@@ -163,6 +165,7 @@ pub(super) fn read(
         keep.as_ref().map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
     let translate_addresses = super::framework::read_translation(&to, "pack");
     let replies = ReplyOptions::read(&to, surroundings.machine);
+    let (label, priority) = (super::properties::read_label(&to), super::PriorityRule::read(&to, HIGHEST_PRIORITY));
     let (conversion, body) = BodyWriting::read(&to, mode);
     let target = read_to_msmq(&to, surroundings.machine, conversion);
     if let Some(target) = &target {
@@ -181,6 +184,9 @@ pub(super) fn read(
     let is_transactional = target.as_ref().is_some_and(|target| target.delivery == Some(Delivery::Transactional));
     if let Some(keep) = keep.filter(|keep| keep.value && is_transactional) {
         to.warning("message_id", keep.line, "has no effect: transactional messages always get a new id".to_owned());
+    }
+    if is_transactional && priority.is_some() {
+        to.key_error("priority", "MSMQ gives transactional messages priority 0; remove this line".to_owned());
     }
     let prefetch = if is_transactional { TRANSACTIONAL_PREFETCH } else { PREFETCH };
     let ledger = from.text("ledger");
@@ -205,6 +211,8 @@ pub(super) fn read(
             replies,
             body,
             ledger,
+            label,
+            priority,
             ..ReturnOptions::default()
         },
     ))

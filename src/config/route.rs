@@ -11,9 +11,11 @@ use super::framework::Unpack;
 use super::machines::PullSource;
 use super::machines::section::Machines;
 use super::machines::source::{self, PullDraft, PullingRoute};
+use super::priority::PriorityRule;
 use super::problem::{Escaped, Quoted, Severity, suggestion};
 use super::process::LogLevel;
 use super::process::QueueManagerConfig;
+use super::properties::FixedProperties;
 use super::queue_name;
 use super::raw::{Context, Document, Located, Section};
 use super::replies::ResponseQueue;
@@ -371,9 +373,15 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         }
         draft.private_id = read_private_id(&from, draft.queue.as_ref());
         draft.guid = read_guid(&from, draft.queue.as_ref());
-        let pull = draft.pull_source().cloned();
+        let (mut pull, states_kind) = (draft.pull_source().cloned(), from.has("transactional"));
         let key_forms = read_key_forms(&from);
         let from = read_from_msmq(&from, &draft, surroundings);
+        if let (Some(pull), Some(from)) = (&mut pull, &from) {
+            let is_known = states_kind && from.accepts != Accepts::Both;
+            pull.is_transactional = is_known.then_some(from.accepts == Accepts::Transactional);
+        }
+        let properties = FixedProperties::read(&to);
+        let priority = PriorityRule::read(&to, u8::MAX);
         let transactional_order = to.flag("transactional_order").is_none_or(|flag| flag.value);
         let translate_addresses = super::framework::read_translation(&to, "unpack");
         let (conversion, body) = BodyReading::read(&to, mode);
@@ -390,6 +398,8 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
             body,
             key_forms,
             pull,
+            properties,
+            priority,
             declare: false,
         };
         let reseal = read_reseal(&security, mode, surroundings);

@@ -55,7 +55,7 @@ impl RoutingKeyTemplate {
     /// Routing keys are short strings (AMQP 0-9-1, 4.2.5.3).
     pub const MAX_LENGTH: usize = 255;
 
-    const REPLY_TO: &str = "{reply_to}";
+    pub(super) const REPLY_TO: &str = "{reply_to}";
 
     /// Parses the routing key or address of a route, which may also be `{reply_to}`.
     pub(super) fn of_route(text: &str) -> Result<Self, BadRoutingKey> {
@@ -138,7 +138,9 @@ impl FromStr for RoutingKeyTemplate {
 
 fn placeholder(name: &str) -> Result<Placeholder, BadRoutingKey> {
     if name == "reply_to" {
-        return Err(BadRoutingKey("{reply_to} must be the whole routing key or address".to_owned()));
+        return Err(BadRoutingKey(
+            "{reply_to} must be the whole routing key or address, or the key in /exchanges/NAME/{reply_to}".to_owned(),
+        ));
     }
     let known = Placeholder::ALL.iter().find(|(known, _)| *known == name);
     known.map(|(_, placeholder)| *placeholder).ok_or_else(|| {

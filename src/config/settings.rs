@@ -9,7 +9,10 @@ use super::connector::amqp10::options::ConnectorOptions;
 use super::log_options::LogOptions;
 use super::machines::PullSource;
 use super::replies::ReplyOptions;
-use super::{Acknowledge, BodyReading, BodyWriting, Config, ForeignComputers, Problem, Problems, Route, Severity};
+use super::{
+    Acknowledge, BodyReading, BodyWriting, Config, FixedProperties, ForeignComputers, ManagementConfig, PriorityRule,
+    Problem, Problems, Route, Severity,
+};
 use crate::security::KnownKeyForms;
 
 /// A valid configuration: a [`Config`], to which it dereferences, and its [`Options`].
@@ -25,6 +28,8 @@ pub struct Options {
     pub(super) routes: BTreeMap<String, RouteOptions>,
     pub(super) return_routes: BTreeMap<String, ReturnOptions>,
     pub(super) connectors: BTreeMap<String, ConnectorOptions>,
+    /// The management APIs, by the name of their connector.
+    pub(crate) management: BTreeMap<String, ManagementConfig>,
     /// `[addresses]`.
     pub(crate) addresses: Addresses,
     pub(crate) foreign: ForeignComputers,
@@ -50,6 +55,8 @@ pub(crate) struct RouteOptions {
     pub(crate) key_forms: KnownKeyForms,
     /// `from.machine`: the route pulls from a queue on Windows.
     pub(crate) pull: Option<PullSource>,
+    pub(crate) properties: FixedProperties,
+    pub(crate) priority: Option<PriorityRule>,
 }
 
 /// Options of a route to MSMQ.
@@ -70,6 +77,9 @@ pub(crate) struct ReturnOptions {
     pub(crate) body: BodyWriting,
     /// `from.ledger`: the name of the stream that the bridges of this route share.
     pub(crate) ledger: Option<String>,
+    /// `to.label`.
+    pub(crate) label: Option<String>,
+    pub(crate) priority: Option<PriorityRule>,
 }
 
 impl Settings {
@@ -92,7 +102,8 @@ impl Settings {
     pub(crate) fn into_config(self) -> Result<Config, Problems> {
         let Self { mut config, options } = self;
         // Destructure fully, so that a new option must be checked here.
-        let Options { routes, return_routes, connectors, addresses, foreign, refused_quota, log } = &options;
+        let Options { routes, return_routes, connectors, management, addresses, foreign, refused_quota, log } =
+            &options;
         let from_msmq = routes.iter().map(|(route, options)| (route, options.changed_keys()));
         let to_msmq = return_routes.iter().map(|(route, options)| (route, options.changed_keys()));
         let levels = log.routes.keys().map(|route| (route, vec!["log_level"]));
@@ -116,6 +127,7 @@ impl Settings {
             let keys = connector.changed_keys().into_iter();
             lost.extend(keys.map(|key| problem(&of_process.0, format!("connectors.{name}.{key}"))));
         }
+        lost.extend(management.keys().map(|name| problem(&of_process.0, format!("connectors.{name}.management"))));
         for (file, keys) in of_routes.chain([of_process]) {
             lost.extend(keys.into_iter().map(|key| problem(&file, key.to_owned())));
         }
@@ -212,6 +224,8 @@ impl Default for RouteOptions {
             body: BodyReading::default(),
             key_forms: KnownKeyForms::default(),
             pull: None,
+            properties: FixedProperties::default(),
+            priority: None,
         }
     }
 }
@@ -227,15 +241,20 @@ impl RouteOptions {
             ref body,
             key_forms,
             ref pull,
+            ref properties,
+            ref priority,
         } = *self;
         let own = [
             ("on_failure.unroutable", drop_unroutable),
             ("from.key_salt", key_forms.of_40_bits.is_some()),
             ("from.rc2_effective_bits", key_forms.of_128_bits.is_some()),
+            ("to.priority", priority.is_some()),
             ("to.transactional_order", !transactional_order),
             ("to.translate_addresses", translate_addresses),
         ];
-        selected(&[&own[..], &body.changed_keys(), &[("from.machine", pull.is_some())]].concat())
+        selected(
+            &[&own[..], &body.changed_keys(), &properties.changed_keys(), &[("from.machine", pull.is_some())]].concat(),
+        )
     }
 }
 
@@ -250,6 +269,8 @@ impl Default for ReturnOptions {
             replies: ReplyOptions::default(),
             body: BodyWriting::default(),
             ledger: None,
+            label: None,
+            priority: None,
         }
     }
 }
@@ -267,11 +288,15 @@ impl ReturnOptions {
             ref replies,
             ref body,
             ref ledger,
+            ref label,
+            ref priority,
         } = *self;
         let is_safe = acknowledge == Acknowledge::Safe;
         let own = [
             ("from.acknowledge", !is_safe),
             ("from.ledger", ledger.is_some()),
+            ("to.label", label.is_some()),
+            ("to.priority", priority.is_some()),
             ("to.message_id", is_safe && !keep_message_id),
             ("to.translate_addresses", translate_addresses),
         ];

@@ -102,6 +102,9 @@ impl Summary<'_> {
             }
             writeln!(f, ", heartbeat {}", Time(amqp.heartbeat))?;
             options.connector(&name).describe(f)?;
+            if let Some(management) = options.management.get(&name) {
+                writeln!(f, "  {management}")?;
+            }
         }
         for route in routes {
             let machine = options.foreign.machine_of(&route.name, &queue_manager.name);
@@ -263,6 +266,9 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
     if options.translate_addresses {
         writeln!(f, "  endpoint addresses in them are translated for the broker")?;
     }
+    for line in options.properties.describe().chain(options.priority.iter().map(ToString::to_string)) {
+        writeln!(f, "  {line}")?;
+    }
     if let Some(quota) = from.journal {
         writeln!(f, "  keeps copies in its journal, at most {}", Size(quota))?;
     }
@@ -309,6 +315,12 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
     })?;
     if !options.keep_message_id {
         writeln!(f, "  gives each message a new id")?;
+    }
+    if let Some(label) = &options.label {
+        writeln!(f, "  sets the label {label:?}")?;
+    }
+    if let Some(priority) = &options.priority {
+        writeln!(f, "  {priority}")?;
     }
     if to.journal {
         writeln!(f, "  keeps a copy of what was delivered")?;

@@ -56,7 +56,8 @@ impl TargetForm {
                 let address = read_address(to);
                 Self::RoutingKey.refuse(to, ["exchange", "routing_key"]);
                 let group_id = to.text("group_id").and_then(|text| to.parsed("group_id", &text, str::parse));
-                Some(Place { exchange: String::new(), routing_key: address?, group_id: group_id.map(|it| it.value) })
+                let (exchange, routing_key) = address?;
+                Some(Place { exchange, routing_key, group_id: group_id.map(|it| it.value) })
             }
         }
     }
@@ -92,9 +93,12 @@ impl AmqpTarget {
         }
     }
 
-    /// Returns the routing key or address of a reply to `reply_to`. It always names a queue: a missing or forbidden
-    /// exchange would block the route, so a requester must not choose one.
+    /// Returns the routing key or address of a reply to `reply_to`. It names a queue, or is a key of the route's own
+    /// exchange: a missing or forbidden exchange would block the route, so a requester must not choose one.
     pub(crate) fn key_for_reply(&self, reply_to: &str) -> String {
+        if !self.exchange.is_empty() {
+            return reply_to.to_owned();
+        }
         let queue = reply_to::queue_name(reply_to);
         if self.is_path(&queue) { address::escape(&queue) } else { queue.into_owned() }
     }
@@ -118,7 +122,10 @@ impl AmqpTarget {
 
     /// Writes the target as the end of a line of the summary.
     pub(super) fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let key = &self.routing_key;
+        let key = match self.form() {
+            TargetForm::Address if !self.exchange.is_empty() => address::of_exchange(&self.exchange, &self.routing_key),
+            TargetForm::Address | TargetForm::RoutingKey => self.routing_key.to_string(),
+        };
         match (self.form(), self.exchange.as_str(), &self.group_id) {
             (_, _, Some(group)) => writeln!(f, "address \"{key}\", group id \"{group}\""),
             (TargetForm::Address, ..) => writeln!(f, "address \"{key}\""),
@@ -147,15 +154,10 @@ fn read_exchange(to: &Section<'_>) -> Option<(String, RoutingKeyTemplate)> {
         Some(text) => to.parsed("routing_key", &text, RoutingKeyTemplate::of_route).map(|template| template.value),
         None => "{queue}".parse().ok(),
     };
-    if let Some(exchange) = exchange.as_ref().filter(|exchange| !exchange.value.is_empty())
-        && routing_key.as_ref().is_some_and(RoutingKeyTemplate::is_reply_to)
-    {
-        to.error("exchange", exchange.line, "{reply_to} names a queue, so write exchange = \"\"".to_owned());
-    }
     Some((exchange?.value, routing_key?))
 }
 
-fn read_address(to: &Section<'_>) -> Option<RoutingKeyTemplate> {
+fn read_address(to: &Section<'_>) -> Option<(String, RoutingKeyTemplate)> {
     if !to.has("address") {
         to.missing("address", "write a queue's name, or for RabbitMQ \"/exchanges/NAME/KEY\"");
     }

@@ -1,12 +1,17 @@
 //! `declare = true`: the exchanges and queues that a route creates in its broker.
 
-use connector_api::QueueDeclaration;
+use std::collections::HashMap;
 
-use super::address::{escape, exchange_of};
+use connector_api::QueueDeclaration;
+use connector_management::Keys;
+
+use super::address::{escape, exchange_and_key, exchange_of, queue_of};
 use super::connector::Connectors;
 use super::problem::Quoted;
 use super::route::AnyRoute;
-use super::{Placeholder, ReturnOptions, ReturnRoute, Route, RouteOptions, RoutingKeyTemplate, Settings, TargetForm};
+use super::{
+    Options, Placeholder, ReturnOptions, ReturnRoute, Route, RouteOptions, RoutingKeyTemplate, Settings, TargetForm,
+};
 use crate::mqqb::wire::QueuePath;
 
 /// Suffix for the names of a queue's dead-letter exchange and dead-letter queue.
@@ -65,6 +70,23 @@ impl Route {
         }
     }
 
+    /// Returns the exchange that the route publishes to on RabbitMQ, and its keys; `None` if messages choose them.
+    pub(crate) fn exchange_and_keys(&self) -> Option<(String, Keys)> {
+        if self.to.routing_key.is_reply_to() {
+            return None;
+        }
+        let (mut exchange, mut key) = (self.to.exchange.clone(), self.key_pattern());
+        if self.to.is_path(&key) {
+            let path = self.pattern_with(escape);
+            (exchange, key) = match exchange_and_key(&path) {
+                Some((exchange, key)) => (exchange.into_owned(), key.into_owned()),
+                None => (String::new(), queue_of(&path)?.into_owned()),
+            };
+        }
+        let keys = if key.contains(VARIABLE) { Keys::Like(binding_key(&key)) } else { Keys::One(key) };
+        (!exchange.contains(VARIABLE)).then_some((exchange, keys))
+    }
+
     /// Returns the routing key with [`VARIABLE`] in place of per-message values.
     fn key_pattern(&self) -> String {
         self.pattern_with(str::to_owned)
@@ -115,6 +137,51 @@ fn binding_key(pattern: &str) -> String {
     let mut words: Vec<_> = pattern.split('.').map(|word| if word.contains(VARIABLE) { any } else { word }).collect();
     words.dedup_by(|one, other| *one == any && *other == any);
     words.join(".")
+}
+
+/// Returns a warning for each route whose declared queue would also get the messages of another route.
+pub(super) fn shared_bindings<'a>(routes: &'a [Route], options: &Options) -> Vec<(&'a str, String)> {
+    let declaring = routes.iter().filter(|route| options.routes.get(&route.name).is_some_and(|it| it.declare));
+    let mut by_exchange = HashMap::<_, Vec<_>>::new();
+    for route in declaring.filter(|route| !route.to.exchange.is_empty()) {
+        let Some((_, keys)) = route.exchange_and_keys() else { continue };
+        by_exchange.entry((&route.to.connector, &route.to.exchange)).or_default().push((route, keys));
+    }
+    let mut warnings = Vec::new();
+    for ((_, exchange), routes) in by_exchange {
+        // Thousands of routes can share an exchange, so compare only those whose keys can begin alike.
+        let mut by_first_word = HashMap::<_, Vec<_>>::new();
+        for entry @ (_, Keys::One(key) | Keys::Like(key)) in &routes {
+            by_first_word.entry(first_word(key)).or_default().push(entry);
+        }
+        for (route, _) in &routes {
+            let binding = binding_key(&route.key_pattern());
+            let first = first_word(&binding);
+            let is_other = |(other, keys): &&(&Route, Keys)| other.name != route.name && keys.may_match(&binding);
+            let other = match first {
+                None => routes.iter().find(is_other),
+                Some(_) => {
+                    [first, None].iter().filter_map(|word| by_first_word.get(word)).flatten().copied().find(is_other)
+                }
+            };
+            warnings.extend(other.map(|(other, _)| {
+                let text = format!(
+                    "the route's queue is bound to exchange {} with {}, so it also gets messages of route {}; begin each \
+                     routing key with a word of its own, as in \"{{queue}}.{{label}}\"",
+                    Quoted(exchange),
+                    Quoted(&binding),
+                    Quoted(&other.name)
+                );
+                (route.name.as_str(), text)
+            }));
+        }
+    }
+    warnings
+}
+
+/// Returns the first word of a topic pattern, unless it is a wildcard.
+fn first_word(pattern: &str) -> Option<&str> {
+    pattern.split('.').next().filter(|word| !["#", "*"].contains(word))
 }
 
 /// Returns an error message if the route can't use `declare = true`.

@@ -17,6 +17,8 @@ pub(crate) struct Requester {
     pub(crate) correlation_id: Option<String>,
     /// The type that `correlation_id` is the text of, unless it is a string.
     pub(crate) id_type: Option<IdType>,
+    /// The connector whose broker `reply_to` belongs to. Records of version 0.2.0 have none.
+    pub(crate) connector: Option<String>,
 }
 
 /// The types that an AMQP 1.0 id can have besides string, with their bits in the flags of a record.
@@ -76,7 +78,12 @@ impl Requester {
     pub(crate) fn new(reply_to: Option<&str>, correlation_id: Option<&str>) -> Option<Self> {
         let fits = [reply_to, correlation_id].into_iter().flatten().all(|text| text.len() <= Self::MAX_LENGTH);
         let owned = |text: Option<&str>| text.filter(|text| !text.is_empty()).map(str::to_owned);
-        fits.then(|| Self { reply_to: owned(reply_to), correlation_id: owned(correlation_id), id_type: None })
+        fits.then(|| Self {
+            reply_to: owned(reply_to),
+            correlation_id: owned(correlation_id),
+            id_type: None,
+            connector: None,
+        })
     }
 }
 
@@ -89,7 +96,7 @@ impl RequestRecord {
         value.put_u8(flag(ANSWERED, self.is_answered) | flag(BY_REPLY_TO, self.is_by_reply_to) | id_type);
         value.put_u64(self.expires);
         value.put_slice(self.keys.as_flattened());
-        for text in [&self.requester.reply_to, &self.requester.correlation_id] {
+        for text in [&self.requester.reply_to, &self.requester.correlation_id, &self.requester.connector] {
             let text = text.as_deref().unwrap_or_default();
             value.put_u8(u8::try_from(text.len()).unwrap_or(u8::MAX));
             value.put_slice(text.as_bytes());
@@ -113,9 +120,10 @@ impl RequestRecord {
         let (&id, rest) = rest.split_first_chunk()?;
         let (&correlation, rest) = rest.split_first_chunk()?;
         let (reply_to, rest) = short_string(rest)?;
-        let (correlation_id, _) = short_string(rest)?;
+        let (correlation_id, rest) = short_string(rest)?;
+        let connector = short_string(rest).map(|(name, _)| name.to_owned()).filter(|name| !name.is_empty());
         let id_type = IdType::ALL.into_iter().find(|id_type| *id_type as u8 == flags & ID_TYPE);
-        let requester = Requester { id_type, ..Requester::new(Some(reply_to), Some(correlation_id))? };
+        let requester = Requester { id_type, connector, ..Requester::new(Some(reply_to), Some(correlation_id))? };
         Some(Self { number, keys: [id, correlation], expires, is_answered, is_by_reply_to, requester })
     }
 }
@@ -152,13 +160,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_record_of_version_0_2_has_no_connector() {
+        let mut value = [&[BY_REPLY_TO][..], &99_u64.to_be_bytes(), &[1; 40], b"\x01q\x017"].concat();
+        value.put_u32(crc32fast::hash(&value));
+        assert_eq!(
+            RequestRecord::decode(3, &value).map(|record| record.requester),
+            Requester::new(Some("q"), Some("7"))
+        );
+    }
+
+    #[test]
     fn a_record_is_decoded_only_if_it_is_whole() {
         let longest = "ö".repeat(127) + "x";
         assert_eq!(Requester::new(None, Some(&format!("{longest}x"))), None);
         let untyped = [(Some("amq.gen-1"), Some(longest.as_str()), None), (None, Some("7"), None), (None, None, None)];
         let typed = IdType::ALL.map(|id_type| (None, Some("07"), Some(id_type)));
         for (reply_to, correlation_id, id_type) in untyped.into_iter().chain(typed) {
-            let requester = Requester { id_type, ..Requester::new(reply_to, correlation_id).unwrap() };
+            let connector = reply_to.map(|_| "rabbit".to_owned());
+            let requester = Requester { id_type, connector, ..Requester::new(reply_to, correlation_id).unwrap() };
             let record = RequestRecord {
                 number: 3,
                 keys: [[1; 20], [2; 20]],

@@ -4,6 +4,7 @@
 
 mod encryption;
 mod local_session;
+mod management;
 mod metrics;
 mod pulled_messages;
 mod pulling;

@@ -1,13 +1,15 @@
 //! A rotated `uri_file` or `password_file` takes effect without a reload.
 
+mod tokens_on_rabbitmq4;
+
 use serde_json::Value;
-use test_support::process::{BridgeProcess, route};
+use test_support::process::{BridgeProcess, route, status, until};
 use test_support::projected_volume::ProjectedVolume;
 use test_support::sender::{deliver, message, runtime};
 use test_support::setup::Setup;
 use testkit::PrivateBroker;
 
-use crate::broker::{QueueConsumer, unique};
+use crate::broker::{Publisher, QueueConsumer, unique};
 
 const URI_FILE: &str = "uri_file = 'secret/login'";
 const OLD: &str = "old-s3cret";
@@ -84,12 +86,49 @@ fn amqp_0_9_1_keeps_its_login_while_the_file_is_unusable_and_then_follows_it() {
     assert_rotated_once(bridge);
 }
 
+#[test]
+fn the_extra_connection_of_a_declaring_route_uses_the_rotated_password() {
+    let (broker, runtime) = (PrivateBroker::running().unwrap(), runtime());
+    add_user(&broker, "bridge");
+    let uri = |password: &str| format!("amqp://bridge:{password}@127.0.0.1:{}/%2f", broker.port());
+    let declaring = format!("declare = true{}", route("orders", "", "orders", "", ""));
+    let (setup, mut secret, bridge) = start("amqp091", URI_FILE, &declaring, &uri(OLD));
+    until("the route runs", || status(&setup)["routes"][0]["state"] == "forwarding");
+
+    broker.rabbitmqctl(&["change_password", "bridge", NEW]).unwrap();
+    secret.publish(&[("login", &uri(NEW))]);
+    // The returned message makes the route declare again, while its first connection stays up.
+    broker.rabbitmqctl(&["delete_queue", "orders"]).unwrap();
+    deliver(bridge.address, &[message("orders", 1)]);
+    until("the message is confirmed", || status(&setup)["routes"][0]["queue_messages"] == 0);
+    runtime.block_on(async { Publisher::connect(&broker.uri()).await.take("orders", 1).await });
+    assert_eq!(["connector_up", "declare_failed"].map(|event| bridge.count(event)), [1, 0]);
+    assert_rotated_once(bridge);
+}
+
+#[test]
+fn the_check_of_direct_replies_uses_the_rotated_password() {
+    let broker = PrivateBroker::running().unwrap();
+    add_user(&broker, "bridge");
+    let uri = |password: &str| format!("amqp://bridge:{password}@127.0.0.1:{}/%2f", broker.port());
+    let replies = route("orders", "", "{label}", "", "") + "[on_failure]\nunroutable = ';failed'";
+    let (setup, mut secret, bridge) = start("amqp091", URI_FILE, &replies, &uri(OLD));
+    until("the route runs", || status(&setup)["routes"][0]["state"] == "forwarding");
+
+    broker.rabbitmqctl(&["change_password", "bridge", NEW]).unwrap();
+    secret.publish(&[("login", &uri(NEW))]);
+    let mut reply = message("orders", 1);
+    reply.properties.label = Some(msmq::wire::WideText::from_text("amq.rabbitmq.reply-to.gone"));
+    deliver(bridge.address, &[reply]);
+    wait_for_warning(&bridge, &["the requester has disconnected"]);
+    assert_rotated_once(bridge);
+}
+
 mod on_proton {
     use serde_json::json;
     use testkit::ProtonBroker;
 
     use super::*;
-    use test_support::process::until;
 
     #[test]
     fn amqp_1_0_follows_both_files() {

@@ -18,11 +18,16 @@ const MESSAGES: u32 = 200;
 
 /// Returns the first arrivals in the limited queue, and the number of copies in the healthy one.
 fn forward_through_a_full_queue(manner: SendMode) -> (Vec<u32>, u32) {
-    let (uri, runtime) = (SharedBroker::uri().unwrap(), runtime());
+    forward_on(&SharedBroker::uri().unwrap(), "", manner)
+}
+
+/// Like [`forward_through_a_full_queue`], on this broker, with `table` in the main file.
+pub(crate) fn forward_on(uri: &str, table: &str, manner: SendMode) -> (Vec<u32>, u32) {
+    let runtime = runtime();
     let (exchange, limited) = (unique("healthy"), unique("limited"));
     let client = runtime.block_on(async {
-        QueueConsumer::declare(&uri, &exchange).await;
-        let client = Publisher::connect(&uri).await;
+        QueueConsumer::declare(uri, &exchange).await;
+        let client = Publisher::connect(uri).await;
         let overflow = AMQPValue::LongString("reject-publish".into());
         declare_durable(
             &client.channel,
@@ -39,7 +44,7 @@ fn forward_through_a_full_queue(manner: SendMode) -> (Vec<u32>, u32) {
         client
     });
     let from = format!("transactional = {}", manner != SendMode::Recoverable);
-    let setup = Setup::with_broker(&uri, "", &[("orders", &route("orders", &exchange, "x", &from, ""))]);
+    let setup = Setup::with_broker(uri, table, &[("orders", &route("orders", &exchange, "x", &from, ""))]);
     let bridge = setup.spawn();
     bridge.wait_for_event("connector_up");
     let source =

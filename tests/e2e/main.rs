@@ -26,6 +26,7 @@ mod full_queue;
 mod kept_messages;
 mod kubernetes;
 mod machine;
+mod management;
 mod message_format;
 mod page;
 mod pilot;

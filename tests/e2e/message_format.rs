@@ -143,6 +143,7 @@ fn a_client_in_another_language_reads_properties_and_headers() {
             "msmq-extension": { "bytes": base64(b"\0\xFFheaders of a framework") },
             "msmq-destination": r"DIRECT=OS:bridge01\private$\rich",
             "msmq-response-queue": r"DIRECT=OS:win01\private$\replies",
+            "msmq-response-address": "",
             "msmq-admin-queue": r"DIRECT=TCP:10.1.2.3\private$\acks",
             "msmq-source-machine": machine,
             "msmq-sender-id": "S-1-5-21-1-2-3-1104",

@@ -113,3 +113,17 @@ async fn relay(uri: &str, from: &str, to: &str, count: usize) {
         delivery.ack(BasicAckOptions::default()).await.unwrap();
     }
 }
+
+/// Asserts the effect of `to.headers`, `to.type` and `to.priority` on a message with the default priority.
+pub(crate) fn assert_fixed_properties(received: &crate::broker::ReceivedDelivery, priority: Option<u8>) {
+    let properties = &received.0.properties;
+    assert_eq!(
+        (properties.kind().as_ref().map(lapin::types::ShortString::as_str), *properties.priority()),
+        (Some("Order"), priority)
+    );
+    assert_eq!(
+        (received.text("__TypeId__").as_deref(), received.number("msmq-priority")),
+        (Some("shop.Order"), Some(3))
+    );
+    assert!(received.header("msmq-message-type").is_none() && received.header("msmq-no-priority").is_none());
+}

@@ -21,6 +21,7 @@ use super::set_aside::SetAsideHandler;
 use crate::bridge::queues::removals::Removals;
 use crate::bridge::requests::Requests;
 use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::order_gate::OrderState;
 use crate::bridge::services::Services;
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::bridge::services::route_state::RouteState;
@@ -85,7 +86,8 @@ impl Forwarder {
     fn settings(&self) -> Settings {
         let config = &self.route.config;
         Settings {
-            max_in_flight: config.to.window().into(),
+            max_in_flight: config.to.max_in_flight.into(),
+            strict_order: config.to.strict_order,
             max_read: if config.to.body.is_some() { READ_TO_CONVERT } else { usize::MAX },
             transactional_order: self.route.keeps_transactional_order(),
             unroutable: match self.route.unroutable() {
@@ -121,6 +123,9 @@ struct ForwarderDriver<'a> {
     opening: Option<BoxFuture<'a, Box<dyn Outlet>>>,
     outlet: Option<Box<dyn Outlet>>,
     status: watch::Receiver<Status>,
+    order: watch::Receiver<OrderState>,
+    /// The consecutive confirms during which other messages waited for their order.
+    waited_for_order: usize,
     lock: Option<OwnedMutexGuard<UnconfirmedPositions>>,
     requesters: watch::Receiver<usize>,
     timer: Pin<Box<Sleep>>,
@@ -150,6 +155,8 @@ impl<'a> ForwarderDriver<'a> {
             opening: None,
             outlet: None,
             status,
+            order: route.order.subscribe(),
+            waited_for_order: 0,
             lock: None,
             requesters: route.reader_lock.requesters(),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
@@ -160,6 +167,7 @@ impl<'a> ForwarderDriver<'a> {
 
     /// Returns whether nothing is left in flight.
     async fn run(&mut self, mut stop: Stop, timeout: Duration) -> bool {
+        self.update_order();
         loop {
             // Checked before each action, because the previous one may have taken long.
             if stop.is_requested() && !self.machine.is_stopping() {
@@ -167,6 +175,9 @@ impl<'a> ForwarderDriver<'a> {
             }
             if matches!(self.status.has_changed(), Ok(true)) {
                 self.update_link();
+            }
+            if matches!(self.order.has_changed(), Ok(true)) {
+                self.update_order();
             }
             let is_wanted = *self.requesters.borrow_and_update() > 0;
             let now = self.services.clock.now();
@@ -218,6 +229,7 @@ impl<'a> ForwarderDriver<'a> {
                 self.lock = Some(lock);
             }
             Ok(()) = self.status.changed() => self.update_link(),
+            Ok(()) = self.order.changed() => self.update_order(),
             Ok(()) = self.requesters.changed() => {}
             () = stop.requested(), if !self.machine.is_stopping() => {}
         }
@@ -230,6 +242,11 @@ impl<'a> ForwarderDriver<'a> {
     fn update_link(&mut self) {
         let link = link(&mut self.status);
         self.handle(Event::Link(link));
+    }
+
+    fn update_order(&mut self) {
+        let may_reject = self.order.borrow_and_update().why_wait.is_some();
+        self.handle(Event::MayReject(may_reject));
     }
 
     fn update_pace(&mut self) {

@@ -21,7 +21,7 @@ use crate::bridge::translate::{
     ConversionResult, DestinationText, ForwardedBody, ProcessedBody, QueueTime, Untranslatable, add_pulled_headers,
     address_reply, forwarded,
 };
-use crate::config::{BodyPolicy, FailureDestination};
+use crate::config::{BodyPolicy, Brokers, FailureDestination};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
 use crate::net::Clock;
@@ -40,6 +40,7 @@ pub(super) struct PublishPreparer<'a> {
     now: u64,
     handed_over: Moment,
     destination: DestinationText,
+    brokers: Brokers,
 }
 
 /// The reason why a message cannot be published.
@@ -72,6 +73,7 @@ impl<'a> PublishPreparer<'a> {
             now: clock.unix_now(),
             handed_over: clock.now(),
             destination: DestinationText::default(),
+            brokers: route.replies.now().brokers().clone(),
         })
     }
 
@@ -137,7 +139,7 @@ impl<'a> PublishPreparer<'a> {
             }
         }
         let requester = self.requests.requester_of(message, config.to.routing_key.is_reply_to());
-        if let Err(why) = address_reply(&mut translated, &config.to, requester) {
+        if let Err(why) = address_reply(&mut translated, &config.to, requester, &self.brokers) {
             return Err(undeliverable(
                 Some(packet),
                 MessageClass::NACK_RECEIVE_REJECTED,

@@ -1,6 +1,6 @@
 //! The text of `route explain`: describes a route's admission rules, failure handling and AMQP mapping.
 
-use connector_api::{GROUP_ID, Headers, Message, Value};
+use connector_api::{GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 
 use super::{ExampleOutcome, ExplainedProperty, ExplanationRow, RouteDescription};
 use crate::bridge::amqp_out::reply_attempts::MAX_ATTEMPTS;
@@ -326,7 +326,10 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
         TargetForm::Address => ("creation-time", "ttl"),
     };
     property(timestamp, message.timestamp.map(|time| time.to_string()), "the sent time, by the sender's clock");
-    property("priority", Some(message.priority.to_string()), "the message's priority");
+    let priority = message.headers.get(NO_PRIORITY).is_none().then(|| message.priority.to_string());
+    let is_mapped = message.headers.get("msmq-priority").is_some();
+    property("priority", priority, if is_mapped { "to.priority" } else { "the message's priority" });
+    property("type", message.headers.get(MESSAGE_TYPE).map(shown), "to.type");
     match form {
         TargetForm::Address => {
             property("durable", Some(message.durable.to_string()), "false for express messages");
@@ -345,7 +348,9 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
     property(expiration, message.expiration.map(|time| time.to_string()), "the remaining time to be received");
     property("content-type", Some(message.content_type.clone()), "to.content_type, else by the body type or to.body");
     let mut headers = Vec::new();
-    for (name, value) in message.headers.iter().filter(|(name, _)| *name != GROUP_ID) {
+    for (name, value) in
+        message.headers.iter().filter(|(name, _)| ![GROUP_ID, MESSAGE_TYPE, NO_PRIORITY].contains(name))
+    {
         let header =
             |shown_as, value| ExplainedProperty { name: shown_as, value: shown(value), from: origin(name).to_owned() };
         match (form, value) {
@@ -375,6 +380,8 @@ fn origin(header: &str) -> &'static str {
         "msmq-correlation-id" => "the correlation id that the reply had in MSMQ",
         "msmq-destination" => "the destination queue, as the sender names it",
         "msmq-response-queue" => "the response queue, as the sender names it",
+        "msmq-response-address" => "the reply-to that belongs to the response queue",
+        "msmq-priority" => "the priority before to.priority",
         "msmq-admin-queue" => "the administration queue, as the sender names it",
         "msmq-source-machine" => "the queue manager that originally sent the message",
         "msmq-sender-id" => "the sender that the message claims",
@@ -389,7 +396,8 @@ fn origin(header: &str) -> &'static str {
         "msmq-arrived" => "when the message reached that queue",
         "msmq-was-encrypted" => "whether Windows has decrypted the body",
         "msmq-windows-authenticated" => "whether Windows has accepted the signature",
-        _ => "the message",
+        name if name.starts_with("msmq-") => "the message",
+        _ => "to.headers, or the headers of a framework",
     }
 }
 

@@ -544,7 +544,12 @@ impl Explainer {
                 }
                 let to = &route.config.to;
                 let requester = Requester::new(Some("{reply_to}"), Some("{correlation_id}"));
-                match address_reply(&mut published, to, requester.filter(|_| to.routing_key.is_reply_to())) {
+                match address_reply(
+                    &mut published,
+                    to,
+                    requester.filter(|_| to.routing_key.is_reply_to()),
+                    route.replies.now().brokers(),
+                ) {
                     Ok(()) => descriptions::published(&published, to),
                     Err(unmatched) => ExampleOutcome::SetAside { why: unmatched.to_string() },
                 }

@@ -5,11 +5,14 @@
 //! [`Requests`] shares it and does its I/O.
 
 mod table;
+#[cfg(test)]
+mod tests;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use self::table::{Forgotten, Limits, RequestTable};
+use crate::bridge::services::renumbering::renumber;
 use crate::mqqb::wire::{MessageClass, MessageId, UserMessage};
 use crate::net::{Clock, Stop};
 use crate::store::{CorrelationKey, RequestRecord, Requester, Store, StoreError};
@@ -27,8 +30,6 @@ pub(crate) struct Requests(Arc<Mutex<RequestTable>>);
 pub(crate) struct PendingRequest {
     requests: Requests,
     record: RequestRecord,
-    /// The request that the correlation id identified before.
-    earlier: Option<u64>,
     is_committed: bool,
 }
 
@@ -57,9 +58,8 @@ impl Requests {
         }))
     }
 
-    /// Adds `message` as a request, and gives it a correlation id that identifies it. `unique` is an id that no other
-    /// message has. A GUID that another client has used is replaced only if the reply goes to a route with `{reply_to}`,
-    /// where it could reach the wrong client.
+    /// Adds `message` as a request. A service may reply with either of its ids, so one that identifies the request of
+    /// another client is replaced by `unique`, an id that no other message has.
     pub(crate) fn add(
         &self,
         message: &mut UserMessage,
@@ -68,16 +68,20 @@ impl Requests {
         is_by_reply_to: bool,
         expires: u64,
     ) -> PendingRequest {
+        let mut table = self.table();
+        if table.is_taken(&message.id().to_wire(), &requester, is_by_reply_to) {
+            renumber(message, unique);
+        }
         let id = message.id().to_wire();
         let correlation = &mut message.properties.correlation_id;
-        let mut table = self.table();
-        if *correlation == NO_CORRELATION || is_by_reply_to && table.is_taken(correlation, &requester) {
+        // The bridge's ids can be predicted, and a later request would get this one.
+        let named = MessageId::from_wire(*correlation);
+        let is_future_id = named.source == unique.source && named.ordinal > unique.ordinal;
+        if *correlation == NO_CORRELATION || is_future_id || table.is_taken(correlation, &requester, is_by_reply_to) {
             *correlation = unique.to_wire();
         }
-        let echo = if table.is_taken(correlation, &requester) { id } else { *correlation };
-        let earlier = table.find(&echo).map(|record| record.number);
-        let record = table.add([id, echo], requester, is_by_reply_to, expires);
-        PendingRequest { requests: self.clone(), record, earlier, is_committed: false }
+        let record = table.add([id, *correlation], requester, is_by_reply_to, expires);
+        PendingRequest { requests: self.clone(), record, is_committed: false }
     }
 
     /// Returns the requester that a message from MSMQ replies to. `is_by_reply_to` describes its route.
@@ -87,7 +91,10 @@ impl Requests {
         }
         let mut table = self.table();
         let record = table.find(&reply.properties.correlation_id)?;
-        let (number, requester) = (record.number, record.requester.clone());
+        let (number, mut requester) = (record.number, record.requester.clone());
+        if table.is_ambiguous(&reply.properties.correlation_id) {
+            requester.reply_to = None;
+        }
         // Acknowledgments, and events in other queues, are correlated in the same way, but the reply is still to come.
         if reply.properties.class == MessageClass::NORMAL && (is_by_reply_to || !record.is_by_reply_to) {
             table.mark_answered(number);
@@ -126,7 +133,7 @@ impl PendingRequest {
 impl Drop for PendingRequest {
     fn drop(&mut self) {
         if !self.is_committed {
-            self.requests.table().withdraw(self.record.number, self.earlier);
+            self.requests.table().remove(self.record.number);
         }
     }
 }

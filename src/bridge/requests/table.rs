@@ -1,6 +1,6 @@
 //! The requests that await or have had a reply, bounded in number and time. No I/O and no clock.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::store::{CorrelationKey, Note, RequestRecord, Requester};
 
@@ -24,7 +24,8 @@ pub(super) struct Forgotten {
 pub(super) struct RequestTable {
     limits: Limits,
     records: BTreeMap<u64, RequestRecord>,
-    by_key: HashMap<CorrelationKey, u64>,
+    /// Requests share a key only if the same reply suits them all.
+    by_key: BTreeSet<(CorrelationKey, u64)>,
     by_expiry: BTreeSet<(u64, u64)>,
     unanswered: BTreeSet<u64>,
     /// In the order of their first replies. May list records that have expired since.
@@ -41,7 +42,7 @@ impl RequestTable {
         let mut table = Self {
             limits,
             records: BTreeMap::new(),
-            by_key: HashMap::new(),
+            by_key: BTreeSet::new(),
             by_expiry: BTreeSet::new(),
             unanswered: BTreeSet::new(),
             answered: VecDeque::new(),
@@ -58,11 +59,20 @@ impl RequestTable {
         table
     }
 
-    /// Returns whether `key` identifies a request of another requester. An answered one counts if a further reply, or one
-    /// that is published again, would otherwise change its address.
-    pub(super) fn is_taken(&self, key: &CorrelationKey, requester: &Requester) -> bool {
-        self.find(key)
-            .is_some_and(|record| (record.is_by_reply_to || !record.is_answered) && record.requester != *requester)
+    /// Returns whether `key` identifies a request whose reply needs another correlation id, or another address. Answered
+    /// requests count, because a service may reply again.
+    pub(super) fn is_taken(&self, key: &CorrelationKey, requester: &Requester, is_by_reply_to: bool) -> bool {
+        self.find(key).is_some_and(|record| {
+            let other = &record.requester;
+            match (record.is_by_reply_to, is_by_reply_to) {
+                (true, true) => other != requester,
+                // Their routes decide the address.
+                (false, false) => {
+                    (&other.correlation_id, other.id_type) != (&requester.correlation_id, requester.id_type)
+                }
+                _ => true,
+            }
+        })
     }
 
     /// Adds a request. The caller stores the returned record.
@@ -79,19 +89,20 @@ impl RequestTable {
         record
     }
 
-    /// Removes a request that was never stored. Its keys may have identified an earlier request of the same requester,
-    /// which gets them back.
-    pub(super) fn withdraw(&mut self, number: u64, earlier: Option<u64>) {
-        self.remove(number);
-        if let Some(earlier) = earlier.and_then(|number| self.records.get(&number)) {
-            for key in earlier.keys {
-                self.by_key.entry(key).or_insert(earlier.number);
-            }
-        }
+    /// Returns the latest request with this key.
+    pub(super) fn find(&self, key: &CorrelationKey) -> Option<&RequestRecord> {
+        self.with_key(key).next()
     }
 
-    pub(super) fn find(&self, key: &CorrelationKey) -> Option<&RequestRecord> {
-        self.records.get(self.by_key.get(key)?)
+    /// Returns whether the requests with this key may have different addresses.
+    pub(super) fn is_ambiguous(&self, key: &CorrelationKey) -> bool {
+        let mut records = self.with_key(key);
+        let latest_two = records.next().zip(records.next());
+        latest_two.is_some_and(|(latest, earlier)| !earlier.is_by_reply_to || earlier.requester != latest.requester)
+    }
+
+    fn with_key(&self, key: &CorrelationKey) -> impl Iterator<Item = &RequestRecord> {
+        self.by_key.range((*key, 0)..=(*key, u64::MAX)).rev().filter_map(|(_, number)| self.records.get(number))
     }
 
     pub(super) fn mark_answered(&mut self, number: u64) {
@@ -161,15 +172,13 @@ impl RequestTable {
         self.changed.insert(number);
     }
 
-    fn remove(&mut self, number: u64) {
+    /// Removes a request from memory only, as is right for one that was never stored.
+    pub(super) fn remove(&mut self, number: u64) {
         let Some(record) = self.records.remove(&number) else { return };
         self.by_expiry.remove(&(record.expires, number));
         self.unanswered.remove(&number);
-        for key in &record.keys {
-            // A later request may have taken the key over.
-            if self.by_key.get(key) == Some(&number) {
-                self.by_key.remove(key);
-            }
+        for key in record.keys {
+            self.by_key.remove(&(key, number));
         }
     }
 }
@@ -232,18 +241,16 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_a_fixed_route_is_taken_only_while_another_requester_waits() {
+    fn a_key_stays_taken_while_any_of_its_requests_is_remembered() {
         let (mut table, shared) = (RequestTable::recover(Vec::new(), LIMITS), [9; 20]);
-        let first = table.add([[1; 20], shared], requester("a"), false, 5).number;
-        assert!(table.is_taken(&shared, &requester("b")) && !table.is_taken(&shared, &requester("a")));
-        let unsent = table.add([[2; 20], shared], requester("a"), false, 5).number;
-        table.withdraw(unsent, Some(first));
-        assert_eq!(table.find(&shared).map(|record| record.number), Some(first));
-        table.mark_answered(first);
-        assert!(!table.is_taken(&shared, &requester("b")));
-        table.add([[3; 20], shared], requester("b"), false, 50);
+        let first = table.add([[1; 20], shared], requester("a"), true, 50).number;
+        assert!(table.is_taken(&shared, &requester("b"), true) && !table.is_taken(&shared, &requester("a"), true));
+        table.add([[2; 20], shared], requester("a"), true, 5);
         table.expire(6);
-        assert_eq!(table.find(&shared).map(|record| &record.requester), Some(&requester("b")));
+        table.mark_answered(first);
+        assert!(table.is_taken(&shared, &requester("b"), true) && table.is_taken(&shared, &requester("b"), false));
+        table.expire(51);
+        assert!(!table.is_taken(&shared, &requester("b"), true));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::RouteTable;
 use super::return_entry::ReturnEntry;
-use crate::config::{Acknowledge, LogOptions};
+use crate::config::{Acknowledge, LogOptions, ManagementConfig, Options};
 
 /// The routes and connectors that a bridge currently runs, and how it reports them. A reload replaces the whole set.
 #[derive(Default)]
@@ -18,6 +18,8 @@ pub(crate) struct ActiveRoutes {
     pub(crate) return_routes: Vec<Arc<ReturnEntry>>,
     pub(crate) connectors: BTreeMap<String, Arc<dyn Connector>>,
     pub(crate) log: LogOptions,
+    /// The management APIs, by the name of their connector.
+    pub(crate) management: BTreeMap<String, ManagementConfig>,
     /// The status of each connector's publishing connection; `inlets` has that of its consuming connection.
     outlets: BTreeMap<String, watch::Receiver<Status>>,
     inlets: BTreeMap<String, watch::Receiver<Status>>,
@@ -29,7 +31,7 @@ impl ActiveRoutes {
         routes: Arc<RouteTable>,
         return_routes: Vec<Arc<ReturnEntry>>,
         connectors: BTreeMap<String, Arc<dyn Connector>>,
-        log: LogOptions,
+        options: &Options,
     ) -> Self {
         let sends = |name: &str| routes.entries().iter().any(|route| route.config.to.connector == name);
         let receives = |name: &str| return_routes.iter().any(|route| route.config.from.connector == name);
@@ -43,7 +45,8 @@ impl ActiveRoutes {
             routes,
             return_routes,
             connectors,
-            log,
+            log: options.log.clone(),
+            management: options.management.clone(),
         }
     }
 

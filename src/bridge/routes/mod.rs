@@ -5,6 +5,7 @@ pub(super) mod admission;
 pub(super) mod authentication_flags;
 pub(super) mod foreign;
 pub(super) mod misaddressed;
+pub(crate) mod order_gate;
 pub(super) mod pace;
 pub(super) mod redaction;
 pub(super) mod registered;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use self::foreign::{ForeignComputerEntry, ForeignComputerTable, prefix_of};
+use self::order_gate::OrderGate;
 use self::pace::ConfirmPace;
 use self::registered::{DirectoryRefresh, QueueIdRecords, QueueObject};
 use self::rejection::AccessListSource;
@@ -84,6 +86,7 @@ pub struct RouteEntry {
     pub(super) reader_lock: ReaderLock,
     /// Tracks whether the broker confirms fast enough to skip disk writes.
     pub(super) pace: ConfirmPace,
+    pub(super) order: OrderGate,
     /// Whether the forwarder runs, and its last publish has not failed.
     pub(super) can_publish: watch::Sender<bool>,
     /// Bodies that admission has decrypted for the forwarder.
@@ -145,6 +148,7 @@ impl RouteEntry {
             journal,
             reader_lock: before.reader_locks.of(queue),
             pace: ConfirmPace::new(),
+            order: OrderGate::new(),
             can_publish: watch::Sender::new(false),
             decrypted: DecryptedBodies::default(),
             last_overflow: LastOverflow::default(),

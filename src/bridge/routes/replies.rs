@@ -1,6 +1,6 @@
 pub(crate) mod endpoints;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use connector_api::Address;
@@ -8,16 +8,18 @@ use connector_api::Address;
 use self::endpoints::EndpointTable;
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::live::Reloadable;
-use crate::config::{Config, Destination, Options, ReturnRoute, Route};
+use crate::config::reply_to::queue_name;
+use crate::config::{AmqpSource, Brokers, Config, Destination, Options, ReturnRoute, Route};
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 /// Maps an MSMQ response queue to the broker queue whose route delivers to it, for use as the reply-to address.
 #[derive(Debug, Default)]
 pub struct ReplyAddresses {
-    /// Broker queues by the response queue's lower-case format name.
-    fixed: HashMap<String, String>,
-    /// The broker queue of a route that sends each message to its own reply-to address.
-    anywhere: Option<String>,
+    /// The sources of routes, by the lower-case format name of their destination.
+    fixed: HashMap<String, Vec<AmqpSource>>,
+    /// The sources of the routes that send each message to its own reply-to address.
+    anywhere: Vec<AmqpSource>,
+    brokers: Brokers,
     endpoints: Arc<EndpointTable>,
 }
 
@@ -30,12 +32,10 @@ impl ReplyAddresses {
             match &route.to.queue {
                 Destination::Fixed(name) => {
                     for name in std::iter::once(name.clone()).chain(spellings(name)) {
-                        addresses.fixed.entry(identity(&name)).or_insert_with(|| route.from.queue.clone());
+                        addresses.fixed.entry(identity(&name)).or_default().push(route.from.clone());
                     }
                 }
-                Destination::ReplyTo => {
-                    addresses.anywhere.get_or_insert_with(|| route.from.queue.clone());
-                }
+                Destination::ReplyTo => addresses.anywhere.push(route.from.clone()),
             }
         }
         addresses
@@ -43,7 +43,21 @@ impl ReplyAddresses {
 
     /// Returns the broker address for replies to `queue`.
     pub fn of(&self, queue: &FormatName) -> Option<&str> {
-        self.fixed.get(&identity(queue)).or(self.anywhere.as_ref()).map(String::as_str)
+        self.sources(queue).next().map(|source| source.queue.as_str())
+    }
+
+    /// Like [`Self::of`], for a service on the broker of `connector`.
+    pub(crate) fn on_broker_of(&self, connector: &str, queue: &FormatName) -> Option<&str> {
+        let source = self.sources(queue).find(|source| self.brokers.is_same(&source.connector, connector))?;
+        Some(&source.queue)
+    }
+
+    fn sources(&self, queue: &FormatName) -> impl Iterator<Item = &AmqpSource> {
+        self.fixed.get(&identity(queue)).into_iter().flatten().chain(&self.anywhere)
+    }
+
+    pub(crate) const fn brokers(&self) -> &Brokers {
+        &self.brokers
     }
 
     /// Returns the address table for messages to the broker.
@@ -60,9 +74,20 @@ fn identity(name: &FormatName) -> String {
 /// Maps a broker address to the local MSMQ queue that is forwarded to it. Covers only routes with a fixed routing key.
 #[derive(Debug, Default)]
 pub struct OwnQueues {
-    by_address: HashMap<(String, String), FormatName>,
+    /// Connector and queue of each route, by exchange and routing key.
+    by_address: HashMap<(String, String), Vec<(String, FormatName)>>,
+    /// The broker queues that routes to MSMQ consume.
+    sources: HashSet<String>,
+    brokers: Brokers,
     /// [`reply_addresses`] adds the directory's names of the destinations.
     endpoints: Reloadable<EndpointTable>,
+}
+
+/// The part of [`OwnQueues`] that the clients of one connector can use.
+#[derive(Debug)]
+pub(crate) struct QueuesOfConnector<'a> {
+    pub(crate) all: &'a OwnQueues,
+    pub(crate) connector: &'a str,
 }
 
 impl OwnQueues {
@@ -74,12 +99,17 @@ impl OwnQueues {
     /// Builds the map from a complete configuration.
     pub(crate) fn from_config(config: &Config, options: &Options) -> Self {
         let queues = Self::with_options(&config.queue_manager.name, &config.routes, options);
-        Self { endpoints: Reloadable::new(EndpointTable::new(config, options)), ..queues }
+        Self {
+            endpoints: Reloadable::new(EndpointTable::new(config, options)),
+            sources: config.return_routes.iter().map(|route| queue_name(&route.from.queue).into_owned()).collect(),
+            brokers: Brokers::of(config),
+            ..queues
+        }
     }
 
     /// Like [`Self::new`], where some queues belong to foreign computers, and pulling routes have none.
     fn with_options(name: &str, routes: &[Route], options: &Options) -> Self {
-        let mut queues = HashMap::new();
+        let mut queues = HashMap::<_, Vec<_>>::new();
         for route in routes.iter().filter(|route| options.pull(&route.name).is_none()) {
             let Some(key) = route.to.reply_key() else { continue };
             let direct = DirectName {
@@ -87,14 +117,29 @@ impl OwnQueues {
                 address: options.machine_of(&route.name, name).to_owned(),
                 queue: route.from.queue.clone(),
             };
-            queues.entry((route.to.exchange.clone(), key)).or_insert(FormatName::Direct(direct));
+            queues
+                .entry((route.to.exchange.clone(), key))
+                .or_default()
+                .push((route.to.connector.clone(), FormatName::Direct(direct)));
         }
-        Self { by_address: queues, endpoints: Reloadable::default() }
+        Self { by_address: queues, ..Self::default() }
     }
 
-    /// Returns the queue whose route publishes to `address`.
-    pub(crate) fn leading_to(&self, address: &Address) -> Option<FormatName> {
-        self.by_address.get(&(address.exchange.clone(), address.routing_key.clone())).cloned()
+    /// Returns the queue whose route publishes to `address`; with `connector`, on that connector's broker.
+    pub(crate) fn leading_to(&self, address: &Address, connector: Option<&str>) -> Option<FormatName> {
+        let routes = self.by_address.get(&(address.exchange.clone(), address.routing_key.clone()))?;
+        let (_, queue) = routes.iter().find(|(own, _)| connector.is_none_or(|it| self.brokers.is_same(own, it)))?;
+        Some(queue.clone())
+    }
+
+    /// Returns the queues that lead to the broker of `connector`.
+    pub(crate) const fn of_connector<'a>(&'a self, connector: &'a str) -> QueuesOfConnector<'a> {
+        QueuesOfConnector { all: self, connector }
+    }
+
+    /// Returns whether a route to MSMQ consumes the broker queue that `reply_to` names.
+    pub(crate) fn is_source(&self, reply_to: &str) -> bool {
+        self.sources.contains(&*queue_name(reply_to))
     }
 
     /// Returns the address table for messages to MSMQ.
@@ -124,5 +169,5 @@ pub(crate) async fn reply_addresses(routes: &[ReturnRoute], own: &OwnQueues, loc
     }
     let addresses = ReplyAddresses::new(routes, |name| spellings.get(&name.to_string()).cloned().unwrap_or_default());
     own.endpoints.replace(endpoints);
-    ReplyAddresses { endpoints: own.endpoints(), ..addresses }
+    ReplyAddresses { endpoints: own.endpoints(), brokers: own.brokers.clone(), ..addresses }
 }

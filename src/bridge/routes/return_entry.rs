@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use connector_api::QueueDeclaration;
 
-use crate::config::{Acknowledge, BodyWriting, Options, ReplyOptions, ReturnOptions, ReturnRoute};
+use crate::config::{Acknowledge, BodyWriting, Options, PriorityRule, ReplyOptions, ReturnOptions, ReturnRoute};
 use crate::telemetry::RouteCounters;
 
 /// The runtime state of a route from a broker to MSMQ.
@@ -68,6 +68,16 @@ impl ReturnEntry {
     /// Returns how bodies are converted for Windows.
     pub(crate) const fn body_writing(&self) -> &BodyWriting {
         &self.options.body
+    }
+
+    /// `to.label`.
+    pub(crate) fn label(&self) -> Option<&str> {
+        self.options.label.as_deref()
+    }
+
+    /// `to.priority`.
+    pub(crate) const fn priority(&self) -> Option<&PriorityRule> {
+        self.options.priority.as_ref()
     }
 
     /// `declare`: what the route creates in its broker.

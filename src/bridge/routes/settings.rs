@@ -4,7 +4,7 @@ use connector_api::QueueDeclaration;
 
 use super::RouteEntry;
 use crate::config::machines::PullSource;
-use crate::config::{BodyReading, UnroutablePolicy};
+use crate::config::{BodyReading, FixedProperties, PriorityRule, UnroutablePolicy};
 use crate::security::KnownKeyForms;
 
 impl RouteEntry {
@@ -41,6 +41,16 @@ impl RouteEntry {
     /// `to.shape`, `to.lists` and `to.code_page`.
     pub(crate) const fn body_reading(&self) -> &BodyReading {
         &self.options.body
+    }
+
+    /// `to.headers` and `to.type`.
+    pub(crate) const fn fixed_properties(&self) -> &FixedProperties {
+        &self.options.properties
+    }
+
+    /// `to.priority`.
+    pub(crate) const fn priority(&self) -> Option<&PriorityRule> {
+        self.options.priority.as_ref()
     }
 
     /// `declare`: what the route creates in its broker.

@@ -16,7 +16,7 @@ use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::routes::{DirectoryAccess, RouteServices, RouteTable, RouteTableError, listed_access};
 use crate::bridge::services::live::Reloadable;
 use crate::config::own_names::OwnNames;
-use crate::config::{Addresses, Config, LogOptions, Options, Problem, Protection, Route, Severity};
+use crate::config::{Config, Options, Problem, Protection, Route, Severity};
 use crate::directory::Directory;
 use crate::telemetry::Counters;
 
@@ -59,8 +59,7 @@ pub struct ReloadPlan {
     listed: BTreeMap<String, DirectoryAccess>,
     own_queues: OwnQueues,
     names: OwnNames,
-    addresses: Addresses,
-    log: LogOptions,
+    options: Options,
     changes: ReloadChanges,
 }
 
@@ -182,8 +181,8 @@ impl Reloader {
         };
         let own_queues = OwnQueues::from_config(config, options);
         let names = OwnNames::new(name, config.queue_manager.accept_as.iter().map(String::as_str));
-        let (addresses, log) = (options.addresses.clone(), options.log.clone());
-        Ok(ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, log, changes })
+        let options = options.clone();
+        Ok(ReloadPlan { table, return_routes, connectors, listed, own_queues, names, options, changes })
     }
 
     /// Applies a plan. Stopped routes may still be finishing their messages in flight when this returns.
@@ -192,17 +191,17 @@ impl Reloader {
     /// Fails if the bridge is stopping.
     pub async fn carry_out(&self, plan: ReloadPlan) -> Result<ReloadChanges, Stopping> {
         let Inner { route_services, locator, operations, routes, admission, .. } = &*self.0;
-        let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, addresses, log, changes } = plan;
+        let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, options, changes } = plan;
         let configs: Vec<_> = return_routes.iter().map(|entry| entry.config.clone()).collect();
         let replies = reply_addresses(&configs, &own_queues, locator).await;
         let table = Arc::new(table);
         table.list(&listed);
-        locator.set_addresses(addresses);
+        locator.set_addresses(options.addresses.clone());
         route_services.replies.replace(replies);
         operations.own_queues().replace(own_queues);
         let has_other_computers = !routes.now().foreign().is_same(table.foreign());
         routes.replace(Arc::clone(&table));
-        operations.run(ActiveRoutes::new(table, return_routes, connectors, log))?;
+        operations.run(ActiveRoutes::new(table, return_routes, connectors, &options))?;
         // Only after the routes are in place, because senders reconnect and resend held messages at once.
         if let Some(sessions) = admission.rename(names, has_other_computers) {
             tracing::info!(

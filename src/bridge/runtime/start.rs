@@ -147,7 +147,7 @@ impl Bridge {
         let (operations, losses) = RouteSupervisor::new(dependencies, active_routes.clone());
         let return_routes =
             config.return_routes.into_iter().map(|route| Arc::new(ReturnEntry::new(route, options, &[])));
-        operations.run(ActiveRoutes::new(routes.now(), return_routes.collect(), connectors, options.log.clone()))?;
+        operations.run(ActiveRoutes::new(routes.now(), return_routes.collect(), connectors, options))?;
         let (settings, name, shared) = (link_settings(manager, guid), manager.name.clone(), operations.clone());
         let listener = ListenerContext { clock, settings, reception: Arc::clone(&reception), sessions };
         let net = ports.serve(listener, active_routes, stop);

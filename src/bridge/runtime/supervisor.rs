@@ -187,8 +187,8 @@ impl RouteSupervisor {
         };
         let (states, name) = (self.0.dependencies.services.states.clone(), route.name().to_owned());
         let topology = route.topology();
-        let example_address = match &route {
-            Route::Out(entry) => entry.config.to.routing_key.example(),
+        let key = match &route {
+            Route::Out(entry) => Some(entry.config.to.routing_key.clone()),
             Route::In(_) => None,
         };
         let (tell, ended) = watch::channel(None);
@@ -204,8 +204,10 @@ impl RouteSupervisor {
                 // Reset the state and failure count of any earlier route with this name.
                 states.forget(&name);
                 beginning.begin(&name);
-                if let Some(example) = example_address {
-                    beginning.restrict_addresses(&name, &example);
+                match key {
+                    Some(key) if key.is_reply_to() => beginning.restrict_to_queues(&name),
+                    Some(key) if let Some(example) = key.example() => beginning.restrict_addresses(&name, &example),
+                    _ => {}
                 }
                 if topology.is_some_and(|queues| !beginning.declare(&name, queues)) {
                     tracing::warn!(

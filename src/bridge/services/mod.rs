@@ -11,6 +11,7 @@ pub(super) mod live;
 pub(crate) mod pulled;
 pub(super) mod queue_names;
 pub(super) mod reader_lock;
+pub(super) mod renumbering;
 pub(super) mod replay_command;
 pub(super) mod route_state;
 pub(super) mod stored;

@@ -25,6 +25,7 @@ const DEFAULTS: Settings = Settings {
     max_in_flight: 64,
     max_read: usize::MAX,
     transactional_order: true,
+    strict_order: false,
     unroutable: OnUnroutable::Retry,
     expiry: OnExpiry::ToDisk,
     max_deadlines: 1000,

@@ -1,6 +1,7 @@
 //! Status, health and statistics of a running bridge.
 
 pub(super) mod balances;
+mod brokers;
 mod expiry;
 pub(super) mod heartbeat;
 mod monitor;
@@ -18,6 +19,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::task::JoinSet;
 
+use self::brokers::BrokerReviews;
 use self::heartbeat::Heartbeat;
 use self::reconnects::Reconnects;
 use self::refusals::RefusalTimes;
@@ -62,6 +64,7 @@ pub struct BridgeView {
     reconnects: Reconnects,
     heartbeat: Heartbeat,
     refusal_times: Mutex<RefusalTimes>,
+    reviews: BrokerReviews,
 }
 
 /// The dependencies of the status view.
@@ -109,6 +112,7 @@ impl BridgeView {
             reconnects,
             heartbeat: Heartbeat::new(clock.now()),
             refusal_times: Mutex::default(),
+            reviews: BrokerReviews::default(),
             name,
             guid,
             ports,
@@ -179,6 +183,7 @@ impl BridgeView {
     pub(super) fn spawn_tasks(self: &Arc<Self>, tasks: &mut JoinSet<()>, stop: &Stop) {
         tasks.spawn(Arc::clone(self).keep(stop.clone()));
         tasks.spawn(monitor::run(Arc::clone(self), stop.clone()));
+        tasks.spawn(brokers::run(Arc::clone(self), stop.clone()));
         tasks.spawn(expiry::run(Arc::clone(self), stop.clone()));
     }
 

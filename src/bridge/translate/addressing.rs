@@ -2,8 +2,10 @@
 
 use connector_api::{Address, IncomingMessage};
 
+use super::ids::{is_signed, message_id};
 use super::signed_headers::text;
 use super::{ReplyQueueLookup, Unsendable};
+use crate::bridge::routes::replies::OwnQueues;
 use crate::config::queue_name::check_destination;
 use crate::config::reply_to::{find_target, queue_name};
 use crate::config::{Destination, Protection, ReturnRoute, check_sendable};
@@ -11,6 +13,9 @@ use crate::mqqb::wire::{FormatName, FormatNameError};
 
 const RESPONSE_QUEUE: &str = "msmq-response-queue";
 const ADMIN_QUEUE: &str = "msmq-admin-queue";
+const SOURCE_MACHINE: &str = "msmq-source-machine";
+/// The `reply-to` that the bridge published with the response queue; empty if there was none.
+pub(super) const RESPONSE_ADDRESS: &str = "msmq-response-address";
 
 pub(super) fn destination(incoming: &IncomingMessage, route: &ReturnRoute) -> Result<FormatName, Unsendable> {
     if let Destination::Fixed(name) = &route.to.queue {
@@ -81,6 +86,34 @@ pub(super) fn response_queue(incoming: &IncomingMessage, leads_to: &dyn ReplyQue
     })
 }
 
+/// Recognises the request of a service that has copied the headers of a request from Windows, and set its own
+/// `reply-to`. Returns it without the response queue of the first requester, who must not get the reply.
+pub(in crate::bridge) fn without_copied_response_queue(
+    incoming: &IncomingMessage,
+    route: &ReturnRoute,
+    own_queues: &OwnQueues,
+) -> Option<IncomingMessage> {
+    let (headers, Destination::Fixed(destination)) = (&incoming.headers, &route.to.queue) else { return None };
+    let (copied, source) = (text(headers, RESPONSE_QUEUE)?, text(headers, SOURCE_MACHINE)?);
+    let reply_to = incoming.reply_to.as_deref().filter(|name| !name.is_empty())?;
+    let is_named = |name: &str| queue_name(name) == queue_name(reply_to);
+    // Version 0.2.0 wrote no such header. Only a forwarded message still has the id that its sender gave it.
+    let is_forwarded = || {
+        let id = incoming.message_id.as_deref().and_then(message_id);
+        own_queues.is_source(reply_to) || id.is_some_and(|id| id.source.to_text().eq_ignore_ascii_case(source))
+    };
+    let is_from_bridge = text(headers, RESPONSE_ADDRESS).map_or_else(is_forwarded, is_named);
+    let is_reply = is_named(&route.from.queue) || format_name(copied).is_ok_and(|queue| queue == *destination);
+    // A framework has its own reply address, and a signature covers the response queue.
+    let is_fixed = route.to.pack.is_some() || route.protection == Protection::Transparent && is_signed(incoming);
+    if is_from_bridge || is_reply || is_fixed || is_named(copied) {
+        return None;
+    }
+    let mut own = incoming.clone();
+    own.headers.remove(RESPONSE_QUEUE);
+    Some(own)
+}
+
 fn format_name(text: &str) -> Result<FormatName, FormatNameError> {
     queue_name(text).parse()
 }
@@ -109,9 +142,7 @@ impl<'a> ReplyAddress<'a> {
         let in_broker = reply_to.filter(|_| in_reply_to.is_none());
         match (header.and_then(|name| format_name(name).ok()).or(in_reply_to), in_broker) {
             (Some(queue), _) if queue == *destination => None,
-            (Some(_), _) if header.is_some() && incoming.headers.get("msmq-source-machine").is_some() => {
-                Some(Self::Forwarded)
-            }
+            (Some(_), _) if header.is_some() && incoming.headers.get(SOURCE_MACHINE).is_some() => Some(Self::Forwarded),
             (Some(_), _) => Some(Self::Msmq(in_broker)),
             (None, Some(address)) => Some(Self::Broker(address)),
             (None, None) => header.map(|_| Self::Invalid),

@@ -15,7 +15,7 @@ mod to_amqp;
 mod to_msmq;
 mod windows_body;
 
-pub(super) use self::addressing::ReplyAddress;
+pub(super) use self::addressing::{ReplyAddress, without_copied_response_queue};
 pub(super) use self::conversion::ConversionResult;
 pub(super) use self::ids::is_signed;
 pub(super) use self::pulled::add_pulled_headers;

@@ -3,7 +3,7 @@
 use connector_api::{Message, Value};
 
 use super::ids::CORRELATION_ID;
-use crate::config::AmqpTarget;
+use crate::config::{AmqpTarget, Brokers};
 use crate::store::Requester;
 
 /// Why a message on a route with `{reply_to}` has no address.
@@ -16,8 +16,10 @@ pub(in crate::bridge) enum UnmatchedReply {
          restored store), or another bridge sent it"
     )]
     Unknown(String),
-    #[error("its request had no reply-to in the broker")]
+    #[error("its request had no reply-to in the broker, or several clients have used its correlation id")]
     NoAddress,
+    #[error("its request came from connector {0}, whose reply-to means nothing on this route's broker")]
+    OtherBroker(String),
 }
 
 /// Addresses `reply`, a message of a route to `target`. `requester` is that of the request that it correlates with.
@@ -25,9 +27,10 @@ pub(in crate::bridge) fn address_reply(
     reply: &mut Message,
     target: &AmqpTarget,
     requester: Option<Requester>,
+    brokers: &Brokers,
 ) -> Result<(), UnmatchedReply> {
     let is_by_reply_to = target.routing_key.is_reply_to();
-    let Some(Requester { reply_to, correlation_id, id_type }) = requester else {
+    let Some(Requester { reply_to, correlation_id, id_type, connector }) = requester else {
         if is_by_reply_to {
             return Err(reply.correlation_id.take().map_or(UnmatchedReply::Uncorrelated, UnmatchedReply::Unknown));
         }
@@ -35,6 +38,9 @@ pub(in crate::bridge) fn address_reply(
     };
     if is_by_reply_to {
         let reply_to = reply_to.ok_or(UnmatchedReply::NoAddress)?;
+        if let Some(other) = connector.filter(|connector| !brokers.is_same(connector, &target.connector)) {
+            return Err(UnmatchedReply::OtherBroker(other));
+        }
         reply.address.routing_key = target.key_for_reply(&reply_to);
     }
     if let Some(native) = std::mem::replace(&mut reply.correlation_id, correlation_id) {

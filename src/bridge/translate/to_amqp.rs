@@ -1,7 +1,8 @@
 use std::time::Duration;
 
-use connector_api::{Address, Body, GROUP_ID, Headers, Message, Value};
+use connector_api::{Address, Body, GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
 
+use super::addressing::RESPONSE_ADDRESS;
 use super::body_type::body_headers;
 use super::frameworks::{self, BodyState};
 use super::{ConversionResult, signed_headers};
@@ -9,7 +10,7 @@ use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::services::destination_cache::DestinationCache;
-use crate::config::{ExtensionPolicy, Placeholder};
+use crate::config::{ExtensionPolicy, FixedProperties, Placeholder};
 use crate::mqqb::wire::{
     BaseHeader, MessageId, QueuePath, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText,
 };
@@ -17,6 +18,9 @@ use crate::security::{BadSignature, ClearBody, Provider};
 
 /// The longest AMQP routing key and the longest short string, in bytes.
 const SHORT_STRING: usize = 255;
+
+/// The header with the priority that the sender chose, if `to.priority` replaces it.
+pub(super) const PRIORITY: &str = "msmq-priority";
 
 /// Most messages have no more headers than this.
 const USUAL_HEADERS: usize = 10;
@@ -144,6 +148,11 @@ pub(in crate::bridge) fn forwarded(
             headers.set(name, Value::Text(queue.to_text()));
         }
     }
+    let reply_to = response_queue.and_then(|queue| {
+        let address = route.replies.now().on_broker_of(&route.config.to.connector, &queue).map(str::to_owned);
+        headers.set(RESPONSE_ADDRESS, Value::Text(address.clone().unwrap_or_default()));
+        address
+    });
     headers.set("msmq-source-machine", Value::Text(message.id().source.to_text()));
     if let Some(sender) = message.security.as_ref().and_then(sender_id) {
         headers.set("msmq-sender-id", Value::Text(sender));
@@ -181,7 +190,7 @@ pub(in crate::bridge) fn forwarded(
         address: Address { exchange: route.config.to.exchange.clone(), routing_key },
         message_id: message.id().to_text(),
         correlation_id: correlation_id(properties.correlation_id),
-        reply_to: response_queue.and_then(|queue| route.replies.now().of(&queue).map(str::to_owned)),
+        reply_to,
         timestamp: Some(u64::from(message.user.sent_time)),
         priority: message.base.priority(),
         durable: message.is_recoverable(),
@@ -193,7 +202,25 @@ pub(in crate::bridge) fn forwarded(
     if let Some((how, body)) = unpacking {
         frameworks::unpack(message, route, how, body, redelivered, &mut amqp);
     }
+    apply_settings(route, &mut amqp);
     Ok(amqp)
+}
+
+/// Applies `to.headers`, `to.type` and `to.priority`.
+fn apply_settings(route: &RouteEntry, amqp: &mut Message) {
+    let FixedProperties { headers, kind } = route.fixed_properties();
+    for (name, value) in headers {
+        amqp.headers.set(name.clone(), Value::Text(value.clone()));
+    }
+    if let Some(kind) = kind {
+        amqp.headers.set(MESSAGE_TYPE, Value::Text(kind.clone()));
+    }
+    let Some(rule) = route.priority() else { return };
+    amqp.headers.set(PRIORITY, Value::Int(amqp.priority.into()));
+    match rule.apply(Some(amqp.priority)) {
+        Some(priority) => amqp.priority = priority,
+        None => amqp.headers.set(NO_PRIORITY, Value::Bool(true)),
+    }
 }
 
 fn body_state(

@@ -9,10 +9,11 @@ use super::addressing::{admin_queue, check_no_lists, destination, response_queue
 use super::body_type::body_type;
 use super::carried;
 use super::frameworks::Packer;
-use super::ids::{correlation_id, message_id};
+use super::ids::{correlation_id, is_signed, message_id};
 use super::signed_headers::{Malformed, SignedHeaders, text};
-use crate::bridge::routes::replies::OwnQueues;
+use super::to_amqp::PRIORITY;
 use crate::bridge::routes::replies::endpoints::Endpoints;
+use crate::bridge::routes::replies::{OwnQueues, QueuesOfConnector};
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::config::{AckWanted, Delivery, Destination, Protection, ReturnRoute};
 use crate::mqqb::wire::{
@@ -45,7 +46,13 @@ pub trait ReplyQueueLookup: std::fmt::Debug + Sync {
 
 impl ReplyQueueLookup for OwnQueues {
     fn queue(&self, address: &Address) -> Option<FormatName> {
-        self.leading_to(address)
+        self.leading_to(address, None)
+    }
+}
+
+impl ReplyQueueLookup for QueuesOfConnector<'_> {
+    fn queue(&self, address: &Address) -> Option<FormatName> {
+        self.all.leading_to(address, Some(self.connector))
     }
 }
 
@@ -111,7 +118,20 @@ pub(in crate::bridge) fn returned(
     own_queues: &OwnQueues,
 ) -> Result<Translated, Unsendable> {
     let table = route.translates_addresses().then(|| own_queues.endpoints());
-    with_endpoints(incoming, &route.config, world, table.as_ref().map(|table| table.of(&route.config.from.connector)))
+    let endpoints = table.as_ref().map(|table| table.of(&route.config.from.connector));
+    let mut translated = with_endpoints(incoming, &route.config, world, endpoints)?;
+    // A signature covers the label and the priority.
+    if route.config.protection != Protection::Transparent || !is_signed(incoming) {
+        let message = &mut translated.message;
+        if let Some(label) = route.label() {
+            message.properties.label = Some(WideText::from_text(label));
+        }
+        if let Some(rule) = route.priority() {
+            let priority = rule.apply(incoming.priority).unwrap_or(BaseHeader::DEFAULT_PRIORITY);
+            message.base.flags = priority.into();
+        }
+    }
+    Ok(translated)
 }
 
 /// Like [`to_msmq`]. With `endpoints`, the addresses of a framework are translated.
@@ -172,7 +192,8 @@ fn translate(
     let id = own.unwrap_or(world.fresh);
     // Seconds fit until 2106.
     let mut message = UserMessage::new(id, u32::try_from(world.now).unwrap_or(u32::MAX), machine, field);
-    let priority = incoming.priority.map_or(BaseHeader::DEFAULT_PRIORITY, |priority| priority.min(7));
+    let as_signed = signed.and_then(|_| u8::try_from(integer(headers, PRIORITY).ok()??).ok());
+    let priority = as_signed.or(incoming.priority).map_or(BaseHeader::DEFAULT_PRIORITY, |priority| priority.min(7));
     // Transactional messages have priority 0, so that none overtakes another.
     message.base.flags = if is_transactional { 0 } else { u16::from(priority) };
     message.base.time_to_reach_queue = route.to.time_to_reach_queue.map_or(BaseHeader::INFINITE, seconds);

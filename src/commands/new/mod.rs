@@ -13,8 +13,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use connector_api::BrokerUri;
+use connector_management::{ApiUrl, UrlError};
 use serde_json::json;
-use toml_edit::{Array, DocumentMut, Item, TableLike};
+use toml_edit::{Array, DocumentMut, Item, Table, TableLike};
 
 use self::templates::Template;
 use super::config_file::{DefaultFile, FILE_NAME, VARIABLE, is_same_file};
@@ -43,6 +44,10 @@ pub(super) struct NewArgs {
     /// The URI of the broker, instead of the template's
     #[arg(long, value_name = "URI")]
     broker: Option<String>,
+    /// The URL of RabbitMQ's management API. With it, the bridge warns of policies that lose messages, and forwards
+    /// transactional messages at full speed
+    #[arg(long, value_name = "URL")]
+    management: Option<String>,
     /// The address and port for MSMQ senders, instead of the template's
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
@@ -61,7 +66,11 @@ fn template_names() -> PossibleValuesParser {
 enum NewError {
     #[error("--broker is not a valid broker URI: {0}")]
     Uri(String),
-    #[error("the template has several brokers; leave out --broker, and edit {FILE_NAME}")]
+    #[error("--management is not valid: {0}")]
+    Management(#[from] UrlError),
+    #[error("--management is for RabbitMQ, and this template has another broker")]
+    NotRabbitMq,
+    #[error("the template has several brokers; leave out --broker and --management, and edit {FILE_NAME}")]
     SeveralBrokers,
     #[error("the template's {FILE_NAME} can't be adapted; this is a defect, please report it")]
     Template,
@@ -82,7 +91,9 @@ pub(super) fn run(args: &NewArgs, context: &mut CommandContext<'_>) -> Exit {
     let Some(template) = Template::all().find(|template| template.name == args.template) else { return Exit::Usage };
     let files = match prepare(template, args).and_then(|files| write_all(&files).map(|()| files)) {
         Ok(files) => files,
-        Err(error @ (NewError::Uri(_) | NewError::SeveralBrokers)) => {
+        Err(
+            error @ (NewError::Uri(_) | NewError::Management(_) | NewError::NotRabbitMq | NewError::SeveralBrokers),
+        ) => {
             report_failure(context, &error);
             return Exit::Usage;
         }
@@ -113,11 +124,14 @@ fn prepare(template: Template, args: &NewArgs) -> Result<Vec<NewFile>, NewError>
     template.files().map(file).collect()
 }
 
-/// Applies `--listen` and `--broker` to the main file, preserving its comments.
+/// Applies `--listen`, `--broker` and `--management` to the main file, preserving its comments.
 fn adapt(text: &str, args: &NewArgs) -> Result<String, NewError> {
-    if args.listen.is_none() && args.broker.is_none() {
+    if args.listen.is_none() && args.broker.is_none() && args.management.is_none() {
         return Ok(text.to_owned());
     }
+    // The template's advice on that section would end up inside it.
+    let is_advice = |line: &&str| args.management.is_some() && line.starts_with('#') && line.contains("management");
+    let text: String = text.split_inclusive('\n').filter(|line| !is_advice(line)).collect();
     let mut document: DocumentMut = text.parse().map_err(|_| NewError::Template)?;
     if let Some(listen) = args.listen {
         set_list(table(document.get_mut("queue_manager"))?, "listen", &listen.to_string());
@@ -131,11 +145,7 @@ fn adapt(text: &str, args: &NewArgs) -> Result<String, NewError> {
             }
             _ => drop(BrokerUri::parse(uri).map_err(NewError::Uri)?),
         }
-        let mut connectors = table(document.get_mut("connectors"))?.iter_mut().map(|(_, connector)| connector);
-        let connector = table(connectors.next())?;
-        if connectors.next().is_some() {
-            return Err(NewError::SeveralBrokers);
-        }
+        let connector = only_connector(&mut document)?;
         if !is_connection_string(uri) {
             connector.remove("uri_file");
             connector.remove("connection_string");
@@ -146,7 +156,20 @@ fn adapt(text: &str, args: &NewArgs) -> Result<String, NewError> {
             return Err(NewError::Uri("a connection string needs --template service-bus".to_owned()));
         }
     }
+    if let Some(url) = &args.management {
+        if args.template == "service-bus" {
+            return Err(NewError::NotRabbitMq);
+        }
+        let url = toml_edit::value(url.parse::<ApiUrl>()?.to_string());
+        only_connector(&mut document)?.insert("management", Item::Table(Table::from_iter([("url", url)])));
+    }
     Ok(document.to_string())
+}
+
+fn only_connector(document: &mut DocumentMut) -> Result<&mut dyn TableLike, NewError> {
+    let mut connectors = table(document.get_mut("connectors"))?.iter_mut().map(|(_, connector)| connector);
+    let connector = table(connectors.next())?;
+    if connectors.next().is_some() { Err(NewError::SeveralBrokers) } else { Ok(connector) }
 }
 
 fn table(item: Option<&mut Item>) -> Result<&mut dyn TableLike, NewError> {

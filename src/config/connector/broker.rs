@@ -1,10 +1,11 @@
-//! The keys that every kind of broker has: URIs, TLS files and timeouts.
+//! The keys that every kind of broker has: URIs, logins, TLS files and timeouts.
 
 use std::time::Duration;
 
 use connector_api::{BrokerConfig, ClientCertificate, TlsFiles};
 
 use crate::config::connection_string::is_connection_string;
+use crate::config::directory::{Password, PasswordSource};
 use crate::config::files::FileUse;
 use crate::config::login::MISPLACED_CONNECTION_STRING;
 use crate::config::raw::{Located, Section};
@@ -71,7 +72,7 @@ fn read_uris(entry: &Section<'_>, texts: &[Located<String>], secret_line: &mut O
     uris
 }
 
-fn read_tls(entry: &Section<'_>, uris: Option<&[AmqpUri]>) -> TlsFiles {
+pub(super) fn read_tls(entry: &Section<'_>, uris: Option<&[AmqpUri]>) -> TlsFiles {
     let tls = entry.section("tls");
     let ca_file = tls.path("ca_file", FileUse::Public);
     let cert_file = tls.path("cert_file", FileUse::Public);
@@ -105,4 +106,31 @@ fn read_tls(entry: &Section<'_>, uris: Option<&[AmqpUri]>) -> TlsFiles {
         }
     };
     TlsFiles { ca_file: ca_file.map(|file| file.value), client }
+}
+
+/// Reads `user`, with `password` or `password_file`.
+pub(super) fn read_password_login(
+    entry: &Section<'_>,
+    secret_line: &mut Option<u32>,
+) -> Option<(String, PasswordSource)> {
+    let (user, text) = (entry.text("user"), entry.text("password"));
+    let file = entry.path("password_file", FileUse::Secret).map(|file| PasswordSource::File(file.value));
+    match (entry.has("user"), entry.has("password"), entry.has("password_file")) {
+        (_, true, true) => {
+            entry.key_error("password_file", "conflicts with password; write only one of them".to_owned());
+        }
+        (true, false, false) => {
+            entry.missing("password_file", "write the file that holds the user's password, or password");
+        }
+        (false, true, _) | (false, _, true) => entry.missing("user", "write the user that the password belongs to"),
+        _ => {}
+    }
+    if let Some(text) = text.as_ref().filter(|text| !text.from_environment) {
+        secret_line.get_or_insert(text.line);
+    }
+    let parse = |text: &str| {
+        if is_connection_string(text) { Err(MISPLACED_CONNECTION_STRING.to_owned()) } else { Password::new(text) }
+    };
+    let given = text.and_then(|text| entry.parsed("password", &text, parse));
+    Some((user?.value, file.or(given.map(|given| PasswordSource::Given(given.value)))?))
 }

@@ -4,6 +4,7 @@ mod amqp091;
 pub(crate) mod amqp10;
 mod broker;
 mod kind;
+mod management;
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,7 @@ pub use self::amqp10::Amqp10Config;
 use self::amqp10::options::ConnectorOptions;
 pub use self::amqp091::Amqp091Config;
 pub(crate) use self::kind::BrokerKind;
+pub(crate) use self::management::ManagementConfig;
 use super::directory::PasswordSource;
 use super::raw::Section;
 use super::uri_source::UriSource;
@@ -80,6 +82,8 @@ pub(super) struct Connectors {
     pub(super) configs: BTreeMap<String, AnyConnector>,
     /// The options of the AMQP 1.0 connectors, by name.
     pub(super) options: BTreeMap<String, ConnectorOptions>,
+    /// The management APIs, by the name of their connector.
+    pub(super) management: BTreeMap<String, ManagementConfig>,
     /// All names, including those of invalid connectors, so that a route to one does not get a second error.
     pub(super) names: Vec<String>,
     /// The line of the first password that is written in the file itself.
@@ -111,6 +115,10 @@ pub(super) fn read(section: &Section<'_>, machine: &str) -> Connectors {
         let (config, options) = (kind.read)(&entry, machine, &mut connectors.secret_line);
         kind.refuse_keys_of_others(&entry);
         check_given_uris(&entry, &config);
+        let (_, broker, login) = config.parts();
+        let management =
+            ManagementConfig::read(&entry.section("management"), broker, login, &mut connectors.secret_line);
+        connectors.management.extend(management.map(|management| (name.to_owned(), management)));
         entry.finish();
         connectors.configs.insert(name.to_owned(), config);
         connectors.options.extend(options.map(|options| (name.to_owned(), options)));

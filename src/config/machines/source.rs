@@ -18,8 +18,7 @@ const PREFETCH: u16 = 32;
 const MAX_PREFETCH: u64 = 256;
 
 /// The keys of a listening route that a pulling route refuses, and why.
-const DECIDED_BY_WINDOWS: [(&str, &str); 6] = [
-    ("transactional", "the queue on Windows decides this, and a pulling route takes both kinds of messages"),
+const DECIDED_BY_WINDOWS: [(&str, &str); 5] = [
     ("privacy", "the queue on Windows decides this, and Windows decrypts a body before it queues it"),
     ("private_id", "the queue on Windows has its own number, and no sender addresses a pulling route"),
     ("guid", "the queue on Windows has its own GUID, and no sender addresses a pulling route"),
@@ -54,7 +53,13 @@ impl PullDraft {
         let machine = section.and_then(|section| section.config.as_ref());
         let source = read_queue(from, machine.zip(machines)).zip(machine).map(|(queue, machine)| {
             let prefetch = prefetch.unwrap_or(PREFETCH);
-            queue.with(PullSource { machine: machine.clone(), queue: queue.value.clone(), exclusive, prefetch })
+            queue.with(PullSource {
+                machine: machine.clone(),
+                queue: queue.value.clone(),
+                exclusive,
+                prefetch,
+                is_transactional: None,
+            })
         });
         Some(Self { machine: section.map(|section| section.name.clone()), source })
     }
@@ -102,6 +107,12 @@ fn read_queue(from: &Section<'_>, machine: Option<(&MachineConfig, &Machines)>) 
 
 /// Sets what Windows has decided for a pulling route, and reports the keys that do not fit one.
 pub(in crate::config) fn adapt(route: &mut Route, root: &Section<'_>) {
+    // An address for MassTransit must say whether the queue is transactional.
+    if !root.section("to").has("translate_addresses") {
+        let why =
+            "the queue on Windows decides this, and a pulling route takes both kinds of messages; remove this line";
+        root.section("from").refuse("transactional", why);
+    }
     let source = &mut route.from;
     (source.accepts, source.privacy, source.in_directory) = (Accepts::Both, Privacy::Optional, false);
     // `rsa512` also admits signatures with short keys.

@@ -3,10 +3,10 @@
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, IncomingMessage, Message, Value};
 use futures_util::FutureExt;
-use mqbridge::mqqb::wire::{MessageClass, MessageId, UserMessage};
+use mqbridge::mqqb::wire::{Guid, MessageClass, MessageId, QueueField, UserMessage};
 use test_support::bridge::{arrived, message};
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{RunningBridge, Setup, incoming, route};
+use test_support::setup::{Builder, RunningBridge, Setup, incoming, inward, route};
 use test_support::thread_log;
 
 use super::acknowledgments::send_as;
@@ -151,6 +151,108 @@ async fn a_guid_reaches_windows_unchanged_unless_another_client_has_used_it() {
         assert_eq!(addressed(&reply), (client, Some(UUID)));
     }
     bridge.crash().await;
+}
+
+#[tokio::test]
+async fn a_message_id_that_is_the_correlation_id_of_another_client_takes_no_reply() {
+    let (mut service, bridge) = Service::start("crossed", "delivery = 'recoverable'", &[REPLIES]).await;
+    let id = format!(r"{UUID}\5");
+    let first = service.call(request("first", Some(&id))).await;
+    let second = service.call(IncomingMessage { message_id: Some(id.clone()), ..request("second", Some("b")) }).await;
+    for (sent, expected) in [(first, ("first", Some(id.as_str()))), (second, ("second", Some("b")))] {
+        for native in conventions(&sent) {
+            assert_eq!(addressed(&service.reply(&bridge, "replies", native).await), expected);
+        }
+    }
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn a_service_that_copies_the_headers_of_its_request_gets_the_reply_to_its_own() {
+    let (mut service, bridge) = Service::start("nested", "", &[REPLIES, ("outer", "", "service")]).await;
+    let mut outer = service.reply_in("outer", [0; 20]);
+    outer.user.response = QueueField::naming(&service.machine.queue("first").parse().unwrap(), Guid::NULL).unwrap();
+    service.send(&bridge, outer).await;
+    let outer = arrived(&service.setup.system, 1).await.remove(0);
+    let copy = IncomingMessage { headers: outer.headers, message_id: Some(outer.message_id), ..incoming("?") };
+
+    assert_eq!(response_queue(&service.call(copy.clone()).await).as_deref(), Some("first"));
+    let inner =
+        IncomingMessage { reply_to: Some("mine".to_owned()), correlation_id: Some("7".to_owned()), ..copy.clone() };
+    let sent = service.call(inner.clone()).await;
+    assert_eq!(response_queue(&sent).as_deref(), Some("replies"));
+    assert_eq!(addressed(&service.reply(&bridge, "replies", sent.id().to_wire()).await), ("mine", Some("7")));
+
+    // Another bridge has set that reply-to, or a bridge of version 0.2.0.
+    let (mut of_other, mut of_older) = (inner.clone(), inner);
+    of_other.headers.set("msmq-response-address", Value::Text("mine".to_owned()));
+    of_older.headers.remove("msmq-response-address");
+    let of_service = IncomingMessage { message_id: None, ..of_older.clone() };
+    for (delivery, queue) in [(of_other, "first"), (of_older, "first"), (of_service, "replies")] {
+        assert_eq!(response_queue(&service.call(delivery).await).as_deref(), Some(queue));
+    }
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn reply_to_can_be_the_key_of_a_named_exchange() {
+    let (mut service, bridge) = Service::start("nameko", "", &[("replies", "nameko-rpc", "{reply_to}")]).await;
+    let native = service.call(request(UUID, Some("7"))).await.id().to_wire();
+    let reply = service.reply(&bridge, "replies", native).await;
+    assert_eq!((reply.address.exchange.as_str(), addressed(&reply)), ("nameko-rpc", (UUID, Some("7"))));
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn a_reply_goes_only_to_the_broker_of_its_request() {
+    for (uri, is_same_broker) in [("amqp://reader:x@127.0.0.1", true), ("amqp://127.0.0.1/other", false)] {
+        let mut machine = FakeQueueManager::new("brokers");
+        machine.switch_on().await;
+        let second = |queue, key| inward(queue, "", "").replace("memory", "second").replace("\"x\"", key);
+        let routes = [
+            ("calls", route(&machine.queue("service"), "", "")),
+            ("replies", second("replies", "'{reply_to}'")),
+            ("fixed", second("fixed", "'answers'")),
+        ];
+        let setup = Builder::in_process().connector("second", &[uri]).routes(&routes).build();
+        setup.know(&[&machine]);
+        let bridge = setup.start().await;
+        let mut service = Service { machine, setup, sent: 0, log: Vec::new() };
+
+        let sent = service.call(request("answers", Some("1"))).await;
+        assert_eq!(response_queue(&sent).as_deref(), is_same_broker.then_some("fixed"));
+        let mut named = request("client", Some("2"));
+        named.headers.set("msmq-response-queue", Value::Text(r"DIRECT=OS:bridge01\private$\replies".to_owned()));
+        let native = service.call(named).await.id().to_wire();
+        if is_same_broker {
+            assert_eq!(addressed(&service.reply(&bridge, "replies", native).await), ("client", Some("2")));
+        } else {
+            let reply = service.reply_in("replies", native);
+            service.send(&bridge, reply).await;
+            bridge.wait_for_depth(r"private$\replies;failed", 1).await;
+            assert_eq!(service.setup.system.arrived(), []);
+        }
+        bridge.crash().await;
+    }
+}
+
+#[tokio::test]
+async fn a_route_sets_the_label_and_converts_the_priority() {
+    for (rule, expected) in
+        [("[1, 1, 2, 2, 3, 5]", [3, 1, 3, 5]), ("6", [6; 4]), ("'omit'", [3; 4]), ("'keep'", [3, 0, 4, 7])]
+    {
+        let (service, bridge) = Service::start("labels", &format!("label = 'GetPrice'\npriority = {rule}"), &[]).await;
+        for (priority, expected) in [None, Some(0), Some(4), Some(31)].into_iter().zip(expected) {
+            let mut delivery = IncomingMessage { priority, ..incoming("?") };
+            delivery.headers.set("msmq-label", Value::Text("its own".to_owned()));
+            let sent = service.call(delivery).await;
+            assert_eq!(
+                (sent.properties.label.as_ref().unwrap().to_text().as_str(), sent.base.priority()),
+                ("GetPrice", expected)
+            );
+        }
+        bridge.crash().await;
+    }
 }
 
 #[tokio::test]

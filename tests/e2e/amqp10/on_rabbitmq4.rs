@@ -31,6 +31,17 @@ fn a_reader_of_0_9_1_sees_the_same_message() {
     assert_eq!(newer, older);
 }
 
+#[test]
+fn a_route_sets_headers_and_type_and_omits_the_priority() {
+    let (uri, name, runtime) = (SharedBroker::newest_uri().unwrap(), unique("fixed"), runtime());
+    let application = runtime.block_on(QueueConsumer::declare(&uri, &name));
+    let to = "headers.__TypeId__ = 'shop.Order'\ntype = 'Order'\npriority = 'omit'";
+    let setup = setup(&uri, "", &[("orders", &route_to("orders", &name, "", to))]);
+    let bridge = setup.spawn();
+    deliver(bridge.address, &[message("orders", 1)]);
+    crate::round_trip::assert_fixed_properties(&runtime.block_on(application.receive(1))[0], None);
+}
+
 /// Normalizes a delivery for comparison: RabbitMQ converts AMQP 1.0 binary values to long strings.
 fn seen(ReceivedDelivery(delivery): &ReceivedDelivery) -> (String, BasicProperties, Vec<u8>) {
     let mut headers = FieldTable::default();

@@ -108,7 +108,7 @@ fn the_keys_for_replies_are_checked_and_shown() {
         (valid.clone(), "unroutable ones: ;failed"),
         (format!("{valid}[on_failure]\nunroutable = 'retry'"), "would block all replies"),
         (format!("declare = true\n{valid}"), "create their own reply queues"),
-        (replies("exchange = 'x'\nrouting_key = '{reply_to}'"), "write exchange = \"\""),
+        (replies("exchange = 'x'\nrouting_key = '{reply_to}'"), "exchange \"x\", routing key \"{reply_to}\""),
         (replies("exchange = ''\nrouting_key = 'a.{reply_to}'"), "must be the whole routing key"),
         (to_msmq("", "reply_timeout = '2h'"), "expects replies for 2h"),
         (to_msmq("", "response_queue = 'none'"), "expects no replies"),
@@ -156,5 +156,80 @@ fn the_keys_for_bodies_are_checked_and_shown() {
     ] {
         let shown = checked(&route);
         assert!(shown.contains(expected), "{expected:?} is not in {shown}");
+    }
+}
+
+#[test]
+fn fixed_properties_and_priorities_are_checked_and_shown() {
+    for (route, expected) in [
+        (
+            from_msmq("", "headers = { tenant = 'eu' }\ntype = 'Order'"),
+            "sets the header \"tenant\"\n  sets the type \"Order\"",
+        ),
+        (from_msmq("", "headers.msmq-authenticated = 'true'"), "can't be set"),
+        (from_msmq("", "headers.BCC = 'x'"), "add a binding"),
+        (from_msmq("", "headers.version = 2"), "a string"),
+        (from_msmq("", "type = ''"), "1 to 255 bytes"),
+        (from_msmq("", &format!("headers.a = '{}'", "x".repeat(17_000))), "more than 16 KiB"),
+        (from_msmq("", "priority = 'omit'"), "priorities are left out"),
+        (from_msmq("", "priority = [1, 31]"), "become [1, 31]"),
+        (from_msmq("", "priority = []"), "the list is empty"),
+        (to_msmq("", "priority = [1, 8]"), "8 is not in the range 0 to 7"),
+        (to_msmq("", "priority = 'high'"), "\"omit\""),
+        (to_msmq("", &format!("{TRANSACTIONAL}\npriority = 4")), "priority 0"),
+        (to_msmq("", "label = 'GetPrice'"), "sets the label \"GetPrice\""),
+        (to_msmq("", &format!("label = '{}'", "x".repeat(250))), "at most 249"),
+    ] {
+        assert!(checked(&route).contains(expected), "{expected}: {}", checked(&route));
+    }
+}
+
+#[test]
+fn a_placeholder_in_a_fixed_value_gets_a_warning() {
+    for route in
+        [from_msmq("", "type = '{label}'"), from_msmq("", "headers.a = '{label}'"), to_msmq("", "label = '{type}'")]
+    {
+        let files = ConfigFiles::new(MAIN).with("routes/r.toml", &route);
+        let settings = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
+        assert!(settings.warnings.iter().any(|warning| warning.text.contains("is used as it is")), "{route}");
+    }
+}
+
+#[test]
+fn declared_queues_that_share_messages_get_a_warning() {
+    for (keys, warnings) in [
+        (["orders", "orders"], 2),
+        (["{label}", "{label}"], 2),
+        (["{queue}-{label}", "{queue}-{label}"], 2),
+        (["orders.{label}", "orders.new"], 2),
+        (["{label}.new", "orders"], 0),
+        (["{queue}.{label}", "{queue}.{label}"], 0),
+        (["{queue}", "{queue}"], 0),
+    ] {
+        let route = |name, key| format!("declare = true{}", test_support::process::route(name, "shop", key, "", ""));
+        let files = ConfigFiles::new(MAIN)
+            .with("routes/a.toml", &route("a", keys[0]))
+            .with("routes/b.toml", &route("b", keys[1]));
+        let settings = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
+        let found = settings.warnings.iter().filter(|warning| warning.text.contains("also gets messages of route"));
+        assert_eq!(found.count(), warnings, "{keys:?}");
+    }
+}
+
+#[test]
+fn the_management_section_is_checked_and_shown() {
+    for (keys, expected) in [
+        ("url = 'http://127.0.0.1:15672/#/'", "reads bindings and policies from http://127.0.0.1:15672\n"),
+        ("url = 'https://r'\nuser = 'watcher'\npassword = 'hidden'", "from https://r as \"watcher\""),
+        ("user = 'watcher'\npassword = 'hidden'", "url: is missing"),
+        ("url = 'https://r'\nuser = 'watcher'", "password_file: is missing"),
+        ("url = 'https://watcher:hidden@r'", "must not contain a login"),
+        ("url = 'r:15672'", "write http:// or https://"),
+        ("url = 'http://r'\ntls.ca_file = 'ca.pem'", "is not encrypted"),
+    ] {
+        let files = ConfigFiles::new(&format!("{MAIN}\n[connectors.rabbit.management]\n{keys}\n"));
+        let loaded = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None);
+        let text = loaded.map_or_else(|problems| problems.to_string(), |settings| settings.summary().to_string());
+        assert!(text.contains(expected) && !text.contains("hidden"), "{expected}: {text}");
     }
 }

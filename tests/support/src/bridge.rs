@@ -58,13 +58,16 @@ pub fn settings(home: &Path) -> (Config, Options) {
 /// Returns the parts of a bridge for the configuration in this directory, with the in-memory broker and no keys or
 /// directory.
 pub fn parts(home: &Path, system: &MemoryBroker, store: Store) -> BridgeParts {
-    let connector: Arc<dyn Connector> = Arc::new(system.connector("memory"));
+    let config = settings(home).0;
+    let connector = |name: String| (name.clone(), Arc::new(system.connector(&name)) as Arc<dyn Connector>);
+    let connectors: BTreeMap<_, _> =
+        config.all_connectors().into_keys().chain(["memory".to_owned()]).map(connector).collect();
     BridgeParts {
-        config: settings(home).0,
+        config,
         guid: Guid::from_random([1; 16]),
         store,
         places: SessionLimits::new(1024),
-        connectors: BTreeMap::from([("memory".to_owned(), connector)]),
+        connectors,
         directory: None,
         credentials: None,
         keyring: mqbridge::security::Keyring::default(),

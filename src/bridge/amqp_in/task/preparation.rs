@@ -11,14 +11,15 @@ use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::queues::outgoing::queue::OutgoingQueueGuard;
 use crate::bridge::queues::outgoing::{OutgoingQueueError, QueuePurpose};
 use crate::bridge::requests::PendingRequest;
-
+use crate::bridge::services::renumbering::renumber;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
 use crate::bridge::translate::{
     Translated, TranslationContext, Unsendable, encode, for_windows, returned, why_invalidated,
+    without_copied_response_queue,
 };
 use crate::config::{BodyPolicy, Destination, Protection};
-use crate::mqqb::wire::{DeliveryMode, FormatName, MessageId, QueueField, TransactionHeader, UserMessage};
+use crate::mqqb::wire::{DeliveryMode, FormatName, MessageId, TransactionHeader, UserMessage};
 use crate::store::QueueId;
 use crate::telemetry::Kind;
 
@@ -134,7 +135,8 @@ impl ConsumerTask {
     ) -> Result<PreparedPacket, ProtectError> {
         let config = &self.route.config;
         let (now, own_queues) = (self.services.clock.unix_now(), self.own_queues.now());
-        let world = TranslationContext { fresh, now, acks: &self.acks, leads_to: own_queues.as_ref() };
+        let leads_to = &own_queues.of_connector(&config.from.connector);
+        let world = TranslationContext { fresh, now, acks: &self.acks, leads_to };
         let opened = match config.protection {
             Protection::Own { .. } => jose::opened(incoming, &self.opener).await?,
             Protection::Transparent => None,
@@ -142,6 +144,8 @@ impl ConsumerTask {
         let incoming = opened.as_ref().unwrap_or(incoming);
         let (converted, unwritten) = self.convert(incoming).await?;
         let incoming = converted.as_ref().unwrap_or(incoming);
+        let own_request = without_copied_response_queue(incoming, config, &own_queues);
+        let incoming = own_request.as_ref().unwrap_or(incoming);
         let unsendable = |why| match why {
             Unsendable::Destination(reason) => ProtectError::Lacking(reason),
             why => ProtectError::Refused(why.to_string()),
@@ -222,18 +226,6 @@ impl ConsumerTask {
         };
         self.deliveries.with(|ledger, _| ledger.keep_id(number, message.id(), machine.unwrap_or_default()))
     }
-}
-
-/// Gives a message a new id. Administration and response queues that were relative to the old source machine are made
-/// absolute.
-fn renumber(message: &mut UserMessage, id: MessageId) {
-    let user = &mut message.user;
-    for queue in [&mut user.admin, &mut user.response] {
-        if let QueueField::PrivateOnSource(number) = *queue {
-            *queue = QueueField::Private { machine: user.source_queue_manager, id: number };
-        }
-    }
-    (user.source_queue_manager, user.message_id) = (id.source, id.ordinal);
 }
 
 fn no_queue(why: OutgoingQueueError) -> ProtectError {

@@ -56,6 +56,7 @@ impl ConsumerTask {
         if config.protection == Protection::Transparent && is_signed(incoming) {
             return message.response_queue().map(|_| None).ok_or(ReplyError::Signed);
         }
+        let mut connector = config.from.connector.clone();
         let (reply_to, is_by_reply_to) = match address {
             ReplyAddress::Invalid => return Err(ReplyError::InvalidName),
             // The requester is on MSMQ, and expects MSMQ ids.
@@ -71,7 +72,13 @@ impl ConsumerTask {
                         message.user.response = QueueField::default();
                         return Ok(None);
                     }
-                    ResponseQueue::Named(queue) => Some(queue.clone()),
+                    ResponseQueue::Named(queue) => {
+                        // The operator has chosen this route, and so vouches for its connector.
+                        if let Ok(route) = self.admission.find(queue, NO_CALLED_ADDRESS) {
+                            connector.clone_from(&route.config.to.connector);
+                        }
+                        Some(queue.clone())
+                    }
                     ResponseQueue::Automatic if message.response_queue().is_some() => None,
                     ResponseQueue::Automatic => {
                         Some(self.admission.reply_queue(&config.from.connector).ok_or(ReplyError::NoRoute)?)
@@ -94,6 +101,7 @@ impl ConsumerTask {
             return Ok(None);
         }
         let mut requester = Requester::new(reply_to, correlation_id).ok_or(ReplyError::TooLong)?;
+        requester.connector = Some(connector);
         if let Some(Value::Text(name)) = incoming.headers.get(Requester::ID_TYPE_HEADER) {
             requester = requester.with_id_type(name);
         }

@@ -11,6 +11,7 @@ use crate::bridge::amqp_out::preparation::{PrepareError, PublishPreparer, expire
 use crate::bridge::amqp_out::reading::DecodedMessage;
 use crate::bridge::amqp_out::refusal_exchange::DivertedMessage;
 use crate::bridge::amqp_out::set_aside::UndeliverableMessage;
+use crate::bridge::routes::order_gate::OrderGate;
 use crate::bridge::routes::pace::ConfirmPace;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
@@ -76,6 +77,7 @@ impl<'a> ForwarderDriver<'a> {
             Action::ReportWaiting => services.states.set(&config.name, RouteState::Waiting),
             Action::ReportForwarding => services.states.set(&config.name, RouteState::Forwarding),
             Action::ReportFailing(reason) => {
+                self.route.order.failed();
                 services.states.set(&config.name, RouteState::Failing { reason, since: services.clock.unix_now() });
             }
             Action::Exit { is_settled } => return Some(is_settled),
@@ -210,6 +212,7 @@ impl<'a> ForwarderDriver<'a> {
             answers.extend(self.set_aside_handler.answers(ticket.asks.as_ref(), MessageClass::ACK_RECEIVE));
         }
         route.counters.confirmed(tickets.len() as u64);
+        self.advise_on_order();
         self.services.balances.delivered(Account::Queue(route.queue), tickets.len());
         let ages = tickets.iter().map(|ticket| (ticket.position.arrival(), Duration::from_secs(age(ticket))));
         route.counters.latency.confirmed(ages, now);
@@ -232,6 +235,32 @@ impl<'a> ForwarderDriver<'a> {
         } else {
             self.removals.start(confirmed, answers);
         }
+    }
+
+    /// Says once that the wait for order limits the route.
+    fn advise_on_order(&mut self) {
+        const CONFIRMS: usize = 500;
+        if self.waited_for_order == CONFIRMS {
+            return;
+        }
+        let is_waiting = self.machine.is_waiting_for_order(|| self.services.store.depth(self.route.queue).messages);
+        self.waited_for_order = if is_waiting { self.waited_for_order + 1 } else { 0 };
+        if self.waited_for_order < CONFIRMS {
+            return;
+        }
+        let config = &self.route.config;
+        let reason = self.order.borrow().why_wait.clone().unwrap_or_default();
+        let first = if reason == OrderGate::NO_API {
+            format!("add [connectors.{}.management]", config.to.connector)
+        } else {
+            "remove that cause".to_owned()
+        };
+        let second = if config.to.strict_order { "strict_order = false and " } else { "" };
+        tracing::info!(
+            event = "order_limits_rate", route = %config.name, reason,
+            remedy = %format_args!("{first}, or give up the order after a rejection with {second}transactional_order = false in [to]"),
+            "the route is limited by waiting for each confirm, which keeps its messages in order"
+        );
     }
 
     fn drop_unroutable(&self, tickets: &[PublishTicket]) {

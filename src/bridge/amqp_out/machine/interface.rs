@@ -15,7 +15,10 @@ pub(crate) struct Settings {
     pub(crate) max_in_flight: usize,
     /// Maximum number of messages per read.
     pub(crate) max_read: usize,
+    /// While a queue may reject messages, only one transactional message of each sender is in flight.
     pub(crate) transactional_order: bool,
+    /// While a queue may reject messages, only one message is in flight.
+    pub(crate) strict_order: bool,
     pub(crate) unroutable: OnUnroutable,
     pub(crate) expiry: OnExpiry,
     /// Maximum number of expiry deadlines kept in memory.
@@ -75,6 +78,8 @@ pub(crate) enum SetAsideOutcome {
 #[derive(Debug)]
 pub(crate) enum Event<M, T> {
     Link(BrokerLink),
+    /// Whether a queue may reject one message and accept the next. That is assumed at first, and after each failure.
+    MayReject(bool),
     OutletOpened,
     /// The queue's lock is held. Carries the messages published without a confirm under earlier holders.
     Locked(UnconfirmedPositions),

@@ -34,6 +34,11 @@ impl<M> Lookahead<M> {
         self.bytes
     }
 
+    /// Returns the number of messages that wait for an earlier one of their sender.
+    pub(super) fn held(&self) -> usize {
+        self.len - self.ready.len()
+    }
+
     pub(super) fn has_ready(&self) -> bool {
         !self.ready.is_empty()
     }

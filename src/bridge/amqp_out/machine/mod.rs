@@ -43,6 +43,7 @@ pub(crate) struct ForwarderMachine<M, T> {
     lock: ReaderLockState,
     cursor: Cursor,
     is_failing: bool,
+    order: Order,
     window: Window,
     backoff: Backoff,
     lookahead: Lookahead<M>,
@@ -66,6 +67,17 @@ enum Phase {
     BackingOff(Moment),
     /// The deadline for outstanding confirms; `None` once it has passed.
     Stopping(Option<Moment>),
+}
+
+/// How the order of messages is kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Order {
+    /// A message waits for the confirm of the one that it must follow.
+    Waiting,
+    /// The channel keeps it, because no queue rejects messages.
+    Pipelined,
+    /// Nothing is published until the pipelined messages are answered.
+    LeavingPipeline,
 }
 
 /// The lock that keeps operators from moving messages that are in flight.
@@ -104,6 +116,7 @@ impl<M, T> ForwarderMachine<M, T> {
             lock: ReaderLockState::default(),
             cursor: Cursor::default(),
             is_failing: false,
+            order: Order::Waiting,
             window: Window::new(settings.max_in_flight),
             backoff: Backoff::new(),
             lookahead: Lookahead::new([]),
@@ -124,6 +137,7 @@ impl<M, T> ForwarderMachine<M, T> {
                 self.link = link;
                 self.report_if_waiting();
             }
+            Event::MayReject(may_reject) => self.on_may_reject(may_reject),
             Event::OutletOpened => self.on_opened(),
             Event::Locked(in_doubt) => (self.lock.is_held, self.in_doubt) = (true, in_doubt),
             Event::LockWanted(is_wanted) => self.lock.is_wanted = is_wanted,
@@ -163,6 +177,10 @@ impl<M, T> ForwarderMachine<M, T> {
             return Some(action);
         }
         let is_settled = self.active.is_empty();
+        if is_settled && self.order == Order::LeavingPipeline {
+            self.discard_lookahead();
+            self.order = Order::Waiting;
+        }
         if let Phase::Stopping(deadline) = self.phase {
             // Removals have no deadline: the queue's next reader must not find confirmed messages.
             let is_done = self.removing.is_empty() && (is_settled || deadline.is_none());
@@ -197,7 +215,7 @@ impl<M, T> ForwarderMachine<M, T> {
         let (messages, bytes) = self.free_space();
         self.is_forwarding()
             && !self.lookahead.has_ready()
-            && messages > self.window.size() / 4
+            && messages > self.window_size() / 4
             && bytes > MAX_BYTES / 4
     }
 
@@ -239,6 +257,28 @@ impl<M, T> ForwarderMachine<M, T> {
         self.in_doubt
     }
 
+    /// Returns whether messages are held back only to keep their order. `depth` counts the messages in the queue.
+    pub(crate) fn is_waiting_for_order(&self, depth: impl FnOnce() -> u64) -> bool {
+        const MANY: usize = 16;
+        self.order == Order::Waiting
+            && self.link == BrokerLink::Up
+            && if self.settings.strict_order { depth() >= MANY as u64 } else { self.lookahead.held() >= MANY }
+    }
+
+    fn window_size(&self) -> usize {
+        if self.settings.strict_order && self.order != Order::Pipelined { 1 } else { self.window.size() }
+    }
+
+    fn on_may_reject(&mut self, may_reject: bool) {
+        let has_order = self.settings.strict_order || self.settings.transactional_order;
+        if may_reject && self.order == Order::Pipelined {
+            self.order = Order::LeavingPipeline;
+        } else if !may_reject && has_order && self.order != Order::Pipelined {
+            self.discard_lookahead();
+            self.order = Order::Pipelined;
+        }
+    }
+
     const fn owns_queue(&self) -> bool {
         self.lock.is_held && !self.lock.is_wanted
     }
@@ -246,7 +286,7 @@ impl<M, T> ForwarderMachine<M, T> {
     /// Returns the free capacity of the window, in messages and in bytes.
     fn free_space(&self) -> (usize, usize) {
         let bytes = self.active_bytes + self.lookahead.bytes();
-        (self.window.size().saturating_sub(self.pending()), MAX_BYTES.saturating_sub(bytes))
+        (self.window_size().saturating_sub(self.pending()), MAX_BYTES.saturating_sub(bytes))
     }
 
     fn open(&mut self) {
@@ -298,14 +338,15 @@ impl<M, T> ForwarderMachine<M, T> {
             if self.active.contains_key(&message.position) || self.removing.contains(&message.position) {
                 self.cursor.is_readable = true;
             } else {
-                message.sender = message.sender.filter(|_| self.settings.transactional_order);
+                message.sender =
+                    message.sender.filter(|_| self.settings.transactional_order && self.order == Order::Waiting);
                 self.lookahead.push(message);
             }
         }
     }
 
     fn publish(&mut self) -> Option<Action<M, T>> {
-        if !self.is_forwarding() {
+        if !self.is_forwarding() || self.order == Order::LeavingPipeline {
             return None;
         }
         // Hold back messages that can expire: once written to a blocked connection they cannot be withdrawn.
@@ -396,6 +437,7 @@ impl<M, T> ForwarderMachine<M, T> {
 
     fn fail(&mut self, reason: String) {
         self.cursor.needs_rewind = true;
+        self.on_may_reject(true);
         // Only the first reason is reported.
         if self.phase == Phase::Forwarding {
             (self.phase, self.is_failing) = (Phase::Draining, true);

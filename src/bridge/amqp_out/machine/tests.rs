@@ -4,6 +4,7 @@ const SETTINGS: Settings = Settings {
     max_in_flight: 8,
     max_read: usize::MAX,
     transactional_order: true,
+    strict_order: false,
     unroutable: OnUnroutable::Retry,
     expiry: OnExpiry::ToDisk,
     max_deadlines: 100,
@@ -89,6 +90,19 @@ fn only_transactional_messages_of_one_sender_wait_for_each_other() {
     let actions = it.read([from(1, 1), from(1, 2), from(2, 3), plain(4), plain(5)]);
     assert_eq!(actions, [Action::Publish(vec![from(1, 1), from(2, 3), plain(4), plain(5)])]);
     assert_eq!(it.answer(1, Ok(())), [Action::Remove(vec![1]), Action::Publish(vec![from(1, 2)]), read(false, 4)]);
+}
+
+#[test]
+fn pipelined_messages_are_answered_before_the_route_waits_again() {
+    let mut it = Fixture::forwarding(SETTINGS);
+    let unordered = |number| QueuedMessage { sender: None, ..from(1, number) };
+    it.on(Event::MayReject(false));
+    assert_eq!(it.read([from(1, 1), from(1, 2)]), [Action::Publish(vec![unordered(1), unordered(2)])]);
+    it.on(Event::MayReject(true));
+    assert_eq!(it.answer(1, Ok(())), [Action::Remove(vec![1]), read(false, 7)]);
+    assert_eq!(it.read([from(1, 3), from(1, 4)]), []);
+    assert_eq!(it.answer(2, Ok(())), [Action::Remove(vec![2]), read(true, 8)]);
+    assert_eq!(it.read([from(1, 3), from(1, 4)]), [Action::Publish(vec![from(1, 3)])]);
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub(crate) enum BrokerNaming {
 pub(crate) struct MsmqEndpoint {
     pub(crate) queue: String,
     pub(crate) machine: String,
-    /// `None` for a pulled queue, because a remote read does not tell.
+    /// `None` for a pulled queue whose route does not say, because a remote read does not tell.
     pub(crate) is_transactional: Option<bool>,
 }
 
@@ -114,7 +114,9 @@ impl EndpointTable {
             table.of_mut(&route.from.connector).join(&msmq, &BrokerEndpoint::queue(&route.from.queue));
         }
         let mut from_msmq: Vec<_> = config.routes.iter().collect();
-        from_msmq.sort_by_key(|route| (route.to.unpack.is_none(), options.pull(&route.name).is_some()));
+        from_msmq.sort_by_cached_key(|route| {
+            (route.to.unpack.is_none(), options.pull(&route.name).is_some(), !has_one_name(route))
+        });
         for route in from_msmq {
             table.add_source_queue(route, config, options);
         }
@@ -127,10 +129,10 @@ impl EndpointTable {
         let msmq = MsmqEndpoint {
             queue: queue.clone(),
             machine: options.machine_of(&route.name, &own.name).to_owned(),
-            is_transactional: options
-                .pull(&route.name)
-                .is_none()
-                .then_some(route.from.accepts != Accepts::NonTransactional),
+            is_transactional: match options.pull(&route.name) {
+                Some(source) => source.is_transactional,
+                None => Some(route.from.accepts != Accepts::NonTransactional),
+            },
         };
         let broker = BrokerEndpoint { exchange: route.to.exchange.clone(), key: route.fixed_key() };
         let endpoints = self.of_mut(&route.to.connector);
@@ -163,6 +165,16 @@ impl EndpointTable {
     fn of_mut(&mut self, connector: &str) -> &mut Endpoints {
         self.connectors.entry(connector.to_owned()).or_default()
     }
+}
+
+/// Returns whether a route's queue has the name of its exchange or routing key.
+fn has_one_name(route: &Route) -> bool {
+    let QueuePath::Private { name, .. } = &route.from.queue else { return false };
+    let in_broker = match route.to.exchange.as_str() {
+        "" | REBUS_DIRECT => route.fixed_key(),
+        exchange => Some(exchange.to_owned()),
+    };
+    in_broker.is_some_and(|other| other.eq_ignore_ascii_case(name))
 }
 
 fn destination(route: &ReturnRoute) -> Option<MsmqEndpoint> {

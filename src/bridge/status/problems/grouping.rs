@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::diagnosis::{Diagnosis, destination_reason};
 use super::observations::{DestinationFault, Observations, RouteFault, StoreFault, WaitingPlace};
-use super::{Problem, named_routes, refusals};
+use super::{Problem, broker_settings, named_routes, refusals};
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::status::refusals::RECENT;
@@ -38,6 +38,8 @@ pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     problems.extend(seen.reload.as_ref().map(reload));
     problems.extend(seen.queues.iter().filter(|queue| queue.has_no_route()).map(queue_without_route));
     problems.extend(seen.refusals.iter().map(|group| refusals::problem(group, seen.now)));
+    problems
+        .extend(seen.reviews.iter().flat_map(|(connector, review)| broker_settings::problems(connector, review, seen)));
     problems.extend(["refused-kept", "set-aside", "dead-letters"].into_iter().filter_map(|kind| kept(kind, seen)));
     problems
 }

@@ -4,6 +4,7 @@
 //! `observations` collects what is wrong, `grouping` makes one problem of the symptoms of one cause, `diagnosis`
 //! words it, and `lifecycle` decides when the log opens, repeats and closes it.
 
+mod broker_settings;
 mod diagnosis;
 mod grouping;
 pub(super) mod lifecycle;

@@ -15,6 +15,7 @@ use crate::bridge::routes::redaction::{addresses_by_content, conceal, conceal_bo
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::status::BridgeView;
+use crate::bridge::status::brokers::BrokerReview;
 use crate::bridge::status::report::{ConnectorStatus, DirectoryStatus, QueueStatus, StatusReport};
 use crate::bridge::status::route_health::{Obstacle, RouteHealth};
 use crate::config::{Acknowledge, Destination};
@@ -38,6 +39,8 @@ pub(super) struct Observations {
     pub(super) process: Vec<String>,
     /// The connectors that are not up.
     pub(super) connectors: Vec<ConnectorStatus>,
+    /// What the management APIs have shown, by connector.
+    pub(super) reviews: BTreeMap<String, BrokerReview>,
     pub(super) routes: Vec<RouteFault>,
     pub(super) destinations: Vec<DestinationFault>,
     /// Why the directory is unreachable.
@@ -106,6 +109,7 @@ impl BridgeView {
             // Ports that are closed for want of a broker are a symptom.
             process: self.ports.now().closed.iter().filter(|_| !active.is_cut_off()).cloned().collect(),
             connectors: connector_faults(&active, audience),
+            reviews: self.reviews.all().clone(),
             routes: self.route_faults(&active, audience),
             destinations: self.destination_faults(&active),
             directory: directory.as_ref().and_then(unreachable),

@@ -121,7 +121,9 @@ impl AddressTranslator<'_> {
                 format!("add a route from 'private$\\{0}' that publishes to \"{0}\"", shortened(name))
             }
             Err(Untranslated::UnknownKind) => {
-                "its queue is pulled, and MassTransit must be told whether it is transactional".to_owned()
+                "its queue is pulled, and MassTransit must be told whether it is transactional; write from.transactional in \
+                 the pulling route"
+                    .to_owned()
             }
             Err(Untranslated::Malformed) => "the address names no machine or queue".to_owned(),
         };

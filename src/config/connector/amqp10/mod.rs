@@ -6,10 +6,7 @@ use connector_api::BrokerConfig;
 
 use self::options::ConnectorOptions;
 use super::{AnyConnector, BrokerKind, broker};
-use crate::config::connection_string::is_connection_string;
-use crate::config::directory::{Password, PasswordSource};
-use crate::config::files::FileUse;
-use crate::config::login::MISPLACED_CONNECTION_STRING;
+use crate::config::directory::PasswordSource;
 use crate::config::raw::Section;
 use crate::config::target::TargetForm;
 use crate::config::uri_source::{AmqpUri, UriSource};
@@ -63,24 +60,5 @@ fn read_login(entry: &Section<'_>, secret_line: &mut Option<u32>) -> Option<(Str
         }
         return None;
     }
-    let (user, text) = (entry.text("user"), entry.text("password"));
-    let file = entry.path("password_file", FileUse::Secret).map(|file| PasswordSource::File(file.value));
-    match (entry.has("user"), entry.has("password"), entry.has("password_file")) {
-        (_, true, true) => {
-            entry.key_error("password_file", "conflicts with password; write only one of them".to_owned());
-        }
-        (true, false, false) => {
-            entry.missing("password_file", "write the file that holds the user's password, or password");
-        }
-        (false, true, _) | (false, _, true) => entry.missing("user", "write the user that the password belongs to"),
-        _ => {}
-    }
-    if let Some(text) = text.as_ref().filter(|text| !text.from_environment) {
-        secret_line.get_or_insert(text.line);
-    }
-    let parse = |text: &str| {
-        if is_connection_string(text) { Err(MISPLACED_CONNECTION_STRING.to_owned()) } else { Password::new(text) }
-    };
-    let given = text.and_then(|text| entry.parsed("password", &text, parse));
-    Some((user?.value, file.or(given.map(|given| PasswordSource::Given(given.value)))?))
+    broker::read_password_login(entry, secret_line)
 }

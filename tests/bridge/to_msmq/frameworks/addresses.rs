@@ -89,6 +89,29 @@ async fn a_pulled_queue_keeps_its_address_on_windows_and_is_no_response_queue_of
 }
 
 #[tokio::test]
+async fn of_several_routes_to_an_endpoint_the_one_with_its_name_takes_the_replies() {
+    let routes = vec![("a", inward("audit", "Billing", "x", "")), ("b", inward("billing", "Billing", "x", ""))];
+    let trip = RoundTrip::with_routes([THERE, TO_NSERVICEBUS], routes).await;
+    let message = trip.back(with(incoming("x"), &[(REPLY_TO, "Billing")])).await;
+    assert_eq!(packed(NServiceBus, &message).get(REPLY_TO), Some("billing@bridge01"));
+}
+
+#[tokio::test]
+async fn masstransit_learns_from_the_route_whether_a_pulled_queue_is_transactional() {
+    let server = RemoteReadServer::running();
+    let section = format!("[machines.till]\nhost = '127.0.0.1'\nport = {}\nlogin = 'none'", server.rpc_port());
+    let envelope = |address: &str| format!("<envelope><responseAddress>{address}</responseAddress></envelope>");
+    for (key, expected) in [("transactional = true", "msmq://till7/cash?tx=true"), ("", "exchange:cash")] {
+        let from = format!("{key}\nmachine = 'till'\nqueue = 'DIRECT=OS:till7\\");
+        let pulling = inward("cash", "", "cash", THERE).replace("queue = '", &from);
+        let trip = RoundTrip::with_sections([THERE, TO_REBUS], vec![("cash", pulling)], &section).await;
+        let content_type = Some("application/vnd.masstransit+xml".to_owned());
+        let message = trip.back(IncomingMessage { content_type, ..incoming(&envelope("exchange:cash")) }).await;
+        assert_eq!(message.properties.body, envelope(expected));
+    }
+}
+
+#[tokio::test]
 async fn rebus_addresses_may_name_an_exchange_or_be_a_list() {
     let mut trip = start(TO_REBUS).await;
     let (in_broker, in_msmq) = ("orders@Commands;sales;out", "orders@bridge01;sales@bridge01;shop@win01");

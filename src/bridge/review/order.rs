@@ -1,0 +1,21 @@
+//! Decides whether a route keeps its order without waiting for each confirm.
+//!
+//! A message is overtaken only if the broker does not take it, takes a later one, and gets the first again. A lost
+//! connection can't do that, because it ends all later messages too.
+
+use connector_management::Reach;
+
+use crate::config::{Route, RouteOptions, UnroutablePolicy};
+
+/// Returns why the route must wait, or `None` if it need not.
+pub(super) fn why_wait(route: &Route, options: &RouteOptions, reach: Option<&Reach<'_>>) -> Option<String> {
+    let Some(reach) = reach.filter(|reach| reach.is_complete && !reach.queues.is_empty()) else {
+        return Some("the queues that the route reaches are not known".to_owned());
+    };
+    if let Some(queue) = reach.queues.iter().find(|queue| queue.may_reject()) {
+        return Some(format!("queue {:?} may reject messages when it is full", queue.name()));
+    }
+    // A route that declares publishes an unroutable message once more.
+    let retries_unroutable = options.declare || route.unroutable_policy(options) == UnroutablePolicy::Retry;
+    (retries_unroutable && !reach.is_always_routed).then(|| "some routing keys may match no binding".to_owned())
+}

@@ -1,0 +1,34 @@
+//! The problems that a broker's management API shows.
+
+use super::Problem;
+use super::observations::Observations;
+use crate::bridge::review::Finding;
+use crate::bridge::status::brokers::BrokerReview;
+use crate::bridge::status::route_health::Obstacle;
+
+const KIND: &str = "broker-setting";
+/// One policy can affect thousands of queues.
+const MAX_FINDINGS: usize = 10;
+
+pub(super) fn problems(connector: &str, review: &BrokerReview, seen: &Observations) -> Vec<Problem> {
+    let is_failing =
+        |route: &String| seen.routes.iter().any(|it| it.route == *route && it.obstacle == Obstacle::Forwarding);
+    // Once a message has been returned, the route reports the missing binding itself.
+    let mut findings = review.findings.iter().filter(|it| !(it.stops_routes && it.routes.iter().all(is_failing)));
+    let problem = |Finding { key, cause, effect, remedy, routes, .. }: &Finding| {
+        Problem::new(KIND, cause, effect, remedy).of_routes(routes.clone()).identified_by(&[connector, key])
+    };
+    let mut problems: Vec<_> = findings.by_ref().take(MAX_FINDINGS).map(problem).collect();
+    if let more @ 1.. = findings.count() {
+        let cause = format!("the broker of connector {connector} has {more} more risky settings");
+        let problem =
+            Problem::new(KIND, &cause, "messages can be lost or delayed", "mqbridge check --online lists them");
+        problems.push(problem.about(connector).identified_by(&[connector]));
+    }
+    if let Some((reason, remedy)) = &review.failure {
+        let cause = format!("the management API of connector {connector} can't be read: {reason}");
+        let problem = Problem::new("management", &cause, "messages flow, but ordered ones more slowly", remedy);
+        problems.push(problem.about(connector).identified_by(&[connector]));
+    }
+    problems
+}

@@ -1,0 +1,60 @@
+//! The part of `check --online` that reads a broker's management API.
+
+use crate::bridge::review::{self, Review};
+use crate::commands::context::{CommandContext, Exit, report_failure};
+use crate::commands::output::write_escaped;
+use crate::config::{Accepts, Problem, Settings, Severity};
+
+/// Fails if the API can't be read, or a route can deliver nothing. Other settings may be intended, and are only
+/// warnings.
+pub(super) async fn check(
+    config: &Settings,
+    connector: &str,
+    context: &mut CommandContext<'_>,
+) -> (Exit, Vec<Problem>) {
+    let Some(management) = config.options.management.get(connector) else { return (Exit::Done, Vec::new()) };
+    let topology = match review::read(management).await {
+        Ok(topology) => topology,
+        Err(error) => {
+            let text = format!("connector {connector}: {} can't be read: {error}; {}", management.url, error.remedy());
+            return (report_failure(context, &text), Vec::new());
+        }
+    };
+    let from_msmq = config.routes.iter().filter(|route| route.to.connector == connector);
+    let from_msmq: Vec<_> = from_msmq.map(|route| (route, config.options.route(&route.name))).collect();
+    let to_msmq = config.return_routes.iter().filter(|route| route.from.connector == connector);
+    let to_msmq: Vec<_> = to_msmq.map(|route| (route, config.options.return_route(&route.name))).collect();
+    let Review { findings, waits } = Review::new(
+        &topology,
+        &management.ignore_queues,
+        from_msmq.iter().map(|(route, options)| (*route, options)),
+        to_msmq.iter().map(|(route, options)| (*route, options)),
+    );
+    let _ = writeln!(context.out, "connector {connector}: read bindings and policies from {}", management.url);
+    for (route, options) in &from_msmq {
+        let is_ordered =
+            route.to.strict_order || options.transactional_order && route.from.accepts != Accepts::NonTransactional;
+        if let Some(Some(why)) = waits.get(&route.name).filter(|_| is_ordered) {
+            let _ = write_escaped!(
+                context.out,
+                "route {}: waits for each confirm to keep its order, because {why}",
+                route.name
+            );
+        }
+    }
+    let (mut exit, mut problems) = (Exit::Done, Vec::new());
+    for finding in findings {
+        let text = format!("{}, so {}; {}", finding.cause, finding.effect, finding.remedy);
+        let severity = if finding.stops_routes { Severity::Error } else { Severity::Warning };
+        let problem = |route: &String| Problem {
+            severity,
+            file: config.route_file(route),
+            line: None,
+            key: None,
+            text: text.clone(),
+        };
+        problems.extend(finding.routes.iter().map(problem));
+        exit = if finding.stops_routes { Exit::Failed } else { exit };
+    }
+    (exit, problems)
+}

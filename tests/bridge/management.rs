@@ -1,0 +1,112 @@
+//! A running bridge that reads its broker's management API.
+
+use std::time::Duration;
+
+use connector_api::memory::PublishResponse;
+use serde_json::json;
+use test_support::management::{Answer, FakeManagement};
+use test_support::orders_route::{ORDERS, arrived, message, orders, send, transactional, treat};
+use test_support::setup::{Builder, RunningBridge, Setup};
+use test_support::thread_log;
+use test_support::wait::{pass, until};
+
+type Change<'a> = &'a dyn Fn(&FakeManagement);
+
+const NEVER: Duration = Duration::from_hours(24);
+
+fn api() -> FakeManagement {
+    let api = FakeManagement::start();
+    api.routing(&[("orders", "topic")], &[("orders", "#", "q")]);
+    api.queues(&[("q", json!({}))]);
+    api
+}
+
+fn setup(api: &FakeManagement, to: &str) -> Setup {
+    let section = format!("[connectors.memory.management]\nurl = '{}'", api.url());
+    Builder::in_process()
+        .table(&section)
+        .routes(&[orders("transactional = 'both'\nacknowledge = 'stored'", to)])
+        .build()
+}
+
+fn readings(api: &FakeManagement) -> usize {
+    api.requests().iter().filter(|request| request.contains("/api/overview")).count()
+}
+
+/// Returns when a reading that began after this call has taken effect, because the next one has begun.
+async fn read_again(api: &FakeManagement) {
+    let before = readings(api);
+    while readings(api) < before + 2 {
+        // Small steps, so that a reading in progress does not time out.
+        pass(Duration::from_millis(500)).await;
+    }
+}
+
+/// Sends five transactional messages while the broker confirms none, and returns how many it gets.
+async fn in_flight(setup: &Setup, running: &RunningBridge, first: u32, expected: usize) -> usize {
+    let before = arrived(setup).len();
+    setup.system.confirm_after(NEVER);
+    send(running, (first..first + 5).map(transactional)).await;
+    until("they are published", || arrived(setup).len() >= before + expected).await;
+    pass(Duration::from_secs(1)).await;
+    arrived(setup).len() - before
+}
+
+#[tokio::test]
+async fn ordered_messages_wait_for_each_confirm_only_in_doubt() {
+    let rejecting = json!({ "x-max-length": 5, "x-overflow": "reject-publish" });
+    let cases: [(Change<'_>, usize); 5] = [
+        (&|_| {}, 5),
+        (&|api| api.queues(&[("q", rejecting.clone())]), 1),
+        (&|api| api.routing(&[("orders", "headers")], &[("orders", "", "q")]), 1),
+        (&|api| api.queues(&[]), 1),
+        (&|api| api.answer("policies", Answer::Raw(String::new())), 1),
+    ];
+    for (to, (change, expected)) in ["", "strict_order = true"].into_iter().flat_map(|to| cases.map(|case| (to, case)))
+    {
+        let api = api();
+        let setup = setup(&api, to);
+        let running = setup.start().await;
+        until("the first reading", || api.requests().len() >= 7).await;
+        change(&api);
+        read_again(&api).await;
+        assert_eq!(in_flight(&setup, &running, 1, expected).await, expected, "{to}");
+        running.crash().await;
+    }
+}
+
+#[tokio::test]
+async fn after_a_negative_confirm_the_route_waits_although_the_api_is_silent() {
+    let api = api();
+    let setup = setup(&api, "");
+    let running = setup.start().await;
+    read_again(&api).await;
+    api.answer("overview", Answer::Silence);
+    treat(&setup, PublishResponse::Nack);
+    send(&running, [message(100)]).await;
+    until("the route fails", || running.failing().is_some()).await;
+    treat(&setup, PublishResponse::Accept);
+    // These widen the window again.
+    send(&running, (101..140).map(message)).await;
+    running.wait_for_depth(ORDERS, 0).await;
+    assert_eq!(in_flight(&setup, &running, 1, 1).await, 1);
+    running.crash().await;
+}
+
+#[tokio::test]
+async fn a_route_says_once_that_the_wait_limits_it() {
+    thread_log::install();
+    let setup = Setup::new("", &[orders("acknowledge = 'stored'", "strict_order = true")]);
+    setup.system.block("to build a backlog");
+    let running = setup.start().await;
+    send(&running, (1..=1100).map(message)).await;
+    setup.system.unblock();
+    running.wait_for_depth(ORDERS, 0).await;
+    let lines = thread_log::take_lines("order_limits_rate");
+    assert_eq!(lines.len(), 1);
+    assert!(
+        ["[connectors.memory.management]", "strict_order = false"].iter().all(|it| lines[0].contains(it)),
+        "{lines:?}"
+    );
+    running.crash().await;
+}
