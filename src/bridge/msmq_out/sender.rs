@@ -93,7 +93,7 @@ impl OutgoingSender {
     pub(super) async fn run(mut self) {
         let context = Arc::clone(&self.context);
         while !self.stop.is_requested() {
-            if !self.act(None).await {
+            if !self.needs_session().await {
                 self.queue.state.idles();
                 self.wait_for_work(true).await;
                 if self.drop_if_unused().await {
@@ -119,6 +119,13 @@ impl OutgoingSender {
             }
         }
         self.queue.state.stops();
+    }
+
+    /// Reads on without a session, and returns whether a message waits for one.
+    async fn needs_session(&mut self) -> bool {
+        // Reading makes the ledger forget removed rows, which an operator's command may still have to look up.
+        let _lock = self.queue.reader_lock.enter().await;
+        self.act(None).await
     }
 
     /// Sends on a session until it ends. `last_ip` is the machine's last known address when the session was chosen.

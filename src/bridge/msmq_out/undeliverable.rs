@@ -27,6 +27,8 @@ impl OutgoingSender {
             self.sweeps.begin();
         }
         loop {
+            // Otherwise an operator could move or purge a message as it expires, and it would be counted twice.
+            let _lock = self.queue.reader_lock.enter().await;
             let messages = match self.watcher.read(MAX_IN_FLIGHT, READ_BYTES).await {
                 Ok(messages) if messages.is_empty() => break,
                 Ok(messages) => messages,

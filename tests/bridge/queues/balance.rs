@@ -47,3 +47,20 @@ async fn a_purge_while_the_channel_is_lost_counts_each_message_once() {
     }
     site.take(Step::MachineOn(true)).await.stop().await;
 }
+
+/// The sender keeps trying to connect meanwhile, and must not make the ledger forget what it has withdrawn.
+#[tokio::test]
+async fn a_slow_purge_of_messages_that_are_withdrawn_meanwhile_counts_each_once() {
+    let [route, ..] = OUTWARD;
+    let site = Site::start(0).await.take(Step::MachineOn(false)).await;
+    let mut site = site.take(Step::Publish(route, vec![Published::Good; 3])).await;
+    let mut purge = site.running.bridge.view().internal().begin_purge(&site.outgoing(route)).unwrap();
+    site.model.purged.extend(site.numbers_in(&site.outgoing(route)));
+    let mut step = Box::pin(purge.step());
+    if futures_util::poll!(&mut step).is_pending() {
+        site.perform(Step::BrokerUp(false)).await;
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        step.await.unwrap();
+    }
+    site.take(Step::BrokerUp(true)).await.take(Step::MachineOn(true)).await.stop().await;
+}
