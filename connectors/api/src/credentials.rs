@@ -207,6 +207,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    #[allow(clippy::disallowed_methods, reason = "the clock of this test is virtual")]
+    async fn there_is_no_delay_between_the_nodes_of_one_round() {
+        let (shared, began) = (SharedCredentials::new(cluster("new")), tokio::time::Instant::now());
+        let open = |uri: BrokerUri, _| ready(if uri.host() == "b" { Ok(()) } else { Err("refused") });
+        shared.connect(&mut 0, open, drop).await;
+        assert_eq!(began.elapsed(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_failed_reload_keeps_the_credentials_and_is_reported_once_for_each_node() {
         let missing = || Err("no file".to_owned());
         let empty = Ok(Credentials::new(Vec::new(), None));

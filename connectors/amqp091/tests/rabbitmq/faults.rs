@@ -234,11 +234,8 @@ async fn the_first_reachable_address_is_used() {
     let peer = BrokerClient::shared().await;
     let nobody = testkit::Proxy::refusing(peer.port()).unwrap();
     let (dead, alive) = (nobody.uri(), peer.uri());
-    // With this many addresses, even the shortest backoff between them (50 ms) would exceed the limit.
-    let addresses = [vec![dead.as_str(); 600], vec![alive, &dead]].concat();
-    let connector = connector(&addresses);
-    let opening = timeout(Duration::from_secs(30), open(&connector, "several"));
-    let mut outlet = opening.await.expect("there is no delay between addresses");
+    let connector = connector(&[&dead, &dead, alive, &dead]);
+    let mut outlet = open(&connector, "several").await;
     let status = await_status(&connector, is_up).await;
     assert_eq!(status, Status::Up { peer: format!("amqp://127.0.0.1:{}/%2f", peer.port()) });
     assert!(deliver_one(&mut *outlet, numbered(&peer.queue(&[]).await, 0)).await.is_ok());
