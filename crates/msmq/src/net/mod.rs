@@ -5,7 +5,7 @@
 //!   message is safe.
 //! * [`SessionPool`] keeps one session per remote machine, reconnects after failures, and reuses incoming sessions.
 //! * [`PingResponder`] answers the datagrams that old versions of Windows send before they connect.
-//! * `RemoteQueue` reads a queue on a Windows machine. It needs the feature `remote`.
+//! * `RemoteQueue` reads a queue on a Windows machine, and `QueueBrowser` only looks into one. They need the feature `remote`.
 
 mod clock;
 mod counters;
@@ -47,7 +47,10 @@ pub use ports::open_port;
 #[doc(hidden)]
 pub use remote::RpcConnection;
 #[cfg(feature = "remote")]
-pub use remote::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
+pub use remote::{
+    Anonymous, QueueBrowser, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue, RemoteTrace,
+    TracedStep,
+};
 pub use sender::{Sender, SenderError};
 pub use session_handle::{SendRequest, SessionHandle};
 pub use sessions::{SessionLimits, SessionReport, SessionRole, Sessions};

@@ -14,6 +14,8 @@ pub const MAX_ANSWER_SIZE: usize = 6 << 20;
 const MAX_EMPTY_FRAGMENTS: u32 = 64;
 /// Sealed data is padded to a multiple of this (MS-RPCE 2.2.2.11).
 const SEAL_ALIGNMENT: usize = 16;
+/// A fault has its code and four reserved bytes before any data.
+const FAULT_HEADER_SIZE: usize = CALL_HEADER_SIZE + 8;
 /// The call id of all PDUs of the bind.
 const BIND_CALL: u32 = 1;
 
@@ -29,7 +31,8 @@ pub enum Answer {
 
 /// A connection to one RPC interface. With a login, every call is sealed and every response must be.
 ///
-/// Send what the methods append to `output`, and give what arrives to [`Self::receive`]. An error ends the connection.
+/// Send what the methods append to `output`, and give what arrives to [`Self::receive`]. An error ends the connection,
+/// except for a fault that answers a call: see [`Self::is_idle`].
 pub struct Connection {
     interface: Interface,
     security: Option<Box<dyn SecurityContext>>,
@@ -100,6 +103,11 @@ impl Connection {
         self.login == Login::Unanswered
     }
 
+    /// Returns whether the connection is ready for a call. It still is after a fault that has failed only the last call.
+    pub const fn is_idle(&self) -> bool {
+        matches!(self.state, State::Idle)
+    }
+
     /// Appends a request to `output`. The bind or the previous call must have its answer.
     pub fn call(&mut self, opnum: u16, stub: &[u8], output: &mut BytesMut) -> Result<(), RpcError> {
         let State::Idle = mem::replace(&mut self.state, State::Failed) else {
@@ -127,7 +135,8 @@ impl Connection {
     /// During the bind it appends the login's last token to `output`.
     pub fn receive(&mut self, input: &mut BytesMut, output: &mut BytesMut) -> Result<Option<Answer>, RpcError> {
         let result = self.receive_pdus(input, output);
-        if result.is_err() {
+        // A fault has set the state itself.
+        if result.as_ref().is_err_and(|error| !matches!(error, RpcError::Failed(_))) {
             self.state = State::Failed;
         }
         result
@@ -193,8 +202,16 @@ impl Connection {
         let (content, verifier) = pdu.split_at_mut(header.size - header.verifier_size());
         let body = &content[HEADER_SIZE..];
         match (header.kind, mem::replace(&mut self.state, State::Failed)) {
-            // Neither signature nor call id is checked: a fault can only fail, and may belong to the `auth3`.
-            (pdu::FAULT, state) => Err(self.fault(body, &state)),
+            // A fault needs neither a signature nor the call's id: it can only fail, and may belong to the `auth3`.
+            (pdu::FAULT, state) => {
+                let error = self.fault(body, &state);
+                let is_answer =
+                    header.call_id == self.call_id && matches!(state, State::Calling(answer) if !answer.has_begun);
+                if is_answer && matches!(error, RpcError::Failed(_)) && self.follow_fault(content, verifier) {
+                    self.state = State::Idle;
+                }
+                Err(error)
+            }
             (pdu::SHUTDOWN, _) => Err(RpcError::Shutdown),
             (pdu::BIND_NAK, State::Binding) => Err(self.rejection(Reader::new(body).u16("the reason")?)),
             _ if header.call_id != self.call_id => Err(RpcError::Malformed("it belongs to another call")),
@@ -281,6 +298,15 @@ impl Connection {
         }
         let size = body.len().checked_sub(padding).ok_or(RpcError::Malformed("its padding is longer than its data"))?;
         Ok((&body[..size], announced as usize))
+    }
+
+    /// Verifies a fault if it is signed, because it has then used a sequence number. Returns whether calls can go on.
+    fn follow_fault(&mut self, content: &mut [u8], verifier: &[u8]) -> bool {
+        let Some(security) = self.security.as_mut().filter(|_| !verifier.is_empty()) else { return true };
+        let Some((header, body)) = content.split_at_mut_checked(FAULT_HEADER_SIZE) else { return false };
+        pdu::split_verifier(verifier, security.auth_type()).is_ok_and(|(_, trailer, signature)| {
+            security.unseal(Fragment { header, body, trailer, signs_header: self.signs_header }, signature).is_ok()
+        })
     }
 
     fn fault(&self, body: &[u8], state: &State) -> RpcError {

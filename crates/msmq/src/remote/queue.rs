@@ -5,15 +5,15 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes};
 
 use super::ndr::{self, Reader};
+use super::open::OpenRequest;
 use super::{Call, RpcError, Status};
-use crate::wire::{DirectName, Guid, Protocol, QueuePath};
+use crate::wire::{DirectName, Guid};
 
 /// The largest body that a start asks for. MSMQ's own limit is 4 MiB.
 const MAX_BODY_SIZE: u32 = 0x50_0000;
-/// `QUEUE_FORMAT_TYPE_DIRECT` (MS-MQMQ 2.2.6).
-const DIRECT: u8 = 3;
 const ACTION_RECEIVE: u32 = 0;
 const ACTION_PEEK_CURRENT: u32 = 0x8000_0000;
+const ACTION_PEEK_NEXT: u32 = 0x8000_0001;
 /// `stFullPacket` (MS-MQRR 2.2.7).
 const FULL_PACKET: u16 = 0;
 
@@ -54,39 +54,30 @@ pub struct RemoteMessage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueHandle([u8; 20]);
 
+/// A position in an open queue. It is valid only with the handle that created it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cursor(u32);
+
+impl Cursor {
+    /// The front of the queue.
+    const NONE: Self = Self(0);
+}
+
 impl Call<QueueHandle> {
-    /// `R_OpenQueue` (MS-MQRR 3.1.4.2). `client` identifies the reader.
+    /// `R_OpenQueue` (MS-MQRR 3.1.4.2), as a client in a workgroup sends it. `client` identifies the reader.
     pub fn open_queue(queue: &DirectName, access: Access, client: Guid) -> Result<Self, RpcError> {
-        if !matches!(queue.protocol, Protocol::Os | Protocol::Tcp) {
-            return Err(RpcError::InvalidRequest("only a queue with a DIRECT=OS: or DIRECT=TCP: name can be read"));
-        }
-        // These need another `QUEUE_FORMAT`. Sent as a plain name, they might open the main queue.
-        if !matches!(queue.queue, QueuePath::Private { suffix: None, .. } | QueuePath::Public { suffix: None, .. }) {
-            return Err(RpcError::InvalidRequest("journals, dead-letter queues and sub-queues cannot be read"));
-        }
-        let text = queue.to_text();
-        let name = ndr::utf16(&text);
-        let (Ok(count), false) = (u16::try_from(name.len() / 2 + 1), text.contains('\0')) else {
-            return Err(RpcError::InvalidRequest("the queue's name is too long or contains a NUL"));
-        };
-        let (access, share_mode) = match access {
-            Access::Peek => (0x20, 0),
-            Access::Receive => (1, 0),
-            Access::ReceiveExclusive => (1, 1),
-        };
-        // QUEUE_FORMAT: type, suffix, reserved, then a union with its own copy of the type.
-        let mut stub = vec![DIRECT, 0, 0, 0, DIRECT];
-        let (pointer, offset) = (0x2_0000, 0);
-        ndr::put_u32s(&mut stub, &[pointer, count.into(), offset, count.into()]);
-        stub.put_slice(&name);
-        stub.put_u16_le(0);
-        ndr::put_u32s(&mut stub, &[access, share_mode]);
-        stub.put_slice(&client.to_wire());
-        stub.put_u32_le(1); // fNonRoutingServer
-        stub.put_slice(&[6, 1]); // Major, Minor
-        stub.put_u16_le(7601); // BuildNumber
-        stub.put_u32_le(1); // fWorkgroup
-        Ok(Self { opnum: 2, stub, decode: opened })
+        Ok(Self::open(&OpenRequest::new(queue, access, client)?))
+    }
+
+    pub(crate) fn open(request: &OpenRequest) -> Self {
+        Self { opnum: 2, stub: request.encode(), decode: opened }
+    }
+}
+
+impl Call<Cursor> {
+    /// `R_CreateCursor` (MS-MQRR 3.1.4.4).
+    pub fn create_cursor(queue: QueueHandle) -> Self {
+        Self { opnum: 4, stub: queue.0.to_vec(), decode: cursor_created }
     }
 }
 
@@ -95,23 +86,32 @@ impl Call<Option<RemoteMessage>> {
     ///
     /// `request_id` must differ from those of the handle's receives that have not been ended.
     pub fn start_receive(queue: QueueHandle, request_id: u32, wait: Duration) -> Self {
-        Self::start(queue, ACTION_RECEIVE, request_id, wait)
+        Self::start(queue, Cursor::NONE, ACTION_RECEIVE, request_id, wait)
     }
 
     /// `R_StartReceive` that returns the first free message without locking it or waiting for one.
     pub fn peek(queue: QueueHandle, request_id: u32) -> Self {
-        Self::start(queue, ACTION_PEEK_CURRENT, request_id, Duration::ZERO)
+        Self::peek_current(queue, Cursor::NONE, request_id)
     }
 
-    fn start(queue: QueueHandle, action: u32, request_id: u32, wait: Duration) -> Self {
+    /// Like [`Self::peek`], and moves a new cursor to that message.
+    pub fn peek_current(queue: QueueHandle, cursor: Cursor, request_id: u32) -> Self {
+        Self::start(queue, cursor, ACTION_PEEK_CURRENT, request_id, Duration::ZERO)
+    }
+
+    /// Moves a cursor that has returned a message to the next free one, and returns that without locking it.
+    pub fn peek_next(queue: QueueHandle, cursor: Cursor, request_id: u32) -> Self {
+        Self::start(queue, cursor, ACTION_PEEK_NEXT, request_id, Duration::ZERO)
+    }
+
+    fn start(queue: QueueHandle, cursor: Cursor, action: u32, request_id: u32, wait: Duration) -> Self {
         // The largest value means "for ever".
         let wait = wait.as_millis().min((u32::MAX - 1).into()) as u32;
         let mut stub = Vec::with_capacity(56);
         stub.put_slice(&queue.0);
         ndr::pad(&mut stub, 8);
         stub.put_u64_le(0); // LookupId
-        let cursor = 0;
-        ndr::put_u32s(&mut stub, &[cursor, action, wait, request_id, MAX_BODY_SIZE, MAX_BODY_SIZE]);
+        ndr::put_u32s(&mut stub, &[cursor.0, action, wait, request_id, MAX_BODY_SIZE, MAX_BODY_SIZE]);
         Self { opnum: 7, stub, decode: started }
     }
 }
@@ -129,6 +129,12 @@ impl Call<()> {
         Self { opnum: 9, stub, decode: |answer| succeeded(Reader::new(answer)) }
     }
 
+    /// `R_CloseCursor` (MS-MQRR 3.1.4.5).
+    pub fn close_cursor(queue: QueueHandle, cursor: Cursor) -> Self {
+        let stub = [&queue.0[..], &cursor.0.to_le_bytes()].concat();
+        Self { opnum: 5, stub, decode: |answer| succeeded(Reader::new(answer)) }
+    }
+
     /// `R_CloseQueue` (MS-MQRR 3.1.4.3).
     pub fn close_queue(queue: QueueHandle) -> Self {
         Self { opnum: 3, stub: queue.0.to_vec(), decode: closed }
@@ -141,6 +147,13 @@ fn opened(answer: &Bytes) -> Result<QueueHandle, RpcError> {
     let handle = reader.array("the queue handle")?;
     reader.finish()?;
     if handle == [0; 20] { Err(RpcError::Malformed("the queue handle is null")) } else { Ok(QueueHandle(handle)) }
+}
+
+fn cursor_created(answer: &Bytes) -> Result<Cursor, RpcError> {
+    let mut reader = Reader::new(answer);
+    let cursor = Cursor(reader.u32("the cursor")?);
+    succeeded(reader)?;
+    if cursor == Cursor::NONE { Err(RpcError::Malformed("the cursor is null")) } else { Ok(cursor) }
 }
 
 fn closed(answer: &Bytes) -> Result<(), RpcError> {
@@ -164,7 +177,7 @@ fn started(answer: &Bytes) -> Result<Option<RemoteMessage>, RpcError> {
     let sections = if reader.pointer("the sections")? { sections(&mut reader, count)? } else { Vec::new() };
     match reader.status()? {
         Status::OK => {}
-        Status::IO_TIMEOUT => return Ok(None),
+        status if status.means_no_message() => return Ok(None),
         status => return Err(RpcError::Failed(status)),
     }
     let sent = sections.iter().map(|section| u64::from(section.size)).sum();

@@ -9,11 +9,6 @@ impl Status {
     pub(crate) const ACCESS_DENIED: Self = Self(5);
     pub(crate) const UNKNOWN_AUTHN_SERVICE: Self = Self(0x6D3);
     pub(crate) const NOT_REGISTERED: Self = Self(0x16C9_A0D6);
-    pub(crate) const QUEUE_NOT_FOUND: Self = Self(0xC00E_0003);
-    pub(crate) const SHARING_VIOLATION: Self = Self(0xC00E_0009);
-    pub(crate) const IO_TIMEOUT: Self = Self(0xC00E_001B);
-    pub(crate) const QUEUE_ACCESS_DENIED: Self = Self(0xC00E_0025);
-    pub(crate) const QUEUE_DELETED: Self = Self(0xC00E_005A);
 
     pub(crate) const fn new(code: u32) -> Self {
         Self(code)
@@ -27,8 +22,43 @@ impl Status {
     /// Returns whether a server reports a failed login with this fault. MS-RPCE 3.3.1.5.2.1 leaves the code open.
     pub(crate) const fn refuses_login(self) -> bool {
         let is_win32 = matches!(self.0, 5 | 0x525..=0x533 | 0x569 | 0x701 | 0x721 | 0x773 | 0x775);
-        // `nca_s_proto_error`, and any code of SSPI or the kernel.
-        is_win32 || matches!(self.0, 0x1C01_000B | 0x8009_0300..=0x8009_03FF | 0xC000_0000..=0xC000_FFFF)
+        // Only the kernel's logon codes (MS-ERREF 2.3.1): Message Queuing uses others for the errors of a queue.
+        let is_ntstatus = matches!(
+            self.0,
+            0xC000_0064 | 0xC000_006A | 0xC000_006D
+                ..=0xC000_0072
+                    | 0xC000_015B
+                    | 0xC000_018C
+                    | 0xC000_018D
+                    | 0xC000_0193
+                    | 0xC000_0224
+                    | 0xC000_0234
+                    | 0xC000_0413
+                    | 0xC000_0418
+        );
+        // `nca_s_proto_error`, and any code of SSPI.
+        is_win32 || is_ntstatus || matches!(self.0, 0x1C01_000B | 0x8009_0300..=0x8009_03FF)
+    }
+
+    /// MS-MQRR 3.1.4.7 lists these three codes, and does not say which one an empty queue gives.
+    pub(crate) const fn means_no_message(self) -> bool {
+        matches!(self.0, 0xC00E_001B | 0xC00E_001D | 0xC00E_0088)
+    }
+
+    /// Like the next two methods, it accepts the code of Message Queuing and that of the kernel (MS-MQMP 3.1.4.2).
+    #[cfg(feature = "remote")]
+    pub(crate) const fn means_queue_in_use(self) -> bool {
+        matches!(self.0, 0xC00E_0009 | 0xC000_0043)
+    }
+
+    #[cfg(feature = "remote")]
+    pub(crate) const fn means_missing_right(self) -> bool {
+        matches!(self.0, 0xC00E_0025 | 0xC000_0022)
+    }
+
+    #[cfg(feature = "remote")]
+    pub(crate) const fn means_missing_queue(self) -> bool {
+        matches!(self.0, 0xC00E_0003 | 0xC00E_005A | 0xC000_0034)
     }
 
     const fn name(self) -> Option<&'static str> {
@@ -48,6 +78,13 @@ impl Status {
             0x1C01_0003 => "nca_s_unk_if",
             0x1C01_000B => "nca_s_proto_error",
             0x8009_030C => "SEC_E_LOGON_DENIED",
+            0xC000_0008 => "STATUS_INVALID_HANDLE",
+            0xC000_0022 => "STATUS_ACCESS_DENIED",
+            0xC000_0034 => "STATUS_OBJECT_NAME_NOT_FOUND",
+            0xC000_0043 => "STATUS_SHARING_VIOLATION",
+            0xC000_006D => "STATUS_LOGON_FAILURE",
+            0xC000_0234 => "STATUS_ACCOUNT_LOCKED_OUT",
+            0xC000_0418 => "STATUS_NTLM_BLOCKED",
             0xC00E_0001 => "MQ_ERROR",
             0xC00E_0003 => "MQ_ERROR_QUEUE_NOT_FOUND",
             0xC00E_0006 => "MQ_ERROR_INVALID_PARAMETER",
@@ -57,6 +94,7 @@ impl Status {
             0xC00E_000B => "MQ_ERROR_SERVICE_NOT_AVAILABLE",
             0xC00E_0013 => "MQ_ERROR_NO_DS",
             0xC00E_001B => "MQ_ERROR_IO_TIMEOUT",
+            0xC00E_001C => "MQ_ERROR_ILLEGAL_CURSOR_ACTION",
             0xC00E_001D => "MQ_ERROR_MESSAGE_ALREADY_RECEIVED",
             0xC00E_001E => "MQ_ERROR_ILLEGAL_FORMATNAME",
             0xC00E_0020 => "MQ_ERROR_UNSUPPORTED_FORMATNAME_OPERATION",

@@ -9,9 +9,10 @@ use tokio::net::TcpStream;
 
 use super::error::{Cause, Step, Transport};
 use super::link::Link;
-use super::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine};
+use super::trace::StepRecorder;
+use super::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteTrace};
 use crate::net::{connect, resolve};
-use crate::remote::{Call, Interface, RpcError};
+use crate::remote::{Call, Interface, RpcError, Status};
 
 /// Keeps firewalls from forgetting a connection on which no call is made.
 const KEEP_ALIVE: TcpKeepalive = TcpKeepalive::new().with_time(Duration::from_secs(60));
@@ -23,6 +24,8 @@ pub struct RpcConnection {
     address: SocketAddr,
     /// A call takes it and puts it back on success, so an error or a cancellation closes the socket.
     link: Option<Box<Link<TcpStream>>>,
+    pub(super) is_sealed: bool,
+    trace: Option<RemoteTrace>,
 }
 
 impl RpcConnection {
@@ -33,12 +36,9 @@ impl RpcConnection {
         interface: Interface,
     ) -> Result<Self, RemoteError> {
         let port = machine.port.unwrap_or(machine.mapper_port);
-        let mut addresses = resolve(&machine.host, port).await.map_err(|why| RemoteError {
-            host: machine.host.clone(),
-            port,
-            step: Step::Connect,
-            cause: Transport::Connect(why).into(),
-        })?;
+        let recorder = StepRecorder::begin(machine.trace.as_ref(), Step::Resolve, port, None);
+        let resolved = resolve(&machine.host, port).await;
+        let mut addresses = recorder.finish(resolved.map_err(|why| unconnected(machine, port, Step::Connect, why)))?;
         if machine.port.is_none() {
             let (mapper, ports) = match Self::map(machine, &addresses, &Anonymous, interface).await {
                 // MS-RPCE 3.1.1.1.3: a machine can restrict its mapper to clients that log in.
@@ -59,12 +59,24 @@ impl RpcConnection {
 
     /// Calls a method with parameters that are already encoded, and returns the data of its response.
     pub async fn call(&mut self, opnum: u16, stub: &[u8]) -> Result<Bytes, RemoteError> {
-        self.exchange(Step::Call, opnum, stub, Duration::ZERO, Ok).await
+        self.exchange(Step::Call, opnum, stub, Duration::ZERO, Ok, |_| None).await
     }
 
     /// Makes a call whose answer may begin `wait` later than usual.
     pub(super) async fn invoke<T>(&mut self, step: Step, call: Call<T>, wait: Duration) -> Result<T, RemoteError> {
-        self.exchange(step, call.opnum(), call.stub(), wait, |answer| call.decode(&answer)).await
+        self.exchange(step, call.opnum(), call.stub(), wait, |answer| call.decode(&answer), |_| None).await
+    }
+
+    /// Like [`Self::invoke`], but a fault that `is_expected` gives `None` and leaves the connection open.
+    pub(super) async fn try_invoke<T>(
+        &mut self,
+        step: Step,
+        call: Call<T>,
+        wait: Duration,
+        is_expected: fn(Status) -> bool,
+    ) -> Result<Option<T>, RemoteError> {
+        let decode = |answer| call.decode(&answer).map(Some);
+        self.exchange(step, call.opnum(), call.stub(), wait, decode, |status| is_expected(status).then_some(None)).await
     }
 
     async fn exchange<T>(
@@ -74,10 +86,23 @@ impl RpcConnection {
         stub: &[u8],
         wait: Duration,
         decode: impl FnOnce(Bytes) -> Result<T, RpcError>,
+        decode_fault: impl FnOnce(Status) -> Option<T>,
     ) -> Result<T, RemoteError> {
         let mut link = self.link.take().ok_or_else(|| self.error(step, Transport::Unusable))?;
-        let answer = link.call(opnum, stub, wait).await.map_err(|cause| self.error(step, cause))?;
-        let value = decode(answer).map_err(|error| self.error(step, error))?;
+        let recorder = StepRecorder::begin(self.trace.as_ref(), step, self.port(), Some(opnum));
+        let result = match link.call(opnum, stub, wait, &recorder).await {
+            Ok(answer) => {
+                if step.returns_status() {
+                    recorder.returned(&answer);
+                }
+                decode(answer).map_err(Cause::from)
+            }
+            Err(Cause::Rpc(RpcError::Failed(status))) if link.is_idle() => {
+                decode_fault(status).ok_or(RpcError::Failed(status).into())
+            }
+            Err(cause) => Err(cause),
+        };
+        let value = recorder.finish(result.map_err(|cause| self.error(step, cause)))?;
         self.link = Some(link);
         Ok(value)
     }
@@ -110,26 +135,31 @@ impl RpcConnection {
     ) -> Result<Self, RemoteError> {
         let mut failures = Vec::new();
         for &address in addresses {
-            match connect(&[address], machine.connect_timeout).await {
-                Ok((stream, _)) => {
-                    let unbound = Self { host: machine.host.clone(), address, link: None };
-                    let options = stream.set_nodelay(true).and(SockRef::from(&stream).set_tcp_keepalive(&KEEP_ALIVE));
-                    options.map_err(|error| unbound.error(connecting, Transport::from(error)))?;
-                    let context = login.context().await;
-                    let security = context.map_err(|error| unbound.error(binding, RpcError::from(error)))?;
-                    let bound = Link::bind(stream, interface, security, machine.call_timeout).await;
-                    let link = bound.map_err(|cause| unbound.error(binding, cause))?;
-                    return Ok(Self { link: Some(Box::new(link)), ..unbound });
+            let record = |step| StepRecorder::begin(machine.trace.as_ref(), step, address.port(), None);
+            let recorder = record(Step::Connect);
+            let connected = connect(&[address], machine.connect_timeout).await;
+            let refused = |error: &dyn ToString| unconnected(machine, address.port(), connecting, error.to_string());
+            let stream = match recorder.finish(connected.map_err(|error| refused(&error))) {
+                Ok((stream, _)) => stream,
+                Err(error) => {
+                    failures.push(error.cause.to_string());
+                    continue;
                 }
-                Err(error) => failures.push(error.to_string()),
-            }
+            };
+            let (host, trace) = (machine.host.clone(), machine.trace.clone());
+            let mut connection = Self { host, address, link: None, is_sealed: false, trace };
+            let options = stream.set_nodelay(true).and(SockRef::from(&stream).set_tcp_keepalive(&KEEP_ALIVE));
+            options.map_err(|error| connection.error(connecting, Transport::from(error)))?;
+            let recorder = record(binding);
+            let bound = async {
+                let security = login.context().await.map_err(RpcError::from)?;
+                connection.is_sealed = security.is_some();
+                Link::bind(stream, interface, security, machine.call_timeout, &recorder).await
+            };
+            let bound = bound.await.map_err(|cause| connection.error(binding, cause));
+            return Ok(Self { link: Some(Box::new(recorder.finish(bound)?)), ..connection });
         }
-        Err(RemoteError {
-            host: machine.host.clone(),
-            port: addresses.first().map_or(0, SocketAddr::port),
-            step: connecting,
-            cause: Transport::Connect(failures.join("; ")).into(),
-        })
+        Err(unconnected(machine, addresses.first().map_or(0, SocketAddr::port), connecting, failures.join("; ")))
     }
 
     fn error(&self, step: Step, cause: impl Into<Cause>) -> RemoteError {
@@ -141,6 +171,10 @@ impl RemoteError {
     fn denies_access(&self) -> bool {
         matches!(self.kind(), RemoteErrorKind::LoginUnavailable | RemoteErrorKind::AccessDenied)
     }
+}
+
+fn unconnected(machine: &RemoteMachine, port: u16, step: Step, why: String) -> RemoteError {
+    RemoteError { host: machine.host.clone(), port, step, cause: Transport::Connect(why).into() }
 }
 
 /// Keeps the scope of an IPv6 address.

@@ -41,15 +41,25 @@ pub enum RemoteErrorKind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
+    Resolve,
     Map,
     Connect,
     Bind,
     Open,
     StartReceive,
     Peek,
+    CreateCursor,
+    CloseCursor,
     EndReceive,
     Close,
     Call,
+}
+
+impl Step {
+    /// Returns whether the answer to the step's call ends with a status.
+    pub(super) const fn returns_status(self) -> bool {
+        !matches!(self, Self::Open | Self::Call)
+    }
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -79,6 +89,14 @@ pub(super) enum Transport {
 }
 
 impl RemoteError {
+    /// Returns the code that the server answered with, if it did.
+    pub const fn status(&self) -> Option<Status> {
+        match &self.cause {
+            Cause::Rpc(RpcError::Failed(status) | RpcError::LoginRefused(status)) => Some(*status),
+            _ => None,
+        }
+    }
+
     /// Returns the class of the error.
     pub fn kind(&self) -> RemoteErrorKind {
         use RemoteErrorKind as Kind;
@@ -95,9 +113,10 @@ impl RemoteError {
             RpcError::LoginRequired
             | RpcError::LoginNotOffered(_)
             | RpcError::Security(SecurityError::Unavailable(_)) => Kind::LoginUnavailable,
-            RpcError::Failed(Status::QUEUE_ACCESS_DENIED | Status::ACCESS_DENIED) => Kind::AccessDenied,
-            RpcError::Failed(Status::QUEUE_NOT_FOUND | Status::QUEUE_DELETED) => Kind::QueueNotFound,
-            RpcError::Failed(Status::SHARING_VIOLATION) => Kind::SharingViolation,
+            RpcError::Failed(Status::ACCESS_DENIED) => Kind::AccessDenied,
+            RpcError::Failed(status) if status.means_missing_right() => Kind::AccessDenied,
+            RpcError::Failed(status) if status.means_missing_queue() => Kind::QueueNotFound,
+            RpcError::Failed(status) if status.means_queue_in_use() => Kind::SharingViolation,
             RpcError::Malformed(_)
             | RpcError::Truncated(_)
             | RpcError::TooLarge
@@ -120,13 +139,13 @@ impl fmt::Display for RemoteError {
             Cause::Rpc(RpcError::Failed(status @ Status::NOT_REGISTERED)) => {
                 write!(f, "Message Queuing is not running on {host} ({status})")
             }
-            Cause::Rpc(RpcError::Failed(status @ Status::QUEUE_ACCESS_DENIED)) => {
+            Cause::Rpc(RpcError::Failed(status)) if status.means_missing_right() => {
                 write!(f, "access denied ({status}); the account needs Receive Message and Peek Message on the queue")
             }
-            Cause::Rpc(RpcError::Failed(status @ (Status::QUEUE_NOT_FOUND | Status::QUEUE_DELETED))) => {
+            Cause::Rpc(RpcError::Failed(status)) if status.means_missing_queue() => {
                 write!(f, "the queue does not exist ({status})")
             }
-            Cause::Rpc(RpcError::Failed(status @ Status::SHARING_VIOLATION)) => {
+            Cause::Rpc(RpcError::Failed(status)) if status.means_queue_in_use() => {
                 write!(f, "another program reads this queue ({status})")
             }
             cause => cause.fmt(f),
@@ -139,12 +158,15 @@ impl std::error::Error for RemoteError {}
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::Resolve => "resolving the host name",
             Self::Map => "asking the endpoint mapper",
             Self::Connect => "connecting",
             Self::Bind => "logging in",
             Self::Open => "opening the queue",
             Self::StartReceive => "starting a receive",
             Self::Peek => "peeking",
+            Self::CreateCursor => "creating a cursor",
+            Self::CloseCursor => "closing the cursor",
             Self::EndReceive => "ending a receive",
             Self::Close => "closing the queue",
             Self::Call => "making a call",

@@ -1,5 +1,7 @@
 use std::time::Duration;
 
+use super::RemoteTrace;
+
 /// Where a Windows machine's RPC server is, and how long to wait for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoteMachine {
@@ -8,6 +10,7 @@ pub struct RemoteMachine {
     pub(super) mapper_port: u16,
     pub(super) connect_timeout: Duration,
     pub(super) call_timeout: Duration,
+    pub(super) trace: Option<RemoteTrace>,
 }
 
 impl RemoteMachine {
@@ -19,6 +22,7 @@ impl RemoteMachine {
             mapper_port: 135,
             connect_timeout: Duration::from_secs(10),
             call_timeout: Duration::from_secs(30),
+            trace: None,
         }
     }
 
@@ -47,5 +51,11 @@ impl RemoteMachine {
     #[must_use]
     pub fn with_call_timeout(self, call_timeout: Duration) -> Self {
         Self { call_timeout, ..self }
+    }
+
+    /// Records the steps of all connections in `trace`.
+    #[must_use]
+    pub fn with_trace(self, trace: RemoteTrace) -> Self {
+        Self { trace: Some(trace), ..self }
     }
 }

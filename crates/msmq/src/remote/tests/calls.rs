@@ -53,10 +53,38 @@ fn open_sends_the_name_in_utf16_and_the_access() {
 }
 
 #[test]
-fn a_name_that_could_open_another_queue_is_not_sent() {
-    for name in [r"OS:w\private$\q;journal", r"OS:w\q;sub", r"OS:w\system$;DEADLETTER", r"HTTP://w/msmq\q"] {
-        assert!(matches!(open(name, Access::Receive), Err(RpcError::InvalidRequest(_))), "{name}");
+fn journals_dead_letters_and_sub_queues_have_their_type_and_flags() {
+    for (name, format) in [
+        (r"OS:w\private$\q;JOURNAL", "03 81 0000 03"),
+        (r"OS:w\system$;JOURNAL", "03 81 0000 03"),
+        (r"OS:w\system$;DEADLETTER", "03 82 0000 03"),
+        (r"OS:w\system$;DEADXACT", "03 83 0000 03"),
+        (r"OS:w\q;poison", "08 05 0000 08"),
+    ] {
+        let call = open(name, Access::Receive).unwrap();
+        assert_eq!(call.stub()[..5], hex(format), "{name}");
+        let text: Vec<_> = name.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert!(call.stub()[24..].starts_with(&text), "{name}");
     }
+}
+
+#[test]
+fn a_cursor_is_created_moved_and_closed() {
+    let create = Call::create_cursor(handle());
+    assert_request(&create, 4, HANDLE);
+    let cursor = create.decode(&hex("0b000000 00000000").into()).unwrap();
+    let peek =
+        |action| format!("{HANDLE} 00000000 0000000000000000 0b000000 {action} 00000000 09000000 00005000 00005000");
+    assert_request(&Call::peek_current(handle(), cursor, 9), 7, &peek("00000080"));
+    assert_request(&Call::peek_next(handle(), cursor, 9), 7, &peek("01000080"));
+    assert_request(&Call::close_cursor(handle(), cursor), 5, &format!("{HANDLE} 0b000000"));
+    assert_eq!(create.decode(&vec![0; 8].into()), Err(RpcError::Malformed("the cursor is null")));
+    assert_eq!(create.decode(&hex("00000000 07000ec0").into()), Err(RpcError::Failed(Status::new(0xC00E_0007))));
+}
+
+#[test]
+fn a_name_that_could_open_another_queue_is_not_sent() {
+    assert!(matches!(open(r"HTTP://w/msmq\q", Access::Receive), Err(RpcError::InvalidRequest(_))));
     for name in ["a\0b".to_owned(), "a".repeat(70_000)] {
         let queue = QueuePath::Public { name, suffix: None };
         let name = DirectName { queue, ..FormatName::parse_direct(r"OS:w\q").unwrap() };
@@ -79,7 +107,9 @@ fn start_end_and_close_send_their_parameters() {
 fn a_start_returns_a_message_nothing_or_its_status() {
     let hello = RemoteMessage { packet: Bytes::from_static(b"hello"), lookup_id: 1, arrived: 0x6000_0000 };
     assert_eq!(started(hex(HELLO)), Ok(Some(hello.clone())));
-    assert_eq!(started(hex(EMPTY)), Ok(None));
+    for code in ["1b000ec0", "1d000ec0", "88000ec0"] {
+        assert_eq!(started(changed(hex(EMPTY), hex(EMPTY).len() - 4, &hex(code))), Ok(None), "{code}");
+    }
     let padding_and_pointers = [(4, 4), (20, 4), (30, 2), (40, 4), (53, 3)];
     let filled = padding_and_pointers.iter().fold(hex(HELLO), |bytes, &(at, size)| changed(bytes, at, &[9; 4][..size]));
     assert_eq!(started(filled), Ok(Some(hello)));
@@ -124,7 +154,7 @@ fn a_shorter_or_longer_answer_is_refused() {
 fn a_null_handle_and_a_failed_end_are_errors() {
     assert_eq!(opened(vec![0; 20]), Err(RpcError::Malformed("the queue handle is null")));
     let ended = Call::end_receive(handle(), 1, EndReceive::Delete).decode(&hex("1b000ec0").into());
-    assert_eq!(ended, Err(RpcError::Failed(Status::IO_TIMEOUT)));
+    assert_eq!(ended, Err(RpcError::Failed(Status::new(0xC00E_001B))));
 }
 
 #[test]

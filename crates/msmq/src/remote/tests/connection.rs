@@ -163,7 +163,7 @@ fn a_bind_nak_names_its_reason() {
 
 #[test]
 fn a_fault_refuses_the_login_only_between_the_last_token_and_the_first_response() {
-    for code in [5, 0x721, 0x1C01_000B] {
+    for code in [5, 0x721, 0x1C01_000B, 0xC000_006D, 0xC000_0234] {
         let refused = RpcError::LoginRefused(Status::new(code));
         assert_eq!(ntlm_call().refusal(&fault(2, code)), refused);
         assert_eq!(ntlm_call().refusal(&fault(1, code)), refused, "a fault for the auth3");
@@ -175,12 +175,38 @@ fn a_fault_refuses_the_login_only_between_the_last_token_and_the_first_response(
         let mut accepted = sealed_call();
         accepted.receive(&FakeKerberos::default().response(3, 2, b"ok")).unwrap();
         accepted.connection.call(7, &[], &mut accepted.output).unwrap();
-        assert_eq!(accepted.refusal(&fault(3, code)), RpcError::Failed(Status::new(code)));
+        assert_eq!(accepted.receive(&fault(3, code)), Err(RpcError::Failed(Status::new(code))));
     }
     assert_eq!(anonymous_call().refusal(&fault(2, 5)), RpcError::LoginRequired);
-    for status in [Status::QUEUE_ACCESS_DENIED, Status::OK, Status::IO_TIMEOUT] {
-        assert_eq!(ntlm_call().refusal(&fault(2, status.code())), RpcError::Failed(status));
+    for code in [0, 0xC00E_0025, 0xC00E_001B, 0xC000_0022, 0xC000_0043] {
+        assert_eq!(ntlm_call().receive(&fault(2, code)), Err(RpcError::Failed(Status::new(code))));
     }
+}
+
+#[test]
+fn a_fault_that_answers_a_call_fails_only_that_call() {
+    const EMPTY: u32 = 0xC00E_0088;
+    let failed = RpcError::Failed(Status::new(EMPTY));
+    let mut client = sealed_call();
+    assert_eq!(client.receive(&fault(2, EMPTY)), Err(failed.clone()));
+    assert!(client.connection.is_idle());
+    client.connection.call(7, &[], &mut client.output).unwrap();
+    assert_eq!(client.receive(&FakeKerberos::default().response(3, 3, b"ok")), Ok(Some(answer(b"ok"))));
+
+    assert_eq!(sealed_call().refusal(&fault(1, EMPTY)), failed, "a fault for another call");
+    assert_eq!(anonymous_call().refusal(&[response(1, 2, b"a"), fault(2, EMPTY)].concat()), failed);
+}
+
+#[test]
+fn a_signed_fault_uses_a_sequence_number() {
+    const EMPTY: u32 = 0xC00E_0088;
+    let (mut server, mut client) = (FakeKerberos::default(), sealed_call());
+    let signed = server.fault(2, EMPTY);
+    assert_eq!(client.receive(&signed), Err(RpcError::Failed(Status::new(EMPTY))));
+    client.connection.call(7, &[], &mut client.output).unwrap();
+    assert_eq!(client.receive(&server.response(3, 3, b"ok")), Ok(Some(answer(b"ok"))));
+    let forged = changed(signed.clone(), signed.len() - 1, &[!signed[signed.len() - 1]]);
+    assert_eq!(sealed_call().refusal(&forged), RpcError::Failed(Status::new(EMPTY)));
 }
 
 #[test]

@@ -116,6 +116,15 @@ impl FakeKerberos {
         self.sealed(pdu(2, flags, call, &body, &[&[16, 6, padding as u8, 0, 0, 0, 0, 0][..], &[0; 76]].concat()))
     }
 
+    pub(crate) fn fault(&mut self, call: u32, code: u32) -> Vec<u8> {
+        let body = [&[0; 8][..], &code.to_le_bytes(), &[0; 4]].concat();
+        let mut pdu = pdu(3, 3, call, &body, &[&[16, 6, 0, 0, 0, 0, 0, 0][..], &[0; 76]].concat());
+        let (header, verifier) = pdu.split_at_mut(32);
+        let (trailer, signature) = verifier.split_at_mut(8);
+        signature.copy_from_slice(&self.seal(Fragment { header, body: &mut [], trailer, signs_header: true }).unwrap());
+        pdu
+    }
+
     /// Seals a PDU that has room for its signature.
     pub(crate) fn sealed(&mut self, mut pdu: Vec<u8>) -> Vec<u8> {
         let (fragment, signature) = Self::parts(&mut pdu);
