@@ -14,6 +14,9 @@ function Save-ContainerLog([string] $Container, [string] $Path) {
     docker logs $Container 2>&1 | ForEach-Object { "$_" } | Set-Content -LiteralPath $Path -Encoding UTF8
 }
 
+# The example sends its text as a BSTR, which is UTF-16 without a byte order mark.
+function Read-Text([IO.Stream] $Body) { [IO.StreamReader]::new($Body, [Text.Encoding]::Unicode).ReadToEnd() }
+
 $results = (New-Item -ItemType Directory -Force target\pilot).FullName
 $examples = Resolve-Path target\debug\examples
 $image = 'mcr.microsoft.com/windows/servercore:ltsc2022'
@@ -35,7 +38,7 @@ try {
     $queue.SetPermissions('ANONYMOUS LOGON', [System.Messaging.MessageQueueAccessRights]::WriteMessage)
     .\windows\inventory.ps1 -Path "$results\inventory.json"
     Invoke-Docker 'exec', 'peer', 'C:\examples\send.exe', "${own}:1801", "DIRECT=OS:$env:COMPUTERNAME\private$\from-rust", 'order-4711'
-    $body = [IO.StreamReader]::new($queue.Receive([timespan]::FromSeconds(30)).BodyStream).ReadToEnd()
+    $body = Read-Text $queue.Receive([timespan]::FromSeconds(30)).BodyStream
     if ($body -cne 'order-4711') { throw "The example's message arrived as '$body'." }
 } finally {
     Save-ContainerLog peer "$results\receiver.log"

@@ -18,7 +18,7 @@ param(
     [guid] $PublicQueue = [guid]::Empty,
     # Your certificate is in the bridge's directory, so a refused signature is a failure. -PublicQueue implies this.
     [switch] $CertificateAdded,
-    # Skips the row that asks you to replace the bridge.
+    # Skips the rows that ask you to do something on the bridge: to replace it, and to rehearse a route.
     [switch] $SkipRestart,
     # Skips rows by name, such as 'signed*'.
     [string[]] $Skip = @(),
@@ -57,6 +57,8 @@ $Causes = @{
     PulledAnswer = 'The bridge has pulled the message, but has set it aside, cannot reach RabbitMQ, or its route "pilot-answers-new-id" is failing.', 'pilot.md#pulling'
     NotDeleted = 'The bridge has forwarded the message, but Windows did not delete it, or does not acknowledge a remote read.', 'pilot.md#pulling'
     PullQueueExists = 'Another pilot is running, or an earlier one was killed. Delete that queue in Computer Management.', 'pilot.md#pulling'
+    NotExclusive = 'A pulling route has exclusive = false, or Windows does not keep a remote reader and a local one apart.', 'pulling.md#a-standby'
+    Rehearsal = 'The rehearsal has failed, or Windows has shown it another queue. Run it again with --report FILE, and send us that file.', 'pulling.md#rehearse-a-route'
     Windows = 'Windows refused the call: a permission is missing, a quota is full, or a policy forbids it.', 'windows.md'
 }
 
@@ -71,23 +73,24 @@ $Rows = [Collections.ArrayList]::new()
 # The local response queues, by path.
 $Queues = @{}
 $State = @{
-    Row = ''; Serial = 0; Address = $null; Echoes = 0; Timeouts = 0; GivenUp = ''; Capturing = $false
+    Row = ''; Serial = 0; Address = $null; Echoes = 0; Timeouts = 0; GivenUp = ''; Capturing = $false; CaptureFailure = $null
     NewIdWorks = $false; CertificateKnown = $CertificateAdded -or $PublicQueue -ne [guid]::Empty; Advice = @()
     # The default destination, whether the bridge pulls from it, the queues it has pulled from, and the facts for the report.
-    To = ''; Pulling = $false; Pulled = @(); PullFacts = $null
+    To = ''; Pulling = $false; Pulled = @(); PullFacts = $null; TimeLimits = @()
 }
 $NameWidth = if ($PullAccount) { 29 } else { 28 }
 
 # Ends the current row. $Kind is a key of $Causes, or 'Skipped'.
-function Exit-Row([string] $Kind, [string] $Detail) {
+function Exit-Row([string] $Kind, [string] $Detail, [string] $Code) {
     $outcome = [Exception]::new($Detail)
     $outcome.Data['Kind'] = $Kind
+    if ($Code) { $outcome.Data['Code'] = $Code }
     throw $outcome
 }
 
 function Invoke-Row([string] $What, [scriptblock] $Check) {
     if ($State.Pulling) { $What = "pull $What" }
-    $row = [ordered]@{ what = $What; result = 'ok'; milliseconds = 0; detail = $null; cause = $null; page = $null }
+    $row = [ordered]@{ what = $What; result = 'ok'; milliseconds = 0; detail = $null; step = $null; code = $null; cause = $null; page = $null }
     $State.Row = $What
     $watch = [Diagnostics.Stopwatch]::StartNew()
     try {
@@ -102,6 +105,9 @@ function Invoke-Row([string] $What, [scriptblock] $Check) {
         $row.result = 'skipped'
         if ($kind -ne 'Skipped') {
             $row.result = 'failed'
+            # For an error of Windows, the statement says more than the kind.
+            $row.step = if ($kind -eq 'Windows') { $_.InvocationInfo.Line.Trim() } else { $kind }
+            $row.code = if (Get-ErrorCode $_) { '0x{0:X8}' -f [int] $failure.MessageQueueErrorCode } else { $failure.Data['Code'] }
             $row.cause = $Causes[$kind][0]
             $row.page = 'docs/' + $Causes[$kind][1]
         }
@@ -242,7 +248,7 @@ function Confirm-Acknowledgment([hashtable[]] $Probes, $Answer) {
         if ($probe.Id -ne $Answer.CorrelationId) { continue }
         if ($probe.Awaited -notcontains $class -and $class -notin 'ReachQueue', 'Receive') {
             $kind = if ($Causes.ContainsKey($class)) { $class } else { 'Refused' }
-            Exit-Row $kind "refused: $class"
+            Exit-Row $kind "refused: $class" ('0x{0:X4}' -f [int] $Answer.Acknowledgment)
         }
         $probe.Awaited = @($probe.Awaited -ne $class)
     }
@@ -490,6 +496,16 @@ function Stop-Capture {
     "The capture is $pcapng. Read it with: mqbridge decode --report FILE"
 }
 
+# The rows matter more than their capture, so its failure is only reported.
+function Invoke-Capture([scriptblock] $Step) {
+    try {
+        & $Step
+    } catch {
+        $State.CaptureFailure = $_.Exception.GetBaseException().Message
+        "No capture: $($State.CaptureFailure)"
+    }
+}
+
 function Open-AnswerQueue([string] $Path, [bool] $Transactional) {
     try {
         $queue = [System.Messaging.MessageQueue]::Create(".\$Path", $Transactional)
@@ -516,6 +532,7 @@ function Save-Report {
         bridge = $Bridge
         rows = $Rows
     }
+    if ($State.CaptureFailure) { $content['capture_failure'] = $State.CaptureFailure }
     if ($State.PullFacts) { $content['pulling'] = $State.PullFacts }
     [IO.File]::WriteAllText($ReportFile, (ConvertTo-Json $content -Depth 4))
 }
@@ -544,7 +561,7 @@ try {
     try {
         Open-AnswerQueue $AnswerPath $false
         Open-AnswerQueue $TransactionalPath $true
-        if ($Capture) { Start-Capture }
+        if ($Capture) { Invoke-Capture { Start-Capture } }
         '{0} {1,-8} {2,9}' -f 'What'.PadRight($NameWidth), 'Result', 'Time'
         Invoke-Row 'connection' { Test-Bridge }
         Test-Delivery
@@ -558,8 +575,8 @@ try {
         Invoke-Row 'bridge with an empty state' { Test-Replacement }
     } finally {
         try {
+            if ($State.Capturing) { Invoke-Capture { Stop-Capture } }
             Save-Report
-            if ($State.Capturing) { Stop-Capture }
         } finally {
             foreach ($path in $Queues.Keys) {
                 $Queues[$path].Close()

@@ -21,13 +21,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - name: Enable Message Queuing
-        run: |
-          if (-not (Get-WindowsFeature MSMQ-Server).Installed) { Install-WindowsFeature MSMQ-Server }
-          Start-Service MSMQ
-          New-NetFirewallRule -DisplayName MSMQ -Direction Inbound -Protocol TCP -LocalPort 1801 -RemoteAddress LocalSubnet -Action Allow
-          New-NetFirewallRule -DisplayName 'RPC endpoint mapper' -Direction Inbound -Protocol TCP -LocalPort 135 -RemoteAddress LocalSubnet -Action Allow
-          New-NetFirewallRule -DisplayName 'MSMQ RPC' -Direction Inbound -Protocol TCP -Program "$env:SystemRoot\System32\mqsvc.exe" -RemoteAddress LocalSubnet -Action Allow
+      - run: .\.github\enable-msmq.ps1
+      - run: .\.github\start-docker.ps1
       - run: rustup toolchain install
       - run: cargo build --locked --package msmq --features remote --examples
         id: build
@@ -46,30 +41,73 @@ jobs:
           path: target/pilot
 
   # The mqbridge binary builds only on Linux.
-  report:
-    needs: msmq
-    if: ${{ !cancelled() }}
+  linux:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - run: rustup toolchain install
+      - run: cargo build --locked --bin mqbridge && strip target/debug/mqbridge
+      - uses: actions/upload-artifact@v4
+        with:
+          name: mqbridge
+          path: target/debug/mqbridge
+
+  daemon:
+    needs: linux
+    # The older image has only WSL 1.
+    runs-on: windows-2025
+    timeout-minutes: 45
+    defaults:
+      run:
+        shell: powershell
+    steps:
+      # The shell script must keep its line ends.
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: mqbridge
+          path: target/linux
+      - run: .\.github\enable-msmq.ps1
+      - name: Run the pilot against the daemon
+        run: .\.github\real-daemon.ps1
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: pilot-daemon
+          path: target/pilot
+
+  report:
+    needs: [msmq, linux]
+    if: ${{ !cancelled() && needs.linux.result == 'success' }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: mqbridge
       - uses: actions/download-artifact@v4
         with:
           name: pilot
           path: pilot
-      - run: rustup toolchain install
-      - run: cargo run --locked -- decode --report pilot/pilot-report.pcapng > protocol-report.txt
-      - run: cargo run --locked -- route import pilot/inventory.json --queue from-rust --dry-run
+      - run: chmod +x mqbridge
+      # The pilot goes on without a capture if pktmon fails.
+      - run: ./mqbridge decode --report pilot/pilot-report.pcapng > protocol-report.txt
+        if: ${{ hashFiles('pilot/pilot-report.pcapng') != '' }}
+      - run: ./mqbridge route import pilot/inventory.json --queue from-rust --dry-run
       - name: Decode the pulled packets
         if: ${{ !cancelled() }}
         run: |
-          cargo build --locked
+          shopt -s nullglob
           status=0
           for packet in pilot/pull/*/*.packet; do
             echo "$packet"
-            target/debug/mqbridge decode "$packet" || status=1
+            ./mqbridge decode "$packet" || status=1
           done > pulled-packets.txt
           exit "$status"
       - uses: actions/upload-artifact@v4

@@ -1,5 +1,6 @@
 //! Runs `windows/pilot.ps1` against a simulated Windows, through RabbitMQ and a bridge with `config/examples/pilot`.
 
+mod daemon_workflow;
 mod fault;
 mod inventory;
 mod message;
@@ -20,6 +21,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
+use bytes::Bytes;
 use serde_json::Value;
 use test_support::process::{BridgeProcess, mqbridge, until};
 use testkit::{PortBlock, SharedBroker};
@@ -39,6 +41,8 @@ struct PilotFixture {
     address: SocketAddr,
     /// The first two arguments of each `pktmon` call.
     pktmon: Vec<String>,
+    /// The `pktmon` call that fails.
+    failing_pktmon: Option<&'static str>,
     _ports: PortBlock,
 }
 
@@ -55,7 +59,7 @@ impl PilotFixture {
         let (shell, ports) = (PowerShell::new()?, PortBlock::claim().unwrap());
         let address = SocketAddr::from(([127, 0, 0, 1], ports.port(0)));
         let windows = FakeQueueManager::start(address);
-        Some(Self { bridge: None, shell, windows, address, pktmon: Vec::new(), _ports: ports })
+        Some(Self { bridge: None, shell, windows, address, pktmon: Vec::new(), failing_pktmon: None, _ports: ports })
     }
 
     /// Sets up the pilot with the user's certificate in the directory.
@@ -100,19 +104,8 @@ impl PilotFixture {
     }
 
     fn run(&mut self, arguments: &str) -> PilotResult {
-        let (code, said) = self.shell.run(&format!("pilot.ps1 {arguments}"), |call, body| {
-            let text = call["name"].as_str().unwrap();
-            match call["call"].as_str().unwrap() {
-                "prompt" if text.starts_with("Stop") => {
-                    assert!(self.bridge.take().unwrap().stop().success());
-                    fs::rename(self.shell.file("state"), self.shell.file("state.old")).unwrap();
-                }
-                "prompt" => self.bridge = Some(BridgeProcess::start(&self.shell.file("mqbridge.toml"))),
-                "pktmon" => self.pktmon.push(text.split(' ').take(2).collect::<Vec<_>>().join(" ")),
-                _ => return self.windows.answer(call, &body),
-            }
-            value("")
-        });
+        let (code, said) =
+            self.shell.clone().run(&format!("pilot.ps1 {arguments}"), |call, body| self.answer(call, &body));
         eprintln!("{said}");
         assert!(self.windows.is_clean(), "the pilot has left something behind");
         let report: Value = serde_json::from_slice(&fs::read(self.shell.file("pilot-report.json")).unwrap()).unwrap();
@@ -121,6 +114,37 @@ impl PilotFixture {
             assert_eq!((rows.len(), report.get("pulling")), (FAULTS.len() + 1, None));
         }
         PilotResult { code, said, rows, pulling: report["pulling"].clone() }
+    }
+
+    /// Plays Windows, and the user at the script's prompts.
+    fn answer(&mut self, call: &Value, body: &Bytes) -> (Value, Bytes) {
+        let text = call["name"].as_str().unwrap();
+        match call["call"].as_str().unwrap() {
+            "prompt" if let Some((_, rest)) = text.split_once("run: mqbridge ") => {
+                let output = self.shell_command(rest.split_once(". How").unwrap().0);
+                return value(output.lines().find_map(|line| line.strip_prefix("would be forwarded: ")));
+            }
+            "prompt" if text.starts_with("Stop") => {
+                assert!(self.bridge.take().unwrap().stop().success());
+                fs::rename(self.shell.file("state"), self.shell.file("state.old")).unwrap();
+            }
+            "prompt" => self.bridge = Some(BridgeProcess::start(&self.shell.file("mqbridge.toml"))),
+            "pktmon" => {
+                self.pktmon.push(text.split(' ').take(2).collect::<Vec<_>>().join(" "));
+                return value(u8::from(self.failing_pktmon.is_some_and(|failing| text.starts_with(failing))));
+            }
+            _ => return self.windows.answer(call, body),
+        }
+        value("")
+    }
+
+    /// Runs `mqbridge` in the pilot's folder with arguments as a shell splits them, and returns its output.
+    fn shell_command(&self, arguments: &str) -> String {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("\"$0\" {arguments}"), env!("CARGO_BIN_EXE_mqbridge")]);
+        let output = shell.current_dir(self.shell.file("")).output().unwrap();
+        assert!(output.status.success(), "{arguments}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
     }
 }
 
@@ -166,10 +190,7 @@ fn a_domain_user_gets_the_commands_that_make_the_signed_rows_pass() {
     let commands: Vec<_> = outcome.said.lines().filter_map(|line| line.strip_prefix("    mqbridge ")).collect();
     assert_eq!(commands.len(), 2);
     for command in commands {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("\"$0\" {command}"), env!("CARGO_BIN_EXE_mqbridge")]);
-        let output = shell.current_dir(pilot.shell.file("")).output().unwrap();
-        assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
+        pilot.shell_command(command);
     }
 
     let outcome = pilot.run(&format!("{arguments} -CertificateAdded"));
@@ -210,7 +231,26 @@ fn a_fault_shows_in_its_own_row_with_its_cause() {
             let [detail, cause, page] = ["detail", "cause", "page"].map(|field| row[field].as_str().unwrap());
             assert!(detail.ends_with(ending) && cause.contains(word), "{row}");
             assert!([detail, cause, page].iter().all(|text| outcome.said.contains(text)), "{row}");
+            let has_code = detail.starts_with("refused: ") || cause.starts_with("Windows refused the call");
+            assert!(
+                row["step"].is_string() && row["code"].as_str().is_some_and(|it| it.starts_with("0x")) == has_code,
+                "{row}"
+            );
         }
+    }
+}
+
+#[test]
+fn a_failure_of_pktmon_does_not_end_the_pilot() {
+    for failing in ["filter list", "start", "etl2pcap"] {
+        let Some(mut pilot) = PilotFixture::without_bridge() else { return };
+        pilot.failing_pktmon = Some(failing);
+        let outcome = pilot.run("-Bridge bridge01 -Capture");
+        assert_eq!((outcome.code, outcome.with("failed")), (1, vec!["connection"]));
+        assert!(outcome.said.contains(&format!("No capture: pktmon {failing}")));
+        assert!(fs::read_to_string(pilot.shell.file("pilot-report.json")).unwrap().contains("capture_failure"));
+        let count = |call: &str| pilot.pktmon.iter().filter(|it| *it == call).count();
+        assert_eq!(count("filter add"), count("filter remove"));
     }
 }
 
@@ -264,6 +304,15 @@ fn the_workflow_keeps_both_outputs_of_the_receiver() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let log = fs::read_to_string(shell.file("receiver.log")).unwrap();
     assert!(log.contains("peer listens") && log.contains("an answer is lost"), "{log}");
+}
+
+#[test]
+fn the_workflow_reads_the_example_s_text_as_utf16() {
+    let Some(shell) = PowerShell::new() else { return };
+    let line = "$script = [scriptblock]::Create((Get-Content -Raw $env:PROJECT/.github/real-msmq.ps1)); \
+                Invoke-Expression ($script.Ast.EndBlock.Statements | Where-Object Name -eq Read-Text); \
+                Read-Text ([IO.MemoryStream]::new([byte[]] (111, 0, 107, 0)))";
+    assert_eq!(shell.command(line).output().unwrap().stdout, b"ok\n");
 }
 
 #[test]

@@ -67,7 +67,7 @@ namespace Mqbridge
             "S-1-5-7" => "ANONYMOUS-ANMELDUNG",
             "S-1-5-21-1-2-3-1104" => "CORP\\alice",
             "S-1-5-21-1-2-3-1105" => "CORP\\mqbridge",
-            "CORP\\mqbridge" or "mqbridge@corp.example" => "S-1-5-21-1-2-3-1105",
+            "CORP\\mqbridge" or "mqbridge@corp.example" or "WIN01\\mqbridge-test" => "S-1-5-21-1-2-3-1105",
             _ => throw new SystemException("no such account"),
         });
     }
@@ -94,13 +94,15 @@ namespace System.Messaging
     public enum EncryptionRequired { None, Optional, Body }
     public enum HashAlgorithm { None = 0, Md2 = 0x8001, Md4, Md5, Sha, Mac, Sha256 = 0x800C, Sha384, Sha512 }
     public enum MessagePriority { Lowest, VeryLow, Low, Normal, AboveNormal, High, VeryHigh, Highest }
-    public enum MessageQueueAccessRights { ReceiveMessage = 3, WriteMessage = 4 }
+    [Flags]
+    public enum MessageQueueAccessRights { ReceiveMessage = 3, WriteMessage = 4, ReceiveJournalMessage = 10 }
     public enum MessageQueueErrorCode
     {
         IOTimeout = unchecked((int)0xC00E001B), UnsupportedFormatNameOperation = unchecked((int)0xC00E0020),
         AccessDenied = unchecked((int)0xC00E0025), InsufficientResources = unchecked((int)0xC00E0027),
         NoInternalUserCertificate = unchecked((int)0xC00E002F), CorruptedSecurityData = unchecked((int)0xC00E0030),
         UnsupportedOperation = unchecked((int)0xC00E006A), QueueExists = unchecked((int)0xC00E0005),
+        SharingViolation = unchecked((int)0xC00E0009),
     }
     public enum MessageQueueTransactionType { None = 0, Automatic = 1, Single = 3 }
 
@@ -274,9 +276,11 @@ namespace System.Messaging
 
     public class MessageQueue : IEnumerable
     {
+        readonly bool isExclusive;
         bool isReading;
 
         public MessageQueue(string path) => FormatName = path.Replace("FormatName:", "");
+        public MessageQueue(string path, bool sharedModeDenyReceive) : this(path) => isExclusive = sharedModeDenyReceive;
         public string FormatName { get; }
         public MessagePropertyFilter MessageReadPropertyFilter { get; } = new();
 
@@ -287,7 +291,11 @@ namespace System.Messaging
         public long MaximumQueueSize => (long?)Settings["quota"] ?? uint.MaxValue;
         public string MulticastAddress => null;
         public bool Transactional => (bool?)Settings["transactional"] ?? false;
-        public bool UseJournalQueue => (bool?)Settings["journal"] ?? false;
+        public bool UseJournalQueue
+        {
+            get => (bool?)Settings["journal"] ?? false;
+            set => Ask(value ? "journal" : "no journal", FormatName);
+        }
 
         public static MessageQueue Create(string path, bool transactional)
         {
@@ -309,6 +317,13 @@ namespace System.Messaging
             isReading = true;
             Call(new { call = "peek", name = FormatName, id });
             return new Message();
+        }
+
+        public Message Peek(TimeSpan timeout)
+        {
+            Ask(isExclusive ? "open exclusively" : "peek", FormatName);
+            isReading = true;
+            return GetAllMessages().Length > 0 ? new Message() : throw new MessageQueueException("IOTimeout");
         }
 
         public Message[] GetAllMessages() => new Message[int.Parse(Ask("count", FormatName))];

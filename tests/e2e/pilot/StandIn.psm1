@@ -33,10 +33,11 @@ function Test-NetConnection([Parameter()] $ComputerName, $Port) {
 function Read-Host($Prompt) { Invoke-QueueManager prompt $Prompt }
 
 function pktmon {
-    Invoke-QueueManager pktmon "$args"
+    $global:LASTEXITCODE = [int] (Invoke-QueueManager pktmon "$args")
     if ($args[0] -in 'start', 'etl2pcap') { $null = New-Item $args[-1] }
-    $global:LASTEXITCODE = 0
 }
+
+function Start-Sleep([Parameter()] $Seconds) { Invoke-QueueManager sleep $Seconds }
 
 function Get-MsmqQueue([ValidateSet('Private', 'Public')] $QueueType) { Invoke-QueueManager settings $QueueType }
 
@@ -71,9 +72,13 @@ function Get-NetFirewallRule([Parameter()] $PolicyStore, $Enabled, $Direction) {
     'Mapper', 'Ports', 'Program', 'Web' | ForEach-Object { @{ InstanceID = $_; DisplayName = $_; Action = 'Allow'; Profile = 'Any' } }
 }
 
-function Get-WinEvent([Parameter()] $LogName, [ValidatePattern("'S-1-5-21-1-2-3-1105'")] $FilterXPath, $MaxEvents) {
-    [pscustomobject] @{ TimeCreated = [datetime]::Now } | Add-Member -PassThru ScriptMethod ToXml {
-        "<Event xmlns='http://schemas.microsoft.com/win/2004/08/events/event'><EventData><Data Name='AuthenticationPackageName'>NTLM</Data></EventData></Event>"
+function Get-WinEvent([Parameter()] $LogName, [ValidatePattern("EventID=4625|'S-1-5-21-1-2-3-1105'")] $FilterXPath, $MaxEvents) {
+    $logons = @(Invoke-QueueManager logons ($FilterXPath -replace '.*EventID=(\d+).*', '$1'))
+    if (-not $logons) { Write-Error 'No events were found.' -ErrorId NoMatchingEventsFound -ErrorAction Stop }
+    foreach ($logon in $logons) {
+        $data = -join @($logon.PSObject.Properties | ForEach-Object { "<Data Name='$($_.Name)'>$($_.Value)</Data>" })
+        $xml = "<Event xmlns='http://schemas.microsoft.com/win/2004/08/events/event'><EventData>$data</EventData></Event>"
+        [pscustomobject] @{ TimeCreated = [datetime]::Now; Xml = $xml } | Add-Member -PassThru ScriptMethod ToXml { $this.Xml }
     }
 }
 
@@ -100,4 +105,23 @@ function docker {
     $result = Invoke-QueueManager docker (ConvertTo-Json @{ words = [string[]] $args; variables = $variables })
     $result.lines
     $global:LASTEXITCODE = $result.code
+}
+
+function wsl {
+    $result = Invoke-QueueManager wsl "$args"
+    $result.lines
+    $global:LASTEXITCODE = $result.code
+}
+
+function Start-Service([Parameter()] $Name) { Invoke-QueueManager change "start $Name" }
+
+function Start-Process([Parameter()] $FilePath, [string[]] $ArgumentList, [switch] $NoNewWindow, [switch] $PassThru, $RedirectStandardOutput, $RedirectStandardError) {
+    Invoke-QueueManager change "start $FilePath $ArgumentList"
+    $ArgumentList[-1]
+}
+
+function Stop-Process([Parameter(ValueFromPipeline = $true)] $Process) { process { Invoke-QueueManager change "stop $Process" } }
+
+function Add-Content([Parameter()] [Alias('LiteralPath')] $Path, $Value, $Encoding) {
+    if ($Path -like '*\etc\hosts') { Invoke-QueueManager change "hosts $($Value.Trim())" } else { Microsoft.PowerShell.Management\Add-Content -LiteralPath $Path -Value $Value }
 }

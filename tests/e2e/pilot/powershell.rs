@@ -5,15 +5,17 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::rc::Rc;
 use std::sync::Once;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
 use test_support::process::{TIMEOUT, eventually};
 
+#[derive(Clone)]
 pub(super) struct PowerShell {
     program: PathBuf,
-    folder: tempfile::TempDir,
+    folder: Rc<tempfile::TempDir>,
 }
 
 pub(super) fn value(value: impl Into<Value>) -> (Value, Bytes) {
@@ -29,7 +31,7 @@ impl PowerShell {
     /// Returns `None` if PowerShell cannot be installed.
     pub(super) fn new() -> Option<Self> {
         let program = testkit::require("powershell", testkit::powershell())?;
-        Some(Self { program, folder: tempfile::tempdir().unwrap() })
+        Some(Self { program, folder: Rc::new(tempfile::tempdir().unwrap()) })
     }
 
     /// Returns the path of a file in the script's working directory.

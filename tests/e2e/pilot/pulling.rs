@@ -7,14 +7,14 @@ use serde_json::json;
 use super::PilotFixture;
 use super::fault::{FAULTS, InjectedFault};
 use super::powershell::PowerShell;
-use super::pulled_queues::ACCOUNTS;
+use super::pulled_queues::{ACCOUNTS, PulledQueues};
 
-const PASSWORD: &str = "right";
+pub(super) const PASSWORD: &str = "right";
 const PLAIN: &str = r"private$\mqbridge-pilot-pull";
 const TRANSACTIONAL: &str = r"private$\mqbridge-pilot-pull-transactional";
 
 /// Follows the steps at the end of the template's main file.
-fn with_password(password: &str) -> Option<PilotFixture> {
+pub(super) fn with_password(password: &str) -> Option<PilotFixture> {
     PilotFixture::prepared("", |pilot| {
         let server = &pilot.windows.pulled.server;
         server.add_account(ACCOUNTS[0], PASSWORD);
@@ -41,10 +41,11 @@ fn arguments(skipped: &[&str]) -> String {
 fn the_bridge_pulls_every_kind_of_message() {
     let Some(mut pilot) = with_password(PASSWORD) else { return };
     let outcome = pilot.run(&arguments(&[]));
-    assert_eq!((outcome.code, outcome.with("ok").iter().filter(|row| row.starts_with("pull ")).count()), (0, 15));
+    assert_eq!((outcome.code, outcome.with("ok").iter().filter(|row| row.starts_with("pull ")).count()), (0, 19));
     let server = &pilot.windows.pulled.server;
-    assert_eq!((server.deleted(PLAIN).len(), server.deleted(TRANSACTIONAL).len()), (69, 70));
+    assert_eq!((server.deleted(PLAIN).len(), server.deleted(TRANSACTIONAL).len()), (71, 71));
     assert_eq!((server.remaining_count(PLAIN), server.remaining_count(TRANSACTIONAL)), (0, 0));
+    assert!(outcome.pulling["time to be received"].as_str().unwrap().contains(" s of 600 s with 300 s to reach"));
     for (name, fact) in [
         ("member of", "domain"),
         ("account", "domain"),
@@ -56,6 +57,7 @@ fn the_bridge_pulls_every_kind_of_message() {
         ("RPC port in use", "2105"),
         ("firewall rules", "Mapper [Allow; Any], Ports [Allow; Any], Program [Allow; Any]"),
         ("pulled from", &format!("{PLAIN}, {TRANSACTIONAL}")),
+        ("latest failed login", "none"),
         ("1 NTLM in a domain", "works"),
         ("2 local account in a workgroup", "not shown by this run"),
         ("3 with workgroup clients denied", "not shown by this run"),
@@ -63,6 +65,20 @@ fn the_bridge_pulls_every_kind_of_message() {
         assert_eq!(outcome.pulling[name], json!(fact), "{name}");
         assert!(outcome.said.lines().any(|line| line.starts_with(name) && line.ends_with(fact)), "{name}");
     }
+}
+
+#[test]
+fn the_right_is_granted_before_anything_else_happens_to_a_new_queue() {
+    let Some(mut pilot) = with_password(PASSWORD) else { return };
+    let mut calls = Vec::new();
+    let line = format!("pilot.ps1 {}", arguments(&["pull [c-z0-9a]*", "pull b[io]*"]));
+    pilot.shell.clone().run(&line, |call, body| {
+        if PulledQueues::has(call["name"].as_str().unwrap()) {
+            calls.push(call["call"].as_str().unwrap().to_owned());
+        }
+        pilot.answer(call, &body)
+    });
+    assert_eq!(calls[..3], ["create", "allow", "send"]);
 }
 
 #[test]
@@ -75,6 +91,9 @@ fn with_a_wrong_password_the_script_says_what_to_check() {
     );
     assert!(["pull_failed", "its password", "TCP 135"].iter().all(|word| outcome.said.contains(word)));
     assert_eq!(outcome.pulling["pulled from"], "none");
+    assert_eq!(outcome.pulling["failing step"], "logging in 0xc000006d/0xc000006a");
+    let row = outcome.rows.iter().find(|row| row["what"] == "pull backlog").unwrap();
+    assert_eq!((&row["step"], &row["code"]), (&json!("logging in"), &json!("0xc000006d/0xc000006a")));
     assert_eq!(outcome.pulling["1 NTLM in a domain"], "did not work in this run");
     pilot.bridge.as_ref().unwrap().wait_for_event("pull_failed");
     assert_eq!(pilot.windows.pulled.server.failed_logins(), 1);
@@ -88,7 +107,7 @@ fn faults_show_in_their_rows_and_an_existing_queue_is_left_alone() {
     pilot.windows.faults =
         [("pull priorities 0 to 7", InjectedFault::Altered(|it| it.properties.app_specific = 0))].into();
     let outcome = pilot.run(&arguments(&["pull body*"]));
-    assert_eq!(outcome.with("failed"), ["pull transactional backlog", "pull priorities 0 to 7"]);
+    assert_eq!(outcome.with("failed"), ["pull second reader", "pull transactional backlog", "pull priorities 0 to 7"]);
     assert!(["pull 20 in one transaction", "pull signed"].iter().all(|row| outcome.with("skipped").contains(row)));
     assert!(outcome.said.contains("exists already") && outcome.said.contains("changed: application value"));
 }

@@ -74,10 +74,15 @@ impl FakeQueueManager {
     pub(super) fn answer(&mut self, call: &Value, body: &Bytes) -> (Value, Bytes) {
         let name = call["name"].as_str().unwrap();
         let is_pulled = PulledQueues::has(name);
+        if let Some(answer) = self.pulled.read(call["call"].as_str().unwrap(), name) {
+            return answer;
+        }
         match call["call"].as_str().unwrap() {
+            "sleep" => self.pulled.wait_for_attempts(),
+            "logons" => return value(self.pulled.logons(name)),
             "create" if is_pulled => return self.pulled.create(name, call["transactional"] == true),
             "delete" if is_pulled => self.pulled.delete(name),
-            "allow" if is_pulled && call["rights"] == 3 => {
+            "allow" if is_pulled && call["rights"].as_u64().unwrap() & 3 == 3 => {
                 self.pulled.set_rights(name, call["user"].as_str().unwrap(), Rights::PeekAndReceive);
             }
             "connect" => return value(TcpStream::connect(self.peer).is_ok()),
