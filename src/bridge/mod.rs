@@ -37,20 +37,22 @@ pub use deliveries::shared::oracle::check_ledger;
 pub use encryption::decryptor::{BodyDecryptor, DecryptionStats};
 pub use encryption::protector::{Credentials, MessageProtector};
 pub use encryption::reencryptor::Reencryptor;
+pub(crate) use explain::{
+    Breakdown, Extremes, Rehearsal, RehearsalFindings, RehearsedMessage, RouteDescription, StoredNames,
+};
 pub use explain::{
     Example, ExampleDelivery, ExampleOutcome, ExplainError, ExplainedProperty, Explainer, ExplanationRow,
     NameExplanation, Verdict,
 };
-pub(crate) use explain::{RouteDescription, StoredNames};
 pub use ids::ordinals::MessageIdAllocator;
 pub use msmq_in::ingress::Ingress;
-pub(crate) use pulling::probe::{ProbeError, QueueProbe};
+pub(crate) use pulling::probe::{BrowsedQueue, ProbeError, QueueProbe};
 pub use queue_admin::{
     BadCondition, BodyForm, BodyPreview, Condition, Disclosure, Export, Import, ImportCounts, Move, MoveRequest,
     OperationCounts, Peek, PeekRow, Purge, QueueAdmin, QueueError, Record, RecordReason, Replay, ReplayCounts,
     ReplayRequest, SetAsideMessage, SetAsideQueue,
 };
-pub(crate) use queue_admin::{PeekedMessage, ReadableBody};
+pub(crate) use queue_admin::{PeekedMessage, ReadableBody, preview};
 pub use queues::outgoing::OutgoingQueues;
 pub use queues::outgoing::state::OutgoingState;
 pub use queues::outgoing::status::OutgoingStatus;
@@ -67,7 +69,7 @@ pub use runtime::supervisor::Stopping;
 pub use runtime::{Bridge, BridgeParts, KeySlots, StartError};
 pub use services::balance::RouteBalance;
 pub use services::live::Reloadable;
-pub(crate) use services::pulled::PulledPacket;
+pub(crate) use services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 pub use services::route_state::{RouteState, RouteStates};
 pub(crate) use status::balances::Discards;
 pub(crate) use status::problems::{Audience, FullStatus, Problem};

@@ -7,13 +7,14 @@ use std::io;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser};
 
+use super::check::ReportingCheckArgs;
 use super::context::{CommandContext, Exit, report_failure};
 use super::key_pair::{self, KeyPairArgs};
 use super::new::{self, NewArgs};
 use super::queue::remote::RemotePeekArgs;
 use super::queue::replay::ReplayArgs;
 use super::receive::{self, ReceiveArgs};
-use super::route::PullImportArgs;
+use super::route::{PullImportArgs, RehearseArgs};
 use super::store::{self, StoreArgs};
 use super::tap::{self, TapArgs};
 use super::version::VERSION;
@@ -45,6 +46,10 @@ pub(super) enum Action {
     RemotePeek(RemotePeekArgs),
     #[command(skip)]
     Replay(ReplayArgs),
+    #[command(skip)]
+    Rehearse(RehearseArgs),
+    #[command(skip)]
+    ReportingCheck(ReportingCheckArgs),
 }
 
 /// Flags or a subcommand that are added to a released command.
@@ -56,6 +61,11 @@ struct Extension {
 }
 
 const EXTENSIONS: &[Extension] = &[
+    Extension {
+        command: "check",
+        augment: ReportingCheckArgs::augment,
+        parse: |check| ReportingCheckArgs::of(check).map(Action::ReportingCheck),
+    },
     Extension { command: "key", augment: KeyPairArgs::augment, parse: |key| KeyPairArgs::of(key).map(Action::KeyPair) },
     Extension {
         command: "queue",
@@ -71,6 +81,11 @@ const EXTENSIONS: &[Extension] = &[
         command: "route",
         augment: PullImportArgs::augment,
         parse: |route| PullImportArgs::of(route).map(Action::PullImport),
+    },
+    Extension {
+        command: "route",
+        augment: RehearseArgs::augment,
+        parse: |route| RehearseArgs::of(route).map(Action::Rehearse),
     },
 ];
 
@@ -116,6 +131,10 @@ impl Action {
             Self::PullImport(args) => args.run(context),
             Self::RemotePeek(args) => wait_for(async |world| args.run(world).await, context),
             Self::Replay(args) => wait_for(async |world| args.run(world).await, context),
+            Self::Rehearse(args) => wait_for(async |world| args.run(world).await, context),
+            Self::ReportingCheck(args) => {
+                wait_for(async |world| args.run(built_in.make_connector, world).await, context)
+            }
         }
     }
 }

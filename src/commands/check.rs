@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use connector_api::{BrokerEntity, Connector, InletError, QueueDeclaration};
 use serde_json::{Map, Value, json};
 
@@ -16,6 +16,7 @@ use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::directory::domain::check_domain_with;
 use super::output::{said_as_json, write_escaped};
+use super::problem_report::ReportArgs;
 use crate::config::{Config, DirectoryConfig, Problem, Problems, Route, Settings, Severity};
 use crate::daemon::configuration::read;
 use crate::daemon::configuration::references;
@@ -40,6 +41,33 @@ pub struct CheckArgs {
     /// Print one JSON object
     #[arg(long)]
     pub json: bool,
+}
+
+/// Arguments of `check --online --report`.
+#[derive(Debug)]
+pub(super) struct ReportingCheckArgs {
+    check: CheckArgs,
+    report: ReportArgs,
+}
+
+impl ReportingCheckArgs {
+    /// Adds the flags to the command `check`, whose released arguments have no fields for them.
+    pub(super) fn augment(check: Command) -> Command {
+        ReportArgs::augment_args(check).mut_arg("report", |report| report.requires("online"))
+    }
+
+    /// Returns the arguments if the command has `--report`.
+    pub(super) fn of(check: &ArgMatches) -> Option<Self> {
+        let report = ReportArgs::from_arg_matches(check).ok().filter(ReportArgs::is_wanted)?;
+        Some(Self { check: CheckArgs::from_arg_matches(check).ok()?, report })
+    }
+
+    pub(super) async fn run(&self, make_connector: MakeConnector, context: &mut CommandContext<'_>) -> Exit {
+        match self.report.check(context) {
+            Ok(()) => run_with(&self.check, &self.report, make_connector, context).await,
+            Err(exit) => exit,
+        }
+    }
 }
 
 /// Runs the offline checks and prints either all problems or a summary of the configuration.
@@ -120,6 +148,15 @@ pub fn add_problems(found: &mut Map<String, Value>, problems: &Problems) {
 
 /// Runs `mqbridge check`. With `--online`, also resolves names, probes ports and logs in to the brokers.
 pub async fn run(args: &CheckArgs, make_connector: MakeConnector, context: &mut CommandContext<'_>) -> Exit {
+    run_with(args, &ReportArgs::default(), make_connector, context).await
+}
+
+async fn run_with(
+    args: &CheckArgs,
+    report: &ReportArgs,
+    make_connector: MakeConnector,
+    context: &mut CommandContext<'_>,
+) -> Exit {
     let (config, mut found) = check(args, context);
     let look = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
         Ok(config) if let Some(problems) = connector_errors(config, make_connector) => {
@@ -128,7 +165,7 @@ pub async fn run(args: &CheckArgs, make_connector: MakeConnector, context: &mut 
             Exit::Configuration
         }
         Ok(config) if args.online => {
-            let (exit, problems) = check_online(config, make_connector, context).await;
+            let (exit, problems) = check_online(config, report, make_connector, context).await;
             add_problems(found, &problems);
             exit
         }
@@ -153,6 +190,7 @@ fn connector_errors(config: &Settings, make_connector: MakeConnector) -> Option<
 /// Checks the brokers, the machines of pulling routes and Active Directory. Also returns the differences between the domain and the configuration.
 async fn check_online(
     config: &Settings,
+    report: &ReportArgs,
     make_connector: MakeConnector,
     context: &mut CommandContext<'_>,
 ) -> (Exit, Problems) {
@@ -187,7 +225,7 @@ async fn check_online(
     }
     let findings = Problems::sorted(findings, &config.source_files);
     show(&findings, context.err);
-    if machines::check(config, context).await != Exit::Done {
+    if machines::check(config, report, context).await != Exit::Done {
         exit = Exit::Failed;
     }
     let Some(DirectoryConfig::Ldap(ldap)) = &config.directory else { return (exit, findings) };

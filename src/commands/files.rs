@@ -1,6 +1,8 @@
-//! Reads files that are named on the command line.
+//! Reads and writes files that are named on the command line.
 
-use std::io::{self, Read};
+use std::fs::{self, OpenOptions};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -29,7 +31,7 @@ pub(super) fn read(path: &Path) -> Result<Bytes, InputFileError> {
     let read = if path == Path::new("-") {
         io::stdin().read_to_end(&mut bytes).map(drop)
     } else {
-        std::fs::read(path).map(|read| bytes = read)
+        fs::read(path).map(|read| bytes = read)
     };
     read.map(|()| bytes.into()).map_err(|source| InputFileError::Read { path: path.to_owned(), source })
 }
@@ -62,4 +64,15 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
 /// Reads a public key in PEM or PUBLICKEYBLOB format.
 pub(super) fn public_key(path: &Path) -> Result<PublicKey, InputFileError> {
     Ok(material::public_key(&read(path)?).map_err(|error| PathError::new(path, error))?)
+}
+
+/// Writes a new file that only its owner can read, because it may hold the content of messages.
+pub(super) fn write_new_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    let mut file = file.map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => io::Error::new(error.kind(), "the file already exists and is not replaced"),
+        _ => error,
+    })?;
+    // A partial file would block the next attempt.
+    file.write_all(bytes).or_else(|error| fs::remove_file(path).and(Err(error)))
 }

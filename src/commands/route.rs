@@ -1,6 +1,7 @@
 //! `mqbridge route explain`: shows how the configuration would handle a message.
 
 mod import;
+mod rehearse;
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -33,6 +34,7 @@ use crate::net::Clock;
 
 pub use self::import::ImportArgs;
 pub(super) use self::import::PullImportArgs;
+pub(super) use self::rehearse::RehearseArgs;
 
 /// Arguments of `route`.
 #[derive(Args, Clone, Debug)]
@@ -170,11 +172,7 @@ async fn explain(
     let clock = Clock::start();
     let mut notes = Vec::new();
     let KnownQueues { own, stored, routeless } = queues(&config, &mut notes).await?;
-    let directory: Option<Arc<dyn Directory>> = match (&config.directory, snapshot) {
-        (Some(DirectoryConfig::File(path)), Some(snapshot)) => Some(Arc::new(FileDirectory::of(path, snapshot))),
-        (Some(DirectoryConfig::Ldap(ldap)), _) => Some(Arc::new(LdapDirectory::new(ldap.clone(), clock))),
-        (Some(DirectoryConfig::File(_)) | None, _) => None,
-    };
+    let directory = directory_of(&config, snapshot, clock);
     let explainer =
         Explainer::with_settings(config, own, &stored, directory, clock).await.map_err(|why| why.to_string())?;
     let example = Example {
@@ -200,6 +198,14 @@ async fn explain(
         elements.push(element);
     }
     Ok((elements, notes))
+}
+
+fn directory_of(config: &Config, snapshot: Option<Snapshot>, clock: Clock) -> Option<Arc<dyn Directory>> {
+    match (&config.directory, snapshot) {
+        (Some(DirectoryConfig::File(path)), Some(snapshot)) => Some(Arc::new(FileDirectory::of(path, snapshot))),
+        (Some(DirectoryConfig::Ldap(ldap)), _) => Some(Arc::new(LdapDirectory::new(ldap.clone(), clock))),
+        (Some(DirectoryConfig::File(_)) | None, _) => None,
+    }
 }
 
 /// Queue state that is known only to a running bridge or its state directory.

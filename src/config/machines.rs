@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::PasswordSource;
 use super::values::Time;
-use crate::mqqb::wire::DirectName;
+use crate::mqqb::wire::{DirectName, FormatName, QueuePath};
 
 /// The prefix of a pulling route's queue in the store.
 pub(crate) const PULL_PREFIX: &str = "pull:";
@@ -75,14 +75,40 @@ impl PullSource {
 
     /// Returns the route's queue in the bridge, such as `pull:win01\private$\orders`.
     pub(crate) fn queue_name(&self) -> String {
-        format!("{PULL_PREFIX}{}", self.origin())
+        local_queue_of(&self.origin())
+    }
+
+    /// Returns the same machine with another queue, which is written as in `from.queue`.
+    pub(crate) fn with_queue(&self, text: &str) -> Result<Self, queue::PulledQueueError> {
+        let parsed = queue::parse(text, &self.machine, |_| false)?;
+        // The route's own name may be the only one that Windows knows itself by.
+        let is_whole = text.parse::<FormatName>().is_ok();
+        let queue = if is_whole { parsed } else { DirectName { queue: parsed.queue, ..self.queue.clone() } };
+        Ok(Self { queue, ..self.clone() })
+    }
+
+    /// Returns whether `address` is a name or address of the queue's machine.
+    pub(crate) fn is_on(&self, address: &str) -> bool {
+        self.machine.is_called(address) || queue::is_same_host(address, &self.queue.address)
     }
 
     /// Returns whether a sender's direct name refers to the pulled queue.
     pub(crate) fn is_named(&self, name: &DirectName) -> bool {
-        (self.machine.is_called(&name.address) || queue::is_same_host(&name.address, &self.queue.address))
+        self.is_on(&name.address)
             && super::queue_name::identity(&name.queue) == super::queue_name::identity(&self.queue.queue)
     }
+}
+
+/// Returns the bridge's queue for messages that are pulled from `origin`. A backslash replaces the semicolon of a suffix,
+/// because on the bridge a semicolon leads to that queue's own journal or sub-queue.
+pub(crate) fn local_queue_of(origin: &str) -> String {
+    format!("{PULL_PREFIX}{}", origin.replace(';', "\\"))
+}
+
+/// Splits what [`PullSource::origin`] returns into the machine's section and the queue.
+pub(crate) fn split_origin(origin: &str) -> Option<(&str, QueuePath)> {
+    let (machine, queue) = origin.split_once('\\')?;
+    Some((machine, queue.parse().ok()?))
 }
 
 /// Describes the machine for `mqbridge check`, without secrets.

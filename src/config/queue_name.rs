@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::mqqb::wire::{FormatName, Protocol, QueuePath};
+use crate::mqqb::wire::{FormatName, Protocol, QueuePath, QueueSuffix, SystemQueue};
 
 use super::problem::{Escaped, Quoted, breaks_lines, with_backslash};
 use super::process::QueueManagerConfig;
@@ -18,6 +18,35 @@ pub(crate) fn parse_local(text: &str, machine: Option<&QueueManagerConfig>) -> R
         Some(hint) if parse_exactly(&tidied(text), machine).is_ok() => hint.into(),
         _ => local_misspelling(text, machine).map_or(why, Into::into),
     })
+}
+
+/// Like [`parse_local`] for any machine, and also accepts the queues that can only be read: journals, sub-queues and
+/// system queues.
+pub(super) fn parse_readable(text: &str) -> Result<QueuePath, QueueNameError> {
+    let refused = match parse_local(text, None) {
+        Err(QueueNameError::SystemQueue(_) | QueueNameError::SubQueue(_)) => split(text)?.1,
+        other => return other,
+    };
+    if let QueuePath::Private { name, suffix } | QueuePath::Public { name, suffix } = &refused {
+        let of_suffix = if let Some(QueueSuffix::SubQueue(name)) = suffix { check_sub_queue(name) } else { Ok(()) };
+        check_name(name).and(of_suffix).map_err(|why| QueueNameError::Invalid { text: text.to_owned(), why })?;
+    }
+    Ok(refused)
+}
+
+/// Returns the value of the placeholder `{queue}`.
+pub(crate) fn short_name(queue: &QueuePath) -> &str {
+    match queue {
+        QueuePath::Private { name, .. } | QueuePath::Public { name, .. } => name,
+        QueuePath::System(SystemQueue::Journal) => "journal",
+        QueuePath::System(SystemQueue::DeadLetter) => "deadletter",
+        QueuePath::System(SystemQueue::TransactionalDeadLetter) => "deadxact",
+    }
+}
+
+/// Returns whether other machines can send to this path. Journals, sub-queues and system queues are not destinations.
+pub(crate) const fn is_destination(path: &QueuePath) -> bool {
+    matches!(path, QueuePath::Private { suffix: None, .. } | QueuePath::Public { suffix: None, .. })
 }
 
 /// Returns a warning if a valid name is probably not what was meant.
@@ -238,7 +267,7 @@ pub(super) fn check_single(text: &str) -> Result<(), String> {
 const ORDER_QUEUE: &str = "order_queue$";
 
 /// Returns the key for comparing queues: MSMQ names are case-insensitive.
-pub(super) fn identity(queue: &QueuePath) -> String {
+pub(crate) fn identity(queue: &QueuePath) -> String {
     queue.to_string().to_lowercase()
 }
 

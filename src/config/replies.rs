@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use super::machines::{self, section::Machines};
 use super::process::QueueManagerConfig;
 use super::queue_name;
+use super::queue_name_error::QueueNameError;
 use super::raw::Section;
 use super::values::Time;
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
@@ -26,7 +28,7 @@ pub(crate) enum ResponseQueue {
     Automatic,
     /// No reply is expected.
     None,
-    /// The queue of a route with `{reply_to}`, by its direct name.
+    /// The queue of a route with `{reply_to}`, or one that a route pulls from, by its direct name.
     Named(FormatName),
 }
 
@@ -37,9 +39,10 @@ impl Default for ReplyOptions {
 }
 
 impl ReplyOptions {
-    pub(super) fn read(to: &Section<'_>, machine: Option<&QueueManagerConfig>) -> Self {
+    pub(super) fn read(to: &Section<'_>, machine: Option<&QueueManagerConfig>, machines: Option<&Machines>) -> Self {
         let queue = to.text("response_queue");
-        let queue = queue.and_then(|text| to.parsed("response_queue", &text, |text| response_queue(text, machine)));
+        let queue =
+            queue.and_then(|text| to.parsed("response_queue", &text, |text| response_queue(text, machine, machines)));
         let timeout = to.time("reply_timeout", Duration::from_secs(1)..=Duration::from_hours(365 * 24));
         let is_named = queue.as_ref().is_some_and(|queue| queue.value != ResponseQueue::None);
         let keys = [("response_queue", is_named), ("reply_timeout", timeout.is_some())];
@@ -72,12 +75,28 @@ impl ReplyOptions {
 }
 
 /// A direct name is kept as it is written, because Windows may know the bridge only by another name or its address.
-fn response_queue(text: &str, machine: Option<&QueueManagerConfig>) -> Result<ResponseQueue, String> {
+fn response_queue(
+    text: &str,
+    machine: Option<&QueueManagerConfig>,
+    machines: Option<&Machines>,
+) -> Result<ResponseQueue, String> {
     if text.eq_ignore_ascii_case("none") {
         return Ok(ResponseQueue::None);
     }
-    let queue = queue_name::parse_local(text, machine).map_err(|why| why.to_string())?;
+    let queue = match (queue_name::parse_local(text, machine), machines.filter(|machines| !machines.is_empty())) {
+        (Ok(queue), _) => queue,
+        (Err(why @ QueueNameError::OtherMachine { .. }), Some(machines)) => {
+            return on_pulled_machine(text, machines).map(ResponseQueue::Named).ok_or_else(|| why.to_string());
+        }
+        (Err(why), _) => return Err(why.to_string()),
+    };
     let address = machine.map(|machine| machine.name.clone()).unwrap_or_default();
     let own = FormatName::Direct(DirectName { protocol: Protocol::Os, address, queue });
     Ok(ResponseQueue::Named(text.parse().ok().filter(|name| matches!(name, FormatName::Direct(_))).unwrap_or(own)))
+}
+
+/// Parses the name of a queue that a route may pull from. Whether one does is checked once all routes are known.
+fn on_pulled_machine(text: &str, machines: &Machines) -> Option<FormatName> {
+    let by_path = || machines::queue::parse(text, machines.called(&queue_name::machine_of(text)?)?, |_| false).ok();
+    text.parse().ok().or_else(|| by_path().map(FormatName::Direct))
 }

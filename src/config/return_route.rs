@@ -164,7 +164,7 @@ pub(super) fn read(
     let keep_message_id =
         keep.as_ref().map_or(!is_confirmed || mode == SecurityMode::Transparent, |choice| choice.value);
     let translate_addresses = super::framework::read_translation(&to, "pack");
-    let replies = ReplyOptions::read(&to, surroundings.machine);
+    let replies = ReplyOptions::read(&to, surroundings.machine, surroundings.machines);
     let (label, priority) = (super::properties::read_label(&to), super::PriorityRule::read(&to, HIGHEST_PRIORITY));
     let (conversion, body) = BodyWriting::read(&to, mode);
     let target = read_to_msmq(&to, surroundings.machine, conversion);

@@ -786,20 +786,32 @@ pub(super) fn check_all(context: &Context<'_>, drafts: &[RouteDraft], surroundin
             report(Some(guid.line), Some("from.guid"), format!("{} is also the GUID", guid.value), other);
         }
     }
-    if surroundings.machine.is_some() {
-        check_response_queues(context, drafts, &queues);
+    if let Some(machine) = surroundings.machine {
+        check_response_queues(context, machine, drafts, &queues);
     }
 }
 
-/// Checks that each `to.response_queue` is the queue of a route with `{reply_to}`.
+/// Checks that each `to.response_queue` is the queue of a route with `{reply_to}`, or one that a route pulls from.
 fn check_response_queues(
     context: &Context<'_>,
+    own: &QueueManagerConfig,
     drafts: &[RouteDraft],
     queues: &HashMap<(Option<&str>, String), &RouteDraft>,
 ) {
     for draft in drafts {
         let Some(AnyRoute::ToMsmq(_, options)) = &draft.route else { continue };
         let ResponseQueue::Named(FormatName::Direct(name)) = &options.replies.response_queue else { continue };
+        let report =
+            |text| context.report(Severity::Error, &draft.file, None, Some("to.response_queue".to_owned()), text);
+        if !own.is_called(&name.address) && !queue_name::is_with_domain(&name.address, &own.name) {
+            let mut sources = drafts.iter().filter(|other| other.pull.is_some()).map(RouteDraft::pull_source);
+            // A route without a source has its own error.
+            let is_pulled = sources.any(|source| source.is_none_or(|source| source.is_named(name)));
+            if !is_pulled {
+                report(format!("DIRECT={name} is neither a queue of this bridge nor one that a route pulls from"));
+            }
+            continue;
+        }
         let is_usable =
             queues.get(&(None, queue_name::identity(&name.queue))).is_some_and(|other| match &other.route {
                 Some(AnyRoute::ToAmqp(route, _)) => route.to.routing_key.is_reply_to(),
@@ -811,7 +823,7 @@ fn check_response_queues(
                 "{} is not from.queue of a route with \"{{reply_to}}\" as its routing key or address",
                 name.queue
             );
-            context.report(Severity::Error, &draft.file, None, Some("to.response_queue".to_owned()), text);
+            report(text);
         }
     }
 }

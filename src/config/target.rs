@@ -36,14 +36,6 @@ impl TargetForm {
         Self::of(to.has("address"))
     }
 
-    /// Returns the key that [`AmqpTarget::routing_key`] is read from.
-    pub(super) const fn template_key(self) -> &'static str {
-        match self {
-            Self::RoutingKey => "routing_key",
-            Self::Address => "address",
-        }
-    }
-
     /// Returns `None` after an error.
     pub(super) fn read(self, to: &Section<'_>) -> Option<Place> {
         match self {

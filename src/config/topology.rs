@@ -12,7 +12,6 @@ use super::route::AnyRoute;
 use super::{
     Options, Placeholder, ReturnOptions, ReturnRoute, Route, RouteOptions, RoutingKeyTemplate, Settings, TargetForm,
 };
-use crate::mqqb::wire::QueuePath;
 
 /// Suffix for the names of a queue's dead-letter exchange and dead-letter queue.
 const DEAD_LETTERS: &str = ".dead";
@@ -93,8 +92,8 @@ impl Route {
     }
 
     fn pattern_with(&self, spell_queue: fn(&str) -> String) -> String {
-        self.to.routing_key.render(|placeholder| match (placeholder, &self.from.queue) {
-            (Placeholder::Queue, QueuePath::Private { name, .. } | QueuePath::Public { name, .. }) => spell_queue(name),
+        self.to.routing_key.render(|placeholder| match placeholder {
+            Placeholder::Queue => spell_queue(super::queue_name::short_name(&self.from.queue)),
             _ => VARIABLE.to_string(),
         })
     }

@@ -65,6 +65,11 @@ impl Provider {
         }
     }
 
+    /// Returns whether the provider can import a public key of this length. The base provider's limit is 1024 bits.
+    pub(crate) const fn imports_key_of(self, bits: usize) -> bool {
+        !matches!(self, Self::Base) || bits <= 1024
+    }
+
     /// Returns the symmetric key length in bytes, or `None` if the provider lacks the cipher (MS-MQMQ 2.2.19.3).
     pub const fn key_size(self, cipher: Cipher) -> Option<usize> {
         match (self, cipher) {

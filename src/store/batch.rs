@@ -64,6 +64,7 @@ pub(super) struct WriterState {
     pub(super) volume: Option<FreeSpace>,
     /// Messages with a lower arrival number may already have been published.
     pub(super) repeated_below: u64,
+    pub(super) follows_crash: bool,
     /// Counter for the ids of messages that the bridge creates.
     pub(super) ordinals: OrdinalCounter,
     /// Start times of the store's epochs.

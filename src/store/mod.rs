@@ -416,6 +416,7 @@ impl Store {
             queues: Queues::default(),
             quota: Arc::clone(&writer_state.quota),
             repeated_below: writer_state.repeated_below,
+            follows_crash: writer_state.follows_crash,
             provenance,
             suspect: AtomicBool::new(false),
             is_damaged: AtomicBool::new(false),
@@ -646,6 +647,11 @@ impl Store {
         }
         outcome
     }
+
+    /// Returns whether the program that used the store before did not close it.
+    pub(crate) fn follows_crash(&self) -> bool {
+        self.writer.shared.follows_crash
+    }
 }
 
 /// Returns a completion callback and a future that resolves to its result.
@@ -672,6 +678,7 @@ struct Shared {
     quota: Arc<StoreQuota>,
     /// Messages with a lower arrival number may already have been published.
     repeated_below: u64,
+    follows_crash: bool,
     provenance: Provenance,
     /// Set by a reader after a database error; makes the writer reopen the database.
     suspect: AtomicBool,

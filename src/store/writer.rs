@@ -73,6 +73,7 @@ fn prepare_or_refuse(
     }
     let ledger;
     let repeated_below;
+    let follows_crash;
     let ordinals;
     let lives;
     let provenance;
@@ -93,10 +94,11 @@ fn prepare_or_refuse(
         provenance = Provenance::of(place, life, ledger.next_arrival());
         let is_new = version.is_none();
         let is_clean = number(meta.get(schema::META_CLEAN)?) == Some(1) && !provenance.is_restored;
-        repeated_below = if is_new || is_clean {
-            number(meta.get(schema::META_REPEATED_BELOW)?).unwrap_or(0)
-        } else {
+        follows_crash = !is_new && !is_clean;
+        repeated_below = if follows_crash {
             ledger.next_arrival()
+        } else {
+            number(meta.get(schema::META_REPEATED_BELOW)?).unwrap_or(0)
         };
         ordinals = read_ordinals(&meta)?;
         meta.insert(schema::META_VERSION, schema::VERSION)?;
@@ -121,6 +123,7 @@ fn prepare_or_refuse(
         quota,
         volume: None,
         repeated_below,
+        follows_crash,
         ordinals,
         lives,
         reservations,

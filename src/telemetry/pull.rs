@@ -10,8 +10,8 @@ pub(crate) enum PullState {
     #[default]
     Opening,
     Pulling,
-    /// Another program has the queue open.
-    Standby,
+    /// The queue is open elsewhere. The text says who probably has it.
+    Standby(&'static str),
     /// The route takes no messages, for a reason on the bridge's side.
     Paused(&'static str),
     Failing {
@@ -29,7 +29,7 @@ impl PullState {
         Self::WORDS[match self {
             Self::Opening => 0,
             Self::Pulling => 1,
-            Self::Standby => 2,
+            Self::Standby(_) => 2,
             Self::Paused(_) => 3,
             Self::Failing { .. } => 4,
         }]
@@ -39,8 +39,7 @@ impl PullState {
     pub(crate) fn reason(&self) -> Option<&str> {
         match self {
             Self::Opening | Self::Pulling => None,
-            Self::Standby => Some("another program reads this queue"),
-            Self::Paused(reason) => Some(reason),
+            Self::Standby(reason) | Self::Paused(reason) => Some(reason),
             Self::Failing { reason, .. } => Some(reason),
         }
     }

@@ -6,6 +6,7 @@ mod encryption;
 mod local_session;
 mod management;
 mod metrics;
+mod nat;
 mod pulled_messages;
 mod pulling;
 mod queues;

@@ -28,6 +28,7 @@ mod kubernetes;
 mod machine;
 mod management;
 mod message_format;
+mod on_wine;
 mod page;
 mod pilot;
 mod prefetch;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use test_support::orders_route::{ORDERS, arrived, orders, route};
 use test_support::queued_packet::QueueForm;
-use test_support::remote_read::{CallKind, Fault, RemoteReadServer};
+use test_support::remote_read::{CallKind, Dialect, Fault, Refusal, RemoteReadServer};
 use test_support::setup::Setup;
 
 use super::{capture, until};
@@ -37,4 +37,11 @@ pub(crate) async fn all() {
     setup.system.disconnect("away");
     running.bridge.stop().await.unwrap();
     capture::wait_for("it goes back", |line| line["event"] == "pull_given_back").await;
+
+    windows.set_dialect(Dialect { second_lock: Some(Refusal::Status(0xC00E_0006)), ..Dialect::default() });
+    setup.system.reconnect();
+    let running = setup.start().await;
+    capture::wait_for("a second lock is refused", |line| line["event"] == "pull_one_lock").await;
+    setup.system.disconnect("away");
+    running.bridge.stop().await.unwrap();
 }

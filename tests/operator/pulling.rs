@@ -1,12 +1,15 @@
 //! The commands for pulling routes, against remote read servers on loopback. No broker is reachable.
 
+mod rehearsal;
+mod reports;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
 use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, until};
 use test_support::queued_packet::QueueForm;
-use test_support::remote_read::{CallKind, Fault, LoginRefusal, RemoteReadServer, Request, Rights};
+use test_support::remote_read::{CallKind, Dialect, Fault, LoginRefusal, Refusal, RemoteReadServer, Request, Rights};
 use test_support::setup::Setup;
 
 const ACCOUNT: &str = r"CORP\mqbridge";
@@ -95,7 +98,13 @@ fn assert_only_peeked(server: &RemoteReadServer) {
     for call in server.calls() {
         let is_harmless = matches!(
             call.request,
-            Request::Map | Request::Open { access: 0x20, share_mode: 0, .. } | Request::Peek { .. } | Request::Close
+            Request::Map
+                | Request::Open { access: 0x20, share_mode: 0, .. }
+                | Request::Peek { .. }
+                | Request::Close
+                | Request::CreateCursor
+                | Request::PeekAtCursor { .. }
+                | Request::CloseCursor { .. }
         );
         assert!(is_harmless, "{call:?}");
     }
@@ -131,6 +140,45 @@ fn a_sharing_violation_is_no_failure_of_the_check() {
     let (results, failures) = operator.check_online();
     assert_has(&results, &["such as a running bridge", "Peek Message and Receive Message were not verified"]);
     assert_eq!(failures, "");
+}
+
+#[test]
+fn check_online_accepts_every_form_of_an_empty_queue_and_decodes_what_it_peeks() {
+    let server = windows(&["orders"]);
+    let operator = Operator::new().pull("win01", &server, "s3cret", &["orders"]);
+    for empty in [Refusal::Status(0xC00E_0088), Refusal::Fault(0xC00E_001D), Refusal::Fault(0xC00E_001B)] {
+        server.set_dialect(Dialect { empty, ..Dialect::default() });
+        assert_has(&operator.check_online().0, &["where no message is waiting"]);
+    }
+    server.push(ORDERS, QueueForm::new(1, "a").build().slice(..70));
+    let (results, failures) = operator.check_online();
+    assert_has(
+        &failures,
+        &["is unreadable (malformed packet: BaseHeader.PacketSize", "mqbridge route rehearse orders"],
+    );
+    assert_eq!(results, "");
+}
+
+#[test]
+fn journals_sub_queues_and_dead_letters_can_be_peeked_and_rehearsed() {
+    let server = windows(&["orders"]);
+    let operator = Operator::new().pull("win01", &server, "s3cret", &["orders"]);
+    for (queue, arguments) in [
+        (r"private$\orders;journal", &["orders;journal"][..]),
+        (r"private$\orders;poison", &[r"win01\private$\orders;poison"]),
+        ("system$;deadletter", &["orders", "--queue", "system$;deadletter"]),
+        ("system$;deadxact", &["orders", "--queue", r".\XactDeadletter$"]),
+    ] {
+        server.create_queue(queue);
+        server.push(queue, QueueForm { label: queue.to_owned(), ..QueueForm::new(1, "a") }.build());
+        let peeked = operator.json(&[&["queue", "peek", "--remote"], arguments].concat());
+        let rehearsed = operator.json(&[&["route", "rehearse"], arguments].concat());
+        assert_eq!([&peeked[0]["label"], &rehearsed["examples"][0]["label"]], [queue; 2]);
+        assert_eq!(rehearsed["queue"], format!(r"win01\{queue}"));
+    }
+    let (code, _, err) = operator.run(&["route", "rehearse", "orders;a+b"]);
+    assert!(code == 1 && err.contains("a+b"), "{err}");
+    assert_only_peeked(&server);
 }
 
 #[test]

@@ -30,7 +30,7 @@ usage: cargo xtask COMMAND
   demo     starts a private RabbitMQ and the bridge, and sends messages in both directions
   test     runs the tests on RabbitMQ 3.10, and the lints; installs missing tools if it can
              --quick                               only formatting and the tests that need no server
-             --ci                                  also RabbitMQ 4.x, and every seed of the randomised tests
+             --ci                                  also RabbitMQ 4.x, Wine, and every seed of the randomised tests
   package  packages a debug build, and tests installation, upgrade and removal under systemd in separate namespaces;
            lints the shell scripts, the Dockerfile and the compose file (packaging/release.sh builds releases)
   audit    checks the licences, sources and security advisories of the dependencies with cargo-deny

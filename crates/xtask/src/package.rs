@@ -86,6 +86,7 @@ fn scripts() -> Result<Vec<PathBuf>, TaskError> {
     let mut found = files(&root().join("packaging"))?;
     found.append(&mut files(&root().join("packaging/tests"))?);
     found.append(&mut files(&root().join("config/journald"))?);
+    found.append(&mut files(&root().join(".github"))?);
     found.retain(|file| file.extension().is_some_and(|extension| extension == "sh"));
     found.append(&mut files(&root().join("packaging/debian/scripts"))?);
     Ok(found)

@@ -1,7 +1,7 @@
 //! Checks the origin of an order or final acknowledgment, and finds its outgoing queue.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use super::settlement::{ignore, warn_if_negative};
 use super::takeovers::Takeovers;
 use crate::bridge::deliveries::Deliveries;
+use crate::bridge::peers::connections::Connections;
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
@@ -26,6 +27,8 @@ pub(crate) struct AckReceiver {
     pub(crate) store: Store,
     pub(crate) clock: Clock,
     pub(crate) locator: Locator,
+    /// Set once they exist. Their sessions hold this receiver.
+    pub(crate) connections: OnceLock<Weak<Connections>>,
     pub(crate) system_queues: SystemQueues,
     pub(crate) deliveries: Deliveries,
     pub(crate) balances: Balances,
@@ -86,7 +89,7 @@ impl AckReceiver {
                 }
             }
             AckOrigin::Unverified => self.spawn(async move {
-                if !receiver.is_address_of(&queue, peer).await {
+                if !receiver.is_address_of(&queue, peer).await && !receiver.has_guid_of(&queue, peer).await {
                     warn_of_unknown_address(&queue, peer);
                     verdict.rejected();
                 } else if queue.enqueue(acknowledgment, peer, verdict) {
@@ -111,6 +114,13 @@ impl AckReceiver {
         let Ok(located) = self.locator.locate(queue.name.clone()).await else { return false };
         let is_called_so = located.server.is_null() || located.server == peer.queue_manager;
         is_called_so && located.addresses.iter().any(|address| address.ip().to_canonical() == ip(peer))
+    }
+
+    /// Opens a session with the destination, and compares its GUID, because address translation can hide every peer's
+    /// address. That trusts no more than [`AckOrigin::of`] does while such a session is open.
+    async fn has_guid_of(&self, queue: &OutgoingQueue, peer: Peer) -> bool {
+        let Some(connections) = self.connections.get().and_then(Weak::upgrade) else { return false };
+        connections.call_back(&queue.name).await == Some(peer.queue_manager)
     }
 
     fn spawn(&self, settling: impl Future<Output = ()> + Send + 'static) {
@@ -140,7 +150,8 @@ impl AckOrigin {
 fn warn_of_unknown_address(queue: &OutgoingQueue, peer: Peer) {
     tracing::warn!(
         event = "acknowledgment_from_elsewhere", queue = %queue.name, peer = %peer, source_machine = %peer.queue_manager,
-        "ignored an acknowledgment from an address that is not known to belong to the destination"
+        "ignored an acknowledgment from an address that is not known to belong to the destination, and the \
+         destination did not answer with that GUID"
     );
 }
 

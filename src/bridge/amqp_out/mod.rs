@@ -1,6 +1,7 @@
 //! Publishes stored messages to the broker, and removes them from the store once they are confirmed.
 
 mod bursts;
+pub(super) mod dry_run;
 pub(super) mod forwarder;
 pub(super) mod in_flight;
 pub(super) mod machine;

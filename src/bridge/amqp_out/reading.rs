@@ -22,6 +22,17 @@ pub(super) struct DecodedMessage {
     pub(super) message: Result<StoredPacket, UnreadableFrame>,
 }
 
+impl DecodedMessage {
+    /// `known` is the message as its session has decoded it.
+    pub(super) fn new(stored: StoredMessage, known: Option<Box<UserMessage>>, route: &RouteEntry) -> Self {
+        let mut message = StoredPacket::read_unless_known(&stored.frame, known);
+        if let Ok(StoredPacket::Pulled(pulled)) = &mut message {
+            pulled.drop_elapsed_time_limit(stored.received_at, route.clock_skew);
+        }
+        Self { stored, message }
+    }
+}
+
 pub(super) struct Cursors {
     pub(super) forwarding: Reader,
     pub(super) expiry: Reader,
@@ -101,7 +112,7 @@ impl Cursors {
         let unix_now = self.clock.unix_now();
         let mut decoded = decoded.into_iter();
         let decode = |stored: StoredMessage| {
-            let message = StoredPacket::read_unless_known(&stored.frame, decoded.next().flatten());
+            let DecodedMessage { stored, message } = DecodedMessage::new(stored, decoded.next().flatten(), &self.route);
             let valid = message.as_ref().ok().map(StoredPacket::message);
             QueuedMessage {
                 position: stored.position,

@@ -1,11 +1,14 @@
 //! `mqbridge route explain`: reports where a message to a queue would go and why, using the bridge's own routing code.
 //!
 //! An [`Explainer`] builds the same state from a configuration as a bridge does, but opens no ports or connections. It
-//! passes an example message through admission and translation, without storing or publishing it.
+//! passes an example message through admission and translation, without storing or publishing it. For
+//! `mqbridge route rehearse` it does the same with the messages of a queue on Windows.
 
+mod breakdown;
 mod descriptions;
 mod memory;
 mod pulled;
+mod rehearsal;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +18,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+pub(crate) use self::breakdown::{Breakdown, Extremes};
 use self::memory::MemoryMedium;
+pub(crate) use self::rehearsal::{Rehearsal, RehearsalFindings, RehearsedMessage};
 pub(crate) use self::stored::StoredNames;
 use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptionRequester, SenderTrustLevel};
 use crate::bridge::encryption::protector::MessageProtector;
@@ -30,6 +35,7 @@ use crate::bridge::routes::{
     BodyHandling, FIRST_PRIVATE_ID, RouteEntry, RouteServices, RouteTable, RouteTableError, listed_access, private_id,
 };
 use crate::bridge::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
+use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::PulledMessage;
@@ -50,6 +56,7 @@ use crate::store::{Requester, Store, StoreError, StoreOptions};
 pub struct Explainer {
     admission: Admission,
     checker: SecurityChecker,
+    cpu_pool: CpuPool,
     locator: Locator,
     return_routes: Vec<ReturnRoute>,
     options: Options,
@@ -365,7 +372,18 @@ impl Explainer {
         }
         let admission = Admission::from_config(manager, own, Reloadable::new(routes));
         let return_routes = config.return_routes;
-        Ok(Self { admission, checker, locator, return_routes, options, unnumbered, fixed, own, clock })
+        Ok(Self {
+            admission,
+            checker,
+            cpu_pool: opener.cpu_pool(),
+            locator,
+            return_routes,
+            options,
+            unnumbered,
+            fixed,
+            own,
+            clock,
+        })
     }
 
     /// Explains what happens to the example message if it is sent to `name`.
@@ -612,7 +630,7 @@ impl Explainer {
             }
             (None, FormatName::Private { machine, .. }) => format!(
                 "queue manager {machine} is not in the directory; it can be reached only after it has sent a \
-                 message to this bridge"
+                 message to this bridge, or if a route pulls from it"
             ),
             (None, _) => "the queue is not in the directory, so its machine is unknown".to_owned(),
         };

@@ -4,6 +4,7 @@ use futures_util::TryFutureExt;
 
 use super::locator::{LocateError, Locator, known_machine};
 use super::order_queue::{acknowledging_computer, is_order_queue};
+use super::pulled_machines::PulledGuids;
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::{Clock, PeerLocation, SessionChoice, SessionHandle, SessionPool, Unreachable};
 
@@ -13,12 +14,14 @@ use crate::net::{Clock, PeerLocation, SessionChoice, SessionHandle, SessionPool,
 /// * Acknowledgments of transactional messages go back to their sender (MS-MQQB 3.1.7.17). They, and messages for a
 ///   machine that is in no directory, use an open session with the machine, or else its last known address. Among
 ///   several sessions, one from a directory address is preferred, then the one that the machine last sent on.
+/// * A machine that is known in neither way may be one that a route pulls from.
 pub(crate) struct Connections {
     pub(crate) pool: SessionPool,
     pub(crate) locator: Locator,
     pub(crate) clock: Clock,
     /// The GUID of this queue manager.
     pub(crate) own: Guid,
+    pub(crate) pulled_guids: PulledGuids,
 }
 
 impl Connections {
@@ -38,10 +41,24 @@ impl Connections {
         }
     }
 
+    /// Returns the GUID of the queue manager that answers at the addresses of the queue `name`. A session that it has
+    /// opened from another address does not count.
+    pub(crate) async fn call_back(&self, name: &FormatName) -> Option<Guid> {
+        let locate = || self.locator.locate(name.clone()).map_err(|error| error.to_string());
+        let session = self.pool.open(&self.locator.session_key(name), Guid::NULL, locate).await.ok()?;
+        Some(session.peer().queue_manager)
+    }
+
     /// Returns connections of their own, on which the bridge presents another queue manager. Dropping them ends their
     /// sessions.
     pub(crate) fn for_queue_manager(&self, own: Guid) -> Self {
-        Self { pool: self.pool.for_queue_manager(own), locator: self.locator.clone(), clock: self.clock, own }
+        Self {
+            pool: self.pool.for_queue_manager(own),
+            locator: self.locator.clone(),
+            clock: self.clock,
+            own,
+            pulled_guids: PulledGuids::default(),
+        }
     }
 
     /// Returns the queue manager GUID that the bridge presents when it sends this queue.
@@ -86,7 +103,9 @@ impl Connections {
             located.addresses.insert(0, last);
         }
         if located.addresses.is_empty() {
-            return Err(reason.unwrap_or(LocateError::UnknownMachine(machine)));
+            // Boxed, because few callers get here.
+            let pulled = if is_answer { None } else { Box::pin(self.locate_pulled(machine)).await };
+            located = pulled.ok_or(reason.unwrap_or(LocateError::UnknownMachine(machine)))?;
         }
         Ok(SessionChoice::Call(located))
     }

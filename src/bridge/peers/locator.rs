@@ -1,5 +1,6 @@
 //! Resolves format names to the network addresses of their machines.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use tokio::sync::watch;
 use super::return_addresses::ReturnAddresses;
 use crate::config::{Addresses, Options};
 use crate::directory::{Directory, Host, Machine, MachineAddress, PathName, Unavailable};
-use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol};
+use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, QueuePath};
 use crate::net::{PeerLocation, resolve};
 
 /// The port of every MSMQ machine (MS-MQQB 2.1.1).
@@ -57,10 +58,12 @@ pub(crate) struct Locator {
     configured: watch::Sender<AddressTable>,
 }
 
-/// The `[addresses]` table, with a version that counts its changes.
+/// The `[addresses]` table and the machines that routes pull from, with a version that counts their changes.
 #[derive(Debug, Default)]
 pub(crate) struct AddressTable {
     addresses: Addresses,
+    /// The host of each pulled machine, by its lower-case section name.
+    pulled: BTreeMap<String, String>,
     version: u64,
 }
 
@@ -72,19 +75,38 @@ impl Locator {
 
     /// Sets the `[addresses]` table from a configuration.
     pub(crate) fn with_addresses(self, options: &Options) -> Self {
-        self.set_addresses(options.addresses.clone());
+        self.set_addresses(options);
         self
     }
 
-    /// Replaces `[addresses]`, for all clones.
-    pub(crate) fn set_addresses(&self, addresses: Addresses) {
+    /// Replaces `[addresses]` and the pulled machines, for all clones.
+    pub(crate) fn set_addresses(&self, options: &Options) {
+        let machines = options.pulling_routes().map(|(_, source)| &source.machine);
+        let pulled: BTreeMap<_, _> = machines.map(|it| (it.name.to_lowercase(), it.host.clone())).collect();
         self.configured.send_if_modified(|current| {
-            let is_new = current.addresses != addresses;
+            let is_new = current.addresses != options.addresses || current.pulled != pulled;
             if is_new {
-                *current = AddressTable { addresses, version: current.version.wrapping_add(1) };
+                let (addresses, version) = (options.addresses.clone(), current.version.wrapping_add(1));
+                *current = AddressTable { addresses, pulled, version };
             }
             is_new
         });
+    }
+
+    /// Returns the section names of the machines that routes pull from.
+    pub(super) fn pulled_machines(&self) -> Vec<String> {
+        self.configured.borrow().pulled.keys().cloned().collect()
+    }
+
+    /// Returns a name under which a pulled machine is reached on port 1801: its section's if `[addresses]` or the
+    /// directory knows that, else its host.
+    pub(super) async fn pulled_machine(&self, section: &str) -> Option<FormatName> {
+        let host = self.configured.borrow().pulled.get(section)?.clone();
+        let is_listed =
+            self.entry(section).is_some() || self.machine_by_name(section).await.is_ok_and(|it| it.is_some());
+        let address = if is_listed { section.to_owned() } else { host };
+        let queue = QueuePath::Public { name: String::new(), suffix: None };
+        Some(FormatName::Direct(DirectName { protocol: Protocol::Os, address, queue }))
     }
 
     /// Subscribes to changes of `[addresses]`.

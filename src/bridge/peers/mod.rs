@@ -5,5 +5,6 @@ pub(super) mod connections;
 pub(super) mod locator;
 pub(super) mod network;
 pub(super) mod order_queue;
+pub(super) mod pulled_machines;
 mod reachability;
 pub(super) mod return_addresses;

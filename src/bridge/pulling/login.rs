@@ -15,12 +15,15 @@ use zeroize::Zeroizing;
 use super::accounts::{Accounts, Credential, LoginOutcome, LoginPermit, Refusal};
 use crate::config::Password;
 use crate::config::machines::{MAPPER_PORT, MachineConfig, MachineLogin, PullSource};
-use crate::mqqb::wire::Guid;
+use crate::mqqb::wire::{Guid, QueuePath, QueueSuffix};
 use crate::net::Clock;
 use crate::telemetry::text::span;
 
 /// The computer name that Windows logs for the bridge's NTLM logins.
 const WORKSTATION: &str = "MQBRIDGE";
+
+/// The fault with which Windows refuses a wrong password, but also a client that it does not admit.
+const ERROR_ACCESS_DENIED: u32 = 5;
 
 /// How many routes read their password file or keytab at once. Each takes a thread.
 const FILE_READERS: usize = 2;
@@ -122,15 +125,52 @@ pub(super) fn explain(error: &RemoteError, source: &PullSource) -> String {
     let has_other_ports = machine.port.is_some() || machine.mapper_port != MAPPER_PORT;
     let ports = if has_other_ports { format!("; check the ports in [machines.{name}]") } else { String::new() };
     match error.kind() {
+        RemoteErrorKind::LoginRefused if error.status().is_some_and(|status| status.code() == ERROR_ACCESS_DENIED) => {
+            format!("{error}; the account is {user}, in [machines.{name}]; {}", other_logins(&machine.login))
+        }
         RemoteErrorKind::LoginRefused => format!("{error}; the account is {user}, in [machines.{name}]"),
         RemoteErrorKind::LoginUnanswered => format!("{error}; check the credentials of {user}{ports}"),
         RemoteErrorKind::Unreachable => format!("{error}; check the machine and its firewall{ports}"),
         RemoteErrorKind::NotRunning | RemoteErrorKind::LoginUnavailable | RemoteErrorKind::Protocol => {
             format!("{error}{ports}")
         }
-        RemoteErrorKind::AccessDenied => format!("{error}; check the rights of {user} on {}", queue.queue),
-        RemoteErrorKind::QueueNotFound => format!("{error}; check the name {}\\{}", queue.address, queue.queue),
+        RemoteErrorKind::AccessDenied => {
+            let of_journal = match &queue.queue {
+                QueuePath::Private { suffix: Some(QueueSuffix::Journal), .. }
+                | QueuePath::Public { suffix: Some(QueueSuffix::Journal), .. } => {
+                    ", which needs Receive Journal Message"
+                }
+                _ => "",
+            };
+            format!(
+                "{error}; check the rights of {user} on {}{of_journal}; {}",
+                queue.queue,
+                other_logins(&machine.login)
+            )
+        }
+        RemoteErrorKind::QueueNotFound => format!(
+            "{error}; check the name {0}\\{1}; if {0} is an alias or a translated address, Windows may not know itself by \
+             it, so write the whole name with its computer name in from.queue: 'DIRECT=OS:COMPUTER\\{1}'",
+            queue.address, queue.queue
+        ),
         _ => error.to_string(),
+    }
+}
+
+/// Returns what to try if Windows denies access although account and rights are correct.
+const fn other_logins(login: &MachineLogin) -> &'static str {
+    match login {
+        MachineLogin::None => {
+            "Windows admits anonymous readers mainly in workgroup mode, so otherwise try login = \"ntlm\" or \"kerberos\""
+        }
+        MachineLogin::Ntlm { .. } => {
+            "Message Queuing in workgroup mode may treat every reader as ANONYMOUS LOGON, so also try login = \"none\", or \
+             \"kerberos\" in a domain"
+        }
+        MachineLogin::Kerberos { .. } => {
+            "Message Queuing in workgroup mode may treat every reader as ANONYMOUS LOGON, so also try login = \"ntlm\" or \
+             \"none\""
+        }
     }
 }
 

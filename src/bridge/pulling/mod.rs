@@ -12,4 +12,5 @@ pub(super) mod login;
 pub(super) mod machine;
 mod offer;
 pub(super) mod probe;
+mod standby;
 pub(super) mod task;

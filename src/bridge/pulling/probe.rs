@@ -1,11 +1,12 @@
-//! Looks into queues on Windows without taking a message, for `check --online` and `queue peek --remote`.
+//! Looks into queues on Windows without taking a message, for `check --online`, `queue peek --remote` and
+//! `route rehearse`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::mqqb::remote::{Access, SecurityError};
-use crate::net::{RemoteError, RemoteErrorKind, RemoteLogin, RemoteQueue};
+use crate::mqqb::remote::{RemoteMessage, SecurityError};
+use crate::net::{QueueBrowser, RemoteError, RemoteErrorKind, RemoteLogin, RemoteTrace};
 use tokio::sync::{Notify, OwnedMutexGuard};
 
 use super::accounts::account_name;
@@ -53,20 +54,24 @@ impl QueueProbe {
     }
 
     /// Returns the first message that no reader has locked, or `None` if there is none.
-    pub(crate) async fn peek(&self, source: &PullSource) -> Result<Option<PulledPacket>, ProbeError> {
-        let mut queue = self.open(source).await?;
-        let first = queue.peek().await.map_err(|error| ProbeError::of(&error, source))?;
-        // If this fails, the handle ends with the connection.
-        let _ = queue.close().await;
-        Ok(first.map(|message| PulledPacket {
-            origin: source.origin(),
-            lookup_id: message.lookup_id,
-            arrived: message.arrived,
-            packet: message.packet,
-        }))
+    pub(crate) async fn peek(
+        &self,
+        source: &PullSource,
+        trace: &RemoteTrace,
+    ) -> Result<Option<PulledPacket>, ProbeError> {
+        let mut queue = self.browse(source, trace).await?;
+        let first = queue.browser.first_message().await;
+        let first = queue.pulled(first);
+        queue.close().await;
+        first
     }
 
-    async fn open(&self, source: &PullSource) -> Result<RemoteQueue, ProbeError> {
+    /// Opens a queue to look at all its messages. `trace` records the steps.
+    pub(crate) async fn browse<'a>(
+        &self,
+        source: &'a PullSource,
+        trace: &RemoteTrace,
+    ) -> Result<BrowsedQueue<'a>, ProbeError> {
         let login = LoginInTurn {
             login: UnguardedLogin { machine: &source.machine, clock: self.clock },
             account: self.account_of(&source.machine),
@@ -80,9 +85,11 @@ impl QueueProbe {
             login.has_begun.notified().await;
             self.clock.sleep(limit).await;
         };
-        let machine = remote_machine(&source.machine, self.connect_timeout).with_call_timeout(call_timeout);
+        let machine = remote_machine(&source.machine, self.connect_timeout)
+            .with_call_timeout(call_timeout)
+            .with_trace(trace.clone());
         let opened = tokio::select! {
-            opened = RemoteQueue::open(&machine, &login, &source.queue, Access::Peek, self.client) => Some(opened),
+            opened = QueueBrowser::open(&machine, &login, &source.queue, self.client) => Some(opened),
             () = overdue => None,
         };
         let may_have_counted = |opened: &Result<_, RemoteError>| {
@@ -97,7 +104,8 @@ impl QueueProbe {
         }
         let host = &source.machine.host;
         let silent = || ProbeError::Machine(format!("{host} did not open the queue in {}", span(limit.as_secs())));
-        opened.ok_or_else(silent)?.map_err(|error| ProbeError::of(&error, source))
+        let browser = opened.ok_or_else(silent)?.map_err(|error| ProbeError::of(&error, source))?;
+        Ok(BrowsedQueue { browser, source })
     }
 
     fn account_of(&self, machine: &MachineConfig) -> Option<Arc<HasFailed>> {
@@ -106,6 +114,35 @@ impl QueueProbe {
         };
         let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
         Some(Arc::clone(accounts.entry(account_name(&account.0, &machine.host)).or_default()))
+    }
+}
+
+/// A queue on Windows that is open for peeking.
+pub(crate) struct BrowsedQueue<'a> {
+    browser: QueueBrowser,
+    source: &'a PullSource,
+}
+
+impl BrowsedQueue<'_> {
+    /// Returns the next message, or `None` at the end of the queue.
+    pub(crate) async fn next(&mut self) -> Result<Option<PulledPacket>, ProbeError> {
+        let next = self.browser.next_message().await;
+        self.pulled(next)
+    }
+
+    pub(crate) async fn close(self) {
+        // If this fails, the handle ends with the connection.
+        let _ = self.browser.close().await;
+    }
+
+    fn pulled(&self, peeked: Result<Option<RemoteMessage>, RemoteError>) -> Result<Option<PulledPacket>, ProbeError> {
+        let message = peeked.map_err(|error| ProbeError::of(&error, self.source))?;
+        Ok(message.map(|RemoteMessage { packet, lookup_id, arrived, .. }| PulledPacket {
+            origin: self.source.origin(),
+            lookup_id,
+            arrived,
+            packet,
+        }))
     }
 }
 

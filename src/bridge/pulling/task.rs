@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::mqqb::remote::EndReceive;
+use crate::mqqb::remote::{EndReceive, QueuedPacket};
 use crate::net::{RemoteError, RemoteErrorKind, RemoteQueue};
 use connector_api::Status;
 use futures_util::future::OptionFuture;
@@ -12,12 +12,14 @@ use tokio::sync::{mpsc, watch};
 use super::login::{OpenError, QueueOpener, explain};
 use super::machine::{Action, PullMachine, Settings, Ticket, Unwinding};
 use super::offer::{Offers, Settlement};
+use super::standby::LostHandle;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
-use crate::bridge::services::pulled::PulledPacket;
+use crate::bridge::services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 use crate::config::Acknowledge;
 use crate::config::machines::PullSource;
 use crate::mqqb::Moment;
+use crate::mqqb::wire::Malformed;
 use crate::net::Stop;
 use crate::store::Depth;
 use crate::telemetry::pull::PullState;
@@ -84,6 +86,9 @@ struct PullDriver<'a> {
     state: PullState,
     /// Set from a failed write until a message is safe or the queue is empty.
     is_store_failing: bool,
+    /// The unreadable packets that were taken since the last readable one.
+    unreadable_in_a_row: u32,
+    lost_handle: LostHandle,
 }
 
 impl<'a> PullDriver<'a> {
@@ -110,6 +115,12 @@ impl<'a> PullDriver<'a> {
             stop_grace,
             state: PullState::Opening,
             is_store_failing: false,
+            unreadable_in_a_row: 0,
+            lost_handle: if services.store.follows_crash() {
+                LostHandle::Crash(services.clock.now())
+            } else {
+                LostHandle::None
+            },
         }
     }
 
@@ -191,7 +202,7 @@ impl<'a> PullDriver<'a> {
                     event = "pull_opened", route = %route.config.name, queue = %route.queue_name,
                     peer = %format_args!("{}:{}", source.machine.host, queue.port()), "opened the queue on Windows"
                 );
-                self.queue = Some(queue);
+                (self.queue, self.lost_handle) = (Some(queue), LostHandle::None);
                 // After a failure, the first receive shows whether it is over.
                 if !matches!(self.state, PullState::Failing { .. }) {
                     self.state = PullState::Pulling;
@@ -199,10 +210,11 @@ impl<'a> PullDriver<'a> {
                 return self.machine.opened();
             }
             Err(OpenError::Remote(error)) if error.kind() == RemoteErrorKind::SharingViolation => {
-                if std::mem::replace(&mut self.state, PullState::Standby) != PullState::Standby {
+                let reason = self.lost_handle.standby_reason(services.clock.now());
+                if std::mem::replace(&mut self.state, PullState::Standby(reason)) != self.state {
                     tracing::info!(
-                        event = "pull_standby", route = %route.config.name, queue = %route.queue_name,
-                        "another program reads this queue; the route takes over when that program closes it"
+                        event = "pull_standby", route = %route.config.name, queue = %route.queue_name, reason,
+                        "the queue is in use; the route takes over when Windows frees it"
                     );
                 }
                 STANDBY_INTERVAL
@@ -221,11 +233,27 @@ impl<'a> PullDriver<'a> {
 
     async fn start(&mut self, ticket: Ticket, wait: Duration) -> Result<(), RemoteError> {
         let Some(queue) = &mut self.queue else { return Ok(()) };
-        let Some(message) = queue.start_receive(ticket.request_id(), wait).await? else {
-            self.machine.found_nothing();
-            self.recover();
-            return Ok(());
+        let message = match queue.start_receive(ticket.request_id(), wait).await {
+            Ok(Some(message)) => message,
+            Ok(None) => {
+                self.machine.found_nothing();
+                self.recover();
+                return Ok(());
+            }
+            Err(error) if self.machine.holds_locks() && may_refuse_lock(&error) => {
+                self.fall_back_to_one_lock(&error);
+                return Ok(());
+            }
+            Err(error) => return Err(error),
         };
+        match QueuedPacket::decode(&message.packet) {
+            Ok(_) => self.unreadable_in_a_row = 0,
+            Err(_) if self.unreadable_in_a_row < MAX_UNREADABLE_IN_A_ROW => self.unreadable_in_a_row += 1,
+            Err(why) => {
+                self.halt(&why);
+                return Ok(());
+            }
+        }
         if !self.is_store_failing {
             self.recover();
         }
@@ -243,11 +271,34 @@ impl<'a> PullDriver<'a> {
         Ok(())
     }
 
+    /// Leaves an unreadable packet on Windows. So many suggest that the bridge misreads this machine's form.
+    fn halt(&mut self, why: &Malformed) {
+        let Puller { route, services, .. } = self.puller;
+        self.machine.halt(services.clock.now());
+        self.fail(format!(
+            "{MAX_UNREADABLE_IN_A_ROW} packets in a row were unreadable, and so is the next ({why}), so the route takes no \
+             more; please send us the file of \"mqbridge route rehearse {} --report FILE\"",
+            route.config.name
+        ));
+    }
+
+    fn fall_back_to_one_lock(&mut self, error: &RemoteError) {
+        let Puller { route, services, .. } = self.puller;
+        self.queue = None;
+        self.offers.restart();
+        let held = self.machine.lock_refused(services.clock.now());
+        self.count_given_back(held);
+        tracing::warn!(
+            event = "pull_one_lock", route = %route.config.name, queue = %route.queue_name, reason = %error,
+            "Windows refused to lock a further message; the route now locks one at a time, as from.prefetch = 1 would"
+        );
+    }
+
     async fn delete(&mut self, ticket: Ticket) -> Result<(), RemoteError> {
         let Some(queue) = &mut self.queue else { return Ok(()) };
         queue.end_receive(ticket.request_id(), EndReceive::Delete).await?;
         self.offers.deleted(ticket);
-        if !self.machine.is_unwinding() {
+        if !self.machine.is_unwinding() && !self.machine.is_halted() {
             self.recover();
         }
         Ok(())
@@ -294,6 +345,9 @@ impl<'a> PullDriver<'a> {
         self.offers.restart();
         let held = self.machine.disconnected(services.clock.now());
         self.count_given_back(held);
+        if error.kind() == RemoteErrorKind::Unreachable {
+            self.lost_handle = LostHandle::Connection(services.clock.now());
+        }
         self.fail(explain(error, source));
     }
 
@@ -326,4 +380,9 @@ impl<'a> PullDriver<'a> {
         };
         self.puller.route.counters.pull.set_state(state);
     }
+}
+
+/// The specification has no code for a limit on locks, so any code that means nothing else may stand for it.
+fn may_refuse_lock(error: &RemoteError) -> bool {
+    error.status().is_some() && error.kind() != RemoteErrorKind::QueueNotFound
 }

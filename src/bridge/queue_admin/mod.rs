@@ -46,6 +46,7 @@ pub use self::export_import::{Export, Import, ImportCounts, Record, RecordReason
 pub use self::filter::{BadCondition, Condition};
 pub use self::moving::{Move, MoveRequest};
 pub(crate) use self::peeked::PeekedMessage;
+pub(crate) use self::preview::preview;
 pub use self::preview::{BodyForm, BodyPreview};
 pub use self::purging::Purge;
 pub(crate) use self::readable::ReadableBody;
@@ -344,6 +345,6 @@ fn message_id(stored: &StoredMessage, message: Option<&UserMessage>) -> Option<M
 fn unreadable_packet(stored: &StoredMessage, limit: usize) -> Option<BodyPreview> {
     (decode(stored).is_none() && !KeptDelivery::is_frame(&stored.frame)).then(|| {
         let pulled = PulledPacket::from_frame(&stored.frame);
-        preview::preview(pulled.as_ref().map_or(&stored.frame, |pulled| &pulled.packet), 0, limit)
+        preview(pulled.as_ref().map_or(&stored.frame, |pulled| &pulled.packet), 0, limit)
     })
 }

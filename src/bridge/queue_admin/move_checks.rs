@@ -10,7 +10,7 @@ use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::queue_names::{PREFIX, REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE};
 use crate::bridge::services::stored_packet::StoredPacket;
-use crate::config::machines::PULL_PREFIX;
+use crate::config::machines::local_queue_of;
 use crate::config::{Privacy, SecurityMode};
 use crate::mqqb::wire::{FormatName, UserMessage};
 use crate::store::SetAside;
@@ -212,7 +212,7 @@ impl QueueAdmin {
     /// Returns the queue of the route that pulls from where a pulled message comes from, if any.
     pub(super) fn pulling_queue_of(&self, frame: &Bytes) -> Option<String> {
         let origin = PulledPacket::from_frame(frame).ok()?.origin;
-        self.admission.routes().of_path(&format!("{PULL_PREFIX}{origin}").to_lowercase()).map(|route| route.path())
+        self.admission.routes().of_path(&local_queue_of(&origin).to_lowercase()).map(|route| route.path())
     }
 
     /// Returns the route queue that a message is addressed to, if any.

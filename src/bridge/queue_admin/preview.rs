@@ -37,7 +37,7 @@ const BYTE_ORDER_MARK: [u8; 2] = [0xFF, 0xFE];
 ///
 /// A body counts as UTF-16 only if its type or a byte order mark declares it, because almost any bytes are valid
 /// UTF-16.
-pub(super) fn preview(body: &[u8], body_type: u32, limit: usize) -> BodyPreview {
+pub(crate) fn preview(body: &[u8], body_type: u32, limit: usize) -> BodyPreview {
     let head = &body[..body.len().min(limit)];
     let is_whole = head.len() == body.len();
     let text = match head.strip_prefix(&BYTE_ORDER_MARK) {

@@ -58,6 +58,11 @@ impl Requests {
         }))
     }
 
+    /// Returns a table without requests, which is not stored.
+    pub(crate) fn empty() -> Self {
+        Self(Arc::new(Mutex::new(RequestTable::recover(Vec::new(), LIMITS))))
+    }
+
     /// Adds `message` as a request. A service may reply with either of its ids, so one that identifies the request of
     /// another client is replaced by `unique`, an id that no other message has.
     pub(crate) fn add(

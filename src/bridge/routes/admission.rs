@@ -5,10 +5,11 @@ use std::time::Duration;
 use super::foreign::ForeignComputerEntry;
 use super::misaddressed::MisaddressedSessions;
 use super::rejection::{Rejection, TimeLimitKind};
-use super::{RouteEntry, RouteTable, is_destination};
+use super::{RouteEntry, RouteTable};
 use crate::bridge::services::destination_cache::DestinationCache;
 use crate::bridge::services::live::Reloadable;
 use crate::config::own_names::OwnNames;
+use crate::config::queue_name::is_destination;
 use crate::config::{Accepts, Privacy, QueueManagerConfig};
 use crate::mqqb::wire::{BaseHeader, FormatName, Guid, QueuePath, UserMessage};
 

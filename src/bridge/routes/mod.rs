@@ -37,7 +37,7 @@ use crate::bridge::services::queue_names::JOURNAL;
 use crate::bridge::services::reader_lock::{ReaderLock, ReaderLocks};
 use crate::config::{self, CipherChoice, Hash, Options, RouteOptions, SecurityMode, Signature};
 use crate::directory::{Directory, PathName, Unavailable};
-use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, QueuePath, QueueSuffix};
+use crate::mqqb::wire::{DirectName, FormatName, Guid, Protocol, QueuePath};
 use crate::security::{AccessList, CipherPolicy, HashAlgorithm, SignaturePolicy, SignatureVersion, Trust};
 use crate::store::{QueueId, RetentionQueue, Store, StoreError, WritePolicy};
 use crate::telemetry::RouteCounters;
@@ -647,14 +647,4 @@ pub(super) async fn listed_access(
         listed.insert(identity, DirectoryAccess::List(access));
     }
     Ok(listed)
-}
-
-/// Returns whether other machines can send to this path. Journals, sub-queues and system queues are not destinations.
-pub(super) const fn is_destination(path: &QueuePath) -> bool {
-    !matches!(
-        path,
-        QueuePath::System(_)
-            | QueuePath::Private { suffix: Some(QueueSuffix::Journal | QueueSuffix::SubQueue(_)), .. }
-            | QueuePath::Public { suffix: Some(QueueSuffix::Journal | QueueSuffix::SubQueue(_)), .. }
-    )
 }

@@ -1,4 +1,5 @@
 pub(crate) mod endpoints;
+pub(crate) mod pulled;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -6,6 +7,7 @@ use std::sync::Arc;
 use connector_api::Address;
 
 use self::endpoints::EndpointTable;
+use self::pulled::PulledQueues;
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::live::Reloadable;
 use crate::config::reply_to::queue_name;
@@ -81,6 +83,7 @@ pub struct OwnQueues {
     brokers: Brokers,
     /// [`reply_addresses`] adds the directory's names of the destinations.
     endpoints: Reloadable<EndpointTable>,
+    pulled: PulledQueues,
 }
 
 /// The part of [`OwnQueues`] that the clients of one connector can use.
@@ -103,6 +106,7 @@ impl OwnQueues {
             endpoints: Reloadable::new(EndpointTable::new(config, options)),
             sources: config.return_routes.iter().map(|route| queue_name(&route.from.queue).into_owned()).collect(),
             brokers: Brokers::of(config),
+            pulled: PulledQueues::new(config, options),
             ..queues
         }
     }
@@ -135,6 +139,11 @@ impl OwnQueues {
     /// Returns the queues that lead to the broker of `connector`.
     pub(crate) const fn of_connector<'a>(&'a self, connector: &'a str) -> QueuesOfConnector<'a> {
         QueuesOfConnector { all: self, connector }
+    }
+
+    /// Returns the queues on Windows from which replies can be pulled.
+    pub(crate) const fn pulled(&self) -> &PulledQueues {
+        &self.pulled
     }
 
     /// Returns whether a route to MSMQ consumes the broker queue that `reply_to` names.

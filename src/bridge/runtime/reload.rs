@@ -196,7 +196,7 @@ impl Reloader {
         let replies = reply_addresses(&configs, &own_queues, locator).await;
         let table = Arc::new(table);
         table.list(&listed);
-        locator.set_addresses(options.addresses.clone());
+        locator.set_addresses(&options);
         route_services.replies.replace(replies);
         operations.own_queues().replace(own_queues);
         let has_other_computers = !routes.now().foreign().is_same(table.foreign());

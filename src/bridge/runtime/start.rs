@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use connector_api::Connector;
@@ -26,6 +26,7 @@ use crate::bridge::msmq_in::ports::{ListenerContext, Ports};
 use crate::bridge::msmq_out::{SenderContext, SenderTasks};
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::peers::locator::Locator;
+use crate::bridge::peers::pulled_machines::PulledGuids;
 use crate::bridge::peers::return_addresses::ReturnAddresses;
 use crate::bridge::pulling::login::QueueOpener;
 use crate::bridge::queue_admin::QueueAdmin;
@@ -95,7 +96,14 @@ impl Bridge {
         background.spawn(ingress.order_acks.clone().run(services.store.clone(), acknowledger.clone(), drain.clone()));
         let reception: Arc<dyn SessionHandler> = Arc::new(ingress);
         let pool = pool(manager, clock, &reception, &sessions, &switches.hang_up.1, guid);
-        let connections = Arc::new(Connections { pool, locator: routing.locator.clone(), clock, own: guid });
+        let connections = Arc::new(Connections {
+            pool,
+            locator: routing.locator.clone(),
+            clock,
+            own: guid,
+            pulled_guids: PulledGuids::default(),
+        });
+        ack_receiver.connections.get_or_init(|| Arc::downgrade(&connections));
         let senders = SenderTasks::start(queues.sender_context(&services, &connections, manager, drain), opened);
         let outbound = OutboundTasks {
             senders,
@@ -274,6 +282,7 @@ impl QueueLayer {
             store: services.store.clone(),
             clock: services.clock,
             locator: routing.locator.clone(),
+            connections: OnceLock::new(),
             system_queues: self.system_queues.clone(),
             deliveries: self.deliveries.clone(),
             balances: services.balances.clone(),

@@ -19,6 +19,9 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::mqqb::wire::{BaseHeader, Guid, MessageId};
 
+/// How many unreadable packets in a row a route takes from Windows and sets aside.
+pub(crate) const MAX_UNREADABLE_IN_A_ROW: u32 = 3;
+
 const MAGIC: &[u8; 4] = b"PULL";
 const VERSION: u16 = 1;
 const FIXED_SIZE: usize = 24;

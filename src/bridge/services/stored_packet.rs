@@ -1,6 +1,7 @@
 //! Decodes a frame of a local queue, which came from a session or was pulled from a queue on Windows.
 
 use std::ops::Deref;
+use std::time::Duration;
 
 use crate::mqqb::remote::QueuedPacket;
 use bytes::Bytes;
@@ -8,7 +9,8 @@ use bytes::Bytes;
 use super::pulled::{InvalidPulledFrame, PulledPacket};
 use super::stored::{InvalidStoredPacket, read_packet};
 
-use crate::mqqb::wire::{Malformed, MessageId, UserMessage};
+use crate::config::machines::split_origin;
+use crate::mqqb::wire::{BaseHeader, Malformed, MessageId, QueuePath, QueueSuffix, UserMessage};
 
 /// A decoded frame.
 #[derive(Debug)]
@@ -91,6 +93,31 @@ impl StoredPacket {
     /// Returns whether the body was encrypted on its way here. A pulled body is clear nevertheless.
     pub(crate) fn was_encrypted(&self) -> bool {
         self.pulled().map_or_else(|| self.message().is_encrypted(), |pulled| pulled.queued.was_encrypted)
+    }
+}
+
+impl PulledMessage {
+    /// Removes the time to be received unless some of it was left when the message was pulled, at `pulled_at` (Unix
+    /// seconds). What Windows hands out has not expired, whatever the field says, and neither copies nor dead letters
+    /// ever do.
+    pub(crate) fn drop_elapsed_time_limit(&mut self, pulled_at: u64, clock_skew: Duration) {
+        let user = &mut self.queued.message.user;
+        if user.time_to_be_received == BaseHeader::INFINITE {
+            return;
+        }
+        let used = pulled_at.saturating_sub(user.sent_time.into()).saturating_sub(clock_skew.as_secs());
+        let is_kept_for_ever = matches!(
+            split_origin(&self.origin),
+            Some((
+                _,
+                QueuePath::System(_)
+                    | QueuePath::Private { suffix: Some(QueueSuffix::Journal), .. }
+                    | QueuePath::Public { suffix: Some(QueueSuffix::Journal), .. }
+            ))
+        );
+        if is_kept_for_ever || used >= user.time_to_be_received.into() {
+            user.time_to_be_received = BaseHeader::INFINITE;
+        }
     }
 }
 

@@ -12,6 +12,9 @@ pub(super) const BSTR: u32 = 8;
 pub(super) const LPSTR: u32 = 30;
 pub(super) const LPWSTR: u32 = 31;
 
+/// The header with the reason why a body was not converted.
+pub(in crate::bridge) const BODY_UNREAD: &str = "msmq-body-unread";
+
 /// Sets the headers that describe the body. A converted body gets no body type, because a route back to MSMQ would
 /// apply it.
 pub(super) fn body_headers(body_type: u32, conversion: &ConversionResult, headers: &mut Headers) {
@@ -23,7 +26,7 @@ pub(super) fn body_headers(body_type: u32, conversion: &ConversionResult, header
         headers.set(SOAP_ACTION, Value::Text(action.clone()));
     }
     if let ConversionResult::Unread { reason } = conversion {
-        headers.set("msmq-body-unread", Value::Text(reason.clone()));
+        headers.set(BODY_UNREAD, Value::Text(reason.clone()));
     }
 }
 

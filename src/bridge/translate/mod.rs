@@ -16,9 +16,10 @@ mod to_msmq;
 mod windows_body;
 
 pub(super) use self::addressing::{ReplyAddress, without_copied_response_queue};
+pub(super) use self::body_type::BODY_UNREAD;
 pub(super) use self::conversion::ConversionResult;
 pub(super) use self::ids::is_signed;
-pub(super) use self::pulled::add_pulled_headers;
+pub(super) use self::pulled::{add_pulled_headers, pulled_from};
 pub(super) use self::reply::address_reply;
 pub(super) use self::signed_headers::why_invalidated;
 pub(super) use self::to_amqp::{DestinationText, QueueTime, forwarded, sender_id, time_left};

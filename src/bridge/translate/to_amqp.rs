@@ -10,10 +10,9 @@ use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::services::destination_cache::DestinationCache;
+use crate::config::queue_name::short_name;
 use crate::config::{ExtensionPolicy, FixedProperties, Placeholder};
-use crate::mqqb::wire::{
-    BaseHeader, MessageId, QueuePath, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText,
-};
+use crate::mqqb::wire::{BaseHeader, MessageId, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText};
 use crate::security::{BadSignature, ClearBody, Provider};
 
 /// The longest AMQP routing key and the longest short string, in bytes.
@@ -308,14 +307,10 @@ fn routing_key(message: &UserMessage, route: &RouteEntry, label: Option<&str>) -
 }
 
 fn value_of(placeholder: Placeholder, message: &UserMessage, route: &RouteEntry, label: Option<&str>) -> String {
-    let queue = match &route.config.from.queue {
-        QueuePath::Private { name, .. } | QueuePath::Public { name, .. } => name.as_str(),
-        QueuePath::System(_) => "",
-    };
     match placeholder {
         // A label may contain NUL, but AMQP names may not.
         Placeholder::Label => label.and_then(|label| label.split('\0').next()).unwrap_or_default().to_owned(),
-        Placeholder::Queue => queue.to_owned(),
+        Placeholder::Queue => short_name(&route.config.from.queue).to_owned(),
         Placeholder::Class => message.properties.class.0.to_string(),
         Placeholder::AppSpecific => message.properties.app_specific.to_string(),
         Placeholder::SenderMachine => message.id().source.to_string(),

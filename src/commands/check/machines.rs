@@ -2,14 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use serde_json::Value;
 
 use crate::bridge::{ProbeError, QueueProbe};
 use crate::commands::context::{CommandContext, Exit, report_failure};
-use crate::commands::queue::remote::probe_of;
+use crate::commands::problem_report::{QueueReport, ReportArgs};
+use crate::commands::pulling_route::probe_of;
 use crate::config::Settings;
 use crate::config::machines::PullSource;
 use crate::config::problem::Escaped;
+use crate::mqqb::remote::QueuedPacket;
+use crate::mqqb::wire::Malformed;
+use crate::net::RemoteTrace;
 
 /// Each takes a file descriptor.
 const MACHINES_AT_ONCE: usize = 128;
@@ -17,65 +23,98 @@ const MACHINES_AT_ONCE: usize = 128;
 type PullingRoute<'a> = (&'a str, &'a PullSource);
 
 enum Finding {
-    Peeked {
-        has_messages: bool,
-    },
+    Empty,
+    /// The first message was decoded.
+    Readable,
+    Unreadable(Bytes, Malformed),
     Failed(ProbeError),
     /// An earlier route has shown that the machine can't be used.
     NotTried,
 }
 
+struct CheckedRoute<'a> {
+    route: &'a str,
+    source: &'a PullSource,
+    finding: Finding,
+    trace: RemoteTrace,
+}
+
 /// Prints one line for each pulling route. Takes no message.
-pub(super) async fn check(config: &Settings, context: &mut CommandContext<'_>) -> Exit {
+pub(super) async fn check(config: &Settings, report: &ReportArgs, context: &mut CommandContext<'_>) -> Exit {
     let mut machines = BTreeMap::<_, Vec<_>>::new();
     for route @ (_, source) in config.options.pulling_routes() {
         machines.entry(&source.machine.name).or_default().push(route);
     }
-    if machines.is_empty() {
+    if machines.is_empty() && !report.is_wanted() {
         return Exit::Done;
     }
     let probe = probe_of(config);
     let checks = stream::iter(machines.values()).map(|routes| check_machine(&probe, routes));
-    let mut findings = checks.buffer_unordered(MACHINES_AT_ONCE).concat().await;
-    findings.sort_by_key(|((route, _), _)| *route);
+    let mut routes = checks.buffer_unordered(MACHINES_AT_ONCE).concat().await;
+    routes.sort_by_key(|checked| checked.route);
     let mut exit = Exit::Done;
-    for ((route, source), finding) in &findings {
-        match in_words(source, finding) {
+    for checked @ CheckedRoute { route, .. } in &routes {
+        match checked.in_words() {
             Ok(text) => drop(writeln!(context.out, "route {route}: {}", Escaped(&text))),
             Err(why) => exit = report_failure(context, &format!("route {route}: {}", Escaped(&why))),
         }
     }
-    exit
+    let queues: Vec<_> = routes.iter().map(CheckedRoute::for_report).collect();
+    if report.write("check --online", &queues, context) == Exit::Done { exit } else { Exit::Failed }
 }
 
-async fn check_machine<'a>(probe: &QueueProbe, routes: &[PullingRoute<'a>]) -> Vec<(PullingRoute<'a>, Finding)> {
-    let (mut findings, mut is_usable) = (Vec::new(), true);
-    for &route @ (_, source) in routes {
-        let finding = if is_usable {
-            probe
-                .peek(source)
-                .await
-                .map_or_else(Finding::Failed, |first| Finding::Peeked { has_messages: first.is_some() })
-        } else {
-            Finding::NotTried
-        };
+async fn check_machine<'a>(probe: &QueueProbe, routes: &[PullingRoute<'a>]) -> Vec<CheckedRoute<'a>> {
+    let (mut checked, mut is_usable) = (Vec::new(), true);
+    for &(route, source) in routes {
+        let trace = RemoteTrace::default();
+        let finding = if is_usable { look_into(probe, source, &trace).await } else { Finding::NotTried };
         is_usable &= !matches!(finding, Finding::Failed(ProbeError::Machine(_)));
-        findings.push((route, finding));
+        checked.push(CheckedRoute { route, source, finding, trace });
     }
-    findings
+    checked
 }
 
-fn in_words(source: &PullSource, finding: &Finding) -> Result<String, String> {
-    let (machine, queue) = (&source.machine.name, &source.queue.queue);
-    match finding {
-        Finding::Peeked { has_messages } => Ok(format!(
-            "peeked into {queue} on {machine}, where {} waiting; the right Receive Message was not verified",
-            if *has_messages { "messages are" } else { "no message is" }
-        )),
-        Finding::Failed(error @ ProbeError::InUse) => Ok(format!(
-            "found {queue} on {machine}; {error}, so the rights Peek Message and Receive Message were not verified"
-        )),
-        Finding::Failed(error) => Err(error.to_string()),
-        Finding::NotTried => Err(format!("skipped, because machine {machine} has failed for another route")),
+async fn look_into(probe: &QueueProbe, source: &PullSource, trace: &RemoteTrace) -> Finding {
+    match probe.peek(source, trace).await {
+        Ok(None) => Finding::Empty,
+        Ok(Some(first)) => match QueuedPacket::decode(&first.packet) {
+            Ok(_) => Finding::Readable,
+            Err(why) => Finding::Unreadable(first.packet, why),
+        },
+        Err(error) => Finding::Failed(error),
+    }
+}
+
+impl CheckedRoute<'_> {
+    fn in_words(&self) -> Result<String, String> {
+        let (route, machine, queue) = (self.route, &self.source.machine.name, &self.source.queue.queue);
+        let peeked = |what| {
+            format!(
+                "peeked into {queue} on {machine}, where {what} waiting; the right Receive Message was not verified"
+            )
+        };
+        match &self.finding {
+            Finding::Empty => Ok(peeked("no message is")),
+            Finding::Readable => Ok(peeked("messages are")),
+            Finding::Unreadable(_, why) => Err(format!(
+                "the first message of {queue} on {machine} is unreadable ({why}); \"mqbridge route rehearse {route}\" shows \
+                 whether the others are too"
+            )),
+            Finding::Failed(error @ ProbeError::InUse) => Ok(format!(
+                "found {queue} on {machine}; {error}, so the rights Peek Message and Receive Message were not verified"
+            )),
+            Finding::Failed(error) => Err(error.to_string()),
+            Finding::NotTried => Err(format!("skipped, because machine {machine} has failed for another route")),
+        }
+    }
+
+    fn for_report(&self) -> QueueReport<'_> {
+        let (error, unreadable_packets) = match &self.finding {
+            // The outline has the reason, without values from the packet.
+            Finding::Unreadable(packet, _) => (None, std::slice::from_ref(packet)),
+            _ => (self.in_words().err(), &[][..]),
+        };
+        let Self { route, source, trace, .. } = self;
+        QueueReport { route, source, trace, error, unreadable_packets, counts: Value::Null, content: Value::Null }
     }
 }

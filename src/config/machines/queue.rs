@@ -1,5 +1,6 @@
 //! Parses `from.queue` of a pulling route into the name under which the queue is opened.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 
 use super::MachineConfig;
@@ -14,8 +15,6 @@ use crate::mqqb::wire::{DirectName, FormatName, Protocol, QueuePath};
 pub(crate) enum PulledQueueError {
     #[error(transparent)]
     Name(QueueNameError),
-    #[error("{} is a journal, dead-letter queue or sub-queue; the bridge can't pull from these", Quoted(.0))]
-    NotPlain(String),
     #[error("{} is a number, not a name; write the queue's name, such as 'private$\\orders'", Quoted(.0))]
     Number(String),
     #[error("{} has no valid machine: write DIRECT=OS: with a host name, or DIRECT=TCP: with an IP address", Quoted(.0))]
@@ -31,29 +30,37 @@ pub(crate) enum PulledQueueError {
 
 /// Parses the queue's path, and ignores its machine.
 pub(crate) fn parse_path(text: &str) -> Result<QueuePath, PulledQueueError> {
-    /// The names that System.Messaging has for journals and dead letters.
-    const OF_DOTNET: [&str; 3] = ["journal$", "deadletter$", "xactdeadletter$"];
-    let mut parts = text.rsplit('\\');
-    let is_of_dotnet = parts.next().is_some_and(|last| OF_DOTNET.iter().any(|name| last.eq_ignore_ascii_case(name)))
-        && !parts.next().is_some_and(|part| part.eq_ignore_ascii_case("private$"));
-    if is_of_dotnet {
-        return Err(PulledQueueError::NotPlain(text.to_owned()));
-    }
-    queue_name::parse_local(text, None).map_err(|error| match error {
-        QueueNameError::SystemQueue(text) | QueueNameError::SubQueue(text) => PulledQueueError::NotPlain(text),
+    queue_name::parse_readable(&without_dotnet_name(text)).map_err(|error| match error {
         QueueNameError::Number(text) => PulledQueueError::Number(text),
         other => PulledQueueError::Name(other),
     })
 }
 
+/// Replaces the names that System.Messaging has for journals and dead letters by those of MS-MQMQ 2.1.2.
+fn without_dotnet_name(text: &str) -> Cow<'_, str> {
+    let (parent, last) = text.rsplit_once('\\').unwrap_or((".", text));
+    let keyword = match last.to_ascii_lowercase().as_str() {
+        _ if parent.rsplit('\\').next().is_some_and(|part| part.eq_ignore_ascii_case("private$")) => {
+            return text.into();
+        }
+        "journal$" if parent.contains('\\') => return format!("{parent};journal").into(),
+        "journal$" => "journal",
+        "deadletter$" => "deadletter",
+        "xactdeadletter$" => "deadxact",
+        _ => return text.into(),
+    };
+    format!("{parent}\\system$;{keyword}").into()
+}
+
 /// Returns the name to open on `machine`. `is_another` tells whether an address is that of any configured machine.
 ///
 /// A whole direct name is kept as it is written, because Windows may know itself by another name than `host`.
-pub(super) fn parse(
+pub(crate) fn parse(
     text: &str,
     machine: &MachineConfig,
     is_another: impl Fn(&str) -> bool,
 ) -> Result<DirectName, PulledQueueError> {
+    let text = &*without_dotnet_name(text);
     let queue = parse_path(text)?;
     let Some(address) = queue_name::machine_of(text).filter(|address| !is_local(address)) else {
         return Ok(machine.direct_name(queue));

@@ -64,6 +64,11 @@ impl Machines {
     }
 
     /// Finds a section. Computer names are case-insensitive.
+    /// Returns the machine that has this section name or host.
+    pub(in crate::config) fn called(&self, address: &str) -> Option<&MachineConfig> {
+        self.sections.iter().filter_map(|section| section.config.as_ref()).find(|machine| machine.is_called(address))
+    }
+
     pub(super) fn named(&self, name: &str) -> Option<&MachineSection> {
         self.sections.iter().find(|section| section.name.eq_ignore_ascii_case(name))
     }

@@ -127,11 +127,6 @@ pub(in crate::config) fn adapt(route: &mut Route, root: &Section<'_>) {
                     this line, and use reseal_for if the broker must not see bodies";
         root.section("security").key_error("mode", text.to_owned());
     }
-    if route.to.routing_key.is_reply_to() {
-        let text = "{reply_to} is for replies to a queue of the bridge, and requests never name a pulled queue; remove \
-                    from.machine, or write another destination";
-        root.section("to").key_warning(route.to.form().template_key(), text.to_owned());
-    }
 }
 
 /// A pulling route's name, file and draft.

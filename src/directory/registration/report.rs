@@ -292,6 +292,12 @@ impl FindingsBuilder<'_> {
             {
                 self.left(&format!("encrypt with {what}: no"), sighup(unread));
             }
+            // Not a failure, because few senders use this provider.
+            (Some(ours), Some(theirs)) if ours == theirs && !provider.imports_key_of(ours.bits()) => self.good(format!(
+                "encrypt with {what}: not with this RSA key of {} bits; senders that use it need one of 1024 bits{}",
+                ours.bits(),
+                if self.is_foreign { "" } else { " in [keys.base]" }
+            )),
             (Some(ours), Some(theirs)) if ours == theirs => {
                 self.good(format!("encrypt with {what}: yes, RSA key of {} bits", ours.bits()));
             }

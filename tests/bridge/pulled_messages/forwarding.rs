@@ -135,19 +135,23 @@ async fn a_pulled_request_gets_a_reply_address_and_a_pulled_reply_finds_its_requ
 }
 
 #[tokio::test]
-async fn only_the_time_to_be_received_counts() {
-    for (from, expected) in [("", vec![1, 3]), ("ignore_expiry = true", vec![1, 2, 3])] {
+async fn what_windows_hands_out_has_not_expired_and_keeps_the_time_that_is_left() {
+    for from in ["", "ignore_expiry = true"] {
         let setup = PullSetup::new(from, "");
         let running = setup.start().await;
-        let sent = |ordinal, limit| {
-            QueueForm { sent_time: now() - 7200, reach_queue_by: 5, time_to_be_received: limit, ..order(ordinal) }
+        let sent = |ordinal, age, limit| {
+            QueueForm { sent_time: now() - age, reach_queue_by: 5, time_to_be_received: limit, ..order(ordinal) }
                 .build()
         };
-        put(&running, PULL, [sent(1, u32::MAX), sent(2, 3600), sent(3, 10_800)]).await;
+        let packets =
+            [sent(1, 7200, u32::MAX), sent(2, 7200, 3600), sent(3, 7200, 0), sent(4, 0, 0), sent(5, 7200, 10_800)];
+        put(&running, PULL, packets).await;
         running.wait_for_depth(PULL, 0).await;
-        assert_eq!((arrived(&setup), running.depth(DEAD_LETTERS)), (expected, u64::from(from.is_empty())));
-        let left = setup.system.arrived().pop().unwrap().expiration;
-        assert_eq!(left.is_some_and(|millis| millis <= 3_600_000), from.is_empty(), "{left:?}");
+        assert_eq!((arrived(&setup), running.depth(DEAD_LETTERS)), (vec![1, 2, 3, 4, 5], 0));
+        let mut left: Vec<_> = setup.system.arrived().iter().map(|message| message.expiration).collect();
+        let last = left.pop().unwrap();
+        assert_eq!(left, [None; 4]);
+        assert_eq!(last.is_some_and(|millis| millis <= 3_600_000), from.is_empty(), "{last:?}");
         running.bridge.stop().await.unwrap();
     }
 }

@@ -20,7 +20,7 @@ mod restore;
 mod send_command;
 mod shared_ledger;
 mod time_limits;
-mod transactional;
+pub(crate) mod transactional;
 mod translation;
 mod unsendable;
 mod windows_ids;

@@ -14,7 +14,7 @@ async fn every_call_works_sealed() {
     let name = r"OS:win01\private$\orders".to_owned();
     let expected = [
         Request::Map,
-        Request::Open { name, access: 1, share_mode: 1, client: CLIENT.to_wire() },
+        Request::Open { name, suffix: 0, access: 1, share_mode: 1, client: CLIENT.to_wire(), is_workgroup: false },
         Request::Peek { timeout_ms: 0 },
         Request::Start { request_id: 11, timeout_ms: 0 },
         Request::Start { request_id: 12, timeout_ms: 2000 },

@@ -17,6 +17,7 @@ async fn attempt(machine: &RemoteMachine, call: CallKind) -> Result<(), RemoteEr
     let mut queue = open(machine).await?;
     let result = match call {
         CallKind::Map | CallKind::Open => return Ok(()),
+        CallKind::CreateCursor | CallKind::CloseCursor => unreachable!("a receiving queue has no cursor"),
         CallKind::Close => return queue.close().await,
         CallKind::Peek => queue.peek().await.map(drop),
         CallKind::Start => queue.start_receive(1, Duration::ZERO).await.map(drop),
@@ -84,9 +85,8 @@ async fn codes_mean_the_same_in_a_fault_and_in_a_status() {
 }
 
 #[tokio::test]
-async fn an_unsigned_fault_is_neither_a_success_nor_an_empty_queue() {
+async fn a_fault_with_the_code_0_is_not_a_success() {
     assert_on_sealed_calls(Fault::Code(0), Kind::Other).await;
-    assert_outcome(CallKind::Start, Fault::Code(0xC00E_001B), Kind::Other).await;
 }
 
 #[tokio::test]

@@ -1,7 +1,8 @@
 //! `cargo xtask test` skips this module by its name if Scapy cannot be installed.
 
-use msmq::net::{Anonymous, RemoteErrorKind as Kind, RemoteMachine};
+use msmq::net::{Anonymous, QueueBrowser, RemoteErrorKind as Kind, RemoteMachine};
 use msmq::remote::Access;
+use msmq::wire::FormatName;
 use serde_json::{Value, json};
 use testkit::{ScapyServer, TestkitError};
 
@@ -29,7 +30,7 @@ fn assert_every_call(server: &ScapyServer, level: u8) {
         json!({
             "call": "R_OpenQueue", "m_qft": 3, "m_SuffixAndFlags": 0, "m_pDirectID": r"OS:win01\private$\orders",
             "dwAccess": 1, "dwShareMode": 1, "pClientId": CLIENT.to_text().to_lowercase(), "fNonRoutingServer": 1,
-            "Major": 6, "Minor": 1, "fWorkgroup": 1,
+            "Major": 6, "Minor": 1, "fWorkgroup": u8::from(level == 1),
         }),
         start(0x8000_0000, 0, u32::MAX),
         start(0, 0, 11),
@@ -80,6 +81,45 @@ async fn scapy_decodes_each_access_and_each_length_of_a_name() {
         let name = format!(r"OS:win01\{queue}");
         let expected = json!({ "m_pDirectID": name, "dwAccess": bits, "dwShareMode": share_mode, "unread": 0 });
         assert_has(server.calls().unwrap().last().unwrap(), &expected);
+    }
+}
+
+#[tokio::test]
+async fn scapy_decodes_suffixes_and_the_calls_of_a_cursor() {
+    let Some((server, machine)) = with_queue(ScapyServer::running(), &["of the main queue"]) else { return };
+    for (queue, kind, flags, name) in [
+        (r"private$\orders;journal", 3, 0x81, QUEUE),
+        ("system$;deadletter", 3, 0x82, "system$"),
+        ("system$;deadxact", 3, 0x83, "system$"),
+        (r"private$\orders;poison", 8, 5, r"private$\orders;poison"),
+    ] {
+        server.create_queue(queue).unwrap();
+        for packet in ["one", "two"] {
+            server.push(queue, packet.as_bytes()).unwrap();
+        }
+        let direct = FormatName::parse_direct(&format!(r"OS:win01\{queue}")).unwrap();
+        let mut browser = QueueBrowser::open(&machine, &LOGIN, &direct, CLIENT).await.unwrap();
+        for expected in [Some("one"), Some("two"), None, None] {
+            assert_eq!(browser.next_message().await.unwrap().map(|message| message.packet), expected.map(Into::into));
+        }
+        browser.close().await.unwrap();
+        let peek = |action: u32| json!({ "call": "R_StartReceive", "hCursor": 11, "ulAction": action, "ulTimeout": 0 });
+        let expected = [
+            json!({
+                "m_qft": kind, "m_SuffixAndFlags": flags, "m_pDirectID": format!(r"OS:win01\{name}"), "dwAccess": 0x20,
+                "dwShareMode": 0,
+            }),
+            json!({ "call": "R_CreateCursor" }),
+            peek(0x8000_0000),
+            peek(0x8000_0001),
+            peek(0x8000_0001),
+            json!({ "call": "R_CloseCursor", "hCursor": 11 }),
+            json!({ "call": "R_CloseQueue" }),
+        ];
+        for (call, expected) in server.calls().unwrap().iter().rev().zip(expected.iter().rev()) {
+            assert_has(call, expected);
+            assert_has(call, &json!({ "unread": 0 }));
+        }
     }
 }
 

@@ -85,6 +85,14 @@ fn a_queue_is_opened_under_the_name_that_windows_knows() {
         ("win01.corp.example.", r"WIN01\private$\q", r"OS:win01.corp.example\private$\q"),
         ("win01", r"DIRECT=OS:.\private$\q", r"OS:win01\private$\q"),
         ("win01", r"localhost\q", r"OS:win01\q"),
+        ("win01", r"private$\q;Journal", r"OS:win01\private$\q;JOURNAL"),
+        ("win01", r"win01\q;poison", r"OS:win01\q;poison"),
+        ("win01", "system$;deadletter", r"OS:win01\system$;DEADLETTER"),
+        ("10.1.2.9", r"DIRECT=OS:till7\SYSTEM$;DEADXACT", r"OS:till7\system$;DEADXACT"),
+        ("win01", r".\private$\q\Journal$", r"OS:win01\private$\q;JOURNAL"),
+        ("win01", r"win01\Journal$", r"OS:win01\system$;JOURNAL"),
+        ("win01", r".\XactDeadletter$", r"OS:win01\system$;DEADXACT"),
+        ("win01", "Deadletter$", r"OS:win01\system$;DEADLETTER"),
         ("10.1.2.9", r"private$\q", r"TCP:10.1.2.9\private$\q"),
         ("10.1.2.9", r"DIRECT=OS:till7\q", r"OS:till7\q"),
         ("alias.example", r"DIRECT=OS:win01.corp.example\q", r"OS:win01.corp.example\q"),
@@ -98,7 +106,6 @@ fn a_queue_is_opened_under_the_name_that_windows_knows() {
 
 #[test]
 fn mistakes_in_the_queue_name_are_explained() {
-    const NOT_PLAIN: &str = "the bridge can't pull from these";
     for (queue, expected) in [
         (r#""private$\orders""#, "write 'private$\\orders' or 'CORP\\alice' in single quotes"),
         (r#""private$\test""#, "write the name in single quotes: 'private$\\test'"),
@@ -110,11 +117,9 @@ fn mistakes_in_the_queue_name_are_explained() {
         (r"'DIRECT=HTTP://win01/msmq/q'", "write DIRECT=OS:"),
         ("'PUBLIC=a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a'", "write the queue's name, such as"),
         (r"'private\q'", "'private$\\q'"),
-        (r"'private$\q;journal'", NOT_PLAIN),
-        (r"'private$\q;poison'", NOT_PLAIN),
-        (r"'.\private$\q\Journal$'", NOT_PLAIN),
-        (r"'.\XactDeadletter$'", NOT_PLAIN),
-        ("'system$;deadletter'", NOT_PLAIN),
+        (r"'private$\a+b;journal'", "can't contain a backslash, semicolon, plus"),
+        (r"'private$\q;deadletter'", "q;deadletter"),
+        (r"'win02\Deadletter$'", "is a queue of \"win02\""),
         ("'q@win01'", "warning: from.queue: \"q@win01\" is treated as a public queue"),
         (&format!("'{}'", "q".repeat(125)), "more than 124 characters"),
     ] {
@@ -141,8 +146,6 @@ fn keys_that_do_not_fit_a_pulling_route_are_reported() {
     ] {
         assert_one(&files(LOGIN, &format!("{ORDERS}\n{line}")), expected);
     }
-    let replies = route("win01", ORDERS).replace("'orders'\n", "''\nrouting_key = '{reply_to}'\n");
-    assert_one(&files(LOGIN, ORDERS).with("routes/orders.toml", &replies), "requests never name a pulled queue");
     for line in ["exclusive = true", "prefetch = 1"] {
         assert_one(&ConfigFiles::new(MAIN).with("routes/r.toml", &super::route_from(line)), "add from.machine");
     }
@@ -281,4 +284,25 @@ fn only_a_bridge_whose_routes_all_pull_may_do_without_listening() {
 fn a_bare_config_cannot_carry_a_pulling_route() {
     let problems = files(LOGIN, ORDERS).with_variable("PASSWORD", "x").problems().join("\n");
     assert!(problems.contains("from.machine: this program can't apply the value"), "{problems}");
+}
+
+#[test]
+fn a_pulled_queue_can_be_a_response_queue() {
+    let with = |name: &str| {
+        let calls = format!(
+            "[from]\nconnector = 'rabbit'\nqueue = 'calls'\n[to]\nqueue = 'DIRECT=OS:win01\\q'\nresponse_queue = '{name}'\n"
+        );
+        files(&format!("{LOGIN}\nhost = '10.1.2.9'"), ORDERS).with("routes/calls.toml", &calls)
+    };
+    for (written, sent) in [
+        (r"win01\private$\orders", r"DIRECT=TCP:10.1.2.9\private$\orders"),
+        (r"DIRECT=OS:win01\private$\Orders", r"DIRECT=OS:win01\private$\Orders"),
+    ] {
+        let shown = summary(&with(written));
+        assert!(shown.contains(&format!("expects replies in {sent}")), "{shown}");
+    }
+    for name in [r"win01\private$\other", r"DIRECT=OS:win02\private$\orders"] {
+        assert_one(&with(name), "is neither a queue of this bridge nor one that a route pulls from");
+    }
+    assert_one(&with(r"win01\private$\orders;journal"), "to.response_queue");
 }

@@ -32,6 +32,7 @@ pub struct QueueForm {
     pub transaction: Option<(u32, u32)>,
     pub security: Option<Security>,
     pub ack_request: u8,
+    pub class: u16,
     pub correlation_id: [u8; 20],
     pub body_type: u32,
     pub privacy_level: u32,
@@ -100,6 +101,7 @@ impl QueueForm {
             transaction: None,
             security: None,
             ack_request: 0,
+            class: 0,
             correlation_id: [0; 20],
             body_type: 0,
             privacy_level: 0,
@@ -200,7 +202,8 @@ impl QueueForm {
     fn properties_header(&self, out: &mut Vec<u8>) {
         let (label, body) = (wide(&self.label), if self.http.is_some() { &[][..] } else { &self.body });
         let (Allocation::Present(unused) | Allocation::Claimed(unused)) = self.allocation;
-        out.put_slice(&[self.ack_request, (label.len() / 2) as u8, 0, 0]);
+        out.put_slice(&[self.ack_request, (label.len() / 2) as u8]);
+        out.put_u16_le(self.class);
         out.put_slice(&self.correlation_id);
         let (size, extension) = (body.len() as u32, self.extension.len() as u32);
         for number in

@@ -63,6 +63,11 @@ pub fn install_jq_if_missing() -> Result<(), TestkitError> {
     Programs { programs: &["jq"], packages: &["jq"], instead: "" }.install_if_missing()
 }
 
+/// Installs `cppcheck`, which lints C, if it is missing and this process may do so.
+pub fn install_cppcheck_if_missing() -> Result<(), TestkitError> {
+    Programs { programs: &["cppcheck"], packages: &["cppcheck"], instead: "" }.install_if_missing()
+}
+
 /// Installs `mandoc` and `groff`, which lint the man pages, if one is missing and this process may do so.
 pub fn install_manual_judges_if_missing() -> Result<(), TestkitError> {
     let programs = Programs { programs: &["mandoc", "groff"], packages: &["mandoc", "groff-base"], instead: "" };

@@ -15,6 +15,7 @@ mod domain;
 mod error;
 mod install;
 mod mono;
+mod namespace;
 mod node;
 mod packaging;
 mod ports;
@@ -31,6 +32,7 @@ mod skip;
 #[cfg(feature = "token-server")]
 mod token_server;
 mod windows;
+mod wine;
 
 pub use broker::{BrokerOptions, PrivateBroker, Tls};
 pub use browser::{Browser, Screen};
@@ -39,9 +41,11 @@ pub use cluster::PrivateCluster;
 pub use domain::{Domain, PrivateDomain};
 pub use error::TestkitError;
 pub use install::{
-    install_journald_if_missing, install_jq_if_missing, install_manual_judges_if_missing, install_rsyslog_if_missing,
+    install_cppcheck_if_missing, install_journald_if_missing, install_jq_if_missing, install_manual_judges_if_missing,
+    install_rsyslog_if_missing,
 };
 pub use mono::Mono;
+pub use namespace::NetworkNamespace;
 pub use node::node_with_amqplib;
 pub use packaging::PackagingTools;
 pub use ports::{PortBlock, wait_until_closed};
@@ -58,3 +62,4 @@ pub use skip::{SKIP_FILE_VARIABLE, left_out, require, skip};
 #[cfg(feature = "token-server")]
 pub use token_server::{Issuer, Outage, TokenServer};
 pub use windows::{actionlint, powershell, windows_sysroot};
+pub use wine::Wine;

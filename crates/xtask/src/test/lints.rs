@@ -1,4 +1,4 @@
-//! The checks that run after the tests: Clippy, rustdoc, Ruff, mypy, the GitHub workflows and the build for Windows.
+//! The checks that run after the tests: Clippy, rustdoc, Ruff, mypy, cppcheck, the GitHub workflows and the build for Windows.
 
 use std::process::{Command, Stdio};
 
@@ -48,6 +48,10 @@ pub(super) fn run() -> Report {
             );
         }
         Err(error) => report.skip("mypy", "mypy", &error),
+    }
+    if report.require("cppcheck", "cppcheck", testkit::install_cppcheck_if_missing()).is_some() {
+        let options = ["--quiet", "--enable=warning,style,portability", "--platform=win64", "--error-exitcode=1"];
+        check(&mut report, "cppcheck", Command::new("cppcheck").args(options).arg("tests/e2e/on_wine"));
     }
     if let Some(program) = report.require("workflows", "actionlint", testkit::actionlint()) {
         let workflows = [".github/workflows/test.yml", ".github/workflows/windows.yml"];

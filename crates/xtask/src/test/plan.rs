@@ -28,6 +28,9 @@ const BROKER_FAULTS: [&str; 9] = [
 /// The tests that need RabbitMQ 4 whichever version the shared broker has.
 const NEED_RABBITMQ_4: [&str; 3] = ["on_rabbitmq4", "chaos::cluster", "the_newest_release"];
 
+/// The tests that need Wine and MinGW, which are large.
+const NEED_WINE: &str = "on_wine::";
+
 const CORES_PER_HEAVY_JOB: usize = 2;
 
 /// One run of a test binary.
@@ -79,6 +82,7 @@ pub(super) fn jobs(binaries: &[TestBinary], scope: Scope) -> Vec<Job<'_>> {
         jobs.retain(|job| !job.on_rabbitmq4);
         for job in &mut jobs {
             job.except.extend(NEED_RABBITMQ_4);
+            job.except.push(NEED_WINE);
         }
     }
     let rank = |job: &Job<'_>| SLOWEST.iter().position(|name| *name == job.binary.name).unwrap_or(SLOWEST.len());

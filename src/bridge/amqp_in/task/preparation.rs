@@ -15,11 +15,12 @@ use crate::bridge::services::renumbering::renumber;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
 use crate::bridge::translate::{
-    Translated, TranslationContext, Unsendable, encode, for_windows, returned, why_invalidated,
+    Translated, TranslationContext, Unsendable, encode, for_windows, pulled_from, returned, why_invalidated,
     without_copied_response_queue,
 };
+use crate::config::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
-use crate::mqqb::wire::{DeliveryMode, FormatName, MessageId, TransactionHeader, UserMessage};
+use crate::mqqb::wire::{DeliveryMode, FormatName, Guid, MessageId, QueuePath, TransactionHeader, UserMessage};
 use crate::store::QueueId;
 use crate::telemetry::Kind;
 
@@ -153,7 +154,7 @@ impl ConsumerTask {
         let Translated { destination, mut message } =
             returned(incoming, &self.route, &world, &own_queues).map_err(unsendable)?;
         // An id with the bridge's own GUID could collide with one that it assigns.
-        if message.id().source == world.fresh.source || !self.keep_id(number, &message, &destination).await {
+        if message.id().source == world.fresh.source || !self.keep_id(number, incoming, &message, &destination).await {
             renumber(&mut message, world.fresh);
         }
         let request = self.track_request(incoming, &destination, &mut message, world.fresh);
@@ -212,7 +213,13 @@ impl ConsumerTask {
     }
 
     /// Whether a message may keep the MSMQ id in its `message-id`.
-    async fn keep_id(&self, number: Option<EntryNumber>, message: &UserMessage, destination: &FormatName) -> bool {
+    async fn keep_id(
+        &self,
+        number: Option<EntryNumber>,
+        incoming: &IncomingMessage,
+        message: &UserMessage,
+        destination: &FormatName,
+    ) -> bool {
         if !self.route.keeps_message_id() {
             return false;
         }
@@ -224,7 +231,24 @@ impl ConsumerTask {
             }
             (machine, _) => machine,
         };
+        // Boxed, so that its size does not add to the future of every other message.
+        if let Some(origin) = pulled_from(incoming)
+            && Box::pin(self.may_know_id(origin, machine)).await
+        {
+            return false;
+        }
         self.deliveries.with(|ledger, _| ledger.keep_id(number, message.id(), machine.unwrap_or_default()))
+    }
+
+    /// Returns whether `machine` may already have received a message that was pulled from `origin`, and so would drop it.
+    async fn may_know_id(&self, origin: &str, machine: Option<Guid>) -> bool {
+        match (split_origin(origin), machine) {
+            // A system queue holds what its machine has sent to others.
+            (None | Some((_, QueuePath::System(_))), _) | (_, None) => true,
+            (Some((section, _)), Some(machine)) => {
+                self.connections.identify_pulled(section).await.is_none_or(|pulled| pulled == machine)
+            }
+        }
     }
 }
 

@@ -33,6 +33,13 @@ pub(super) enum ReplyError {
     Exchange,
 }
 
+/// How replies get from their queue to a broker.
+struct ReplyRoute {
+    connector: String,
+    /// Whether the route publishes to `{reply_to}`.
+    is_by_reply_to: bool,
+}
+
 impl ConsumerTask {
     /// Prepares `message`, the translation of `incoming`, for a reply. Returns `None` if none will pass the bridge.
     /// `unique` is an id that no other message has.
@@ -44,7 +51,9 @@ impl ConsumerTask {
         unique: MessageId,
     ) -> Result<Option<PendingRequest>, ReplyError> {
         let (config, options) = (&self.route.config, self.route.replies());
-        let Some(address) = ReplyAddress::of(incoming, &config.from.queue, destination) else { return Ok(None) };
+        let Some(address) = ReplyAddress::of(incoming, &config.from.queue, destination) else {
+            return self.track_correlation(incoming, message, unique);
+        };
         // A framework correlates by its own headers, and puts a reply address on every message.
         if config.to.pack.is_some() {
             let is_handled = self.route.translates_addresses()
@@ -63,37 +72,88 @@ impl ConsumerTask {
             ReplyAddress::Forwarded => return message.response_queue().map(|_| None).ok_or(ReplyError::InvalidName),
             ReplyAddress::Msmq(reply_to) => {
                 let queue = message.response_queue().ok_or(ReplyError::InvalidName)?;
-                let Ok(route) = self.admission.find(&queue, NO_CALLED_ADDRESS) else { return Ok(None) };
-                (reply_to, route.config.to.routing_key.is_reply_to())
+                let Some(route) = self.reply_route(&queue) else { return Ok(None) };
+                (reply_to, route.is_by_reply_to)
             }
             ReplyAddress::Broker(reply_to) => {
-                let queue = match &options.response_queue {
+                let (queue, is_by_reply_to) = match &options.response_queue {
                     ResponseQueue::None => {
                         message.user.response = QueueField::default();
                         return Ok(None);
                     }
                     ResponseQueue::Named(queue) => {
+                        let route = self.reply_route(queue);
                         // The operator has chosen this route, and so vouches for its connector.
-                        if let Ok(route) = self.admission.find(queue, NO_CALLED_ADDRESS) {
-                            connector.clone_from(&route.config.to.connector);
+                        if let Some(route) = &route {
+                            connector.clone_from(&route.connector);
                         }
-                        Some(queue.clone())
+                        (Some(queue.clone()), route.is_none_or(|route| route.is_by_reply_to))
                     }
-                    ResponseQueue::Automatic if message.response_queue().is_some() => None,
+                    ResponseQueue::Automatic if message.response_queue().is_some() => (None, false),
                     ResponseQueue::Automatic => {
-                        Some(self.admission.reply_queue(&config.from.connector).ok_or(ReplyError::NoRoute)?)
+                        let (queue, is_by_reply_to) = self.reply_queue(reply_to, destination)?;
+                        (Some(queue), is_by_reply_to)
                     }
                 };
-                if let Some(queue) = &queue {
-                    if names_exchange_or_topic(reply_to) {
-                        return Err(ReplyError::Exchange);
-                    }
-                    let field = QueueField::naming(queue, message.user.queue_manager_address);
-                    message.user.response = field.ok_or(ReplyError::InvalidName)?;
+                if is_by_reply_to && names_exchange_or_topic(reply_to) {
+                    return Err(ReplyError::Exchange);
                 }
-                (Some(reply_to), queue.is_some())
+                if let Some(queue) = &queue {
+                    set_response_queue(message, queue)?;
+                }
+                (Some(reply_to), is_by_reply_to)
             }
         };
+        self.remember(incoming, message, unique, reply_to, ReplyRoute { connector, is_by_reply_to })
+    }
+
+    /// Tracks a request without `reply-to` if `to.response_queue` leads to a fixed address, where its client waits.
+    fn track_correlation(
+        &self,
+        incoming: &IncomingMessage,
+        message: &mut UserMessage,
+        unique: MessageId,
+    ) -> Result<Option<PendingRequest>, ReplyError> {
+        let ResponseQueue::Named(queue) = &self.route.replies().response_queue else { return Ok(None) };
+        let Some(route) = self.reply_route(queue).filter(|route| !route.is_by_reply_to) else { return Ok(None) };
+        if self.route.config.protection == Protection::Transparent && is_signed(incoming) {
+            return Err(ReplyError::Signed);
+        }
+        set_response_queue(message, queue)?;
+        self.remember(incoming, message, unique, None, route)
+    }
+
+    /// Returns the route that takes replies from `queue`, which is a queue of the bridge or a pulled one.
+    fn reply_route(&self, queue: &FormatName) -> Option<ReplyRoute> {
+        if let Ok(route) = self.admission.find(queue, NO_CALLED_ADDRESS) {
+            let to = &route.config.to;
+            return Some(ReplyRoute { connector: to.connector.clone(), is_by_reply_to: to.routing_key.is_reply_to() });
+        }
+        let own_queues = self.own_queues.now();
+        let pulled = own_queues.pulled().named(queue)?;
+        Some(ReplyRoute { connector: pulled.connector.clone(), is_by_reply_to: pulled.is_by_reply_to })
+    }
+
+    /// Chooses a response queue that leads to `reply_to`, and returns whether its route publishes to `{reply_to}`. A queue
+    /// of the bridge is preferred to a pulled one.
+    fn reply_queue(&self, reply_to: &str, service: &FormatName) -> Result<(FormatName, bool), ReplyError> {
+        let connector = &self.route.config.from.connector;
+        if let Some(queue) = self.admission.reply_queue(connector) {
+            return Ok((queue, true));
+        }
+        let own_queues = self.own_queues.now();
+        let pulled = own_queues.pulled().leading_to(reply_to, connector, service).ok_or(ReplyError::NoRoute)?;
+        Ok((pulled.name(), pulled.is_by_reply_to))
+    }
+
+    fn remember(
+        &self,
+        incoming: &IncomingMessage,
+        message: &mut UserMessage,
+        unique: MessageId,
+        reply_to: Option<&str>,
+        ReplyRoute { connector, is_by_reply_to }: ReplyRoute,
+    ) -> Result<Option<PendingRequest>, ReplyError> {
         // Without a correlation-id, JMS and Spring expect the request's message-id in its place.
         let correlation_id = [&incoming.correlation_id, &incoming.message_id];
         let correlation_id = correlation_id.into_iter().flatten().map(String::as_str).find(|id| !id.is_empty());
@@ -105,7 +165,7 @@ impl ConsumerTask {
         if let Some(Value::Text(name)) = incoming.headers.get(Requester::ID_TYPE_HEADER) {
             requester = requester.with_id_type(name);
         }
-        let expires = self.services.clock.unix_now().saturating_add(options.timeout.as_secs());
+        let expires = self.services.clock.unix_now().saturating_add(self.route.replies().timeout.as_secs());
         Ok(Some(self.requests.add(message, requester, unique, is_by_reply_to, expires)))
     }
 
@@ -137,4 +197,10 @@ impl ConsumerTask {
             );
         }
     }
+}
+
+fn set_response_queue(message: &mut UserMessage, queue: &FormatName) -> Result<(), ReplyError> {
+    let field = QueueField::naming(queue, message.user.queue_manager_address);
+    message.user.response = field.ok_or(ReplyError::InvalidName)?;
+    Ok(())
 }

@@ -55,7 +55,8 @@ impl Ticket {
 pub(crate) enum Action {
     /// Answered by [`PullMachine::opened`] or [`PullMachine::not_opened`].
     Open,
-    /// Answered by [`PullMachine::received`], [`PullMachine::declined`], [`PullMachine::found_nothing`] or [`PullMachine::disconnected`].
+    /// Answered by [`PullMachine::received`], [`PullMachine::declined`], [`PullMachine::halt`],
+    /// [`PullMachine::found_nothing`], [`PullMachine::lock_refused`] or [`PullMachine::disconnected`].
     Start { ticket: Ticket, wait: Duration },
     /// Answered only if it fails, by [`PullMachine::disconnected`].
     Delete(Ticket),
@@ -116,6 +117,10 @@ pub(crate) struct PullMachine {
     held_bytes: usize,
     /// Messages that are no longer locked, and that the store has not settled yet.
     abandoned: BTreeSet<Ticket>,
+    /// How many messages may be locked at once: `prefetch`, or 1 on the connection after a refused lock.
+    lock_limit: usize,
+    /// Set by [`Self::halt`] until the queue is closed.
+    is_halted: bool,
     /// The latest start, and when it was made.
     latest: (Ticket, Moment),
     /// Whether the latest start was a long poll.
@@ -140,6 +145,8 @@ impl PullMachine {
             held: VecDeque::new(),
             held_bytes: 0,
             abandoned: BTreeSet::new(),
+            lock_limit: settings.prefetch,
+            is_halted: false,
             latest: (Ticket(0), now),
             has_waited: false,
             is_first_start: true,
@@ -166,7 +173,9 @@ impl PullMachine {
             Phase::Closed if self.stop_at.is_some() => Some(Action::Exit),
             Phase::Closed => self.may_take(now).then_some(Action::Open),
             Phase::Closing => Some(self.close()),
-            _ if is_idle && (self.stop_at.is_some() || self.yields_at().is_some_and(|at| at <= now)) => {
+            _ if is_idle
+                && (self.is_halted || self.stop_at.is_some() || self.yields_at().is_some_and(|at| at <= now)) =>
+            {
                 Some(self.close())
             }
             Phase::Drained if !is_idle => None,
@@ -218,6 +227,26 @@ impl PullMachine {
         self.held.push_back(Held { ticket, overdue_at: now, size: 0, outcome: Outcome::Declined, in_doubt: None });
     }
 
+    /// Like [`Self::declined`], for a message that must stay on Windows. The messages before it end as usual. Then the
+    /// queue is closed for the retry interval, so that another reader can have it.
+    pub(crate) fn halt(&mut self, now: Moment) {
+        self.declined(now);
+        (self.is_halted, self.not_before) = (true, now + self.settings.retry_interval);
+    }
+
+    /// Returns whether the latest start asked for a further lock.
+    pub(crate) fn holds_locks(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// Like [`Self::disconnected`], after Windows has refused a further lock. The next connection is opened at once, and
+    /// locks one message at a time.
+    pub(crate) fn lock_refused(&mut self, now: Moment) -> usize {
+        let count = self.disconnected(now);
+        (self.lock_limit, self.not_before) = (1, now);
+        count
+    }
+
     pub(crate) fn found_nothing(&mut self) {
         if self.has_waited {
             self.not_before = self.latest.1 + MIN_POLL_INTERVAL;
@@ -236,6 +265,7 @@ impl PullMachine {
         let pending = self.held.drain(..).filter(|held| held.outcome == Outcome::Pending);
         self.abandoned.extend(pending.map(|held| held.ticket));
         (self.phase, self.held_bytes) = (Phase::Closed, 0);
+        (self.lock_limit, self.is_halted) = (self.settings.prefetch, false);
         self.not_before = now + self.settings.retry_interval;
         count
     }
@@ -257,6 +287,10 @@ impl PullMachine {
         self.stop_at.is_some()
     }
 
+    pub(crate) const fn is_halted(&self) -> bool {
+        self.is_halted
+    }
+
     pub(crate) const fn is_unwinding(&self) -> bool {
         matches!(self.phase, Phase::Unwinding | Phase::Closing)
     }
@@ -271,8 +305,8 @@ impl PullMachine {
     }
 
     fn start(&mut self, now: Moment) -> Option<Action> {
-        let is_full = self.held.len() >= self.settings.prefetch || self.held_bytes >= MAX_HELD_BYTES;
-        if is_full || !self.may_take(now) {
+        let is_full = self.held.len() >= self.lock_limit || self.held_bytes >= MAX_HELD_BYTES;
+        if is_full || self.is_halted || !self.may_take(now) {
             return None;
         }
         let ticket = Ticket(self.latest.0.0 + 1);
@@ -325,7 +359,7 @@ impl PullMachine {
     }
 
     fn close(&mut self) -> Action {
-        self.phase = Phase::Closed;
+        (self.phase, self.is_halted) = (Phase::Closed, false);
         Action::Close
     }
 

@@ -173,3 +173,37 @@ fn the_first_start_does_not_wait() {
     assert_eq!(start(&mut machine, at(0)).1, LONG_POLL);
     assert!(!machine.received(at(1), 100, 3), "it arrived after the queue was empty");
 }
+
+#[test]
+fn a_halt_ends_the_earlier_messages_and_then_closes_the_queue() {
+    let mut machine = open(SETTINGS);
+    let [first] = take(&mut machine);
+    let (second, _) = start(&mut machine, at(0));
+    machine.halt(at(0));
+    assert_eq!(machine.poll(at(10)), None);
+    machine.settled(first, Ok(()));
+    assert_eq!(actions(&mut machine, at(1)), [Action::Delete(first), Action::GiveBack(second), Action::Close]);
+    assert_eq!((machine.deadline(at(1)), machine.poll(at(5))), (Some(at(5)), Some(Action::Open)));
+}
+
+#[test]
+fn a_refused_lock_limits_the_next_connection_to_one() {
+    let mut machine = open(SETTINGS);
+    let [first] = take(&mut machine);
+    start(&mut machine, at(0));
+    assert_eq!(machine.lock_refused(at(0)), 1);
+    machine.settled(first, Ok(()));
+    assert_eq!(machine.poll(at(0)), Some(Action::Open));
+    machine.opened();
+    let [second] = take(&mut machine);
+    assert_eq!(machine.poll(at(0)), None);
+
+    machine.settled(second, Ok(()));
+    machine.disconnected(at(0));
+    assert_eq!(machine.poll(at(5)), Some(Action::Open));
+    machine.opened();
+    for _ in 0..SETTINGS.prefetch {
+        start(&mut machine, at(5));
+        machine.received(at(5), 100, 3);
+    }
+}

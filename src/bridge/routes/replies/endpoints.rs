@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use crate::config::queue_name::is_destination;
 use crate::config::{Accepts, Config, Delivery, Destination, Options, ReturnRoute, Route};
 use crate::mqqb::wire::{FormatName, Protocol, QueuePath};
 
@@ -115,7 +116,8 @@ impl EndpointTable {
         }
         let mut from_msmq: Vec<_> = config.routes.iter().collect();
         from_msmq.sort_by_cached_key(|route| {
-            (route.to.unpack.is_none(), options.pull(&route.name).is_some(), !has_one_name(route))
+            let is_pulling = options.pull(&route.name).is_some();
+            (!is_destination(&route.from.queue), route.to.unpack.is_none(), is_pulling, !has_one_name(route))
         });
         for route in from_msmq {
             table.add_source_queue(route, config, options);

@@ -21,7 +21,7 @@ mod tests;
 
 pub use delay::loopback_round_trip;
 pub use queues::{Access, Ack, Handle, Message, Queues, Share, Status};
-pub use script::{Call, CallKind, Fault, LoginRefusal, Request, Rights};
+pub use script::{Call, CallKind, Dialect, Fault, LoginRefusal, Refusal, Request, Rights};
 pub use server::RemoteReadServer;
 
 /// The account of a reader that has not logged in.

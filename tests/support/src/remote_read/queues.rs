@@ -19,6 +19,7 @@ impl Status {
     pub const INVALID_HANDLE: Self = Self(0xC00E_0007);
     pub const SHARING_VIOLATION: Self = Self(0xC00E_0009);
     pub const IO_TIMEOUT: Self = Self(0xC00E_001B);
+    pub const ILLEGAL_CURSOR_ACTION: Self = Self(0xC00E_001C);
     pub const ACCESS_DENIED: Self = Self(0xC00E_0025);
 }
 
@@ -65,7 +66,7 @@ struct Run {
 }
 
 /// Orders messages by priority, then by arrival.
-type Position = (Reverse<u8>, u64);
+pub(super) type Position = (Reverse<u8>, u64);
 
 impl Run {
     const fn position(&self) -> Position {
@@ -212,6 +213,29 @@ impl Queues {
     pub fn peek(&mut self, handle: Handle, now: Duration) -> Result<Option<Message>, Status> {
         let (queue, _) = self.opened(handle, now)?;
         Ok(queue.free.values().next().map(|run| run.message(run.first)))
+    }
+
+    /// Returns the free message after `cursor`, or the first one for a new cursor, and moves the cursor to it
+    /// (MS-MQDMPR 3.2.7.3).
+    pub(super) fn peek_after(
+        &mut self,
+        handle: Handle,
+        cursor: &mut Option<Position>,
+        now: Duration,
+    ) -> Result<Option<Message>, Status> {
+        let (queue, _) = self.opened(handle, now)?;
+        let (priority, lookup_id) = cursor.map_or((Reverse(u8::MAX), 0), |(priority, last)| (priority, last + 1));
+        let around = queue.free.range(..(priority, lookup_id)).next_back().map(|(_, run)| (run, lookup_id));
+        let around = around.filter(|(run, _)| run.position().0 == priority && lookup_id < run.first + run.count);
+        let next = around.or_else(|| queue.free.range((priority, lookup_id)..).next().map(|(_, run)| (run, run.first)));
+        Ok(next.map(|(run, lookup_id)| {
+            *cursor = Some((Reverse(run.priority), lookup_id));
+            run.message(lookup_id)
+        }))
+    }
+
+    pub(super) fn has_locks(&self, handle: Handle) -> bool {
+        self.queues.values().any(|queue| queue.locks.keys().any(|(owner, _)| *owner == handle))
     }
 
     /// Ends a receive (MS-MQRR 3.1.4.9). It fails if the lock has expired.

@@ -1,6 +1,6 @@
 //! What a test tells the server, and what the server records.
 
-use super::Ack;
+use super::{Ack, Status};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallKind {
@@ -13,6 +13,8 @@ pub enum CallKind {
     Peek,
     End,
     Close,
+    CreateCursor,
+    CloseCursor,
 }
 
 /// What goes wrong with one call.
@@ -54,6 +56,43 @@ pub enum LoginRefusal {
     Silence,
 }
 
+/// How the server answers where the specification leaves a choice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Dialect {
+    /// The answer to a start or peek that finds no message.
+    pub empty: Refusal,
+    /// The code for a queue that another reader has open.
+    pub busy: u32,
+    /// The code for a missing right.
+    pub denied: u32,
+    /// The answer to a start on a handle that has a lock; `None` permits it.
+    pub second_lock: Option<Refusal>,
+    /// Whether the name of a journal or dead-letter queue must repeat its suffix. If not, it must not.
+    pub suffix_in_name: bool,
+    /// Whether a client that claims to be in a workgroup is denied access (MS-MQRR note 19).
+    pub denies_workgroup: bool,
+}
+
+impl Default for Dialect {
+    fn default() -> Self {
+        Self {
+            empty: Refusal::Status(Status::IO_TIMEOUT.0),
+            busy: Status::SHARING_VIOLATION.0,
+            denied: Status::ACCESS_DENIED.0,
+            second_lock: None,
+            suffix_in_name: false,
+            denies_workgroup: false,
+        }
+    }
+}
+
+/// The form of an error code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    Status(u32),
+    Fault(u32),
+}
+
 /// What an account may do with a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rights {
@@ -72,13 +111,17 @@ pub struct Call {
     pub request: Request,
 }
 
-/// The arguments of a call. `name` is the direct name as it was sent, such as `OS:win01\private$\orders`.
+/// The arguments of a call. `name` is the direct name as it was sent, such as `OS:win01\private$\orders`, and
+/// `suffix` is `m_SuffixAndFlags`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     Map,
-    Open { name: String, access: u32, share_mode: u32, client: [u8; 16] },
+    Open { name: String, suffix: u8, access: u32, share_mode: u32, client: [u8; 16], is_workgroup: bool },
     Start { request_id: u32, timeout_ms: u32 },
     Peek { timeout_ms: u32 },
+    PeekAtCursor { cursor: u32, is_next: bool },
+    CreateCursor,
+    CloseCursor { cursor: u32 },
     End { request_id: u32, ack: Ack },
     Close,
 }
@@ -89,7 +132,9 @@ impl Request {
             Self::Map => CallKind::Map,
             Self::Open { .. } => CallKind::Open,
             Self::Start { .. } => CallKind::Start,
-            Self::Peek { .. } => CallKind::Peek,
+            Self::Peek { .. } | Self::PeekAtCursor { .. } => CallKind::Peek,
+            Self::CreateCursor => CallKind::CreateCursor,
+            Self::CloseCursor { .. } => CallKind::CloseCursor,
             Self::End { .. } => CallKind::End,
             Self::Close => CallKind::Close,
         }

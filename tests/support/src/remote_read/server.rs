@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::connection::Service;
 use super::listener::{Listener, Port};
 use super::state::{Shared, now};
-use super::{Access, Call, CallKind, Fault, Handle, LoginRefusal, Message, Queues, Rights, Share, Status};
+use super::{Access, Call, CallKind, Dialect, Fault, Handle, LoginRefusal, Message, Queues, Rights, Share, Status};
 
 /// A Windows machine with MSMQ and an endpoint mapper on 127.0.0.1. It answers to any machine name in a queue's name.
 ///
@@ -61,7 +61,12 @@ impl RemoteReadServer {
         self.shared.lock().allows_anonymous = allowed;
     }
 
-    /// Creates a queue such as `private$\orders`, on which everyone has all rights.
+    pub fn set_dialect(&self, dialect: Dialect) {
+        self.shared.lock().dialect = dialect;
+    }
+
+    /// Creates a queue such as `private$\orders`, on which everyone has all rights. A journal, sub-queue or
+    /// system queue is a queue of its own, such as `private$\orders;journal`.
     pub fn create_queue(&self, queue: &str) {
         self.queues(|queues| queues.create(queue));
     }

@@ -1,5 +1,6 @@
 //! Executes the calls of one connection, or the faults that a test has scripted for them.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::mem;
 use std::net::TcpStream;
@@ -9,8 +10,11 @@ use std::time::{Duration, Instant};
 use super::calls::{self, Arguments};
 use super::connection::Service;
 use super::mapper::{self, Query};
+use super::queues::Position;
 use super::state::{ACCESS_DENIED, Shared, now};
-use super::{ANONYMOUS, Access, Ack, Call, Fault, Handle, Message, Queues, Request, Share, Status, Violation, require};
+use super::{
+    ANONYMOUS, Access, Ack, Call, Fault, Handle, Message, Queues, Refusal, Request, Share, Status, Violation, require,
+};
 
 /// `nca_s_fault_context_mismatch`: the connection has no such handle.
 const CONTEXT_MISMATCH: u32 = 0x1C00_001A;
@@ -32,6 +36,8 @@ pub(super) struct Session<'a> {
     number: u64,
     account: String,
     handles: Vec<Handle>,
+    /// The last message that each cursor has returned.
+    cursors: BTreeMap<u32, Option<Position>>,
     waited: Duration,
 }
 
@@ -41,7 +47,16 @@ impl<'a> Session<'a> {
         state.connections += 1;
         state.open_connections += 1;
         let (number, account) = (state.connections, ANONYMOUS.to_owned());
-        Self { stream, service, shared, number, account, handles: Vec::new(), waited: Duration::ZERO }
+        Self {
+            stream,
+            service,
+            shared,
+            number,
+            account,
+            handles: Vec::new(),
+            cursors: BTreeMap::new(),
+            waited: Duration::ZERO,
+        }
     }
 
     pub(super) fn log_in(&mut self, account: String) {
@@ -106,8 +121,31 @@ impl<'a> Session<'a> {
 
     fn execute(&mut self, arguments: &Arguments) -> Answer {
         let handle = self.handles.iter().copied().find(|handle| calls::context_handle(*handle) == arguments.handle);
+        let dialect = self.shared.lock().dialect;
         let result = match (&arguments.request, handle) {
-            (Request::Open { name, access, share_mode, .. }, _) => self.open(name, *access, *share_mode),
+            (Request::Open { is_workgroup: true, .. }, _) if dialect.denies_workgroup => Err(Status::ACCESS_DENIED),
+            (Request::Open { name, suffix, access, share_mode, .. }, _) => {
+                calls::path(name, *suffix, dialect.suffix_in_name)
+                    .ok_or(Status::INVALID_PARAMETER)
+                    .and_then(|queue| self.open(&queue, *access, *share_mode))
+            }
+            (Request::Start { .. }, Some(handle))
+                if let Some(refusal) = dialect.second_lock
+                    && self.shared.lock().queues.has_locks(handle) =>
+            {
+                return refuse(arguments, refusal);
+            }
+            (Request::CreateCursor, Some(_)) => {
+                let cursor = self.cursors.last_key_value().map_or(11, |(last, _)| last + 1);
+                self.cursors.insert(cursor, None);
+                Ok(Answer::Data(calls::cursor_created(cursor, 0)))
+            }
+            (Request::CloseCursor { cursor }, Some(_)) => {
+                self.cursors.remove(cursor).map(|_| Answer::Data(calls::ended(0))).ok_or(Status::INVALID_HANDLE)
+            }
+            (&Request::PeekAtCursor { cursor, is_next }, Some(handle)) => {
+                self.peek_at(arguments, handle, cursor, is_next)
+            }
             (&Request::Start { request_id, timeout_ms }, Some(handle)) => {
                 self.read(arguments, timeout_ms, |queues| queues.start_receive(handle, request_id, now()))
             }
@@ -121,11 +159,26 @@ impl<'a> Session<'a> {
             }
             _ => Ok(Answer::Fault(CONTEXT_MISMATCH)),
         };
-        result.unwrap_or_else(|status| failure(arguments, status))
+        result.unwrap_or_else(|status| match status {
+            Status::IO_TIMEOUT => refuse(arguments, dialect.empty),
+            Status::SHARING_VIOLATION => failure(arguments, Status(dialect.busy)),
+            Status::ACCESS_DENIED => failure(arguments, Status(dialect.denied)),
+            status => failure(arguments, status),
+        })
     }
 
-    fn open(&mut self, name: &str, access: u32, share_mode: u32) -> Result<Answer, Status> {
-        let queue = calls::path(name).ok_or(Status::INVALID_PARAMETER)?;
+    /// Refuses to return the current message a second time, which the client has no reason to ask for.
+    fn peek_at(&mut self, arguments: &Arguments, handle: Handle, cursor: u32, is_next: bool) -> Result<Answer, Status> {
+        let mut position = *self.cursors.get(&cursor).ok_or(Status::INVALID_HANDLE)?;
+        if is_next != position.is_some() {
+            return Err(Status::ILLEGAL_CURSOR_ACTION);
+        }
+        let answer = self.read(arguments, 0, |queues| queues.peek_after(handle, &mut position, now()));
+        self.cursors.insert(cursor, position);
+        answer
+    }
+
+    fn open(&mut self, queue: &str, access: u32, share_mode: u32) -> Result<Answer, Status> {
         let access = if access == calls::RECEIVE_ACCESS { Access::Receive } else { Access::Peek };
         let mut state = self.shared.lock();
         if !state.permits(queue, &self.account, access) {
@@ -141,7 +194,7 @@ impl<'a> Session<'a> {
         &mut self,
         arguments: &Arguments,
         timeout_ms: u32,
-        attempt: impl Fn(&mut Queues) -> Result<Option<Message>, Status>,
+        mut attempt: impl FnMut(&mut Queues) -> Result<Option<Message>, Status>,
     ) -> Result<Answer, Status> {
         let (started, timeout) = (Instant::now(), Duration::from_millis(timeout_ms.into()));
         let mut state = self.shared.lock();
@@ -190,11 +243,21 @@ impl Drop for Session<'_> {
     }
 }
 
+fn refuse(arguments: &Arguments, refusal: Refusal) -> Answer {
+    match refusal {
+        Refusal::Status(code) => failure(arguments, Status(code)),
+        Refusal::Fault(code) => Answer::Fault(code),
+    }
+}
+
 fn failure(arguments: &Arguments, Status(status): Status) -> Answer {
     match arguments.request {
         Request::Map | Request::Open { .. } => Answer::Fault(status),
-        Request::Start { .. } | Request::Peek { .. } => Answer::Data(calls::no_message(status)),
-        Request::End { .. } => Answer::Data(calls::ended(status)),
+        Request::Start { .. } | Request::Peek { .. } | Request::PeekAtCursor { .. } => {
+            Answer::Data(calls::no_message(status))
+        }
+        Request::CreateCursor => Answer::Data(calls::cursor_created(0, status)),
+        Request::End { .. } | Request::CloseCursor { .. } => Answer::Data(calls::ended(status)),
         Request::Close => Answer::Data(calls::closed(arguments.handle, status)),
     }
 }

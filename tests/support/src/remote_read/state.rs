@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use super::{Access, Call, CallKind, Fault, LoginRefusal, Queues, Rights, Violation};
+use super::{Access, Call, CallKind, Dialect, Fault, LoginRefusal, Queues, Rights, Violation};
 
 /// `ERROR_ACCESS_DENIED`, as the code of a fault.
 pub(super) const ACCESS_DENIED: u32 = 5;
@@ -23,6 +23,7 @@ pub(super) struct State {
     /// By account, in lower case.
     pub(super) passwords: BTreeMap<String, String>,
     pub(super) allows_anonymous: bool,
+    pub(super) dialect: Dialect,
     pub(super) mapper: Mapper,
     pub(super) delay: Duration,
     pub(super) faults: Vec<(CallKind, Fault)>,
@@ -63,6 +64,7 @@ impl Shared {
             rights: BTreeMap::new(),
             passwords: BTreeMap::new(),
             allows_anonymous: false,
+            dialect: Dialect::default(),
             mapper: Mapper { is_registered: true, demands_login: false },
             delay: Duration::ZERO,
             faults: Vec::new(),

@@ -38,6 +38,7 @@ ntlm = import_module("scapy.layers.ntlm")
 LOOPBACK = "127.0.0.1"
 RECEIVE_ACCESS = 1
 ACTION_RECEIVE = 0
+SUFFIXES = {0x81: ";journal", 0x82: ";deadletter", 0x83: ";deadxact"}
 RR_ACK = 2
 ACCESS_DENIED = 5
 QUEUE_NOT_FOUND = 0xC00E0003
@@ -81,6 +82,8 @@ class Handle:
     receives: bool
     is_exclusive: bool
     locks: dict[int, Message] = field(default_factory=dict)
+    # The lookup id of the last message that each cursor has returned.
+    cursors: dict[int, int] = field(default_factory=dict)
 
 
 @dataclass
@@ -88,9 +91,9 @@ class Queue:
     messages: list[Message] = field(default_factory=list)
     handles: list[Handle] = field(default_factory=list)
 
-    def first_free(self) -> Message | None:
+    def first_free(self, after: int) -> Message | None:
         locked = {message for handle in self.handles for message in handle.locks.values()}
-        return next((message for message in self.messages if message not in locked), None)
+        return next((it for it in self.messages if it not in locked and it.lookup_id > after), None)
 
 
 class Machine:
@@ -137,13 +140,16 @@ class RemoteRead(rpcserver.DCERPC_Server):  # type: ignore[misc, name-defined]
             mqrr.R_StartReceive_Request: self.start,
             mqrr.R_EndReceive_Request: self.end,
             mqrr.R_CloseQueue_Request: self.close,
+            mqrr.R_CreateCursor_Request: self.create_cursor,
+            mqrr.R_CloseCursor_Request: self.close_cursor,
         }
         with self.machine.changed:
             self.machine.calls.append(describe(request) | {"level": int(self.session.auth_level)})
             return methods[type(request)](request)
 
     def open(self, request: Any) -> Any:
-        queue = self.machine.queues.get(direct_name(request).partition("\\")[2].lower())
+        suffix = SUFFIXES.get(request.pQueueFormat.m_SuffixAndFlags, "")
+        queue = self.machine.queues.get(direct_name(request).partition("\\")[2].lower() + suffix)
         if queue is None:
             raise rpcserver.DCERPC_Fault(QUEUE_NOT_FOUND)
         handle = Handle(queue, request.dwAccess == RECEIVE_ACCESS, request.dwShareMode != 0)
@@ -156,9 +162,12 @@ class RemoteRead(rpcserver.DCERPC_Server):  # type: ignore[misc, name-defined]
 
     def start(self, request: Any) -> Any:
         handle = self.find(request.phContext)
-        message = self.machine.changed.wait_for(handle.queue.first_free, request.ulTimeout / 1000)
+        after = handle.cursors[request.hCursor] if request.hCursor else 0
+        message = self.machine.changed.wait_for(lambda: handle.queue.first_free(after), request.ulTimeout / 1000)
         if message is None:
             return StartAnswer(pdwNumberOfSections=0, ppPacketSections=None, status=IO_TIMEOUT, ndr64=False)
+        if request.hCursor:
+            handle.cursors[request.hCursor] = message.lookup_id
         if request.ulAction == ACTION_RECEIVE:
             handle.locks[request.dwRequestId] = message
         return StartAnswer(
@@ -176,6 +185,16 @@ class RemoteRead(rpcserver.DCERPC_Server):  # type: ignore[misc, name-defined]
             handle.queue.messages.remove(message)
         self.machine.changed.notify_all()
         return mqrr.R_EndReceive_Response(status=INVALID_PARAMETER if message is None else 0, ndr64=False)
+
+    def create_cursor(self, request: Any) -> Any:
+        cursors = self.find(request.phContext).cursors
+        cursor = max(cursors, default=10) + 1
+        cursors[cursor] = 0
+        return mqrr.R_CreateCursor_Response(phCursor=cursor, ndr64=False)
+
+    def close_cursor(self, request: Any) -> Any:
+        del self.find(request.phContext).cursors[request.hCursor]
+        return mqrr.R_CloseCursor_Response(ndr64=False)
 
     def close(self, request: Any) -> Any:
         self.find(request.pphContext)
