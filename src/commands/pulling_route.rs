@@ -23,6 +23,8 @@ pub(super) struct RemoteTarget {
 pub(super) enum TargetError {
     #[error("{} is not a route with from.machine{hint}", Quoted(.name))]
     NoRoute { name: String, hint: String },
+    #[error("{} and --queue each name a queue; write only one of them", Quoted(.0))]
+    TwoQueues(String),
     #[error(transparent)]
     Queue(#[from] PulledQueueError),
 }
@@ -31,20 +33,24 @@ impl RemoteTarget {
     /// Finds a pulling route by its name, or by its queue with or without `pull:`. A suffix selects the journal or a
     /// sub-queue of that queue. `other` is any other queue of the machine.
     pub(super) fn find(config: &Settings, name: &str, other: Option<&str>) -> Result<Self, TargetError> {
-        let name = name.trim();
+        let whole = name.trim();
         let with_suffix = || {
-            let (name, suffix) = name.rsplit_once(';')?;
+            let (name, suffix) = whole.rsplit_once(';')?;
             let target = Self::named(config, name)?;
             let queue = match &target.source.queue.queue {
                 QueuePath::Private { name, .. } => format!("private$\\{name};{suffix}"),
                 QueuePath::Public { name, .. } => format!("{name};{suffix}"),
                 QueuePath::System(_) => format!("system$;{suffix}"),
             };
-            Some(target.with_queue(&queue))
+            Some(if other.is_some() {
+                Err(TargetError::TwoQueues(whole.to_owned()))
+            } else {
+                target.with_queue(&queue)
+            })
         };
-        let target = Self::named(config, name).map(Ok).or_else(with_suffix).unwrap_or_else(|| {
-            let hint = suggestion(name, config.options.pulling_routes().map(|(route, _)| route), "there are");
-            Err(TargetError::NoRoute { name: name.to_owned(), hint })
+        let target = Self::named(config, whole).map(Ok).or_else(with_suffix).unwrap_or_else(|| {
+            let hint = suggestion(whole, config.options.pulling_routes().map(|(route, _)| route), "such routes are");
+            Err(TargetError::NoRoute { name: whole.to_owned(), hint })
         })?;
         other.into_iter().try_fold(target, Self::with_queue)
     }

@@ -44,6 +44,15 @@ pub(crate) fn short_name(queue: &QueuePath) -> &str {
     }
 }
 
+/// Returns whether `queue` is the journal of another queue.
+pub(crate) const fn is_journal(queue: &QueuePath) -> bool {
+    matches!(
+        queue,
+        QueuePath::Private { suffix: Some(QueueSuffix::Journal), .. }
+            | QueuePath::Public { suffix: Some(QueueSuffix::Journal), .. }
+    )
+}
+
 /// Returns whether other machines can send to this path. Journals, sub-queues and system queues are not destinations.
 pub(crate) const fn is_destination(path: &QueuePath) -> bool {
     matches!(path, QueuePath::Private { suffix: None, .. } | QueuePath::Public { suffix: None, .. })

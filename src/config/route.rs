@@ -803,13 +803,13 @@ fn check_response_queues(
         let ResponseQueue::Named(FormatName::Direct(name)) = &options.replies.response_queue else { continue };
         let report =
             |text| context.report(Severity::Error, &draft.file, None, Some("to.response_queue".to_owned()), text);
+        let mut sources = drafts.iter().filter(|other| other.pull.is_some()).map(RouteDraft::pull_source);
+        // A route without a source has its own error.
+        if sources.any(|source| source.is_none_or(|source| source.is_named(name))) {
+            continue;
+        }
         if !own.is_called(&name.address) && !queue_name::is_with_domain(&name.address, &own.name) {
-            let mut sources = drafts.iter().filter(|other| other.pull.is_some()).map(RouteDraft::pull_source);
-            // A route without a source has its own error.
-            let is_pulled = sources.any(|source| source.is_none_or(|source| source.is_named(name)));
-            if !is_pulled {
-                report(format!("DIRECT={name} is neither a queue of this bridge nor one that a route pulls from"));
-            }
+            report(format!("DIRECT={name} is neither a queue of this bridge nor one that a route pulls from"));
             continue;
         }
         let is_usable =

@@ -213,7 +213,7 @@ fn the_checklist_for_pulling_names_rights_ports_and_the_old_reader() {
         r"Receive Message and Peek Message on private$\orders",
         "TCP 135, 2103 and 2105",
         r"Stop the old reader of private$\orders; the bridge takes over its backlog (12 messages)",
-        "mqbridge queue peek --remote win01-orders",
+        "mqbridge route rehearse win01-orders",
     ] {
         assert!(said.contains(words), "{words}\n{said}");
     }

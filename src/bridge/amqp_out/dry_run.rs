@@ -47,7 +47,7 @@ impl DryRun {
             Ok(preparer) => preparer,
             Err(why) => return DryOutcome::Held(why.to_string()),
         };
-        match preparer.prepare(DecodedMessage::new(stored, None, route), false).await {
+        match preparer.prepare(DecodedMessage::new(stored, None), false).await {
             Ok((message, _)) => DryOutcome::Published(Box::new(message)),
             Err(PrepareError::Misfit(message, _)) => DryOutcome::Refused(message.reason),
             Err(PrepareError::Later(reason)) => DryOutcome::Held(reason),

@@ -24,10 +24,10 @@ pub(super) struct DecodedMessage {
 
 impl DecodedMessage {
     /// `known` is the message as its session has decoded it.
-    pub(super) fn new(stored: StoredMessage, known: Option<Box<UserMessage>>, route: &RouteEntry) -> Self {
+    pub(super) fn new(stored: StoredMessage, known: Option<Box<UserMessage>>) -> Self {
         let mut message = StoredPacket::read_unless_known(&stored.frame, known);
         if let Ok(StoredPacket::Pulled(pulled)) = &mut message {
-            pulled.drop_elapsed_time_limit(stored.received_at, route.clock_skew);
+            pulled.drop_elapsed_time_limit(stored.received_at);
         }
         Self { stored, message }
     }
@@ -112,7 +112,7 @@ impl Cursors {
         let unix_now = self.clock.unix_now();
         let mut decoded = decoded.into_iter();
         let decode = |stored: StoredMessage| {
-            let DecodedMessage { stored, message } = DecodedMessage::new(stored, decoded.next().flatten(), &self.route);
+            let DecodedMessage { stored, message } = DecodedMessage::new(stored, decoded.next().flatten());
             let valid = message.as_ref().ok().map(StoredPacket::message);
             QueuedMessage {
                 position: stored.position,

@@ -1,5 +1,6 @@
 //! Passes the messages of a queue on Windows through a route, and counts what would become of them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,15 +16,19 @@ use crate::bridge::services::pulled::{MAX_UNREADABLE_IN_A_ROW, PulledPacket};
 use crate::bridge::translate::BODY_UNREAD;
 use crate::bridge::translate::frameworks::UNPARSED;
 use crate::mqqb::remote::QueuedPacket;
+use crate::mqqb::wire::Malformed;
 
-/// How many forwarded messages, and how many unreadable packets, are kept as examples.
+/// How many forwarded messages are kept as examples.
 const EXAMPLES: usize = 3;
+/// How many unreadable packets are kept, each with another malformed field.
+const UNREADABLE_EXAMPLES: usize = 8;
 
 /// The rehearsal of one pulling route.
 pub(crate) struct Rehearsal {
     dry_run: DryRun,
     findings: RehearsalFindings,
     unreadable_in_a_row: u32,
+    malformed_fields: BTreeSet<&'static str>,
 }
 
 /// What would become of the messages so far. Each is forwarded, refused or held.
@@ -77,7 +82,12 @@ impl Explainer {
             cpu_pool: self.cpu_pool.clone(),
             clock: self.clock,
         };
-        Some(Rehearsal { dry_run, findings: RehearsalFindings::default(), unreadable_in_a_row: 0 })
+        Some(Rehearsal {
+            dry_run,
+            findings: RehearsalFindings::default(),
+            unreadable_in_a_row: 0,
+            malformed_fields: BTreeSet::new(),
+        })
     }
 }
 
@@ -85,10 +95,10 @@ impl Rehearsal {
     pub(crate) async fn add(&mut self, pulled: &PulledPacket) {
         let (outcome, id) = (self.dry_run.outcome(pulled.to_frame()).await, pulled.message_id());
         self.findings.messages += 1;
-        let queued = QueuedPacket::decode(&pulled.packet).ok();
+        let queued = QueuedPacket::decode(&pulled.packet);
         match &queued {
-            Some(queued) => self.measure(pulled, queued),
-            None => self.note_unreadable(pulled),
+            Ok(queued) => self.measure(pulled, queued),
+            Err(why) => self.note_unreadable(pulled, why),
         }
         let findings = &mut self.findings;
         match outcome {
@@ -105,8 +115,7 @@ impl Rehearsal {
                     }
                 }
                 let is_proven = message.headers.get("msmq-authenticated") == Some(&Value::Bool(true));
-                findings.unproven_signatures +=
-                    u64::from(!is_proven && queued.is_some_and(|it| it.message.is_signed()));
+                findings.unproven_signatures += u64::from(!is_proven && queued.is_ok_and(|it| it.message.is_signed()));
                 if findings.examples.len() < EXAMPLES {
                     findings.examples.push(RehearsedMessage::of(&message));
                 }
@@ -128,14 +137,14 @@ impl Rehearsal {
         findings.age_seconds = Some(Extremes::with(findings.age_seconds, age));
     }
 
-    fn note_unreadable(&mut self, pulled: &PulledPacket) {
+    fn note_unreadable(&mut self, pulled: &PulledPacket, why: &Malformed) {
         let findings = &mut self.findings;
         findings.unreadable += 1;
         self.unreadable_in_a_row = self.unreadable_in_a_row.saturating_add(1);
         if self.unreadable_in_a_row > MAX_UNREADABLE_IN_A_ROW {
             findings.stops_at.get_or_insert(findings.messages);
         }
-        if findings.unreadable_packets.len() < EXAMPLES {
+        if findings.unreadable_packets.len() < UNREADABLE_EXAMPLES && self.malformed_fields.insert(why.field) {
             findings.unreadable_packets.push(pulled.packet.clone());
         }
     }

@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 use super::accounts::{Accounts, Credential, LoginOutcome, LoginPermit, Refusal};
 use crate::config::Password;
 use crate::config::machines::{MAPPER_PORT, MachineConfig, MachineLogin, PullSource};
+use crate::config::queue_name::is_journal;
 use crate::mqqb::wire::{Guid, QueuePath, QueueSuffix};
 use crate::net::Clock;
 use crate::telemetry::text::span;
@@ -135,13 +136,7 @@ pub(super) fn explain(error: &RemoteError, source: &PullSource) -> String {
             format!("{error}{ports}")
         }
         RemoteErrorKind::AccessDenied => {
-            let of_journal = match &queue.queue {
-                QueuePath::Private { suffix: Some(QueueSuffix::Journal), .. }
-                | QueuePath::Public { suffix: Some(QueueSuffix::Journal), .. } => {
-                    ", which needs Receive Journal Message"
-                }
-                _ => "",
-            };
+            let of_journal = if is_journal(&queue.queue) { ", which needs Receive Journal Message" } else { "" };
             format!(
                 "{error}; check the rights of {user} on {}{of_journal}; {}",
                 queue.queue,
@@ -149,9 +144,16 @@ pub(super) fn explain(error: &RemoteError, source: &PullSource) -> String {
             )
         }
         RemoteErrorKind::QueueNotFound => format!(
-            "{error}; check the name {0}\\{1}; if {0} is an alias or a translated address, Windows may not know itself by \
+            "{error}; check the name {0}\\{1}{2}; if {0} is an alias or a translated address, Windows may not know itself by \
              it, so write the whole name with its computer name in from.queue: 'DIRECT=OS:COMPUTER\\{1}'",
-            queue.address, queue.queue
+            queue.address,
+            queue.queue,
+            match &queue.queue {
+                QueuePath::Private { suffix: Some(QueueSuffix::SubQueue(_)), .. } =>
+                    ", which is a sub-queue and not ;journal",
+                QueuePath::Public { .. } => ", which is a public queue because it does not begin with private$\\",
+                _ => "",
+            }
         ),
         _ => error.to_string(),
     }

@@ -277,7 +277,7 @@ impl<'a> PullDriver<'a> {
         self.machine.halt(services.clock.now());
         self.fail(format!(
             "{MAX_UNREADABLE_IN_A_ROW} packets in a row were unreadable, and so is the next ({why}), so the route takes no \
-             more; please send us the file of \"mqbridge route rehearse {} --report FILE\"",
+             more until that packet is removed on Windows or the bridge restarts; please send us the file of \"mqbridge route rehearse {} --report FILE\"",
             route.config.name
         ));
     }

@@ -96,13 +96,8 @@ impl Bridge {
         background.spawn(ingress.order_acks.clone().run(services.store.clone(), acknowledger.clone(), drain.clone()));
         let reception: Arc<dyn SessionHandler> = Arc::new(ingress);
         let pool = pool(manager, clock, &reception, &sessions, &switches.hang_up.1, guid);
-        let connections = Arc::new(Connections {
-            pool,
-            locator: routing.locator.clone(),
-            clock,
-            own: guid,
-            pulled_guids: PulledGuids::default(),
-        });
+        let (locator, pulled_guids) = (routing.locator.clone(), PulledGuids::default());
+        let connections = Arc::new(Connections { pool, locator, clock, own: guid, pulled_guids });
         ack_receiver.connections.get_or_init(|| Arc::downgrade(&connections));
         let senders = SenderTasks::start(queues.sender_context(&services, &connections, manager, drain), opened);
         let outbound = OutboundTasks {

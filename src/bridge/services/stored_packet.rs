@@ -1,7 +1,6 @@
 //! Decodes a frame of a local queue, which came from a session or was pulled from a queue on Windows.
 
 use std::ops::Deref;
-use std::time::Duration;
 
 use crate::mqqb::remote::QueuedPacket;
 use bytes::Bytes;
@@ -10,7 +9,8 @@ use super::pulled::{InvalidPulledFrame, PulledPacket};
 use super::stored::{InvalidStoredPacket, read_packet};
 
 use crate::config::machines::split_origin;
-use crate::mqqb::wire::{BaseHeader, Malformed, MessageId, QueuePath, QueueSuffix, UserMessage};
+use crate::config::queue_name::is_journal;
+use crate::mqqb::wire::{BaseHeader, Malformed, MessageId, QueuePath, UserMessage};
 
 /// A decoded frame.
 #[derive(Debug)]
@@ -100,21 +100,14 @@ impl PulledMessage {
     /// Removes the time to be received unless some of it was left when the message was pulled, at `pulled_at` (Unix
     /// seconds). What Windows hands out has not expired, whatever the field says, and neither copies nor dead letters
     /// ever do.
-    pub(crate) fn drop_elapsed_time_limit(&mut self, pulled_at: u64, clock_skew: Duration) {
+    pub(crate) fn drop_elapsed_time_limit(&mut self, pulled_at: u64) {
         let user = &mut self.queued.message.user;
         if user.time_to_be_received == BaseHeader::INFINITE {
             return;
         }
-        let used = pulled_at.saturating_sub(user.sent_time.into()).saturating_sub(clock_skew.as_secs());
-        let is_kept_for_ever = matches!(
-            split_origin(&self.origin),
-            Some((
-                _,
-                QueuePath::System(_)
-                    | QueuePath::Private { suffix: Some(QueueSuffix::Journal), .. }
-                    | QueuePath::Public { suffix: Some(QueueSuffix::Journal), .. }
-            ))
-        );
+        let used = pulled_at.saturating_sub(user.sent_time.into());
+        let is_kept_for_ever = split_origin(&self.origin)
+            .is_some_and(|(_, queue)| matches!(queue, QueuePath::System(_)) || is_journal(&queue));
         if is_kept_for_ever || used >= user.time_to_be_received.into() {
             user.time_to_be_received = BaseHeader::INFINITE;
         }

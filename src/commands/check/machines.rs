@@ -13,6 +13,7 @@ use crate::commands::pulling_route::probe_of;
 use crate::config::Settings;
 use crate::config::machines::PullSource;
 use crate::config::problem::Escaped;
+use crate::config::queue_name::is_journal;
 use crate::mqqb::remote::QueuedPacket;
 use crate::mqqb::wire::Malformed;
 use crate::net::RemoteTrace;
@@ -88,10 +89,9 @@ async fn look_into(probe: &QueueProbe, source: &PullSource, trace: &RemoteTrace)
 impl CheckedRoute<'_> {
     fn in_words(&self) -> Result<String, String> {
         let (route, machine, queue) = (self.route, &self.source.machine.name, &self.source.queue.queue);
+        let right = if is_journal(queue) { "Receive Journal Message" } else { "Receive Message" };
         let peeked = |what| {
-            format!(
-                "peeked into {queue} on {machine}, where {what} waiting; the right Receive Message was not verified"
-            )
+            format!("peeked into {queue} on {machine}, where {what} waiting; the right {right} was not verified")
         };
         match &self.finding {
             Finding::Empty => Ok(peeked("no message is")),

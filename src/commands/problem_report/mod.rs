@@ -82,7 +82,7 @@ impl ReportArgs {
         match write_new_private(file, format!("{report:#}\n").as_bytes()) {
             Ok(()) => {
                 let content = if self.with_content {
-                    "it has the content of messages"
+                    "it may have the content of messages"
                 } else {
                     "it has no bodies, labels or secrets"
                 };

@@ -143,8 +143,7 @@ async fn what_windows_hands_out_has_not_expired_and_keeps_the_time_that_is_left(
             QueueForm { sent_time: now() - age, reach_queue_by: 5, time_to_be_received: limit, ..order(ordinal) }
                 .build()
         };
-        let packets =
-            [sent(1, 7200, u32::MAX), sent(2, 7200, 3600), sent(3, 7200, 0), sent(4, 0, 0), sent(5, 7200, 10_800)];
+        let packets = [sent(1, 7200, u32::MAX), sent(2, 70, 2), sent(3, 7200, 0), sent(4, 0, 0), sent(5, 7200, 10_800)];
         put(&running, PULL, packets).await;
         running.wait_for_depth(PULL, 0).await;
         assert_eq!((arrived(&setup), running.depth(DEAD_LETTERS)), (vec![1, 2, 3, 4, 5], 0));

@@ -305,4 +305,9 @@ fn a_pulled_queue_can_be_a_response_queue() {
         assert_one(&with(name), "is neither a queue of this bridge nor one that a route pulls from");
     }
     assert_one(&with(r"win01\private$\orders;journal"), "to.response_queue");
+    // A tunnel ends at an address that also means the bridge.
+    let calls = "[from]\nconnector = 'rabbit'\nqueue = 'calls'\n[to]\nqueue = 'DIRECT=OS:win01\\q'\n\
+                 response_queue = 'win01\\private$\\orders'";
+    let tunnel = files(&format!("{LOGIN}\nhost = '127.0.0.1'"), ORDERS).with("routes/calls.toml", calls);
+    assert!(summary(&tunnel).contains(r"expects replies in DIRECT=TCP:127.0.0.1\private$\orders"));
 }

@@ -88,7 +88,12 @@ fn a_rehearsal_applies_the_route_s_checks() {
 fn the_limit_an_empty_queue_and_a_row_of_unreadable_packets_are_named() {
     let server = windows(&["orders"]);
     let operator = operator(&server);
-    assert_has(&operator.ok(&["route", "rehearse", "orders"]), &["has no message", "rehearse 'orders;journal'"]);
+    assert_has(
+        &operator.ok(&["route", "rehearse", "orders"]),
+        &["has no message", r"--queue 'private$\orders;journal'"],
+    );
+    let (code, _, err) = operator.run(&["route", "rehearse", "orders;journal", "--queue", ORDERS]);
+    assert!(code == 1 && err.contains("each name a queue"), "{err}");
     server.push_backlog(ORDERS, 3, |number| order(number as u32 + 1, "eu").build());
     for (limit, end) in [("2", "limit"), ("3", "end-of-queue")] {
         let found = operator.json(&["route", "rehearse", "orders", "--limit", limit]);

@@ -60,11 +60,12 @@ fn a_report_outlines_unreadable_packets_and_has_content_only_on_request() {
         |ordinal| QueueForm { label: "Mrs Miller".to_owned(), ..QueueForm::new(ordinal, "diagnosis ".repeat(2000)) };
     let packet = form(1).build();
     server.push(ORDERS, packet.slice(..packet.len() - 400));
+    server.push(ORDERS, packet.slice(..packet.len() - 800));
     server.push_backlog(ORDERS, 200, move |number| form(number as u32 + 2).build());
     let operator = Operator::new().pull("win01", &server, "s3cret", &["orders"]);
     for command in COMMANDS {
         let (text, plain) = report(&operator, command, &[]);
-        let unreadable = &plain["queues"][0]["unreadable_packets"][0];
+        let [unreadable] = &plain["queues"][0]["unreadable_packets"].as_array().unwrap()[..] else { panic!("{text}") };
         assert_eq!(
             (&unreadable["outline"]["field"], &unreadable["base64"]),
             (&json!("BaseHeader.PacketSize"), &Value::Null)

@@ -117,13 +117,13 @@ pub(super) fn checklist(
         "Run mqbridge check --online, which takes no message".to_owned(),
     ];
     configure
-        .extend(routes.first().map(|(_, route)| format!("Look at a message: mqbridge queue peek --remote {route}")));
+        .extend(routes.first().map(|(_, route)| format!("See what a route would do: mqbridge route rehearse {route}")));
     let steps = [
         ("1. Take stock", stock),
         ("2. Give access", access),
         ("3. Configure the bridge", configure),
-        ("4. Cut over", cut_over),
-        ("5. Know the way back", vec!["Remove the route, run mqbridge reload, and start the old reader".to_owned()]),
+        ("4. Switch", cut_over),
+        ("5. Go back", vec!["Remove the route, run mqbridge reload, and start the old reader".to_owned()]),
     ];
     let count = if routes.is_empty() { 1 } else { steps.len() };
     steps.into_iter().take(count).map(|(step, tasks)| ChecklistStep { step, tasks }).collect()

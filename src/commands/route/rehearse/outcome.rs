@@ -74,9 +74,12 @@ impl Outcome<'_> {
                 let _ =
                     write_escaped!(text, "route {route}: {} has no message that is free to look at", source.origin());
                 if is_destination(&source.queue.queue) {
-                    text +=
-                        "If its reader keeps it empty, turn on its journal on Windows, wait for traffic, and run:\n";
-                    let _ = write_escaped!(text, "  mqbridge route rehearse '{route};journal'");
+                    let _ = write_escaped!(
+                        text,
+                        "If its reader keeps it empty, turn on its journal on Windows, wait for traffic, and rehearse with \
+                         --queue '{};journal'",
+                        source.queue.queue
+                    );
                 }
                 return text;
             }
@@ -94,7 +97,7 @@ impl Outcome<'_> {
             let _ = writeln!(
                 text,
                 "the route would stop at message {number}, which follows {MAX_UNREADABLE_IN_A_ROW} unreadable ones and is \
-                 unreadable too"
+                 unreadable too; the counts include the messages after it"
             );
         }
         for (title, reasons) in [
