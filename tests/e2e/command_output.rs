@@ -128,8 +128,9 @@ fn told_failures(told: &Value) -> Vec<String> {
     lines.map(|line| format!("{}: {}", line["what"], line["is"])).collect()
 }
 
-/// Commands whose JSON is checked in `tests/directory/domain` (which has Active Directory) or in `tests/e2e/tools`.
-const COMPARED_ELSEWHERE: &[&str] = &["directory register", "directory verify", "receive", "tap"];
+/// Commands whose JSON is checked in `tests/directory/domain` (which has Active Directory), in `tests/e2e/tools`, or in
+/// `tests/operator/pulling`.
+const COMPARED_ELSEWHERE: &[&str] = &["directory register", "directory verify", "receive", "route rehearse", "tap"];
 
 #[test]
 fn every_command_prints_the_documented_json() {

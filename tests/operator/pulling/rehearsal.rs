@@ -63,6 +63,7 @@ fn a_rehearsal_says_what_would_become_of_each_message_and_takes_none() {
     assert!(!operator.run(&["route", "rehearse", "orders"]).1.contains("Order\""), "a body is shown only on request");
 
     let found: Value = serde_json::from_str(&operator.run(&["route", "rehearse", "orders", "--json"]).1).unwrap();
+    test_support::json_docs::compare("route rehearse", "", &found);
     let numbers = ["/messages", "/forwarded", "/refused/messages", "/unreadable", "/unconverted_bodies/messages"];
     assert_eq!(numbers.map(|path| found.pointer(path).unwrap().as_u64().unwrap()), [8, 5, 3, 1, 1]);
     assert_eq!(found["refused"]["groups"][0]["first_message_id"], order(5, "").id.to_string());

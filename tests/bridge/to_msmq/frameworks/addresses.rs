@@ -67,7 +67,7 @@ async fn a_name_in_the_broker_becomes_the_msmq_address_of_its_route() {
 }
 
 #[tokio::test]
-async fn a_pulled_queue_keeps_its_address_on_windows_and_is_no_response_queue_of_the_bridge() {
+async fn a_pulled_queue_keeps_its_address_on_windows_also_as_a_response_queue() {
     let server = RemoteReadServer::running();
     let section = format!("[machines.till]\nhost = '127.0.0.1'\nport = {}\nlogin = 'none'", server.rpc_port());
     let pulling = inward("cash", "", "cash", "").replace("queue = '", "machine = 'till'\nqueue = 'DIRECT=OS:till7\\");
@@ -82,9 +82,9 @@ async fn a_pulled_queue_keeps_its_address_on_windows_and_is_no_response_queue_of
 
     let routes = vec![("cash", pulling), ("own", inward("own", "", "own", ""))];
     let trip = RoundTrip::with_sections(["", ""], routes, &section).await;
-    for (reply_to, has_response_queue) in [("own", true), ("cash", false)] {
+    for (reply_to, machine) in [("own", "bridge01"), ("cash", "till7")] {
         let message = trip.back(IncomingMessage { reply_to: Some(reply_to.to_owned()), ..incoming("x") }).await;
-        assert_eq!(message.response_queue().is_some(), has_response_queue, "{reply_to}");
+        assert_eq!(message.response_queue().unwrap().to_string(), format!(r"DIRECT=OS:{machine}\private$\{reply_to}"));
     }
 }
 

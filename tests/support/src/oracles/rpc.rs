@@ -42,6 +42,9 @@ fn run(login: u8, stream: &[u8], portion: usize) -> (Vec<Bytes>, BytesMut, Optio
                     }
                     connection.call(7, &[0; 56], &mut output).expect("a call after an answer");
                 }
+                Err(RpcError::Failed(_)) if connection.is_idle() => {
+                    connection.call(7, &[0; 56], &mut output).expect("a call after a fault");
+                }
                 Err(error) => {
                     assert!(connection.receive(&mut input, &mut output).is_err(), "it receives after {error}");
                     assert!(connection.call(7, &[], &mut output).is_err(), "it calls after {error}");
