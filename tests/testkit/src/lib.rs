@@ -15,6 +15,7 @@ mod domain;
 mod error;
 mod install;
 mod mono;
+#[cfg(feature = "namespaces")]
 mod namespace;
 mod node;
 mod packaging;
@@ -45,6 +46,7 @@ pub use install::{
     install_rsyslog_if_missing,
 };
 pub use mono::Mono;
+#[cfg(feature = "namespaces")]
 pub use namespace::NetworkNamespace;
 pub use node::node_with_amqplib;
 pub use packaging::PackagingTools;
