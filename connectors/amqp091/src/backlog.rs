@@ -9,6 +9,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 const LIMIT: u64 = 16 << 20;
+/// What lapin needs for a delivery besides its body. A large prefetch of small messages consists mostly of this.
+const OVERHEAD: u32 = 2048;
 /// The period of [`Backlog::tick`]; well below the shortest heartbeat.
 pub(crate) const TICK: Duration = Duration::from_millis(250);
 /// Bytes read per tick while paused, so that lapin does not report missed heartbeats.
@@ -82,7 +84,7 @@ impl Backlog {
 
     /// Counts a delivery whose content header was read.
     pub(crate) fn add(&self, channel: u16, size: u64) {
-        let size = u32::try_from(size).unwrap_or(u32::MAX);
+        let size = u32::try_from(size).unwrap_or(u32::MAX).saturating_add(OVERHEAD);
         let mut state = self.state();
         let Some(entry) = state.channels.get_mut(&channel) else { return };
         entry.sizes.push_back(size);

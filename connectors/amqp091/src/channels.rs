@@ -60,6 +60,10 @@ impl ChannelLimiter {
         self.limit.is_some()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.count).taken == 0
+    }
+
     /// Returns the highest number of channels that were open at once.
     pub(crate) fn peak(&self) -> usize {
         lock(&self.count).peak

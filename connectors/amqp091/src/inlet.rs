@@ -289,10 +289,12 @@ impl Subscription {
         loop {
             let Some(consumer) = &mut self.consumer else { return Err(SubscriptionEnd::Cancelled) };
             self.deliveries.requeue_pending();
+            let is_connected = self.lost.borrow().is_none();
             let item = tokio::select! {
                 biased;
+                // Ahead of `loss`, which is expensive to poll for every delivery.
+                item = consumer.next(), if is_connected => item,
                 reason = loss(&mut self.lost) => return Err(SubscriptionEnd::Connection(reason)),
-                item = consumer.next() => item,
                 () = self.deliveries.moved() => continue,
             };
             let is_open = self.deliveries.channel.status().connected();

@@ -5,10 +5,10 @@
 //! supervisor task that connects, monitors, reports and reconnects. lapin's own recovery is not used, because the
 //! caller must republish in-flight messages itself.
 //!
-//! Each [`Outlet`] is a channel in confirm mode, with a task that settles the published messages. Messages are
-//! mandatory: the broker returns those it cannot route, and a returned message is a failure even though the broker also
-//! confirms it. Each [`Inlet`] is a channel with one consumer, manual acknowledgments and a prefetch that bounds
-//! memory.
+//! Each [`Outlet`] is a channel in confirm mode, with a task that settles the published messages. Beyond the first
+//! 32, an outlet has its channel only while it is in use. Messages are mandatory: the broker returns those it
+//! cannot route, and a returned message is a failure even though the broker also confirms it. Each [`Inlet`] is a
+//! channel with one consumer, manual acknowledgments and a prefetch that bounds memory.
 //!
 //! Only routes that [ask for it](Connector::declare) create anything in the broker. A missing exchange closes the
 //! outlet's channel: in-flight messages settle as [`DeliveryError::Retry`](connector_api::DeliveryError::Retry) with
@@ -40,6 +40,7 @@ mod in_flight;
 mod inlet;
 mod large_properties;
 mod login;
+mod on_demand;
 mod opening;
 mod outlet;
 mod pool;
@@ -66,7 +67,7 @@ use connector_api::{
 };
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join3};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 pub use config::{Amqp091Config, TlsFiles};
@@ -77,12 +78,18 @@ use crate::closing_inlets::ClosingInlets;
 use crate::connection::BrokerConnection;
 use crate::declarations::Declarations;
 use crate::direct_reply::DirectReplies;
+use crate::on_demand::OnDemandOutlet;
+use crate::outlet::OutletOpener;
 use crate::pool::ConnectionPool;
 use crate::settings::{CONNECT_TIMEOUT, Settings};
 use crate::supervised::ConnectionPurpose;
 
 /// Log targets to silence: lapin duplicates this crate's events, and logs returned messages with their bodies.
 pub const CHATTY_LOG_TARGETS: [&str; 1] = ["lapin"];
+
+/// The number of outlets that open their channel at once and keep it. With so few, an idle channel costs little, and a
+/// channel limit of the broker shows before the first message.
+const STANDING_OUTLETS: usize = 32;
 
 /// Timeout for closing a probe's connection.
 const PROBE_CLOSE_LIMIT: Duration = Duration::from_millis(500);
@@ -93,11 +100,13 @@ const CONNECTION_LOST: &str = "connection lost";
 /// The connector for one configured RabbitMQ broker or cluster.
 pub struct Amqp091Connector {
     settings: Arc<Settings>,
-    publishing: ConnectionPool,
+    publishing: Arc<ConnectionPool>,
+    outlets: Arc<OutletOpener>,
+    /// Counts the outlets that keep their channel while they are idle.
+    standing_outlets: Arc<Semaphore>,
     consuming: ConnectionPool,
     departures: Arc<ClosingInlets>,
     declarations: Declarations,
-    direct_replies: Arc<DirectReplies>,
 }
 
 impl Amqp091Connector {
@@ -119,7 +128,18 @@ impl Amqp091Connector {
             .map(|purpose| ConnectionPool::new(purpose, &settings));
         let declarations = Declarations::new(Arc::clone(&settings));
         let direct_replies = Arc::new(DirectReplies::new(Arc::clone(&settings)));
-        Ok(Self { settings, publishing, consuming, departures: Arc::default(), declarations, direct_replies })
+        let (publishing, confirm_timeout) = (Arc::new(publishing), settings.broker.confirm_timeout);
+        let outlets = Arc::new(OutletOpener { pool: Arc::clone(&publishing), confirm_timeout, direct_replies });
+        let standing_outlets = Arc::new(Semaphore::new(STANDING_OUTLETS));
+        Ok(Self {
+            settings,
+            publishing,
+            outlets,
+            standing_outlets,
+            consuming,
+            departures: Arc::default(),
+            declarations,
+        })
     }
 
     /// Opens a probe connection to the first URI that accepts the login.
@@ -212,23 +232,26 @@ impl Connector for Amqp091Connector {
     }
 
     fn outlet(&self, options: OutletOptions) -> BoxFuture<'_, Box<dyn Outlet>> {
-        let lane = &self.publishing;
-        lane.start();
+        self.publishing.start();
         async move {
-            let (route, limit) = (&options.route, self.settings.broker.confirm_timeout);
-            let open = |link: Arc<BrokerConnection>, permit| async move {
-                self.declarations.declare(route, &link).await?;
-                outlet::outlet(
-                    link,
-                    route.clone(),
-                    Arc::clone(&lane.routes),
-                    limit,
-                    permit,
-                    Arc::clone(&self.direct_replies),
-                )
-                .await
+            let route = options.route.as_str();
+            let open = || Box::pin(self.outlets.open(route, Some(&self.declarations)));
+            let on_demand = |outlet| Box::new(OnDemandOutlet::new(Arc::clone(&self.outlets), route.to_owned(), outlet));
+            let outlet: Box<dyn Outlet> = if let Ok(permit) = Arc::clone(&self.standing_outlets).try_acquire_owned() {
+                let mut outlet = open().await;
+                outlet.hold(permit);
+                outlet
+            } else if self.publishing.routes.pause(route).is_some() {
+                // It has failed, so it has messages, and should report what it waits for.
+                on_demand(Some(open().await))
+            } else {
+                let declare = |link: Arc<BrokerConnection>, _| async move {
+                    Box::pin(self.declarations.declare(route, &link)).await
+                };
+                self.publishing.visit(route, declare).await;
+                on_demand(None)
             };
-            self.declarations.guard(route, lane.open(route, open).await)
+            self.declarations.guard(route, outlet)
         }
         .boxed()
     }
@@ -283,7 +306,7 @@ impl Connector for Amqp091Connector {
     fn close(&self) -> BoxFuture<'_, ()> {
         self.publishing.stop();
         self.consuming.stop();
-        join3(self.publishing.closed(), self.consuming.closed(), self.direct_replies.close(PROBE_CLOSE_LIMIT))
+        join3(self.publishing.closed(), self.consuming.closed(), self.outlets.direct_replies.close(PROBE_CLOSE_LIMIT))
             .map(drop)
             .boxed()
     }

@@ -16,33 +16,67 @@ use crate::channels::ChannelPermit;
 use crate::confirm::ConfirmFuture;
 use crate::connection::BrokerConnection;
 use crate::cork::WriteCork;
+use crate::declarations::Declarations;
 use crate::direct_reply::{DirectReplies, is_direct_reply};
 use crate::encode::Publish;
-use crate::pool::OpenError;
+use crate::pool::{ConnectionPool, OpenError};
 use crate::publisher::{ConfirmTimeout, Publisher, write};
-use crate::route_failures::RouteFailures;
 
-/// Opens an outlet on a channel in confirm mode. An error means that the caller should retry.
-pub(crate) async fn outlet(
-    link: Arc<BrokerConnection>,
-    route: String,
-    routes: Arc<RouteFailures>,
-    confirm_timeout: Duration,
-    permit: Option<OwnedSemaphorePermit>,
-    direct_replies: Arc<DirectReplies>,
-) -> Result<Box<dyn Outlet>, OpenError> {
-    let (channel, place) = open_channel(&link).await?;
-    let publisher = Arc::new(Publisher::new(channel, write, route, routes, link.lost.subscribe()));
-    // The task ends when the outlet is dropped and everything is settled, when the connection is lost, or on a confirm
-    // timeout.
-    let confirm_wait = ConfirmTimeout { limit: confirm_timeout, blocked: link.blocked.subscribe() };
-    let settling = Arc::clone(&publisher).run(link.lost.subscribe(), confirm_wait);
-    tokio::spawn(async move {
-        settling.await;
-        drop((place, permit));
-    });
-    let (frame_max, cork, peer) = (link.frame_max, link.cork.clone(), link.peer.clone());
-    Ok(Box::new(AmqpOutlet { publisher, frame_max, cork, peer, direct_replies }))
+/// An outlet with its own channel.
+pub(crate) trait ChannelOutlet: Outlet {
+    /// Returns whether every message is settled.
+    fn is_idle(&self) -> bool;
+
+    /// Keeps a permit until the outlet is dropped.
+    fn hold(&mut self, permit: OwnedSemaphorePermit);
+}
+
+/// Opens the channels of a connector's outlets.
+pub(crate) struct OutletOpener {
+    pub(crate) pool: Arc<ConnectionPool>,
+    pub(crate) confirm_timeout: Duration,
+    pub(crate) direct_replies: Arc<DirectReplies>,
+}
+
+impl OutletOpener {
+    /// Opens a channel in confirm mode, and retries until that succeeds.
+    pub(crate) async fn open(&self, route: &str, declarations: Option<&Declarations>) -> Box<dyn ChannelOutlet> {
+        let open = |link: Arc<BrokerConnection>, permit| async move {
+            if let Some(declarations) = declarations {
+                declarations.declare(route, &link).await?;
+            }
+            self.open_on(&link, route, permit).await
+        };
+        self.pool.open(route, open).await
+    }
+
+    async fn open_on(
+        &self,
+        link: &BrokerConnection,
+        route: &str,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<Box<dyn ChannelOutlet>, OpenError> {
+        let (channel, place) = open_channel(link).await?;
+        let routes = Arc::clone(&self.pool.routes);
+        let publisher = Arc::new(Publisher::new(channel, write, route.to_owned(), routes, link.lost.subscribe()));
+        // The task ends when the outlet is dropped and everything is settled, when the connection is lost, or on a
+        // confirm timeout.
+        let confirm_wait = ConfirmTimeout { limit: self.confirm_timeout, blocked: link.blocked.subscribe() };
+        let settling = Arc::clone(&publisher).run(link.lost.subscribe(), confirm_wait);
+        tokio::spawn(async move {
+            settling.await;
+            drop((place, permit));
+        });
+        let (frame_max, cork, peer) = (link.frame_max, link.cork.clone(), link.peer.clone());
+        Ok(Box::new(AmqpOutlet {
+            publisher,
+            frame_max,
+            cork,
+            peer,
+            direct_replies: Arc::clone(&self.direct_replies),
+            standing: None,
+        }))
+    }
 }
 
 async fn open_channel(link: &BrokerConnection) -> Result<(Channel, ChannelPermit), OpenError> {
@@ -67,6 +101,20 @@ where
     cork: WriteCork,
     peer: String,
     direct_replies: Arc<DirectReplies>,
+    standing: Option<OwnedSemaphorePermit>,
+}
+
+impl<W> ChannelOutlet for AmqpOutlet<W>
+where
+    W: Future<Output = lapin::Result<ConfirmFuture>> + Send + 'static,
+{
+    fn is_idle(&self) -> bool {
+        self.publisher.is_idle()
+    }
+
+    fn hold(&mut self, permit: OwnedSemaphorePermit) {
+        self.standing = Some(permit);
+    }
 }
 
 impl<W> Outlet for AmqpOutlet<W>

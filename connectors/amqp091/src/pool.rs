@@ -1,6 +1,6 @@
 //! The pool of a connector's connections for one purpose: publishing or consuming.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -63,7 +63,7 @@ pub(crate) struct ConnectionPool {
 
 struct PoolState {
     first: Arc<SupervisedConnection>,
-    further: Vec<Arc<SupervisedConnection>>,
+    further: BTreeMap<usize, Arc<SupervisedConnection>>,
     is_closed: bool,
 }
 
@@ -77,7 +77,7 @@ impl ConnectionPool {
             settings: Arc::clone(settings),
             routes: Arc::default(),
             status,
-            state: Mutex::new(PoolState { first, further: Vec::new(), is_closed: false }),
+            state: Mutex::new(PoolState { first, further: BTreeMap::new(), is_closed: false }),
             held_up: Mutex::default(),
         }
     }
@@ -113,12 +113,34 @@ impl ConnectionPool {
     where
         F: Future<Output = Result<T, OpenError>>,
     {
+        self.retry(route, self.purpose == ConnectionPurpose::Publishing, open).await
+    }
+
+    /// Like [`open`](Self::open), for work that leaves no channel open and so needs no further connection.
+    pub(crate) async fn visit<F>(
+        &self,
+        route: &str,
+        work: impl Fn(Arc<BrokerConnection>, Option<OwnedSemaphorePermit>) -> F,
+    ) where
+        F: Future<Output = Result<(), OpenError>>,
+    {
+        self.retry(route, false, work).await;
+    }
+
+    async fn retry<T, F>(
+        &self,
+        route: &str,
+        mut may_spread: bool,
+        open: impl Fn(Arc<BrokerConnection>, Option<OwnedSemaphorePermit>) -> F,
+    ) -> T
+    where
+        F: Future<Output = Result<T, OpenError>>,
+    {
         let _notice = WaitReasonGuard { lanes: self, route };
         if let Some(pause) = self.routes.pause(route) {
             sleep(pause).await;
         }
         let (mut failures, mut number) = (0, 0);
-        let mut may_spread = self.purpose == ConnectionPurpose::Publishing;
         // Whether an earlier connection was passed over although it may have a free channel.
         let mut has_skipped = false;
         loop {
@@ -169,6 +191,13 @@ impl ConnectionPool {
         }
     }
 
+    /// Closes the further connections that have no channel, and on which none is being opened.
+    pub(crate) fn close_unused(&self) {
+        let mut state = self.state();
+        let unused = state.further.extract_if(.., |_, lane| Arc::strong_count(lane) == 1 && lane.is_unused());
+        unused.for_each(|(_, lane)| lane.stop());
+    }
+
     /// Starts closing all connections permanently.
     pub(crate) fn stop(&self) {
         self.state().is_closed = true;
@@ -184,8 +213,7 @@ impl ConnectionPool {
     /// Returns the connection with this zero-based index, creating it on first use.
     fn lane(&self, number: usize) -> Arc<SupervisedConnection> {
         let mut state = self.state();
-        let Some(index) = number.checked_sub(1) else { return Arc::clone(&state.first) };
-        if let Some(lane) = state.further.get(index) {
+        if let Some(lane) = if number == 0 { Some(&state.first) } else { state.further.get(&number) } {
             return Arc::clone(lane);
         }
         // Number the connection name, so that operators can tell the connections apart.
@@ -194,7 +222,7 @@ impl ConnectionPool {
         let lane = Arc::new(SupervisedConnection::new(self.purpose, &Arc::new(settings), number, &self.status));
         if !state.is_closed {
             lane.start();
-            state.further.push(Arc::clone(&lane));
+            state.further.insert(number, Arc::clone(&lane));
         }
         lane
     }
@@ -214,7 +242,7 @@ impl ConnectionPool {
 
     fn all(&self) -> Vec<Arc<SupervisedConnection>> {
         let state = self.state();
-        std::iter::once(&state.first).chain(&state.further).cloned().collect()
+        std::iter::once(&state.first).chain(state.further.values()).cloned().collect()
     }
 
     fn state(&self) -> MutexGuard<'_, PoolState> {

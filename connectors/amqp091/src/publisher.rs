@@ -103,6 +103,10 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
         work.take(publish, PendingPublish { settler, address });
     }
 
+    pub(crate) fn is_idle(&self) -> bool {
+        self.work().is_idle()
+    }
+
     /// Signals that no more messages will be started.
     pub(crate) fn finish(&self) {
         let mut work = self.work();

@@ -34,7 +34,7 @@ const FRAME_END: usize = 1;
 const LARGEST_SCREENED: usize = 0x100_0000;
 
 /// The size of one socket read.
-const READ: usize = 0x4000;
+const READ: usize = 0x1_0000;
 
 /// Class and method of `basic.deliver`.
 const BASIC_DELIVER: [u8; 4] = [0, 60, 0, 60];

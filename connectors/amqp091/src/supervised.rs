@@ -95,6 +95,11 @@ impl SupervisedConnection {
         Arc::clone(&self.outlets).try_acquire_owned().ok()
     }
 
+    /// Returns whether the connection is up and has no channel. One that has learned a channel limit is still needed.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.board.link.borrow().as_ref().is_some_and(|link| link.channels.is_empty() && !link.channels.is_limited())
+    }
+
     /// Returns the current status without starting the connection.
     pub(crate) fn present_status(&self) -> Status {
         self.board.status.borrow().clone()

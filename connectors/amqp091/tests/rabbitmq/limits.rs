@@ -151,10 +151,51 @@ async fn an_inlet_waits_for_the_channel_of_an_outlet_without_disturbing_it() {
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
 }
 
-/// Opens the 128 outlets that a connection prefers, and then one more.
-async fn open_one_too_many(connector: &Amqp091Connector) -> (Vec<Box<dyn Outlet>>, Box<dyn Outlet>) {
-    let first = join_all((0..128).map(async |route| open(connector, &name(route)).await)).await;
-    (first, open(connector, "last").await)
+/// Uses the 128 outlets that a connection prefers, and then opens one more.
+async fn open_one_too_many(connector: &Amqp091Connector, address: &Address) -> (Vec<Box<dyn Outlet>>, Box<dyn Outlet>) {
+    // A channel that takes long to open fails its first message, and the route opens its outlet again.
+    let used = async |route| loop {
+        let mut outlet = open(connector, &name(route)).await;
+        if deliver_one(&mut *outlet, numbered(address, route)).await.is_ok() {
+            return outlet;
+        }
+    };
+    let first = timeout(TIMEOUT, join_all((0..128).map(used))).await.unwrap();
+    (first, timeout(TIMEOUT, used(128)).await.unwrap())
+}
+
+/// Returns the number of channels of the user `narrow` on each connection, in ascending order.
+async fn channels(fragile: &ExclusiveBroker) -> Vec<usize> {
+    let (send, list) = tokio::sync::oneshot::channel();
+    let words = ["list_connections", "user", "channels"];
+    fragile.act(move |broker| send.send(broker.rabbitmqctl(&words).unwrap()).unwrap()).await;
+    let list = list.await.unwrap();
+    let mut counts: Vec<_> = list.lines().filter_map(|line| line.strip_prefix("narrow")?.trim().parse().ok()).collect();
+    counts.sort_unstable();
+    counts
+}
+
+#[tokio::test]
+async fn idle_outlets_beyond_the_first_have_neither_channel_nor_connection() {
+    let fragile = ExclusiveBroker::turn().await;
+    let (peer, uri) = (BrokerClient::at(fragile.broker.uri()), add_user(&fragile).await);
+    let (address, connector) = (peer.queue(&[]).await, connector(&[&uri]));
+    let _idle = join_all((1000..2000).map(async |route| open(&connector, &name(route)).await)).await;
+    assert_eq!(channels(&fragile).await, [32]);
+    let (_first, mut last) = open_one_too_many(&connector, &address).await;
+    for attempt in 0.. {
+        assert!(attempt < 20, "the channels stay open");
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(31)).await;
+        tokio::time::resume();
+        if channels(&fragile).await == [32] {
+            break;
+        }
+    }
+    assert_eq!(deliver_one(&mut *last, numbered(&address, 129)).await, Ok(()));
+    assert_eq!(numbers(&peer.drain(&address).await).len(), 130);
+    connector.close().await;
+    fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -162,7 +203,7 @@ async fn many_routes_get_a_second_connection_and_its_blocking_is_reported() {
     let fragile = ExclusiveBroker::turn().await;
     let address = BrokerClient::at(fragile.broker.uri()).queue(&[]).await;
     let connector = connector(&[&fragile.broker.uri()]);
-    let (_first, mut last) = open_one_too_many(&connector).await;
+    let (_first, mut last) = open_one_too_many(&connector, &address).await;
     let is_listed = |broker: &testkit::PrivateBroker| {
         let channels = broker.rabbitmqctl(&["list_channels", "name"]).unwrap();
         assert!(channels.contains("(128)") && !channels.contains("(129)"), "{channels}");
@@ -197,9 +238,8 @@ async fn many_routes_share_one_connection_if_the_broker_allows_no_second() {
     let words = ["set_user_limits", "narrow", r#"{"max-connections": 1}"#];
     fragile.act(move |broker| drop(broker.rabbitmqctl(&words).unwrap())).await;
     let (address, connector) = (peer.queue(&[]).await, connector(&[&uri]));
-    let (_first, mut last) = open_one_too_many(&connector).await;
-    assert_eq!(deliver_one(&mut *last, numbered(&address, 7)).await, Ok(()));
-    assert_eq!(numbers(&peer.drain(&address).await), [7]);
+    let _outlets = open_one_too_many(&connector, &address).await;
+    assert_eq!(numbers(&peer.drain(&address).await).last(), Some(&128));
     connector.close().await;
     fragile.act(|broker| drop(broker.rabbitmqctl(&["delete_user", "narrow"]).unwrap())).await;
 }
