@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::counters::cause;
 use super::handler::{MessageHandler, SessionHandler, SettlementHandle, SettlementNotice};
 use super::ports::canonical;
-use super::session_handle::{CloseReasonCell, SendRequest, SessionHandle};
+use super::session_handle::{CloseReasonCell, SendRequest, SessionHandle, WAITING};
 use super::sessions::{SessionPermit, SessionRole};
 use super::{Clock, Peer, ReceivedMessage, Sessions, Stop};
 use crate::Moment;
@@ -234,7 +234,12 @@ impl SessionDriver {
                 }
                 // Send before reading, so that continuous input cannot starve sending. The window bounds how much is
                 // sent.
-                Some(send_request) = self.outbox.recv(), if may_send => self.send(send_request),
+                Some(send_request) = self.outbox.recv(), if may_send => {
+                    if self.send(send_request) >= WAITING && self.session.window_left() > 0 {
+                        // Let the sender refill the queue, so that one write carries the whole window.
+                        tokio::task::yield_now().await;
+                    }
+                }
                 written = writer.write_buf(&mut self.output), if !self.output.is_empty() => {
                     if let Err(error) = written {
                         return error.into();
@@ -272,6 +277,13 @@ impl SessionDriver {
     /// Makes all progress that needs no waiting: feeds input to the session, dispatches its events and collects its
     /// output.
     fn drain(&mut self) -> Result<(), DisconnectReason> {
+        self.intake.begin_burst();
+        let result = self.drain_session();
+        self.intake.end_burst();
+        result
+    }
+
+    fn drain_session(&mut self) -> Result<(), DisconnectReason> {
         loop {
             let mut moved = false;
             while let Some(event) = self.session.poll_event() {
@@ -339,9 +351,9 @@ impl SessionDriver {
         }
     }
 
-    /// Sends this message, then as many queued ones as the window and the output buffer allow.
-    fn send(&mut self, send_request: SendRequest) {
-        let mut next = Some(send_request);
+    /// Sends this message, then as many queued ones as the window and the output buffer allow. Returns their number.
+    fn send(&mut self, send_request: SendRequest) -> usize {
+        let (mut next, first) = (Some(send_request), self.next_token);
         let mut unwritten = self.output.len();
         while let Some(SendRequest { token, packet, recoverable, alone, acknowledged }) = next {
             unwritten += packet.len();
@@ -354,6 +366,7 @@ impl SessionDriver {
             let room = self.session.window_left() > 0 && unwritten < MAX_OUTPUT;
             next = if room { self.outbox.try_recv().ok() } else { None };
         }
+        (self.next_token - first) as usize
     }
 
     /// Processes the next frame of the input. Returns whether there was one.

@@ -33,6 +33,13 @@ pub trait MessageHandler: Send {
         drop((packet, peer, verdict));
         false
     }
+
+    /// Announces messages that have arrived together. The handler may put off work until [`Self::end_burst`], which
+    /// follows without a wait. A caller may also pass messages without a burst.
+    fn begin_burst(&mut self) {}
+
+    /// Ends what [`Self::begin_burst`] has begun.
+    fn end_burst(&mut self) {}
 }
 
 /// The handle that settles one received message, exactly once. Dropping it unsettled closes the session without an

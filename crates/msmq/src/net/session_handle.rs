@@ -53,7 +53,7 @@ impl CloseReasonCell {
 }
 
 /// The number of messages that can queue for a session's window.
-const WAITING: usize = 16;
+pub(super) const WAITING: usize = 16;
 
 impl SessionHandle {
     /// Creates a send handle and the receiver for the connection's task.

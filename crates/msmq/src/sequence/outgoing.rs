@@ -22,6 +22,8 @@ pub struct OutgoingSequence {
     previous: Option<u64>,
     /// The number of passes over the queue, each starting at its head.
     pass: u64,
+    /// The last pass that has reached the end of the queue.
+    ended_pass: Option<u64>,
     /// The highest arrival number sent since startup.
     furthest: Option<u64>,
     /// Messages before this sequence and number are in doubt.
@@ -70,6 +72,7 @@ impl OutgoingSequence {
             finished: BTreeSet::new(),
             previous: None,
             pass: 0,
+            ended_pass: None,
             furthest: None,
             in_doubt_before: Default::default(),
         }
@@ -153,6 +156,9 @@ impl OutgoingSequence {
     /// Ends a pass. Forgets messages of earlier passes that were not seen again, since they have left the queue.
     pub fn read_to_the_end(&mut self, now: Moment) {
         let pass = self.pass;
+        if self.ended_pass.replace(pass) == Some(pass) {
+            return;
+        }
         let before = self.sent.len();
         self.sent.retain(|_, sent| sent.pass == pass);
         if self.sent.is_empty() && before > 0 {

@@ -26,7 +26,8 @@ pub(super) struct OpenSession {
     active: bool,
     /// `ReceivedAck`: a packet was received since the Session Ack Wait Timer last expired.
     heard: bool,
-    /// Set when the Session Ack Send Timer has expired: settled messages are then acknowledged immediately.
+    /// Whether settled messages are acknowledged immediately: the Session Ack Send Timer has expired, or the last
+    /// acknowledgment could not cover them all.
     overdue: bool,
     keep_alive: KeepAlive,
 }
@@ -230,7 +231,8 @@ impl OpenSession {
             return self.header();
         }
         let header = self.header();
-        self.overdue &= self.owes();
+        // What exceeds the bit field follows at once, or it would keep up to half of the sender's window occupied.
+        self.overdue = self.owes();
         let left = self.inbound.unacknowledged();
         if left.all == 0 && left.recoverable == 0 {
             timers.stop(Timer::AckSend);

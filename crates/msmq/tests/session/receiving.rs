@@ -182,11 +182,11 @@ fn a_batch_of_receipts_costs_one_packet_for_32_recoverable_messages() {
     script.settle_all();
     assert_eq!(
         script.acks(),
-        [header(70, 1, u32::MAX, 0, 0), header(70, 33, u32::MAX, 0, 0)],
-        "the rest waits for company"
+        [header(70, 1, u32::MAX, 0, 0), header(70, 33, u32::MAX, 0, 0), header(70, 65, bits(6), 0, 0)],
+        "the rest would keep a part of the window occupied"
     );
     script.wait(500 * MILLISECOND);
-    assert_eq!(script.acks(), [header(70, 65, bits(6), 0, 0)]);
+    assert_eq!(script.acks(), []);
 }
 
 #[test]
@@ -232,13 +232,14 @@ fn an_acknowledgment_that_is_due_goes_before_a_message() {
     assert!(script.send(1, false));
     assert!(script.send(2, false));
     let said = script.said();
-    let [Packet::SessionAck(ack), Packet::User(first), Packet::User(second)] = said.as_slice() else {
+    let [Packet::SessionAck(ack), Packet::User(first), Packet::SessionAck(rest), Packet::User(second)] =
+        said.as_slice()
+    else {
         panic!("{said:?}")
     };
     assert_eq!(ack.header, header(33, 1, u32::MAX, 0, 0));
     assert!(first.session.is_none() && second.session.is_none());
-    script.wait(500 * MILLISECOND);
-    assert_eq!(script.acks(), [header(33, 33, 1, 2, 0)]);
+    assert_eq!(rest.header, header(33, 33, 1, 1, 0));
 }
 
 /// A receiver closes the session when the counts differ from its own (3.1.5.5.5).
