@@ -263,13 +263,14 @@ pub(crate) fn load_for(
         named_files: context.named_files.take(),
         warnings: problems.warnings().cloned().collect(),
     };
-    let refused_quota = process.refused_quota;
+    let (refused_quota, key_cache_memory) = (process.refused_quota, process.key_cache_memory);
     let log = LogOptions { routes: options.log.routes, ..process.log_options };
     let options = Options {
         addresses,
         connectors: connectors.options,
         management: connectors.management,
         refused_quota,
+        key_cache_memory,
         log,
         ..options
     };

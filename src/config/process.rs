@@ -8,7 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::mqqb::wire::MAX_PACKET_SIZE;
-use crate::security::{Keyring, Provider, PublicKey};
+use crate::security::{KeyCache, Keyring, Provider, PublicKey};
 
 use super::directory::{self, DirectoryConfig};
 use super::files::FileUse;
@@ -109,7 +109,7 @@ pub struct KeyCacheConfig {
 
 impl Default for KeyCacheConfig {
     fn default() -> Self {
-        const MACHINES: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
+        const MACHINES: NonZeroUsize = NonZeroUsize::new(1_000_000).unwrap();
         const KEYS_PER_MACHINE: NonZeroUsize = NonZeroUsize::new(16).unwrap();
         Self { machines: MACHINES, keys_per_machine: KEYS_PER_MACHINE, lifetime: Duration::from_hours(12) }
     }
@@ -228,6 +228,7 @@ pub(super) struct ProcessSections {
     pub(super) refused_quota: Option<u64>,
     pub(super) keys: KeysConfig,
     pub(super) key_cache: KeyCacheConfig,
+    pub(super) key_cache_memory: Option<u64>,
     pub(super) directory: Option<DirectoryConfig>,
     /// Whether there is a `[directory]` section, even an invalid one.
     pub(super) has_directory: bool,
@@ -253,13 +254,15 @@ pub(super) fn read(root: &Section<'_>) -> ProcessSections {
     let admin = read_admin(&root.section("admin"), &queue_manager);
     let (directory, secret_line) = directory::read(&root.section("directory"));
     let (store, refused_quota) = read_store(&root.section("store"));
+    let (key_cache, key_cache_memory) = read_key_cache(&root.section("key_cache"));
     let log = root.section("log");
     let log_options = LogOptions::read(&log);
     ProcessSections {
         store,
         refused_quota,
         keys: read_keys(&root.section("keys")),
-        key_cache: read_key_cache(&root.section("key_cache")),
+        key_cache,
+        key_cache_memory,
         directory,
         has_directory: root.has("directory"),
         admin,
@@ -418,7 +421,8 @@ fn read_keys(section: &Section<'_>) -> KeysConfig {
     KeysConfig { private_key_file, of_providers, former_key_files }
 }
 
-fn read_key_cache(section: &Section<'_>) -> KeyCacheConfig {
+/// Also returns `memory`, unless it has its default.
+fn read_key_cache(section: &Section<'_>) -> (KeyCacheConfig, Option<u64>) {
     let defaults = KeyCacheConfig::default();
     let number = |number: Option<Located<u64>>, default| {
         number.and_then(|number| usize::try_from(number.value).ok()).and_then(NonZeroUsize::new).unwrap_or(default)
@@ -428,8 +432,9 @@ fn read_key_cache(section: &Section<'_>) -> KeyCacheConfig {
         keys_per_machine: number(section.integer("keys_per_machine", 1..=10_000), defaults.keys_per_machine),
         lifetime: section.time("lifetime", ONE_SECOND..=ONE_DAY * 366).map_or(defaults.lifetime, |time| time.value),
     };
+    let memory = section.size("memory", 64 << 10..=1 << 40);
     section.finish();
-    config
+    (config, memory.map(|size| size.value).filter(|bytes| *bytes != KeyCache::DEFAULT_MEMORY))
 }
 
 fn read_admin(section: &Section<'_>, queue_manager: &QueueManagerConfig) -> AdminConfig {

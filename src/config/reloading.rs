@@ -104,10 +104,12 @@ impl Options {
             addresses: _,
             foreign: _,
             refused_quota,
+            key_cache_memory,
             log: LogOptions { style: _, heartbeat: _, routes: _ },
         } = &mut next;
         let mut waiting = Waiting::default();
         waiting.keep("store.refused_quota", refused_quota, &self.refused_quota);
+        waiting.keep("key_cache.memory", key_cache_memory, &self.key_cache_memory);
         *self = next;
         waiting.0
     }

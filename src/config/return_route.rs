@@ -189,6 +189,9 @@ pub(super) fn read(
         to.key_error("priority", "MSMQ gives transactional messages priority 0; remove this line".to_owned());
     }
     let prefetch = if is_transactional { TRANSACTIONAL_PREFETCH } else { PREFETCH };
+    // A "confirmed" route may have several bridges, which need the same prefetch, and no `settle_after` keeps its
+    // deliveries below the broker's `consumer_timeout`.
+    let adapts_prefetch = is_transactional && !is_confirmed && !from.has("prefetch");
     let ledger = from.text("ledger");
     let source = read_from_amqp(&from, surroundings.connectors, prefetch);
     if is_confirmed && target.as_ref().is_some_and(|target| target.queue == Destination::ReplyTo) {
@@ -207,6 +210,7 @@ pub(super) fn read(
             acknowledge,
             keep_message_id,
             keep_expired,
+            adapts_prefetch,
             translate_addresses,
             replies,
             body,

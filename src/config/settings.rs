@@ -35,6 +35,8 @@ pub struct Options {
     pub(crate) foreign: ForeignComputers,
     /// `[store] refused_quota`, if it is set.
     pub(crate) refused_quota: Option<u64>,
+    /// `[key_cache] memory`, unless it has its default.
+    pub(crate) key_cache_memory: Option<u64>,
     pub(crate) log: LogOptions,
 }
 
@@ -69,6 +71,8 @@ pub(crate) struct ReturnOptions {
     pub(crate) keep_message_id: bool,
     /// A message that expires on the bridge becomes a dead letter. Cleared by `to.dead_letter = false`.
     pub(crate) keep_expired: bool,
+    /// The route is transactional and `"safe"`, and does not set `from.prefetch`.
+    pub(crate) adapts_prefetch: bool,
     /// `declare = true`: the route creates its missing queue in the broker.
     pub(crate) declare: bool,
     /// `to.translate_addresses`: endpoint addresses in a framework's headers are rewritten for MSMQ.
@@ -102,8 +106,17 @@ impl Settings {
     pub(crate) fn into_config(self) -> Result<Config, Problems> {
         let Self { mut config, options } = self;
         // Destructure fully, so that a new option must be checked here.
-        let Options { routes, return_routes, connectors, management, addresses, foreign, refused_quota, log } =
-            &options;
+        let Options {
+            routes,
+            return_routes,
+            connectors,
+            management,
+            addresses,
+            foreign,
+            refused_quota,
+            key_cache_memory,
+            log,
+        } = &options;
         let from_msmq = routes.iter().map(|(route, options)| (route, options.changed_keys()));
         let to_msmq = return_routes.iter().map(|(route, options)| (route, options.changed_keys()));
         let levels = log.routes.keys().map(|route| (route, vec!["log_level"]));
@@ -113,6 +126,7 @@ impl Settings {
             ("addresses", !addresses.is_empty()),
             ("foreign_computers", foreign.iter().next().is_some()),
             ("store.refused_quota", refused_quota.is_some()),
+            ("key_cache.memory", key_cache_memory.is_some()),
         ];
         let of_process = (main_file, selected(&[&keys[..], &log.changed_keys()].concat()));
         let problem = |file: &Path, key: String| Problem {
@@ -264,6 +278,7 @@ impl Default for ReturnOptions {
             acknowledge: Acknowledge::Safe,
             keep_message_id: true,
             keep_expired: false,
+            adapts_prefetch: false,
             declare: false,
             translate_addresses: false,
             replies: ReplyOptions::default(),
@@ -278,11 +293,12 @@ impl Default for ReturnOptions {
 impl ReturnOptions {
     /// Returns the keys that differ from the default.
     fn changed_keys(&self) -> Vec<&'static str> {
-        // `keep_expired` follows from an absent key, and such files have always loaded.
+        // `keep_expired` and `adapts_prefetch` follow from absent keys, and such files have always loaded.
         let Self {
             acknowledge,
             keep_message_id,
             keep_expired: _,
+            adapts_prefetch: _,
             declare: _,
             translate_addresses,
             ref replies,

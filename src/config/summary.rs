@@ -341,9 +341,10 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
     };
     writeln!(
         f,
-        "  holds at most {} for a destination; {} deliveries open, settled {settled}",
+        "  holds at most {} for a destination; {} deliveries open{}, settled {settled}",
         Size(to.quota),
-        from.prefetch
+        from.prefetch,
+        if options.adapts_prefetch { " (more during a backlog)" } else { "" }
     )?;
     if let Some(ledger) = &options.ledger {
         writeln!(f, "  records what it sends in the stream {ledger:?}, so that another bridge can take over")?;

@@ -4,17 +4,21 @@
 //! or waits for RSA, and holds no lock during it: it selects one caller to do the operation and lets the others await
 //! the result.
 
+mod eviction;
+#[cfg(test)]
+mod tests;
+
 use std::hash::{Hash, Hasher};
 use std::num::NonZeroUsize;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dashmap::mapref::one::Ref;
 use dashmap::{DashMap, Entry};
-use lru::LruCache;
 
+pub(crate) use self::eviction::CacheLimit;
+use self::eviction::{EvictedKeys, Rank};
 use super::single_flight::{KeyUnwrapFuture, KeyUnwrapGuard, PendingKeyUnwraps};
 use super::{Cipher, EncryptedBody, ProvenKey, Provider, UnwrappedKeys};
 use crate::mqqb::Moment;
@@ -23,7 +27,7 @@ use crate::mqqb::wire::Guid;
 /// The size and lifetime limits of a key cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CacheLimits {
-    /// Maximum number of machines. The least recently used one is evicted with its keys.
+    /// Maximum number of machines. See [`KeyCache`] for which ones are evicted.
     pub machines: NonZeroUsize,
     /// Maximum number of keys per machine. Its least recently used key is evicted, so that a flood displaces only that
     /// machine's keys.
@@ -34,17 +38,20 @@ pub struct CacheLimits {
 
 /// A thread-safe cache of symmetric body keys, which are zeroized on eviction.
 ///
-/// The source machine is not authenticated. Any sender with the public key can invent machines and so evict others, at
-/// the cost of a well-formed message and an RSA operation each.
+/// The source machine is not authenticated, so any sender with the public key can invent machines. A full cache therefore
+/// evicts the machines that were silent for an hour, and then those that have been sending for the shortest time.
 #[derive(Debug)]
 pub struct KeyCache {
-    machines: DashMap<Guid, MachineEntry>,
-    /// Held while a machine is added, so that the limit is never exceeded.
-    growing: Mutex<()>,
+    machines: DashMap<Guid, Mutex<MachineEntry>>,
+    /// Held while a key is added, so that the limits are never exceeded.
+    evicted: Mutex<EvictedKeys>,
+    /// The estimated memory of all entries.
+    bytes: AtomicUsize,
+    max_bytes: usize,
     flights: Arc<PendingKeyUnwraps>,
     limits: CacheLimits,
     /// Hits of evicted machines.
-    past_hits: Arc<AtomicU64>,
+    past_hits: AtomicU64,
     misses: AtomicU64,
     joined: AtomicU64,
     evictions: AtomicU64,
@@ -90,84 +97,76 @@ pub(super) struct KeyId {
     pub(super) encryption_key: Bytes,
 }
 
-/// Hashes only the last eight bytes, for speed. They are RSA output, so a sender cannot produce many valid keys that
-/// collide.
+impl KeyId {
+    /// Returns the last eight bytes. They are RSA output, so a sender cannot produce many valid keys that share them.
+    fn tag(&self) -> u64 {
+        self.encryption_key.last_chunk().map_or(0, |last| u64::from_le_bytes(*last))
+    }
+
+    /// Returns the memory of a cached key, with what the allocator adds.
+    const fn bytes(&self) -> usize {
+        256 + self.encryption_key.len()
+    }
+}
+
 impl Hash for KeyId {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64(self.encryption_key.last_chunk().map_or(0, |last| u64::from_ne_bytes(*last)));
+        state.write_u64(self.tag());
     }
 }
 
-/// The cache entry of one source machine. The fields that a hit writes are adjacent, to share one cache line.
+/// The memory of a machine without keys, in a hash table that has just grown.
+const MACHINE_BYTES: usize = 224;
+
+/// The cache entry of one source machine.
 #[derive(Debug)]
-#[repr(C)]
 struct MachineEntry {
-    /// Time of the last lookup, in nanoseconds since the clock's start.
-    last_used: AtomicU64,
-    /// Counted per machine, because a global counter would be contended on every hit. Written only while `keys` is
-    /// locked.
-    hits: AtomicU64,
-    past_hits: Arc<AtomicU64>,
-    keys: Mutex<MachineKeys>,
-}
-
-impl Drop for MachineEntry {
-    fn drop(&mut self) {
-        self.past_hits.fetch_add(*self.hits.get_mut(), Ordering::Relaxed);
-    }
-}
-
-/// The cached keys of one machine, in approximate LRU order.
-///
-/// A key is promoted only on its first hit after each insertion. Promoting on every hit would write to several cache
-/// lines that other threads are reading.
-#[derive(Debug)]
-struct MachineKeys {
-    held: LruCache<KeyId, CachedKey>,
-    /// Number of keys inserted so far.
-    came: u64,
+    first_arrival: Moment,
+    last_arrival: Moment,
+    /// Counted per machine, because a global counter would be contended on every hit.
+    hits: u64,
+    /// The most recently used key comes first. Most machines have one.
+    keys: Vec<CachedKey>,
 }
 
 #[derive(Debug)]
 struct CachedKey {
+    tag: u64,
+    id: KeyId,
     key: UnwrappedKeys,
     since: Moment,
-    /// The insertion count when this key was last promoted.
-    at_front: u64,
 }
 
-impl MachineKeys {
-    fn new(most: NonZeroUsize) -> Self {
-        Self { held: LruCache::sparse(most), came: 0 }
+impl MachineEntry {
+    fn position(&self, id: &KeyId) -> Option<usize> {
+        let tag = id.tag();
+        self.keys.iter().position(|cached| cached.tag == tag && cached.id == *id)
     }
 
-    /// Returns the key and the time when it was cached.
-    fn get(&mut self, id: &KeyId) -> Option<(UnwrappedKeys, Moment)> {
-        let held = self.held.peek_mut(id)?;
-        let found = (held.key.clone(), held.since);
-        if held.at_front != self.came {
-            held.at_front = self.came;
-            self.held.promote(id);
-        }
-        Some(found)
-    }
-
-    /// Inserts a new key. Returns whether another one was evicted.
-    fn add(&mut self, id: KeyId, key: UnwrappedKeys, since: Moment) -> bool {
-        self.came += 1;
-        self.held.push(id, CachedKey { key, since, at_front: self.came }).is_some()
+    fn bytes(&self) -> usize {
+        MACHINE_BYTES + self.keys.iter().map(|cached| cached.id.bytes()).sum::<usize>()
     }
 }
 
 impl KeyCache {
-    /// Creates an empty cache.
+    /// Enough for 100,000 machines with two keys each, which they have while they change keys.
+    pub(crate) const DEFAULT_MEMORY: u64 = 128 << 20;
+
+    /// Creates an empty cache that is bounded only by `limits`.
     pub fn new(limits: CacheLimits) -> Self {
+        Self::with_memory(limits, u64::MAX)
+    }
+
+    /// Creates an empty cache that also takes at most `memory` bytes.
+    pub(crate) fn with_memory(limits: CacheLimits, memory: u64) -> Self {
         Self {
             machines: DashMap::new(),
-            growing: Mutex::new(()),
+            evicted: Mutex::new(EvictedKeys::new()),
+            bytes: AtomicUsize::new(0),
+            max_bytes: usize::try_from(memory).unwrap_or(usize::MAX),
             flights: Arc::default(),
             limits,
-            past_hits: Arc::default(),
+            past_hits: AtomicU64::new(0),
             misses: AtomicU64::new(0),
             joined: AtomicU64::new(0),
             evictions: AtomicU64::new(0),
@@ -209,78 +208,110 @@ impl KeyCache {
 
     fn find(&self, source: Guid, id: &KeyId, now: Moment, count: u64) -> Option<UnwrappedKeys> {
         let machine = self.machines.get(&source)?;
-        machine.last_used.store(nanoseconds(now), Ordering::Relaxed);
-        let mut keys = lock(&machine.keys);
-        let (key, since) = keys.get(id)?;
-        if now.saturating_since(since) < self.limits.lifetime {
-            machine.hits.store(machine.hits.load(Ordering::Relaxed) + count, Ordering::Relaxed);
+        let mut machine = lock(&machine);
+        // Decrypting a stored message again does not show that its machine still sends.
+        if count > 0 {
+            machine.last_arrival = machine.last_arrival.max(now);
+        }
+        let position = machine.position(id)?;
+        machine.keys.get_mut(..=position)?.rotate_right(1);
+        let cached = machine.keys.first()?;
+        if now.saturating_since(cached.since) < self.limits.lifetime {
+            let key = cached.key.clone();
+            machine.hits += count;
             return Some(key);
         }
-        keys.held.pop(id);
-        self.evictions.fetch_add(1, Ordering::Relaxed);
+        self.count_removed(&machine.keys.remove(0));
         None
     }
 
     /// Caches a key that successfully decrypted a body.
     pub fn put(&self, key: &ProvenKey, now: Moment) {
-        let machine = self.machine(key.source, now);
-        // Copy the bytes: a slice would keep the whole message in memory.
-        let id = KeyId { encryption_key: Bytes::copy_from_slice(&key.id.encryption_key), ..key.id };
-        let mut keys = lock(&machine.keys);
-        if keys.held.contains(&id) {
+        let mut evicted = lock(&self.evicted);
+        if self.machines.get(&key.source).is_some_and(|machine| lock(&machine).position(&key.id).is_some()) {
             return;
         }
-        if keys.add(id, key.keys.clone(), now) {
-            self.evictions.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    /// Returns a machine's entry, creating it if necessary.
-    fn machine(&self, source: Guid, now: Moment) -> Ref<'_, Guid, MachineEntry> {
-        if let Some(machine) = self.machines.get(&source) {
-            return machine;
-        }
-        let _growing = lock(&self.growing);
-        while self.machines.len() >= self.limits.machines.get() && !self.machines.contains_key(&source) {
-            let quietest = self.machines.iter().min_by_key(|machine| machine.last_used.load(Ordering::Relaxed));
-            let Some(quietest) = quietest.map(|machine| *machine.key()) else { break };
-            self.remove(quietest);
-        }
-        let new = || MachineEntry {
-            keys: Mutex::new(MachineKeys::new(self.limits.keys_per_machine)),
-            last_used: AtomicU64::new(nanoseconds(now)),
-            hits: AtomicU64::new(0),
-            past_hits: Arc::clone(&self.past_hits),
+        self.make_room(key, &mut evicted, now);
+        let new = || {
+            self.bytes.fetch_add(MACHINE_BYTES, Ordering::Relaxed);
+            Mutex::new(MachineEntry { first_arrival: now, last_arrival: now, hits: 0, keys: Vec::with_capacity(1) })
         };
-        self.machines.entry(source).or_insert_with(new).downgrade()
+        let machine = self.machines.entry(key.source).or_insert_with(new).downgrade();
+        let keys = &mut lock(&machine).keys;
+        if keys.len() >= self.limits.keys_per_machine.get()
+            && let Some(oldest) = keys.pop()
+        {
+            self.count_removed(&oldest);
+            evicted.note(key.source, oldest.tag, CacheLimit::KeysPerMachine);
+        }
+        // Copy the bytes: a slice would keep the whole message in memory.
+        let id = KeyId { encryption_key: Bytes::copy_from_slice(&key.id.encryption_key), ..key.id };
+        self.bytes.fetch_add(id.bytes(), Ordering::Relaxed);
+        keys.reserve_exact(1);
+        keys.insert(0, CachedKey { tag: id.tag(), id, key: key.keys.clone(), since: now });
     }
 
-    fn remove(&self, source: Guid) {
-        if let Some((_, machine)) = self.machines.remove(&source) {
-            let keys = lock(&machine.keys).held.len() as u64;
-            self.evictions.fetch_add(keys, Ordering::Relaxed);
+    /// Evicts other machines until a key fits. Ranking visits every machine, so a sixty-fourth of them goes at once.
+    fn make_room(&self, key: &ProvenKey, evicted: &mut EvictedKeys, now: Moment) {
+        let exceeded = || {
+            if self.machines.len() >= self.limits.machines.get() && !self.machines.contains_key(&key.source) {
+                return Some(CacheLimit::Machines);
+            }
+            let bytes = self.bytes.load(Ordering::Relaxed) + MACHINE_BYTES + key.id.bytes();
+            (bytes > self.max_bytes).then_some(CacheLimit::Memory)
+        };
+        while let Some(limit) = exceeded() {
+            let others = self.machines.iter().filter(|machine| *machine.key() != key.source);
+            let mut ranked: Vec<_> = others.map(|machine| (Rank::of(&lock(&machine), now), *machine.key())).collect();
+            let Some(last) = ranked.len().div_ceil(64).checked_sub(1) else { return };
+            ranked.select_nth_unstable_by_key(last, |(rank, _)| *rank);
+            for (_, source) in ranked.into_iter().take(last + 1) {
+                self.remove(source).for_each(|cached| evicted.note(source, cached.tag, limit));
+            }
         }
+    }
+
+    /// Returns the limit for which the key of `body` was evicted, if it was. Keeps only a sample of many evictions.
+    pub(crate) fn why_evicted(&self, body: &EncryptedBody) -> Option<CacheLimit> {
+        lock(&self.evicted).take(body.source(), body.key_id().tag())
+    }
+
+    /// Removes a machine, and returns its keys.
+    fn remove(&self, source: Guid) -> impl Iterator<Item = CachedKey> + use<> {
+        let machine = self
+            .machines
+            .remove(&source)
+            .map(|(_, machine)| machine.into_inner().unwrap_or_else(PoisonError::into_inner));
+        if let Some(machine) = &machine {
+            self.count_gone(machine);
+        }
+        machine.into_iter().flat_map(|machine| machine.keys)
+    }
+
+    fn count_gone(&self, machine: &MachineEntry) {
+        self.past_hits.fetch_add(machine.hits, Ordering::Relaxed);
+        self.evictions.fetch_add(machine.keys.len() as u64, Ordering::Relaxed);
+        self.bytes.fetch_sub(machine.bytes(), Ordering::Relaxed);
+    }
+
+    fn count_removed(&self, cached: &CachedKey) {
+        self.evictions.fetch_add(1, Ordering::Relaxed);
+        self.bytes.fetch_sub(cached.id.bytes(), Ordering::Relaxed);
     }
 
     /// Removes expired keys, and machines that have none left. Call it periodically, because otherwise keys expire only
     /// when looked up.
     pub fn sweep(&self, now: Moment) {
-        let mut expired = 0;
         self.machines.retain(|_, machine| {
-            let mut keys = lock(&machine.keys);
-            let old: Vec<KeyId> = keys
-                .held
-                .iter()
-                .filter(|(_, held)| now.saturating_since(held.since) >= self.limits.lifetime)
-                .map(|(id, _)| id.clone())
-                .collect();
-            for id in old {
-                keys.held.pop(&id);
-                expired += 1;
+            let mut machine = lock(machine);
+            let is_expired = |cached: &mut CachedKey| now.saturating_since(cached.since) >= self.limits.lifetime;
+            machine.keys.extract_if(.., is_expired).for_each(|cached| self.count_removed(&cached));
+            machine.keys.shrink_to_fit();
+            if machine.keys.is_empty() {
+                self.count_gone(&machine);
             }
-            !keys.held.is_empty()
+            !machine.keys.is_empty()
         });
-        self.evictions.fetch_add(expired, Ordering::Relaxed);
     }
 
     /// Removes all keys, for example after a private key is retired. Later lookups do not join RSA operations in
@@ -289,13 +320,16 @@ impl KeyCache {
         self.flights.forget();
         let sources: Vec<Guid> = self.machines.iter().map(|machine| *machine.key()).collect();
         for source in sources {
-            self.remove(source);
+            drop(self.remove(source));
         }
     }
 
     /// Returns the current statistics.
     pub fn figures(&self) -> KeyCacheStats {
-        let present: u64 = self.machines.iter().map(|machine| machine.hits.load(Ordering::Relaxed)).sum();
+        let (present, keys) = self.machines.iter().fold((0, 0), |(hits, keys), machine| {
+            let machine = lock(&machine);
+            (hits + machine.hits, keys + machine.keys.len())
+        });
         KeyCacheStats {
             hits: self.past_hits.load(Ordering::Relaxed) + present,
             misses: self.misses.load(Ordering::Relaxed),
@@ -303,13 +337,9 @@ impl KeyCache {
             evictions: self.evictions.load(Ordering::Relaxed),
             rsa_operations: self.flights.rsa_operations(),
             machines: self.machines.len(),
-            keys: self.machines.iter().map(|machine| lock(&machine.keys).held.len()).sum(),
+            keys,
         }
     }
-}
-
-fn nanoseconds(moment: Moment) -> u64 {
-    u64::try_from(moment.since_start().as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Locks a mutex and ignores poisoning, because the data guarded here is consistent at all times.

@@ -302,7 +302,18 @@ impl fmt::Debug for PublicKey {
 
 #[cfg(test)]
 mod tests {
+    use rsa::traits::PrivateKeyParts;
+
     use super::*;
+
+    /// Without these values a private operation takes three times as long.
+    #[test]
+    fn generated_and_loaded_keys_have_their_crt_values() {
+        let generated = PrivateKey::generate(&mut rand::rng()).unwrap();
+        for PrivateKey { key, .. } in [PrivateKey::from_pem(&generated.to_pem().unwrap()).unwrap(), generated] {
+            assert!(key.dp().and(key.dq()).is_some() && key.qinv().is_some() && key.p().and(key.q()).is_some());
+        }
+    }
 
     #[test]
     fn a_key_round_trips_through_pem_and_debug_output_hides_it() {

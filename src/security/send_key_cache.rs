@@ -28,7 +28,7 @@ struct CachedKey {
 impl SendKeyCache {
     /// Creates an empty cache for up to `keys` keys, each used for `lifetime`.
     pub fn new(keys: NonZeroUsize, lifetime: Duration) -> Self {
-        Self { keys: Mutex::new(LruCache::new(keys)), lifetime }
+        Self { keys: Mutex::new(LruCache::sparse(keys)), lifetime }
     }
 
     /// Returns the symmetric key for `machine`, whose public key is `receiver`, generating one if necessary.

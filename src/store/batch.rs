@@ -6,6 +6,7 @@
 mod deliveries;
 mod refusals;
 mod relocation;
+mod removal;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,11 +24,11 @@ use super::engine_errors::DatabaseFailure;
 use super::history::DuplicateHistory;
 use super::quota::StoreQuota;
 use super::request_queue::{DeferredRow, Request};
-use super::schema::{self, MessageKey, Row, RowHeader, cut};
+use super::schema::{self, MessageKey, RowHeader, cut};
 use super::sequences::Sequences;
 use super::{
     BrokerMessageKey, DeliveryRecord, DeliveryUpdate, Enqueued, LetterOutcome, NewMessage, Note, Position, QueueId,
-    Requeued, RowKey, SetAside, Shared, StoreError, Stream, Transferred,
+    Requeued, RowKey, SetAside, Shared, StoreError, StoredMessage, Stream, Transferred,
 };
 use crate::mqqb::sequence::OrderCheck;
 
@@ -46,9 +47,6 @@ struct MessageHistory<'a> {
     may_be_repeated: bool,
     reason: Option<&'a SetAside>,
 }
-
-/// Positions at most this far apart are removed in one range scan; more distant ones are looked up separately.
-const NEAR: u64 = 32;
 
 /// The writer's in-memory state: cached tables, limits and uncommitted changes.
 #[derive(Debug)]
@@ -188,7 +186,9 @@ impl WriterState {
 pub(super) enum RequestOutcome {
     Store(Result<Enqueued, StoreError>),
     Refused(Result<(Enqueued, LetterOutcome), StoreError>),
+    Deliveries(Vec<Result<Position, StoreError>>),
     Removed(u64),
+    Matched(Vec<Position>),
     Requeued(Vec<Requeued>),
     Transferred(Transferred),
     OpenQueue(Result<QueueId, StoreError>),
@@ -205,15 +205,14 @@ impl Request {
     pub(super) fn settle(self, outcome: RequestOutcome) {
         match (self, outcome) {
             (
-                Self::Store { done, .. }
-                | Self::StoreDelivery { done, .. }
-                | Self::Replace { done, .. }
-                | Self::Restore { done, .. },
+                Self::Store { done, .. } | Self::Replace { done, .. } | Self::Restore { done, .. },
                 RequestOutcome::Store(result),
             ) => done(result),
+            (Self::StoreDeliveries { done, .. }, RequestOutcome::Deliveries(results)) => done(results),
             (Self::Refuse { done, .. }, RequestOutcome::Refused(result)) => done(result),
             (Self::Requeue { done, .. }, RequestOutcome::Requeued(results)) => done(Ok(results)),
             (Self::Remove { done, .. }, RequestOutcome::Removed(not_kept)) => done(Ok(not_kept)),
+            (Self::RemoveMatching { done, .. }, RequestOutcome::Matched(removed)) => done(Ok(removed)),
             (Self::Transfer { done, .. }, RequestOutcome::Transferred(transferred)) => done(Ok(transferred)),
             (Self::OpenQueue { done, .. }, RequestOutcome::OpenQueue(result)) => done(result),
             (Self::DropQueues { done, .. }, RequestOutcome::Dropped(dropped)) => done(Ok(dropped)),
@@ -242,13 +241,15 @@ impl Request {
             }
             // These requests have no callback.
             Self::Rows { .. } | Self::Reserve { .. } | Self::Forget { .. } => {}
-            Self::Store { message, done, .. }
-            | Self::StoreDelivery { message, done, .. }
-            | Self::Restore { message, done, .. } => {
+            Self::Store { message, done, .. } | Self::Restore { message, done, .. } => {
                 if let Some(stream) = &message.stream {
                     stream.break_off();
                 }
                 done(Err(error));
+            }
+            Self::StoreDeliveries { deliveries, done } => {
+                deliveries.iter().filter_map(|delivery| delivery.message.stream.as_ref()).for_each(Stream::break_off);
+                done(vec![Err(error); deliveries.len()]);
             }
             Self::Refuse { refusal, done, .. } => {
                 if let Some(stream) = &refusal.stream {
@@ -263,6 +264,7 @@ impl Request {
                 done(Err(error));
             }
             Self::Remove { done, .. } => done(Err(error)),
+            Self::RemoveMatching { done, .. } => done(Err(error)),
             Self::Requeue { done, .. } => done(Err(error)),
             Self::Transfer { done, .. } => done(Err(error)),
             Self::OpenQueue { done, .. } => done(Err(error)),
@@ -306,8 +308,9 @@ pub(super) fn apply(
             Request::Store { message, may_be_repeated, .. } => {
                 RequestOutcome::Store(batch.store_in_stream(message, *may_be_repeated))
             }
-            Request::StoreDelivery { message, records, is_retry, .. } => {
-                RequestOutcome::Store(batch.store_delivery(transaction, message, records, *is_retry)?)
+            Request::StoreDeliveries { deliveries, .. } => {
+                let outcomes = deliveries.iter().map(|delivery| batch.store_delivery(transaction, delivery));
+                RequestOutcome::Deliveries(outcomes.collect::<Result<_, _>>()?)
             }
             Request::UpdateDeliveries { update, .. } => {
                 batch.update_deliveries(update).map(|()| RequestOutcome::Done)?
@@ -346,7 +349,10 @@ pub(super) fn apply(
             Request::Requeue { from, items, reason, .. } => {
                 RequestOutcome::Requeued(batch.requeue(*from, items, reason)?)
             }
-            Request::Shift { from, position, to, .. } => RequestOutcome::Shifted(batch.shift(*from, *position, *to)?),
+            Request::RemoveMatching { queues, positions, test, .. } => {
+                RequestOutcome::Matched(batch.remove_matching(transaction, queues, positions, test)?)
+            }
+            Request::Shift { from, positions, to, .. } => RequestOutcome::Shifted(batch.shift(*from, positions, *to)?),
             Request::BeginEpoch { now, .. } => RequestOutcome::Lives(batch.begin_life(*now)?),
             Request::TakeOrdinals { from, count, .. } => {
                 RequestOutcome::TakeOrdinals(batch.writer_state.take_ordinals(*from, *count))
@@ -407,10 +413,24 @@ impl<'r> Batch<'_, 'r> {
     /// acknowledgment is no reason to refuse the message.
     fn store_companions(&mut self, companions: &'r [NewMessage], room: QuotaMode) {
         for companion in companions {
-            if let Err(error) = self.store(companion, room) {
-                tracing::warn!(event = "companion_not_stored", reason = %error, "an acknowledgment could not be stored and is lost");
+            match self.store(companion, room) {
+                Ok(Enqueued::Stored(position)) => self.keep_copy(companion, position),
+                Ok(_) => {}
+                Err(error) => tracing::warn!(
+                    event = "companion_not_stored",
+                    reason = %error,
+                    "an acknowledgment could not be stored and is lost"
+                ),
             }
         }
+    }
+
+    /// Lets the sender of an outgoing queue take a message that was just stored from memory. Only for frames that the
+    /// bridge has encoded: a received one would keep the buffer of its session alive.
+    fn keep_copy(&mut self, &NewMessage { queue, ref frame, received_at, marks, .. }: &NewMessage, position: Position) {
+        let copy =
+            StoredMessage { position, frame: frame.clone(), received_at, may_be_repeated: false, marks, reason: None };
+        self.writer_state.ledger.add_copy(queue, copy);
     }
 
     /// Stores a message, unless an earlier message of its stream failed.
@@ -553,41 +573,6 @@ impl<'r> Batch<'_, 'r> {
         let start = self.rows.len();
         schema::encode_row(self.rows, &key, head, reason, inline);
         self.new_rows.push((key, start..self.rows.len()));
-    }
-
-    fn remove(&mut self, queue: QueueId, positions: &[Position]) -> Result<(), DatabaseFailure> {
-        let mut positions = positions.to_vec();
-        positions.sort_unstable();
-        positions.dedup();
-        let mut removed = Vec::with_capacity(positions.len());
-        let near =
-            |a: &Position, b: &Position| a.inverse_priority == b.inverse_priority && b.arrival - a.arrival <= NEAR;
-        for run in positions.chunk_by(near) {
-            let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
-            let (first, last) = (schema::message_key(queue, *first), schema::message_key(queue, *last));
-            let mut wanted = run;
-            self.messages.retain_in::<&MessageKey, _>(&first..=&last, |key, value| {
-                let position = schema::position_of(key);
-                while let [gone, rest @ ..] = wanted
-                    && *gone < position
-                {
-                    wanted = rest;
-                }
-                if wanted.first() != Some(&position) {
-                    return true;
-                }
-                // An unreadable row has no known length, and its slices are not removed.
-                removed.push(Row::decode(key, value).ok().map(|row| row.head));
-                false
-            })?;
-        }
-        for head in removed {
-            self.writer_state.ledger.subtract(queue, head.map_or(0, |head| u64::from(head.length)));
-            if let Some(head) = head.filter(|head| head.slices > 0) {
-                self.dropped_slices.push((head.body, head.slices));
-            }
-        }
-        Ok(())
     }
 
     fn begin_life(&mut self, now: u32) -> Result<Vec<(u64, u32)>, DatabaseFailure> {

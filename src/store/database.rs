@@ -17,8 +17,9 @@ use super::health::VolumeSpace;
 use super::recovery::pin::Pins;
 use super::spare::{SpareSpace, SpareSpaceBackend, SpareSpaceGuard};
 
-/// Size of redb's cache. Up to half of it may hold a transaction's dirty pages.
-const CACHE_BYTES: usize = 64 << 20;
+/// Size of redb's cache. Up to half of it may hold a transaction's dirty pages. A queue reads each page about once, so
+/// the kernel's cache serves a backlog as well.
+const CACHE_BYTES: usize = 16 << 20;
 
 /// Storage backend that replaces the file: memory, or a simulated disk that fails or loses unsynced writes.
 ///

@@ -9,7 +9,7 @@ use redb::{ReadableTable, Table};
 
 use super::engine_errors::DatabaseFailure;
 use super::request_queue::Request;
-use super::{Enqueued, NewMessage, Position, QueueId, RequestRecord, Store, StoreError, answer, schema};
+use super::{NewMessage, Note, Position, QueueId, RequestRecord, Store, StoreError, answer, schema};
 use crate::mqqb::wire::{Guid, MessageId};
 
 /// Persistent record of one delivery from a broker.
@@ -23,6 +23,28 @@ pub(crate) struct DeliveryRecord {
     pub(crate) flags: u8,
     /// The original MSMQ id, if the message keeps it, and the destination machine's GUID (null if unknown).
     pub(crate) kept_id: Option<(MessageId, Guid)>,
+}
+
+/// A message from a broker that is to be stored.
+#[derive(Debug)]
+pub(crate) struct NewDelivery {
+    pub(super) message: NewMessage,
+    pub(super) record: DeliveryRecord,
+    /// Its request record, if it expects a reply.
+    pub(super) request: Option<Note>,
+    pub(super) is_retry: bool,
+}
+
+impl NewDelivery {
+    /// Set `is_retry` after an error, which may have hidden a successful commit: the message is then not stored twice.
+    pub(crate) fn new(
+        message: NewMessage,
+        record: DeliveryRecord,
+        request: Option<&RequestRecord>,
+        is_retry: bool,
+    ) -> Self {
+        Self { message, record, request: request.map(RequestRecord::note), is_retry }
+    }
 }
 
 /// Queue and position of a stored message.
@@ -40,6 +62,12 @@ pub(crate) struct DeliveryUpdate {
 pub(super) type Notes<'t> = Table<'t, &'static [u8], &'static [u8]>;
 
 const SUBJECT: u8 = b'd';
+
+impl DeliveryUpdate {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.set_flags.is_empty() && self.remove_records.is_empty() && self.remove_rows.is_empty()
+    }
+}
 
 impl DeliveryRecord {
     /// The delivery has a `message-id`.
@@ -96,33 +124,14 @@ impl DeliveryRecord {
 }
 
 impl Store {
-    /// Like [`Store::submit`], and commits the records with the message. Set `is_retry` after an error, which may have hidden a
-    /// successful commit: the message is then not stored twice. The commit may wait for [`Store::end_burst`].
-    pub(crate) fn submit_delivery(
+    /// Like [`Store::submit`] for each message, and commits its records with it. It does not block, so await
+    /// [`Store::ready`] first.
+    pub(crate) fn submit_deliveries(
         &self,
-        message: NewMessage,
-        record: DeliveryRecord,
-        request: Option<&RequestRecord>,
-        is_retry: bool,
-        done: impl FnOnce(Result<Position, StoreError>) + Send + 'static,
+        deliveries: Vec<NewDelivery>,
+        done: impl FnOnce(Vec<Result<Position, StoreError>>) + Send + 'static,
     ) {
-        let done = Box::new(|outcome| {
-            done(match outcome {
-                Ok(Enqueued::Stored(position)) => Ok(position),
-                Ok(other) => Err(StoreError::Disk(format!("unexpected outcome for a delivery: {other:?}"))),
-                Err(error) => Err(error),
-            });
-        });
-        let records = Box::new((record, request.map(RequestRecord::note)));
-        let request = Request::StoreDelivery { message, records, is_retry, done };
-        if let Err(request) = self.writer.shared.line.push_blocking(request) {
-            request.fail(StoreError::Closed);
-        }
-    }
-
-    /// Starts the commit of submitted deliveries.
-    pub(crate) fn end_burst(&self) {
-        self.writer.shared.line.end_burst();
+        self.writer.shared.push(Request::StoreDeliveries { deliveries, done: Box::new(done) });
     }
 
     /// Commits an update, even if the future is dropped.
@@ -217,6 +226,15 @@ pub(super) fn apply(notes: &mut Notes<'_>, update: &DeliveryUpdate) -> Result<()
 }
 
 #[cfg(test)]
+impl Store {
+    pub(super) async fn store_delivery(&self, delivery: NewDelivery) -> Result<Position, StoreError> {
+        let (done, outcome) = answer();
+        self.submit_deliveries(vec![delivery], |mut outcomes| done(outcomes.remove(0)));
+        outcome.await
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use std::time::Duration;
 
@@ -252,10 +270,13 @@ mod tests {
         let queue = store.queue("q").unwrap();
         let mut rows = Vec::new();
         for (number, is_retry) in [(1, false), (2, false), (3, true), (3, true)] {
-            let (done, outcome) = answer();
-            store.submit_delivery(NewMessage::plain(queue, 0, "x".into(), 0), record(number), None, is_retry, done);
-            store.end_burst();
-            rows.push((queue, outcome.await.unwrap()));
+            let stored = store.store_delivery(NewDelivery::new(
+                NewMessage::plain(queue, 0, "x".into(), 0),
+                record(number),
+                None,
+                is_retry,
+            ));
+            rows.push((queue, stored.await.unwrap()));
         }
         assert_eq!((rows[2], store.depth(queue).messages), (rows[3], 3));
         store.remove(queue, vec![rows[0].1]).await.unwrap();
@@ -276,10 +297,9 @@ mod tests {
         let queue = store.queue("q").unwrap();
         let damaged = DeliveryRecord { fingerprint: *b"will be damaged.", ..record(1) };
         for record in [damaged, record(2)] {
-            let (done, outcome) = answer();
-            store.submit_delivery(NewMessage::plain(queue, 0, "x".into(), 0), record, None, false, done);
-            store.end_burst();
-            outcome.await.unwrap();
+            let stored =
+                store.store_delivery(NewDelivery::new(NewMessage::plain(queue, 0, "x".into(), 0), record, None, false));
+            stored.await.unwrap();
         }
         store.close(true).await.unwrap();
         let mut file = std::fs::read(&path).unwrap();

@@ -7,8 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use tokio::sync::watch;
 
 use super::deferred::head::MemoryHead;
+use super::recent::{RecentRows, RowChanges};
 use super::schema::QueueRow;
-use super::{Depth, QueueId};
+use super::{Depth, Position, QueueId, StoredMessage};
 
 /// The writer's message and byte counts for all queues. Ahead of the disk during a batch, and reloaded if the commit
 /// fails.
@@ -39,9 +40,9 @@ pub(super) struct QueueCounts {
     row: QueueRow,
     /// Sub-queues, which count towards this queue's quota.
     sub_queues: Vec<QueueId>,
-    /// Whether the current batch added messages.
-    arrived: bool,
-    /// How many of those count as [`Queue::entered`].
+    /// What the current batch has changed.
+    changes: RowChanges,
+    /// How many of its new messages count as [`Queue::entered`].
     entered: u64,
 }
 
@@ -68,7 +69,7 @@ impl QueueLedger {
         let sub_queues = self.orphans.remove(&name).unwrap_or_default();
         self.highest = self.highest.max(queue.0);
         self.by_name.insert(name, queue);
-        self.accounts.insert(queue.0, QueueCounts { row, sub_queues, arrived: false, entered: 0 });
+        self.accounts.insert(queue.0, QueueCounts { row, sub_queues, changes: RowChanges::default(), entered: 0 });
     }
 
     /// Returns the queue with this name, creating it if absent. Returns `None` if all 2³² ids are used.
@@ -190,15 +191,21 @@ impl QueueLedger {
         account.row.bytes += bytes;
         account.row.next_arrival = self.next_arrival;
         self.changed.insert(queue.0);
-        account.arrived = true;
+        account.changes.added += 1;
         self.bytes += bytes;
         Some(arrival)
     }
 
+    /// Keeps a copy of a message that was just added, for [`RecentRows`].
+    pub(super) fn add_copy(&mut self, queue: QueueId, copy: StoredMessage) {
+        self.accounts.entry(queue.0).and_modify(|account| account.changes.copies.push(copy));
+    }
+
     /// Subtracts a message from a queue's counts. The size of an unreadable row is unknown, so the byte count is reset
     /// when the queue becomes empty.
-    pub(super) fn subtract(&mut self, queue: QueueId, bytes: u64) {
+    pub(super) fn subtract(&mut self, queue: QueueId, position: Position, bytes: u64) {
         let Some(account) = self.accounts.get_mut(&queue.0) else { return };
+        account.changes.newest_removed = account.changes.newest_removed.max(Some(position.arrival));
         self.messages -= account.row.messages.min(1);
         account.row.messages = account.row.messages.saturating_sub(1);
         let bytes = if account.row.messages == 0 { account.row.bytes } else { bytes.min(account.row.bytes) };
@@ -221,17 +228,26 @@ impl QueueLedger {
         self.changed.iter().filter_map(|queue| Some((*queue, &self.accounts.get(queue)?.row)))
     }
 
-    /// Publishes the counts after a commit, and wakes the readers of queues that received messages.
-    pub(super) fn publish(&mut self, queues: &Queues) {
+    /// Publishes the counts after a commit, and wakes the readers of queues that received messages. Returns the queues
+    /// that received only messages with copies instead: a delivery can't be sent before its callback has run.
+    pub(super) fn publish(&mut self, queues: &Queues) -> Vec<Arc<Queue>> {
         for queue in self.dropped.drain(..) {
             queues.withdraw(queue);
         }
+        let mut to_wake = Vec::new();
         for queue in std::mem::take(&mut self.changed) {
-            if let Some(account) = self.accounts.get_mut(&queue) {
-                queues.publish(QueueId(queue), &account.row, account.arrived, account.entered);
-                (account.arrived, account.entered) = (false, 0);
+            let Some(account) = self.accounts.get_mut(&queue) else { continue };
+            let queue = queues.publish(QueueId(queue), &account.row, std::mem::take(&mut account.entered));
+            let changes = std::mem::take(&mut account.changes);
+            let (added, copies) = (changes.added, changes.copies.len());
+            queue.recent().on_commit(changes);
+            if added > copies {
+                queue.wake();
+            } else if added > 0 {
+                to_wake.push(queue);
             }
         }
+        to_wake
     }
 
     /// Publishes all counts after they were loaded from disk. Does not wake readers.
@@ -239,7 +255,7 @@ impl QueueLedger {
         for (queue, account) in &self.accounts {
             // These are the messages found at the start, or those of a failed commit that reached the disk.
             let known = queues.by_id(QueueId(*queue)).map_or(0, |queue| queue.rows());
-            queues.publish(QueueId(*queue), &account.row, false, account.row.messages.saturating_sub(known));
+            queues.publish(QueueId(*queue), &account.row, account.row.messages.saturating_sub(known)).recent().end();
         }
     }
 }
@@ -281,13 +297,14 @@ pub(super) struct Queue {
     /// Notifies readers when messages arrive or the store closes.
     arrivals: watch::Sender<u64>,
     head: Mutex<MemoryHead>,
+    recent: Mutex<RecentRows>,
 }
 
 impl Queue {
     fn new(id: QueueId, name: String) -> Self {
         let limit = AtomicU64::new(u64::MAX);
-        let (messages, bytes, entered) = Default::default();
-        Self { id, name, messages, bytes, entered, limit, arrivals: watch::Sender::new(0), head: Mutex::default() }
+        let (messages, bytes, entered, head, recent) = Default::default();
+        Self { id, name, messages, bytes, entered, limit, arrivals: watch::Sender::new(0), head, recent }
     }
 
     pub(super) fn limit(&self) -> u64 {
@@ -322,6 +339,10 @@ impl Queue {
     /// while it starts a disk read misses no message.
     pub(super) fn head(&self) -> MutexGuard<'_, MemoryHead> {
         self.head.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn recent(&self) -> MutexGuard<'_, RecentRows> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn arrivals(&self) -> watch::Receiver<u64> {
@@ -392,7 +413,7 @@ impl Queues {
         }
     }
 
-    fn publish(&self, id: QueueId, row: &QueueRow, arrived: bool, entered: u64) {
+    fn publish(&self, id: QueueId, row: &QueueRow, entered: u64) -> Arc<Queue> {
         let queue = self.by_id(id).unwrap_or_else(|| {
             let queue = Arc::new(Queue::new(id, row.name.clone()));
             let mut directory = self.0.write().unwrap_or_else(PoisonError::into_inner);
@@ -407,9 +428,7 @@ impl Queues {
         queue.count_entered(entered);
         queue.messages.store(row.messages, Ordering::Relaxed);
         queue.bytes.store(row.bytes, Ordering::Relaxed);
-        if arrived {
-            queue.wake();
-        }
+        queue
     }
 
     fn read<T>(&self, look: impl FnOnce(&QueueIndex) -> T) -> T {
@@ -447,11 +466,11 @@ mod tests {
         let queue = ledger.queue("q").unwrap();
         ledger.add(queue, 100);
         ledger.add(queue, 100);
-        ledger.subtract(queue, 0);
+        ledger.subtract(queue, Position::new(0, 0), 0);
         assert_eq!(ledger.bytes(), 200);
-        ledger.subtract(queue, 100);
+        ledger.subtract(queue, Position::new(0, 0), 100);
         assert_eq!((ledger.bytes(), ledger.account(queue).unwrap().row.bytes), (0, 0));
-        ledger.subtract(queue, 100);
+        ledger.subtract(queue, Position::new(0, 0), 100);
         assert_eq!(ledger.bytes(), 0);
     }
 

@@ -9,6 +9,7 @@
 //! * `writer`: the thread that commits, and recovers from failed commits. `batch` applies requests to the tables.
 //! * [`Reader`]: reads a queue in order, without waiting for the writer.
 //! * `deferred`: in-memory queue heads, whose messages are written late or never.
+//! * `recent`: copies of the newest rows, for a reader that keeps up.
 //! * `latest`: the most recent messages of a queue.
 //! * `transfer`, `requeue`: moves between queues. `registry`: creates, finds and drops queues.
 //! * `health`: usage, free space and write failures. `quota`: the limit that all queues share.
@@ -36,6 +37,7 @@ mod notes;
 mod queue_names;
 mod quota;
 mod reader;
+mod recent;
 pub(crate) mod recovery;
 mod registry;
 mod request_queue;
@@ -78,7 +80,7 @@ use crate::mqqb::wire::MessageId;
 pub use self::broker_history::BrokerMessageDigest;
 pub use self::database::Medium;
 pub use self::deferred::{HeadState, Offer, OfferCallback, WritePolicy};
-pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, RowKey};
+pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, NewDelivery, RowKey};
 pub use self::health::{StoreCondition, VolumeSpace};
 pub use self::latest::LatestMessages;
 pub use self::liveness::WriterLiveness;

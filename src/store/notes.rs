@@ -66,10 +66,30 @@ impl Store {
         })
     }
 
+    /// Records the raised prefetch for a queue of a broker, or deletes it.
+    pub(crate) fn note_prefetch(
+        &self,
+        source: &str,
+        prefetch: Option<u16>,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
+        self.note(vec![Note { key: prefetch_key(source), value: prefetch.map(|count| count.to_be_bytes().into()) }])
+    }
+
+    pub(crate) fn prefetch_of(&self, source: &str) -> Result<Option<u16>, StoreError> {
+        self.writer.shared.read(|transaction| {
+            let value = transaction.open_table(schema::NOTES)?.get(prefetch_key(source).as_slice())?;
+            Ok(value.and_then(|value| value.value().first_chunk().copied()).map(u16::from_be_bytes))
+        })
+    }
+
     /// Returns all committed notes of a category.
     pub fn notes(&self, subject: NoteCategory) -> Result<Vec<NoteEntry>, StoreError> {
         self.writer.shared.read(|transaction| read(transaction, subject))
     }
+}
+
+fn prefetch_key(source: &str) -> Vec<u8> {
+    [b"w", source.as_bytes()].concat()
 }
 
 fn route_key(queue: &str) -> Vec<u8> {

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::deferred::head::MemoryHead;
 use super::depth::Queue;
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
+use super::recent::Recording;
 use super::schema::{self, MessageKey, Row};
 use super::{Position, QueueId, SequenceKey, SequenceState, Shared, StoreError, StoredMessage, sequences};
 
@@ -28,6 +29,16 @@ pub struct Reader {
     last: u64,
     /// Whether the last read reached the end of the queue.
     drained: bool,
+    following: Following,
+}
+
+/// Whether a reader uses the [copies of the newest rows](super::recent).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Following {
+    Never,
+    /// Not before a read from the disk has reached the end of the queue.
+    Behind,
+    CaughtUp(Recording),
 }
 
 impl Reader {
@@ -40,7 +51,13 @@ impl Reader {
             read_below: Default::default(),
             last: u64::MAX,
             drained: false,
+            following: Following::Never,
         }
+    }
+
+    /// Makes [`Reader::read`] take new messages from memory while it keeps up. For one reader of a queue at a time.
+    pub(crate) fn following(self) -> Self {
+        Self { following: Following::Behind, ..self }
     }
 
     /// See [`super::Store::snapshot`].
@@ -72,12 +89,22 @@ impl Reader {
             return Ok(Vec::new());
         }
         let mut reading = self.begin(limit, bytes);
-        if let Some(end) = reading.read_without_disk(&self.shared, &self.queue) {
+        if let Following::CaughtUp(recording) = self.following
+            && let Some(end) = reading.read_recent(&self.shared, &self.queue, recording)
+        {
             return self.finish(reading, Ok(end));
         }
-        let (shared, queue) = (Arc::clone(&self.shared), Arc::clone(&self.queue));
-        let task = tokio::task::spawn_blocking(move || reading.read(&shared, &queue).map(|end| (reading, end)));
-        let (reading, end) = task.await.map_err(|error| self.shared.place.failed(&error))??;
+        let recording = (self.following != Following::Never).then(|| self.queue.recent().begin());
+        let (reading, end) = if let Some(end) = reading.read_without_disk(&self.shared, &self.queue) {
+            (reading, Ok(end))
+        } else {
+            let (shared, queue) = (Arc::clone(&self.shared), Arc::clone(&self.queue));
+            let task = tokio::task::spawn_blocking(move || reading.read(&shared, &queue).map(|end| (reading, end)));
+            task.await.map_err(|error| self.shared.place.failed(&error))??
+        };
+        if let (Some(recording), Ok(ReadEnd::Queue)) = (recording, &end) {
+            self.following = Following::CaughtUp(recording);
+        }
         self.finish(reading, end)
     }
 
@@ -148,6 +175,9 @@ impl Reader {
     pub fn rewind(&mut self) {
         self.read_below = Default::default();
         self.drained = false;
+        if self.following != Following::Never {
+            self.following = Following::Behind;
+        }
     }
 
     /// Skips the damaged message at `position`, as reported by [`Reader::next`]. It stays in the store and is reported
@@ -216,6 +246,26 @@ impl ReadState {
             self.copy_head(&mut head);
             self.read_head(None)
         })
+    }
+
+    /// Reads the copies of the newest rows. Returns `None` unless they are all that is unread.
+    fn read_recent(&mut self, shared: &Shared, queue: &Queue, recording: Recording) -> Option<ReadEnd> {
+        if shared.closed.load(Ordering::Acquire) || !queue.head().is_empty() {
+            return None;
+        }
+        let mut recent = queue.recent();
+        if !recent.is_complete(recording) {
+            return None;
+        }
+        while !self.is_full()
+            && let Some(message) = recent.pop()
+        {
+            // The read from the disk may have had it too.
+            if message.position >= self.next_of(message.position.inverse_priority) {
+                self.give(message);
+            }
+        }
+        Some(if recent.is_empty() { ReadEnd::Queue } else { ReadEnd::Limit })
     }
 
     /// Copies one message more than the limit, to distinguish a full batch from the end of the queue.

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::deferred::reservations::IdBlock;
 use super::{
-    DeliveryRecord, DeliveryUpdate, Enqueued, Letter, LetterOutcome, NewMessage, Note, Offer, OverflowAction, Position,
+    DeliveryUpdate, Enqueued, Letter, LetterOutcome, NewDelivery, NewMessage, Note, Offer, OverflowAction, Position,
     QueueId, Reason, Refusal, Requeue, Requeued, RetentionQueue, SetAside, StoreError, Stream, Transfer, Transferred,
 };
 use crate::mqqb::wire::MessageId;
@@ -22,13 +22,14 @@ const MOST_BYTES: usize = 32 << 20;
 /// Limits of one batch: number of requests and frame bytes.
 const BATCH_REQUESTS: usize = 4096;
 const BATCH_BYTES: usize = 16 << 20;
-/// Deliveries accumulate up to these limits before the writer is woken. Committing the first of a burst alone would
-/// delay the rest.
-const BURST_MESSAGES: usize = 128;
-const BURST_BYTES: usize = 1 << 20;
-
 /// Called with the outcome on the writer's thread.
 pub(super) type CompletionCallback<T> = Box<dyn FnOnce(Result<T, StoreError>) + Send>;
+
+/// Like a [`CompletionCallback`], with an outcome for each delivery.
+type DeliveriesCallback = Box<dyn FnOnce(Vec<Result<Position, StoreError>>) + Send>;
+
+/// Examines a message by its position and the start of its frame. Runs on the writer's thread.
+pub(crate) type FrameTest = Box<dyn Fn(Position, &[u8]) -> bool + Send>;
 
 /// A request to the store's writer.
 pub(super) enum Request {
@@ -54,12 +55,9 @@ pub(super) enum Request {
         may_be_repeated: bool,
         done: CompletionCallback<Enqueued>,
     },
-    StoreDelivery {
-        message: NewMessage,
-        /// The delivery's record, and the request record if it expects a reply.
-        records: Box<(DeliveryRecord, Option<Note>)>,
-        is_retry: bool,
-        done: CompletionCallback<Enqueued>,
+    StoreDeliveries {
+        deliveries: Vec<NewDelivery>,
+        done: DeliveriesCallback,
     },
     UpdateDeliveries {
         update: DeliveryUpdate,
@@ -103,10 +101,17 @@ pub(super) enum Request {
         reason: Option<SetAside>,
         done: CompletionCallback<Enqueued>,
     },
-    /// Moves a message to the same position in another queue.
+    /// Removes the messages that pass a test, from whichever of the queues has them.
+    RemoveMatching {
+        queues: Vec<QueueId>,
+        positions: Vec<Position>,
+        test: FrameTest,
+        done: CompletionCallback<Vec<Position>>,
+    },
+    /// Moves messages to the same positions in another queue.
     Shift {
         from: QueueId,
-        position: Position,
+        positions: Vec<Position>,
         to: QueueId,
         done: CompletionCallback<Result<(), StoreError>>,
     },
@@ -152,18 +157,18 @@ pub(super) struct DeferredRow {
 
 impl Request {
     fn messages(&self) -> usize {
-        usize::from(matches!(
-            self,
-            Self::Offer(_) | Self::Store { .. } | Self::StoreDelivery { .. } | Self::Restore { .. }
-        ))
+        match self {
+            Self::Offer(_) | Self::Store { .. } | Self::Restore { .. } => 1,
+            Self::StoreDeliveries { deliveries, .. } => deliveries.len(),
+            _ => 0,
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Offer(offer) => offer.message.frame.len(),
-            Self::Store { message, .. } | Self::StoreDelivery { message, .. } | Self::Restore { message, .. } => {
-                message.frame.len()
-            }
+            Self::StoreDeliveries { deliveries, .. } => deliveries.iter().map(|it| it.message.frame.len()).sum(),
+            Self::Store { message, .. } | Self::Restore { message, .. } => message.frame.len(),
             Self::Refuse { letter, .. } | Self::Replace { instead: OverflowAction { dead_letter: letter, .. }, .. } => {
                 letter.as_ref().map_or(0, |letter| letter.0.frame.len())
             }
@@ -202,8 +207,6 @@ struct RequestQueueState {
     requests: VecDeque<Request>,
     messages: usize,
     bytes: usize,
-    /// Deliveries are queued, but the writer has not been woken for them yet.
-    is_gathering: bool,
     nudged: bool,
     closed: bool,
     closing: Option<CloseRequest>,
@@ -244,7 +247,7 @@ impl RequestQueue {
         self.push_locked(waiting, request)
     }
 
-    /// Enqueues a small request without waiting for capacity. Returns the request if the store is closed.
+    /// Enqueues a request without waiting for capacity. Returns the request if the store is closed.
     #[expect(clippy::result_large_err, reason = "the error returns the request to the caller")]
     pub(super) fn push(&self, request: Request) -> Result<(), Request> {
         self.push_locked(self.lock(), request)
@@ -257,23 +260,13 @@ impl RequestQueue {
         }
         waiting.messages += request.messages();
         waiting.bytes += request.bytes();
-        let is_unnoticed = waiting.requests.is_empty() || waiting.is_gathering;
-        let may_wait = matches!(request, Request::StoreDelivery { .. }) && waiting.bytes < BURST_BYTES;
+        let wakes = waiting.requests.is_empty();
         waiting.requests.push_back(request);
-        waiting.is_gathering = is_unnoticed && may_wait && waiting.messages < BURST_MESSAGES;
-        let wakes = is_unnoticed && !waiting.is_gathering;
         drop(waiting);
         if wakes {
             self.work.notify_one();
         }
         Ok(())
-    }
-
-    /// Wakes the writer for the accumulated deliveries.
-    pub(super) fn end_burst(&self) {
-        if std::mem::take(&mut self.lock().is_gathering) {
-            self.work.notify_one();
-        }
     }
 
     /// Resolves when there is capacity or the store is closed.

@@ -52,6 +52,9 @@
 //!            0   u8   'o', an outgoing queue       -> the name of the last route with this fixed destination
 //!            1   …    its name in lower case
 //!
+//!            0   u8   'w', a broker's queue        -> u16 the prefetch that its route has raised
+//!            1   …    connector, a zero byte, queue
+//!
 //!            0   u8   'r', a reservation           -> u64 when it was made, seconds since 1970 (UTC)
 //!            1   16   source GUID, as on the wire
 //!            17  u32  message ordinal / 4096

@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use super::request_queue::Request;
+use super::request_queue::{FrameTest, Request};
 use super::{Enqueued, NewMessage, Position, QueueId, Store, StoreError, StoredMessage, answer, reader};
 
 /// Why a message is in a dead-letter queue or a sub-queue.
@@ -115,9 +115,32 @@ impl Store {
         position: Position,
         to: QueueId,
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
+        self.shift_all(from, vec![position], to)
+    }
+
+    /// Like [`Store::shift`], for many messages. If one is unreadable, the others are still moved.
+    pub(crate) fn shift_all(
+        &self,
+        from: QueueId,
+        positions: Vec<Position>,
+        to: QueueId,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         let (done, outcome) = answer();
-        self.writer.shared.push(Request::Shift { from, position, to, done });
+        self.writer.shared.push(Request::Shift { from, positions, to, done });
         async move { outcome.await? }
+    }
+
+    /// Removes the messages at `positions` that pass `test`, from whichever of `queues` has them on disk, and resolves to
+    /// their positions. `test` gets the start of each frame, with at least the fixed headers, and must not block.
+    pub(crate) fn remove_matching(
+        &self,
+        queues: Vec<QueueId>,
+        positions: Vec<Position>,
+        test: FrameTest,
+    ) -> impl Future<Output = Result<Vec<Position>, StoreError>> + Send + use<> {
+        let (done, outcome) = answer();
+        self.writer.shared.push(Request::RemoveMatching { queues, positions, test, done });
+        outcome
     }
 
     /// Returns the message at `position`, or `None` if it no longer exists.

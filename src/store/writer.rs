@@ -23,7 +23,7 @@ use super::database::{Engine, StoreLocation};
 use super::deferred::parked::ParkedRequests;
 use super::deferred::pending::PendingMessages;
 use super::deferred::reservations::{self, IdReservations};
-use super::depth::QueueLedger;
+use super::depth::{Queue, QueueLedger};
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
 use super::history::DuplicateHistory;
 use super::queue_names::QueueNames;
@@ -220,7 +220,7 @@ fn read_reservations(
 pub(super) fn serve(shared: &Shared, options: StoreOptions, writer_state: Box<WriterState>, names: QueueNames) {
     shared.line.serve_on_this_thread();
     let shelf = || shared.writer_state.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut writer = Writer { shared, options, writer_state, names, scratch: Vec::new() };
+    let mut writer = Writer { shared, options, writer_state, names, scratch: Vec::new(), to_wake: Vec::new() };
     let mut failures = 0;
     loop {
         shared.beat.turn();
@@ -232,7 +232,10 @@ pub(super) fn serve(shared: &Shared, options: StoreOptions, writer_state: Box<Wr
             writer.writer_state = writer_state;
         }
         match shared.line.take() {
-            WriterWork::Batch(batch) => writer.turn(batch, &mut failures),
+            WriterWork::Batch(batch) => {
+                writer.turn(batch, &mut failures);
+                writer.to_wake.drain(..).for_each(|queue| queue.wake());
+            }
             WriterWork::Close(closing) => return writer.close(closing),
         }
     }
@@ -244,6 +247,8 @@ struct Writer<'a> {
     writer_state: Box<WriterState>,
     names: QueueNames,
     scratch: Vec<u8>,
+    /// Queues whose readers are woken after the callbacks of the batch.
+    to_wake: Vec<Arc<Queue>>,
 }
 
 impl Writer<'_> {
@@ -362,7 +367,7 @@ impl Writer<'_> {
             self.writer_state.reservations.saved();
             self.writer_state.ordinals.changed = false;
             self.writer_state.lives.changed = false;
-            self.writer_state.ledger.publish(&self.shared.queues);
+            self.to_wake.extend(self.writer_state.ledger.publish(&self.shared.queues));
             self.names.update(&shared.place, &self.writer_state.ledger);
         }
         self.settle_heads(batch);
@@ -531,7 +536,7 @@ const fn is_message(request: &Request) -> bool {
         request,
         Request::Offer(_)
             | Request::Store { .. }
-            | Request::StoreDelivery { .. }
+            | Request::StoreDeliveries { .. }
             | Request::Refuse { .. }
             | Request::Replace { .. }
             | Request::Restore { .. }

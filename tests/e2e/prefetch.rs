@@ -1,6 +1,9 @@
-//! A backlog of large messages in RabbitMQ does not fill the bridge's memory, and keeps its order.
+//! A backlog in RabbitMQ does not fill the bridge's memory, and keeps its order, also while the prefetch changes.
+
+use std::time::{Duration, Instant};
 
 use lapin::BasicProperties;
+use lapin::options::BasicPublishOptions;
 use lapin::types::AMQPValue;
 use test_support::process::{RETURNING, return_route, status, until};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
@@ -72,4 +75,58 @@ fn large_messages_keep_their_order_when_a_blocked_route_returns_them() {
     until("all have arrived", || receiver.state().accepted.len() >= COUNT as usize);
     let accepted = receiver.state().accepted.clone();
     assert_eq!(accepted, (1..=COUNT).collect::<Vec<_>>());
+}
+
+/// A consumer with the former prefetch would take only a part of the returned messages, and a second crash would put that
+/// part behind the rest.
+#[test]
+fn a_transactional_route_raises_its_prefetch_and_keeps_it_through_crashes() {
+    const COUNT: u32 = 9000;
+    const DEFAULT: u32 = 2048;
+    let (uri, queue, runtime) = (SharedBroker::uri().unwrap(), unique("window"), runtime());
+    let publisher = runtime.block_on(Publisher::connect(&uri));
+    let depth = || runtime.block_on(publisher.depth(&queue));
+    runtime.block_on(async {
+        declare_durable(&publisher.channel, &queue, &[("x-queue-type", AMQPValue::LongString("quorum".into()))]).await;
+        let mut body = [0; 1000];
+        for number in 1..=COUNT {
+            body[..4].copy_from_slice(&number.to_be_bytes());
+            let (options, properties) = (BasicPublishOptions::default(), BasicProperties::default());
+            publisher
+                .channel
+                .basic_publish("".into(), queue.as_str().into(), options, &body, properties)
+                .await
+                .unwrap();
+        }
+    });
+    until("RabbitMQ has them all", || depth() == COUNT);
+    let receiver = ReferenceReceiver::start(OrderAckMode::Withheld);
+    // A window may fill a sixteenth of the quota, which is 4,194 of these messages.
+    let to = "delivery = 'transactional'\nquota = '64 MiB'";
+    let route = return_route(&queue, DESTINATION, "settle_after = '20m'", to);
+    let setup = Setup::with_broker(&uri, RETURNING, &[("back", &route)]);
+    std::fs::write(setup.path().join("directory.toml"), receiver.directory()).unwrap();
+    let mut bridge = setup.spawn();
+    let began = Instant::now();
+    until("the first window has arrived", || receiver.state().highest == DEFAULT);
+    std::thread::sleep((began.elapsed() / 2).clamp(Duration::from_millis(500), Duration::from_secs(10)));
+    receiver.state().pause_at = Some(DEFAULT);
+    receiver.state().order_acks = OrderAckMode::Timer;
+    until("it is acknowledged", || receiver.state().order_acknowledged == DEFAULT);
+    {
+        let mut state = receiver.state();
+        (state.order_acks, state.pause_at) = (OrderAckMode::Withheld, None);
+    }
+    let changed = bridge.wait_for_event("prefetch_changed");
+    assert_eq!((&changed["from"], &changed["to"]), (&DEFAULT.into(), &4194.into()));
+    until("a larger window has arrived", || receiver.state().highest == DEFAULT + 4194);
+    for _ in 0..2 {
+        bridge.kill();
+        until("RabbitMQ has them back", || depth() == COUNT - DEFAULT);
+        bridge = setup.spawn();
+        until("the bridge has taken them all again", || depth() == COUNT - DEFAULT - 4194);
+    }
+    receiver.state().order_acks = OrderAckMode::AtOnce;
+    until("all have arrived", || receiver.state().highest == COUNT);
+    assert_eq!(receiver.state().accepted, (1..=COUNT).collect::<Vec<_>>());
 }

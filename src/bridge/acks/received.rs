@@ -37,6 +37,19 @@ pub(crate) struct AckReceiver {
     pub(crate) tasks: Mutex<JoinSet<()>>,
 }
 
+/// The acknowledgments in a queue's inbox. They are applied when this is dropped, so that those of one read share a
+/// commit: the peer sends only one window of them for each.
+pub(crate) struct AckBatch {
+    receiver: Arc<AckReceiver>,
+    queue: Arc<OutgoingQueue>,
+}
+
+impl Drop for AckBatch {
+    fn drop(&mut self) {
+        self.receiver.spawn(Arc::clone(&self.receiver).settle(Arc::clone(&self.queue)));
+    }
+}
+
 /// How the peer that sent an acknowledgment relates to the destination of the outgoing queue.
 enum AckOrigin {
     /// The machine that the messages were sent to.
@@ -50,8 +63,14 @@ impl AckReceiver {
     /// Handles an incoming order or final acknowledgment, and settles it once its effects are on disk.
     ///
     /// Only the machine that the messages were sent to is trusted: another peer must not be able to make them
-    /// disappear.
-    pub(crate) fn receive(self: &Arc<Self>, message: &UserMessage, peer: Peer, verdict: SettlementHandle) {
+    /// disappear. A batch that it adds to `started` is handled when the caller drops it.
+    pub(crate) fn receive(
+        self: &Arc<Self>,
+        message: &UserMessage,
+        peer: Peer,
+        verdict: SettlementHandle,
+        started: &mut Vec<AckBatch>,
+    ) {
         let acknowledgment = Acknowledgment::read(message);
         let verdict = match acknowledgment {
             Some(acknowledgment) => self.takeovers.offer(acknowledgment, peer.queue_manager, verdict),
@@ -85,7 +104,7 @@ impl AckReceiver {
             }
             AckOrigin::Recipient => {
                 if queue.enqueue(acknowledgment, peer, verdict) {
-                    self.spawn(receiver.settle(queue));
+                    started.push(AckBatch { receiver, queue });
                 }
             }
             AckOrigin::Unverified => self.spawn(async move {

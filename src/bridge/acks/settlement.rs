@@ -1,6 +1,6 @@
 //! Applies order and final acknowledgments to the store (MS-MQQB 3.1.5.6, 3.1.5.7), in batches for each queue.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -12,10 +12,15 @@ use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::{PREFIX, TRANSACTIONAL_DEAD_LETTERS};
-use crate::bridge::services::stored::{read_packet, until_written};
+use crate::bridge::services::stored::{read_id_and_flags, read_packet, until_written};
 use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
 use crate::net::{Peer, SettlementHandle};
 use crate::store::{Position, QueueId, SetAside, StoreError};
+
+/// The number of messages that are moved to `sent:` in one commit, so that other writes are not delayed for long.
+const SHIFT_BATCH: usize = 2048;
+
+type FinalAck = (FinalAckBody, MessageClass, Peer, SettlementHandle);
 
 /// What to do with a sent message when its final acknowledgment arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +72,7 @@ impl AckReceiver {
                     }
                 }
             }
+            let finals = self.remove_read_messages(&queue, finals).await;
             if !finals.is_empty() {
                 self.on_final_acks(&queue, finals).await;
             }
@@ -98,30 +104,24 @@ impl AckReceiver {
         for acknowledged in done {
             let position = Position::of_lowest_priority(acknowledged.arrival);
             self.log_ordered(queue, position, peer);
-            match sent_queue.filter(|_| acknowledged.awaits_final) {
-                Some(sent_queue) => kept.push((position, sent_queue)),
-                None => removed.push(position),
-            }
+            if sent_queue.is_some() && acknowledged.awaits_final { &mut kept } else { &mut removed }.push(position);
         }
         let (name, mut verdict) = (queue.name.to_string(), Some(verdict));
-        let transfers =
-            kept.iter().map(|(position, sent_queue)| (*position, self.store.shift(queue.id, *position, *sent_queue)));
-        // Submit all transfers before awaiting the first, so that they share a commit.
-        let transfers: Vec<_> = transfers.collect();
-        let mut gone = removed.clone();
+        let finish = |positions: &[Position]| {
+            self.outgoing.count_sent(queue, positions.len());
+            self.deliveries.removed(queue.id, positions, SendOutcome::Delivered);
+        };
         if !removed.is_empty() {
             let remove = || self.store.remove(queue.id, removed.clone());
             self.persist(&name, remove(), remove, &mut verdict).await;
             self.balances.delivered(Account::Queue(queue.id), removed.len());
+            finish(&removed);
         }
-        for (position, moved) in transfers {
-            let sent_queue = sent_queue.unwrap_or(queue.id);
-            let transfer = || self.store.shift(queue.id, position, sent_queue);
-            self.persist(&name, moved, transfer, &mut verdict).await;
-            gone.push(position);
+        for positions in kept.chunks(SHIFT_BATCH) {
+            let shift = || self.store.shift_all(queue.id, positions.to_vec(), sent_queue.unwrap_or(queue.id));
+            self.persist(&name, shift(), shift, &mut verdict).await;
+            finish(positions);
         }
-        self.outgoing.count_sent(queue, gone.len());
-        self.deliveries.removed(queue.id, &gone, SendOutcome::Delivered);
         if let Some(verdict) = verdict {
             verdict.stored();
         }
@@ -168,11 +168,49 @@ impl AckReceiver {
         }
     }
 
-    async fn on_final_acks(
-        self: &Arc<Self>,
-        queue: &Arc<OutgoingQueue>,
-        finals: Vec<(FinalAckBody, MessageClass, Peer, SettlementHandle)>,
-    ) {
+    /// Handles the common final acknowledgment with one write for all, and without reading bodies: a program has read
+    /// the message, and it needs no journal copy. Returns the other acknowledgments.
+    async fn remove_read_messages(&self, queue: &OutgoingQueue, finals: Vec<FinalAck>) -> Vec<FinalAck> {
+        let position_of = |(body, class, ..): &FinalAck| {
+            let arrival = queue.sequence().arrival(body.sequence_id, body.sequence_number);
+            arrival.filter(|_| *class == MessageClass::ACK_RECEIVE).map(Position::of_lowest_priority)
+        };
+        let positions: Vec<_> = finals.iter().map(position_of).collect();
+        let subjects = positions.iter().zip(&finals).filter_map(|(at, (body, ..))| Some(((*at)?, body.message)));
+        let ids: Arc<BTreeMap<_, _>> = Arc::new(subjects.collect());
+        if ids.is_empty() {
+            return finals;
+        }
+        let expected = Arc::clone(&ids);
+        let is_read = move |position, packet: &[u8]| {
+            read_id_and_flags(packet).is_some_and(|(id, flags)| {
+                let kind = flags & (UserHeader::TRANSACTION_HEADER | UserHeader::POSITIVE_SOURCE_JOURNAL);
+                expected.get(&position) == Some(&id) && kind == UserHeader::TRANSACTION_HEADER
+            })
+        };
+        let queues = [Some(queue.id), queue.sent_queue.get().copied()].into_iter().flatten().collect();
+        let removal = self.store.remove_matching(queues, ids.keys().copied().collect(), Box::new(is_read));
+        // After a failure, each acknowledgment is tried by itself, and reports its error.
+        let Ok(mut removed) = removal.await else { return finals };
+        removed.sort_unstable();
+        let now = self.clock.now();
+        let unordered = removed.iter().filter(|position| queue.sequence().finish(position.arrival(), now)).count();
+        self.outgoing.count_sent(queue, unordered);
+        self.balances.delivered(Account::Queue(queue.id), removed.len());
+        self.deliveries.removed(queue.id, &removed, SendOutcome::Delivered);
+        let mut others = Vec::new();
+        for (position, (body, class, peer, verdict)) in positions.into_iter().zip(finals) {
+            if position.is_some_and(|at| ids.get(&at) == Some(&body.message) && removed.binary_search(&at).is_ok()) {
+                log_read(queue, body, peer, FinalAckAction::Removed);
+                verdict.stored();
+            } else {
+                others.push((body, class, peer, verdict));
+            }
+        }
+        others
+    }
+
+    async fn on_final_acks(self: &Arc<Self>, queue: &Arc<OutgoingQueue>, finals: Vec<FinalAck>) {
         let (receiver, owned_queue) = (Arc::clone(self), Arc::clone(queue));
         let find_all =
             move || finals.into_iter().map(|ack| (receiver.find(&owned_queue, ack.0, ack.1), ack)).collect::<Vec<_>>();
@@ -261,10 +299,7 @@ impl AckReceiver {
         self.count(queue.id, &subject);
         self.deliveries.removed(queue.id, &[position], outcome);
         if class == MessageClass::ACK_RECEIVE {
-            tracing::debug!(
-                event = "message_delivered", queue = %queue.name, message_id = %body.message, class = %class, peer = %peer,
-                source_machine = %peer.queue_manager, outcome = fate.word(), "the receiving application read a message sent by this bridge"
-            );
+            log_read(queue, body, peer, fate);
         } else {
             let is_kept = fate == FinalAckAction::DeadLetter;
             let replay = is_kept.then(|| self.system_queues.replay.of(TRANSACTIONAL_DEAD_LETTERS));
@@ -310,6 +345,19 @@ impl AckReceiver {
             }
         }
     }
+}
+
+fn log_read(queue: &OutgoingQueue, body: FinalAckBody, peer: Peer, fate: FinalAckAction) {
+    tracing::debug!(
+        event = "message_delivered",
+        queue = %queue.name,
+        message_id = %body.message,
+        class = %MessageClass::ACK_RECEIVE,
+        peer = %peer,
+        source_machine = %peer.queue_manager,
+        outcome = fate.word(),
+        "the receiving application read a message sent by this bridge"
+    );
 }
 
 /// Reports a negative final acknowledgment for a message that is not in the store: another bridge has sent it, the disk

@@ -1,6 +1,6 @@
 //! Decides what a route from a broker does during the life of one channel. A state machine without I/O.
 //!
-//! A route never lowers its prefetch to save memory. A quorum queue puts returned messages behind those that were returned
+//! A route never lowers its prefetch while deliveries are open. A quorum queue puts returned messages behind those that were returned
 //! earlier, so taking only a part of them and returning it would change their order.
 
 mod admission;
@@ -9,6 +9,7 @@ mod sharing;
 mod takeover;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,6 +19,8 @@ use connector_api::{Delivery, IncomingMessage, Receipt};
 use self::admission::Inflow;
 use self::lookahead::Lookahead;
 pub(crate) use self::sharing::{LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
+use self::window::Window;
+pub(crate) use self::window::WindowLimits;
 use crate::bridge::deliveries::DeliveryIdentity;
 use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions, DeliveryLedger, EntryNumber};
 use crate::bridge::services::backoff::Backoff;
@@ -48,6 +51,8 @@ pub(crate) struct ConsumerOptions {
     pub(crate) blocked_timeout: Duration,
     /// How long to wait for the acknowledgment of sent messages before closing the channel.
     pub(crate) drain_timeout: Duration,
+    /// `None` if the prefetch is fixed.
+    pub(crate) window: Option<WindowLimits>,
     /// Jitter for retries, from 0 to 1.
     pub(crate) jitter: f64,
 }
@@ -80,7 +85,9 @@ pub(crate) enum Event<P> {
     Invalid(EntryNumber, String),
     /// The message can't be translated yet, for example without its destination's key.
     Deferred(Box<TranslationJob>),
+    /// This many messages are stored, with this total size.
     Stored {
+        count: usize,
         bytes: usize,
     },
     StoreFailed(PreparedMessage<P>),
@@ -128,6 +135,8 @@ pub(crate) enum CloseReason {
     Blocked(BlockReason),
     /// Deliveries did not fit into memory. Consume again once there is space for many of them.
     Overflow(DroppedDeliveries),
+    /// Consume again at once, with this prefetch.
+    Resized(u16),
 }
 
 #[derive(Debug)]
@@ -162,6 +171,7 @@ impl OverflowedDeliveries {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Consumer<P> {
     options: ConsumerOptions,
     channel: ChannelId,
@@ -169,6 +179,7 @@ pub(crate) struct Consumer<P> {
     backlog_bytes: usize,
     inflow: Inflow,
     lookahead: Lookahead,
+    window: Option<Window>,
     /// Whether the first of the backlog waits for a further delivery.
     waits_for_delivery: bool,
     sharing: Option<Sharing>,
@@ -187,6 +198,8 @@ pub(crate) struct Consumer<P> {
     was_full: bool,
     /// Why the channel ends, and the deadline for draining. Set while draining.
     end: Option<(CloseReason, Moment)>,
+    /// Whether the unsent rows of the draining channel were discarded at least once.
+    has_discarded: bool,
 }
 
 impl<P> Consumer<P> {
@@ -208,6 +221,7 @@ impl<P> Consumer<P> {
             backlog_bytes: 0,
             inflow: Inflow::Since(now),
             lookahead: Lookahead::default(),
+            window: options.window.map(|limits| Window::new(limits, options.channel.prefetch, now)),
             waits_for_delivery: false,
             sharing,
             is_in_round_trip: false,
@@ -223,6 +237,7 @@ impl<P> Consumer<P> {
             healthy_at: Some(now + PROBATION),
             was_full: false,
             end: None,
+            has_discarded: false,
         }
     }
 
@@ -240,8 +255,8 @@ impl<P> Consumer<P> {
     }
 
     /// Whether it waits for the ledger's `Wake`.
-    pub(crate) const fn waits_for_ledger(&self) -> bool {
-        self.end.is_some() || self.overflow.is_some()
+    pub(crate) fn waits_for_ledger(&self) -> bool {
+        self.end.is_some() || self.overflow.is_some() || self.window.as_ref().is_some_and(Window::waits_for_ledger)
     }
 
     /// Whether to receive another delivery. A blocked or draining consumer keeps receiving, to notice a lost channel
@@ -264,13 +279,20 @@ impl<P> Consumer<P> {
         let is_flowing = !self.is_blocked() && self.blocked_since.is_none() && self.overflow.is_none();
         let healthy_at = self.healthy_at.filter(|_| is_flowing);
         let sharing = self.sharing.as_ref().and_then(Sharing::deadline);
-        [self.retry_at, self.pause_begins(), healthy_at, sharing, self.stalled_at(ledger)].into_iter().flatten().min()
+        let window = self.window.as_ref().filter(|_| is_flowing).and_then(Window::deadline);
+        [self.retry_at, self.pause_begins(), healthy_at, sharing, window, self.stalled_at(ledger)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     pub(crate) fn handle(&mut self, event: Event<P>, ledger: &mut DeliveryLedger, now: Moment) {
         match event {
             Event::Delivered(delivery, identity) => {
                 self.inflow = Inflow::Since(now);
+                if let Some(window) = &mut self.window {
+                    window.on_delivery(size(&delivery.message), ledger.open_deliveries(self.channel), now);
+                }
                 if let Some(overflow) = &mut self.overflow {
                     overflow.push(delivery, identity);
                 } else {
@@ -290,12 +312,12 @@ impl<P> Consumer<P> {
                 self.deferred = Some(job);
                 self.healthy_at = Some(now + PROBATION);
             }
-            Event::Stored { bytes } => {
-                self.end_storing(bytes);
+            Event::Stored { count, bytes } => {
+                self.end_storing(count, bytes);
                 self.on_progress(now);
             }
             Event::StoreFailed(prepared_message) => {
-                self.end_storing(prepared_message.bytes);
+                self.end_storing(1, prepared_message.bytes);
                 self.failed.insert(prepared_message.number, prepared_message);
                 (self.was_full, self.healthy_at) = (true, Some(now + PROBATION_AFTER_FULL));
             }
@@ -382,6 +404,10 @@ impl<P> Consumer<P> {
         if self.stalled_at(ledger).is_some_and(|at| at <= now) {
             return Some(CloseReason::Stalled);
         }
+        if !self.is_blocked() && self.overflow.is_none() {
+            let is_idle = self.backlog.is_empty();
+            return self.window.as_mut()?.poll((ledger, self.channel), is_idle, now).map(CloseReason::Resized);
+        }
         if !self.is_blocked() {
             // Closing earlier would discard what is stored, and the route would fetch the same messages again and again.
             let OverflowedDeliveries { queue, deliveries, bytes } =
@@ -433,17 +459,22 @@ impl<P> Consumer<P> {
     }
 
     fn drain(&mut self, end: CloseReason, ledger: &mut DeliveryLedger, now: Moment) {
-        let can_complete = matches!(end, CloseReason::Stopped | CloseReason::Blocked(_));
+        let can_complete = matches!(end, CloseReason::Stopped | CloseReason::Blocked(_) | CloseReason::Resized(_));
         self.end = Some((end, if can_complete { now + self.options.drain_timeout } else { now }));
         ledger.drain_channel(self.channel);
     }
 
     fn poll_draining(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<Action<P>> {
+        // Discarding looks at every open delivery, and a further one adds nothing to discard.
+        let may_skip = self.has_discarded && !self.backlog.is_empty();
         self.admit_rest(ledger, now);
         if self.storing > 0 {
             return None;
         }
-        ledger.discard_unsent(self.channel);
+        if !may_skip {
+            ledger.discard_unsent(self.channel);
+            self.has_discarded = true;
+        }
         let (end, _) = self.end.take_if(|(_, deadline)| *deadline <= now || ledger.is_drained(self.channel))?;
         ledger.close_channel(self.channel, now);
         Some(Action::Close(end))
@@ -471,8 +502,8 @@ impl<P> Consumer<P> {
         self.storing_bytes += prepared_message.bytes;
     }
 
-    const fn end_storing(&mut self, bytes: usize) {
-        self.storing -= 1;
+    const fn end_storing(&mut self, count: usize, bytes: usize) {
+        self.storing -= count;
         self.storing_bytes -= bytes;
     }
 }

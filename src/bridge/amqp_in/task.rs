@@ -1,7 +1,9 @@
 //! Runs one route to MSMQ: opens channels, and does the I/O for their [`Consumer`]s.
 
+mod burst;
 mod factory;
 mod jose;
+mod prefetch;
 mod preparation;
 mod request;
 mod resending;
@@ -17,13 +19,14 @@ use std::time::Duration;
 use connector_api::{Connector, Delivery, Inlet, InletError, InletOptions, Status};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::sync::{OnceCell, mpsc, watch};
+use tokio::sync::{OnceCell, watch};
 
+use self::burst::{Burst, StoreCompletion};
 pub(crate) use self::factory::ConsumerFactory;
 use self::preparation::Packet;
 use self::shared_ledger::LedgerLink;
 use self::unblocking::describe;
-use super::consumer::{Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage, Sharing};
+use super::consumer::{Action, CloseReason, Consumer, ConsumerOptions, Event, Sharing};
 use crate::bridge::acks::takeovers::Takeovers;
 use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions};
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
@@ -33,7 +36,7 @@ use crate::bridge::ids::rollback::RollbackGuard;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::queues::refused::RefusedQueue;
-use crate::bridge::requests::{PendingRequest, Requests};
+use crate::bridge::requests::Requests;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
@@ -46,7 +49,7 @@ use crate::bridge::services::{Services, fairness};
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Stop;
-use crate::store::{NewMessage, QueueId, StoreError, Stream};
+use crate::store::{QueueId, StoreError};
 
 /// How long the broker may take to confirm the end of a channel.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -82,11 +85,8 @@ pub(crate) struct ConsumerTask {
     rejected_takeovers: AtomicU32,
 }
 
-/// An open channel, with the route's shared ledger if it has one.
-type OpenChannel = (Box<dyn Inlet>, Option<(Sharing, LedgerLink)>);
-
-/// The size of a stored message, or the message and why it was not stored.
-type StoreCompletion = Result<usize, Box<(PreparedMessage<Packet>, StoreError)>>;
+/// An open channel, with its prefetch, and the route's shared ledger if it has one.
+type OpenChannel = (Box<dyn Inlet>, u16, Option<(Sharing, LedgerLink)>);
 
 impl ConsumerTask {
     /// Runs until `stop`, and then until the messages that were sent are settled.
@@ -98,29 +98,26 @@ impl ConsumerTask {
         {
             self.note_queue(queue);
         }
-        let (mut backoff, mut last_end) = (Backoff::new(), None);
+        let (mut backoff, mut last_end, mut prefetch) = (Backoff::new(), None, None);
         loop {
             let channel = tokio::select! {
                 biased;
                 () = stop.requested() => break,
-                channel = self.open(last_end, &mut backoff) => channel,
+                channel = self.open(last_end, &mut prefetch, &mut backoff) => channel,
             };
-            let mut consuming = pin!(self.consume(channel, &mut backoff, &mut stop));
-            // A burst ends whenever the task has to wait, for any reason.
-            let end = std::future::poll_fn(|context| {
-                let poll = consuming.as_mut().poll(context);
-                self.services.store.end_burst();
-                poll
-            })
-            .await;
-            last_end = Some(end);
+            last_end = Some(self.consume(channel, &mut backoff, &mut stop).await);
         }
         self.deliveries.with(|ledger, now| ledger.on_route_stopped(source, now));
         self.services.states.set(&config.name, RouteState::Stopped);
     }
 
-    /// Opens a channel, once the reason why the last one ended is gone.
-    async fn open(&self, last_end: Option<CloseReason>, backoff: &mut Backoff) -> OpenChannel {
+    /// Opens a channel, once the reason why the last one ended is gone. `prefetch` is that of the last one.
+    async fn open(
+        &self,
+        last_end: Option<CloseReason>,
+        prefetch: &mut Option<u16>,
+        backoff: &mut Backoff,
+    ) -> OpenChannel {
         let config = &self.route.config;
         match &last_end {
             None => self.services.states.set(&config.name, RouteState::Waiting),
@@ -128,11 +125,16 @@ impl ConsumerTask {
             Some(CloseReason::Stalled) => self.fail("the destination does not acknowledge messages".to_owned()),
             Some(CloseReason::Blocked(obstacle)) => self.wait_until_cleared(obstacle).await,
             Some(CloseReason::Overflow(shortfall)) => self.wait_for_space(*shortfall).await,
-            Some(CloseReason::Stopped) => {}
+            Some(CloseReason::Stopped | CloseReason::Resized(_)) => {}
         }
-        if last_end.is_some() {
-            self.services.clock.sleep(backoff.step((self.services.chance)())).await;
-        }
+        let prefetch = *prefetch.insert(match (&last_end, *prefetch) {
+            (_, None) => self.first_prefetch().await,
+            (Some(CloseReason::Resized(wanted)), Some(last)) => self.change_prefetch(last, *wanted).await,
+            (_, Some(last)) => {
+                self.services.clock.sleep(backoff.step((self.services.chance)())).await;
+                last
+            }
+        });
         if let Some(destination) = self.required_destination() {
             // A machine with a full disk still accepts sessions. The messages already sent are the better probe.
             if matches!(last_end, Some(CloseReason::Unreachable(_) | CloseReason::Stalled | CloseReason::Blocked(_))) {
@@ -145,71 +147,74 @@ impl ConsumerTask {
             None => None,
         };
         let (route, address) = (config.name.clone(), config.from.queue.clone());
-        (self.connector.inlet(InletOptions { route, address, prefetch: config.from.prefetch }).await, shared)
+        (self.connector.inlet(InletOptions { route, address, prefetch }).await, prefetch, shared)
     }
 
-    async fn consume(&self, (mut inlet, shared): OpenChannel, backoff: &mut Backoff, stop: &mut Stop) -> CloseReason {
+    async fn consume(
+        &self,
+        (mut inlet, prefetch, shared): OpenChannel,
+        backoff: &mut Backoff,
+        stop: &mut Stop,
+    ) -> CloseReason {
         let mut connection = self.connector.inlet_status();
         connection.mark_unchanged();
-        let (options, (sharing, mut link)) = (self.options(inlet.round_trip().is_some()), shared.unzip());
+        let (options, (sharing, mut link)) = (self.options(prefetch, inlet.round_trip().is_some()), shared.unzip());
         let (mut consumer, has_former_records) = self.deliveries.with(|ledger, now| {
             (Consumer::new(options, sharing, ledger, now), ledger.has_records_of(options.channel.former_source))
         });
-        let (complete, mut completions) = mpsc::unbounded_channel();
-        let (mut stream, mut wakeups) = (Stream::new(), self.deliveries.wakeups());
+        let (burst, mut completions) = Burst::new(self, consumer.channel());
+        let mut wakeups = self.deliveries.wakeups();
         let own_wakeups = self.deliveries.wakeups_of(consumer.channel());
         let mut interruption = pin!(self.interruption(stop));
         let (mut event, mut round_trip) = (None, None);
-        let end = loop {
-            let next = self.deliveries.with(|ledger, now| {
-                if let Some(event) = event.take() {
-                    consumer.handle(event, ledger, now);
-                }
-                consumer.poll(ledger, now).ok_or_else(|| consumer.deadline(ledger))
-            });
-            match next {
-                Ok(Action::Prepare(job)) => event = Some(self.prepare(job).await),
-                Ok(Action::Store(prepared_message)) => self.store(prepared_message, false, &stream, &complete).await,
-                Ok(Action::Retry(parcels)) => {
-                    stream = Stream::new();
-                    for prepared_message in parcels {
-                        self.store(prepared_message, true, &stream, &complete).await;
+        let consuming = async {
+            loop {
+                let next = self.deliveries.with(|ledger, now| {
+                    if let Some(event) = event.take() {
+                        consumer.handle(event, ledger, now);
                     }
-                }
-                Ok(Action::Resend(job, id, position)) => {
-                    let Some(link) = &mut link else { continue };
-                    event = Box::pin(self.resend(&mut link.takeover, job, id, position)).await.err();
-                }
-                Ok(Action::RoundTrip) => {
-                    round_trip = Some(inlet.round_trip().unwrap_or_else(|| std::future::ready(()).boxed()));
-                }
-                Ok(Action::Sharing(action)) => {
-                    let Some(link) = &mut link else { continue };
-                    event = Box::pin(self.share(link, action)).await.err();
-                }
-                Ok(Action::ReportRepeat(id)) => self.report_repeat(id.as_deref()),
-                Ok(Action::ReportHealthy) => {
-                    backoff.reset();
-                    self.services.states.set(&self.route.config.name, RouteState::Forwarding);
-                }
-                Ok(Action::Close(end)) => break end,
-                Err(deadline) => {
-                    event = tokio::select! {
-                        biased;
-                        Some(completion) = completions.recv() => Some(self.on_completion(completion)),
-                        event = &mut interruption, if !consumer.is_draining() => Some(event),
-                        event = LedgerLink::event(link.as_mut(), self), if !consumer.is_lost() => Some(event),
-                        () = completion(&mut round_trip) => Some(Event::RoundTrip),
-                        received = inlet.receive(), if consumer.wants_delivery() => {
-                            Some(self.on_received(received, inlet.marks_redeliveries(), has_former_records).await)
+                    consumer.poll(ledger, now).ok_or_else(|| consumer.deadline(ledger))
+                });
+                match next {
+                    Ok(Action::Prepare(job)) => event = Some(self.prepare(job).await),
+                    Ok(Action::Store(message)) => burst.add(message).await,
+                    Ok(Action::Retry(messages)) => burst.retry(messages).await,
+                    Ok(Action::Resend(job, id, position)) => {
+                        let Some(link) = &mut link else { continue };
+                        event = Box::pin(self.resend(&mut link.takeover, job, id, position)).await.err();
+                    }
+                    Ok(Action::RoundTrip) => {
+                        round_trip = Some(inlet.round_trip().unwrap_or_else(|| std::future::ready(()).boxed()));
+                    }
+                    Ok(Action::Sharing(action)) => {
+                        let Some(link) = &mut link else { continue };
+                        event = Box::pin(self.share(link, action)).await.err();
+                    }
+                    Ok(Action::ReportRepeat(id)) => self.report_repeat(id.as_deref()),
+                    Ok(Action::ReportHealthy) => {
+                        backoff.reset();
+                        self.services.states.set(&self.route.config.name, RouteState::Forwarding);
+                    }
+                    Ok(Action::Close(end)) => break end,
+                    Err(deadline) => {
+                        event = tokio::select! {
+                            biased;
+                            Some(completion) = completions.recv() => Some(self.on_completion(completion)),
+                            event = &mut interruption, if !consumer.is_draining() => Some(event),
+                            event = LedgerLink::event(link.as_mut(), self), if !consumer.is_lost() => Some(event),
+                            () = completion(&mut round_trip) => Some(Event::RoundTrip),
+                            received = inlet.receive(), if consumer.wants_delivery() => {
+                                Some(self.on_received(received, inlet.marks_redeliveries(), has_former_records).await)
+                            }
+                            () = own_wakeups.notified() => None,
+                            _ = wakeups.changed(), if consumer.waits_for_ledger() => None,
+                            () = self.services.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => None,
                         }
-                        () = own_wakeups.notified() => None,
-                        _ = wakeups.changed(), if consumer.waits_for_ledger() => None,
-                        () = self.services.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => None,
                     }
                 }
             }
         };
+        let end = burst.around(Box::pin(consuming)).await;
         drop((link, round_trip));
         self.close(inlet, consumer.channel(), &end, &connection).await;
         end
@@ -230,19 +235,20 @@ impl ConsumerTask {
         }
     }
 
-    fn options(&self, has_round_trips: bool) -> ConsumerOptions {
+    fn options(&self, prefetch: u16, has_round_trips: bool) -> ConsumerOptions {
         let from = &self.route.config.from;
         ConsumerOptions {
             channel: ChannelOptions {
                 source: self.fingerprinter.source(),
                 former_source: self.fingerprinter.former_source(),
                 settle_after: self.route.settle_after(),
-                prefetch: from.prefetch,
+                prefetch,
                 has_round_trips,
                 is_shared: self.route.ledger().is_some(),
             },
             blocked_timeout: from.settle_after,
             drain_timeout: self.shutdown_timeout.min(MAX_DRAIN),
+            window: self.window_limits(prefetch, has_round_trips),
             jitter: (self.services.chance)(),
         }
     }
@@ -288,45 +294,6 @@ impl ConsumerTask {
         }
     }
 
-    async fn store(
-        &self,
-        mut prepared_message: PreparedMessage<Packet>,
-        is_retry: bool,
-        stream: &Stream,
-        complete: &mpsc::UnboundedSender<StoreCompletion>,
-    ) {
-        self.services.store.ready().await;
-        let PreparedMessage { queue, content: Packet { id, priority, kind, .. }, .. } = prepared_message;
-        self.note_queue(queue);
-        let message = NewMessage {
-            marks: self.marks(),
-            queue_quota: self.route.config.to.quota,
-            counts_too: self.outgoing.kept_until_final(queue),
-            stream: Some(stream.clone()),
-            ..NewMessage::plain(queue, priority, prepared_message.content.frame.clone(), self.services.clock.unix_now())
-        };
-        let record = self.deliveries.with(|ledger, _| ledger.on_storing(prepared_message.number, queue, id));
-        let request = prepared_message.content.request.as_deref_mut().map(PendingRequest::commit).cloned();
-        let (route, deliveries, complete) = (Arc::clone(&self.route), self.deliveries.clone(), complete.clone());
-        // Runs on the store's thread, so that the ledger learns of a row before it can learn of its removal.
-        let done = move |outcome| {
-            let completion = match outcome {
-                Ok(position) => {
-                    route.counters.received(kind, prepared_message.bytes);
-                    deliveries.with(|ledger, now| ledger.on_stored(prepared_message.number, (queue, position), now));
-                    Ok(prepared_message.bytes)
-                }
-                Err(error) => Err(Box::new((prepared_message, error))),
-            };
-            // The receiver is gone only if the whole bridge was dropped.
-            let _ = complete.send(completion);
-        };
-        match record {
-            Some(record) => self.services.store.submit_delivery(message, record, request.as_ref(), is_retry, done),
-            None => done(Err(StoreError::Interrupted)),
-        }
-    }
-
     fn marks(&self) -> u8 {
         if self.route.keeps_expired() { AuthenticationFlags::KEEP_EXPIRED } else { 0 }
     }
@@ -346,7 +313,7 @@ impl ConsumerTask {
 
     fn on_completion(&self, completion: StoreCompletion) -> Event<Packet> {
         let (prepared_message, error) = match completion {
-            Ok(bytes) => return Event::Stored { bytes },
+            Ok((count, bytes)) => return Event::Stored { count, bytes },
             Err(failure) => *failure,
         };
         self.route.counters.held();

@@ -186,7 +186,8 @@ impl<'a> ForwarderDriver<'a> {
             self.route.counters.in_flight(self.in_flight.len());
             match self.machine.poll(now) {
                 Some(action) => {
-                    if let Some(is_settled) = self.perform(action).await {
+                    // Boxed, so that an idle route does not hold the memory of this future.
+                    if let Some(is_settled) = Box::pin(self.perform(action)).await {
                         return is_settled;
                     }
                 }
@@ -210,7 +211,7 @@ impl<'a> ForwarderDriver<'a> {
             }
         };
         tokio::select! {
-            settled = self.in_flight.settled() => self.on_settled(settled).await,
+            settled = self.in_flight.settled() => Box::pin(self.on_settled(settled)).await,
             positions = self.removals.next() => {
                 self.handle(if self.removals.is_empty() { Event::RemovalsEnded } else { Event::Removed(positions) });
             }

@@ -16,6 +16,7 @@ mod retention;
 mod sending;
 mod settling;
 mod sharing;
+mod stall;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,8 @@ pub(crate) use self::matching::{Admission, Evidence};
 pub(crate) use self::sending::{SendOutcome, SendPermission};
 use self::settling::RoundTrip;
 pub(crate) use self::sharing::LogQueue;
+pub(crate) use self::stall::Stall;
+use self::stall::StallMeter;
 use super::{Attempt, Source};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
@@ -36,7 +39,9 @@ use crate::store::{DeliveryRecord, DeliveryUpdate, QueueId, RowKey};
 /// The number of a [`DeliveryRecord`].
 pub(crate) type EntryNumber = u64;
 
-type FingerprintIndex = BTreeSet<([u8; 16], EntryNumber)>;
+/// A fingerprint in the form that is fastest to compare.
+type FingerprintKey = (u64, u64);
+type FingerprintIndex = BTreeSet<(FingerprintKey, EntryNumber)>;
 
 /// One consumer on one queue of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,7 +71,7 @@ pub(crate) enum Action {
     Commit(DeliveryUpdate),
     /// Wake the senders and consumers that are waiting for the ledger.
     Wake,
-    /// Wake a channel's consumer, which has to make a round trip or append to the shared ledger.
+    /// Wake a channel's consumer, which has to make a round trip, append to the shared ledger or examine a stall.
     WakeConsumer(ChannelId),
     /// Log that this many rows of the queue were discarded, because the shared ledger leaves them to another bridge.
     ReportDiscarded(QueueId, usize),
@@ -76,18 +81,19 @@ pub(crate) enum Action {
 
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryLedger {
-    entries: BTreeMap<EntryNumber, LedgerEntry>,
+    /// Boxed, because a map that only grows at its end leaves half of each node empty.
+    entries: BTreeMap<EntryNumber, Box<LedgerEntry>>,
     by_fingerprint: FingerprintIndex,
     /// Entries whose channel ended before they were settled: the broker will deliver them again.
     returned: FingerprintIndex,
     /// Entries that were settled shortly before their channel failed: the broker may deliver them again.
     awaited: FingerprintIndex,
     by_kept_id: BTreeSet<([u8; MessageId::SIZE], EntryNumber)>,
-    by_row: HashMap<RowKey, EntryNumber>,
+    by_row: foldhash::HashMap<RowKey, EntryNumber>,
     /// Entries that the shared ledger lists as unsettled, or may list so.
     by_logged_id: HashMap<MessageId, EntryNumber>,
     /// Messages that are being stored. A sender can read a row before its commit is reported.
-    storing: HashMap<(QueueId, MessageId), EntryNumber>,
+    storing: foldhash::HashMap<(QueueId, MessageId), EntryNumber>,
     /// Discarded rows that a sender may already have read, and whether their removal is committed.
     discarded: BTreeMap<RowKey, bool>,
     /// Those of `discarded` that the ledger itself removes, because the broker still has their messages.
@@ -154,6 +160,7 @@ struct Channel {
     to_log: LogQueue,
     is_draining: bool,
     progress_at: Moment,
+    stall: StallMeter,
 }
 
 /// The state of one route, shared by all its channels.
@@ -171,6 +178,11 @@ struct RouteRecord {
     changed_at: Moment,
     /// Whether its shared ledger is known to have been in use.
     has_used_log: bool,
+}
+
+const fn fingerprint_key(fingerprint: [u8; 16]) -> FingerprintKey {
+    let number = u128::from_be_bytes(fingerprint);
+    ((number >> 64) as u64, number as u64)
 }
 
 impl RowState {
@@ -202,8 +214,8 @@ impl LedgerEntry {
         }
     }
 
-    const fn key(&self) -> ([u8; 16], EntryNumber) {
-        (self.record.fingerprint, self.record.number)
+    const fn key(&self) -> (FingerprintKey, EntryNumber) {
+        (fingerprint_key(self.record.fingerprint), self.record.number)
     }
 
     const fn source(&self) -> Source {
@@ -259,7 +271,7 @@ impl DeliveryLedger {
     }
 
     pub(crate) fn poll(&mut self) -> Option<Action> {
-        if self.update != DeliveryUpdate::default() {
+        if !self.update.is_empty() {
             return Some(Action::Commit(std::mem::take(&mut self.update)));
         }
         self.actions.pop_front()
@@ -300,6 +312,7 @@ impl DeliveryLedger {
             to_log: LogQueue::default(),
             is_draining: false,
             progress_at: now,
+            stall: StallMeter::default(),
         };
         self.channels.insert(id, channel);
         id
@@ -317,7 +330,7 @@ impl DeliveryLedger {
         // The withheld delivery is about to be settled, and precedes the others.
         let open = channel.open.values().copied().filter(|number| channel.withheld != Some(*number));
         let unsent: Vec<_> =
-            open.filter(|number| self.entries.get(number).is_some_and(LedgerEntry::is_discardable)).collect();
+            open.filter(|number| self.entry(*number).is_some_and(LedgerEntry::is_discardable)).collect();
         for number in unsent {
             self.remove_requeued(number);
         }
@@ -329,7 +342,7 @@ impl DeliveryLedger {
         let is_sent = |entry: &LedgerEntry| matches!(entry.row, RowState::Logging(_) | RowState::Sent(_));
         let is_drained = channel.settling.is_empty()
             && channel.withheld.is_none()
-            && !channel.open.values().any(|number| self.entries.get(number).is_some_and(is_sent));
+            && !channel.open.values().any(|number| self.entry(*number).is_some_and(is_sent));
         self.has_waiters |= !is_drained;
         is_drained
     }
@@ -420,12 +433,16 @@ impl DeliveryLedger {
         for channel in self.channels.values() {
             let Some(settle_after) = channel.options.settle_after else { continue };
             let is_due = |entry: &LedgerEntry| entry.row.key().is_some() && entry.changed_at + settle_after <= now;
-            due.extend(channel.open.values().filter(|number| self.entries.get(number).is_some_and(is_due)));
+            due.extend(channel.open.values().filter(|number| self.entry(**number).is_some_and(is_due)));
         }
         for number in due {
             self.settle(number, now);
         }
         self.expire(now);
+    }
+
+    fn entry(&self, number: EntryNumber) -> Option<&LedgerEntry> {
+        self.entries.get(&number).map(Box::as_ref)
     }
 
     fn set_flag(&mut self, number: EntryNumber, flag: u8) {
@@ -440,7 +457,7 @@ impl DeliveryLedger {
         self.next_number = number.saturating_add(1);
         self.by_fingerprint.insert(entry.key());
         self.sources.entry(entry.source()).or_default().entries.insert(number);
-        self.entries.insert(number, entry);
+        self.entries.insert(number, Box::new(entry));
     }
 
     /// Removes the entry of a delivery that returns to the broker unsent.
@@ -461,7 +478,7 @@ impl DeliveryLedger {
     }
 
     /// Forgets an entry. Its row stays in the outgoing queue.
-    fn forget(&mut self, number: EntryNumber) -> Option<LedgerEntry> {
+    fn forget(&mut self, number: EntryNumber) -> Option<Box<LedgerEntry>> {
         let mut entry = self.entries.remove(&number)?;
         for index in [&mut self.by_fingerprint, &mut self.returned, &mut self.awaited] {
             index.remove(&entry.key());

@@ -10,7 +10,7 @@ use super::misses::KeyCacheMisses;
 use super::rate_limit::{RsaRateLimiter, TokenGrant};
 use super::throttle::{DecryptionAttempt, DecryptionThrottle};
 use crate::bridge::services::cpu_pool::CpuPool;
-use crate::config::Config;
+use crate::config::{Config, KeyCacheConfig, Options};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::UserMessage;
 use crate::net::Clock;
@@ -81,12 +81,10 @@ const SUSPECT_PAUSE_FACTOR: u32 = 4;
 const TRIES: usize = 16;
 
 impl BodyDecryptor {
-    pub(crate) fn from_config(config: &Config, keyring: Keyring, clock: Clock) -> Self {
-        let cache = KeyCache::new(CacheLimits {
-            machines: config.key_cache.machines,
-            keys_per_machine: config.key_cache.keys_per_machine,
-            lifetime: config.key_cache.lifetime,
-        });
+    pub(crate) fn from_config(config: &Config, options: &Options, keyring: Keyring, clock: Clock) -> Self {
+        let KeyCacheConfig { machines, keys_per_machine, lifetime } = config.key_cache;
+        let memory = options.key_cache_memory.unwrap_or(KeyCache::DEFAULT_MEMORY);
+        let cache = KeyCache::with_memory(CacheLimits { machines, keys_per_machine, lifetime }, memory);
         Self::new(keyring, cache, CpuPool::all_but_one(), clock)
     }
 
@@ -237,6 +235,9 @@ impl BodyDecryptor {
         let (keyring, found) = self.look_up(sealed, KeyCache::look_up);
         if matches!(found, Lookup::Miss(_)) {
             self.0.misses.count(sealed.source(), address);
+            if let Some(limit) = self.0.cache.why_evicted(sealed) {
+                self.0.misses.report_eviction(limit, sealed.source(), self.0.clock.now());
+            }
             tracing::debug!(
                 event = "key_cache_miss", source_machine = %sealed.source(), address = %address, cipher = %sealed.cipher(),
                 "the symmetric key of a message is not cached and needs an RSA operation"

@@ -1,32 +1,60 @@
-//! Counts key cache misses per source machine.
+//! Counts key cache misses per source machine, and reports those that a larger cache would have avoided.
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use lru::LruCache;
 
+use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
+use crate::security::CacheLimit;
 
 /// Senders choose their GUIDs, so the table needs a limit. A machine that misses often is never the least recently
 /// used.
 const TRACKED: NonZeroUsize = NonZeroUsize::MIN.saturating_add(4095);
 const NAMED: usize = 5;
+const REPORT_INTERVAL: Duration = Duration::from_hours(1);
 
-/// Misses by source machine, with its latest address.
 #[derive(Debug)]
-pub(super) struct KeyCacheMisses(Mutex<LruCache<Guid, (u64, IpAddr)>>);
+pub(super) struct KeyCacheMisses {
+    /// Misses by source machine, with its latest address.
+    machines: Mutex<LruCache<Guid, (u64, IpAddr)>>,
+    /// When each [`CacheLimit`] may be reported again.
+    next_report: Mutex<[Moment; 3]>,
+}
 
 impl KeyCacheMisses {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(LruCache::sparse(TRACKED)))
+        Self { machines: Mutex::new(LruCache::sparse(TRACKED)), next_report: Mutex::default() }
     }
 
     pub(super) fn count(&self, machine: Guid, address: IpAddr) {
         let mut machines = self.locked();
         let entry = machines.get_or_insert_mut(machine, || (0, address));
         *entry = (entry.0 + 1, address);
+    }
+
+    /// Warns that a machine has used a key that was evicted for `limit`.
+    pub(super) fn report_eviction(&self, limit: CacheLimit, machine: Guid, now: Moment) {
+        let [memory, machines, keys] = &mut *self.next_report.lock().unwrap_or_else(PoisonError::into_inner);
+        let (setting, next_report) = match limit {
+            CacheLimit::Memory => ("memory", memory),
+            CacheLimit::Machines => ("machines", machines),
+            CacheLimit::KeysPerMachine => ("keys_per_machine", keys),
+        };
+        if now < *next_report {
+            return;
+        }
+        *next_report = now + REPORT_INTERVAL;
+        tracing::warn!(
+            event = "key_cache_too_small",
+            source_machine = %machine,
+            remedy = %format_args!("raise {setting} in [key_cache], and restart the bridge"),
+            "the key cache has evicted a key that is still in use, which costs an RSA operation each time"
+        );
     }
 
     /// Returns the machines with the most misses, as `GUID (ADDRESS): COUNT, …`; `None` before the first miss.
@@ -40,7 +68,7 @@ impl KeyCacheMisses {
     }
 
     fn locked(&self) -> MutexGuard<'_, LruCache<Guid, (u64, IpAddr)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.machines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

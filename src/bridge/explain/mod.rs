@@ -346,7 +346,7 @@ impl Explainer {
         }
         let manager = &config.queue_manager;
         let listed = listed_access(&config.routes, &options, &manager.name, directory.as_deref()).await?;
-        let opener = BodyDecryptor::from_config(&config, Keyring::default(), clock);
+        let opener = BodyDecryptor::from_config(&config, &options, Keyring::default(), clock);
         let checker = SecurityChecker::new(directory.clone(), opener.cpu_pool(), clock, Arc::default());
         let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
         let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);

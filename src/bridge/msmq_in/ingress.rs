@@ -23,7 +23,7 @@ use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::security_checks::{SecurityCheckResult, SecurityChecker};
 use crate::bridge::services::Services;
 use crate::config::{Acknowledge, OnQuota};
-use crate::mqqb::wire::{AckRequest, Guid, MessageClass, MessageId, UserKind, UserMessage};
+use crate::mqqb::wire::{AckRequest, Guid, MessageClass, MessageId, UserMessage};
 use crate::net::{MessageHandler, Peer, ReceivedMessage, SessionHandler, SettlementHandle};
 use crate::store::{InSequence, NewMessage, Offer, OverflowAction, SetAside, Stream, WritePolicy};
 
@@ -33,7 +33,7 @@ pub struct Ingress {
     pub(crate) services: Arc<Services>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) acknowledger: Acknowledger,
-    ack_receiver: Arc<AckReceiver>,
+    pub(super) ack_receiver: Arc<AckReceiver>,
     pub(crate) order_acks: OrderAcks,
     pub(crate) dead_letters: DeadLetters,
     pub(super) refused: RefusedQueue,
@@ -129,10 +129,6 @@ impl Ingress {
     ) -> Option<CheckedMessage> {
         let ReceivedMessage { message, frame, peer } = &arrival;
         let peer = *peer;
-        if message.kind() != UserKind::Message {
-            self.ack_receiver.receive(message, peer, verdict);
-            return None;
-        }
         destinations.note_machine(&self.acknowledger.return_addresses, peer);
         self.note_acknowledgment(message, peer);
         self.note_requester(message, peer);

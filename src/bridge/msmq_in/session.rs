@@ -8,12 +8,13 @@ use tokio::sync::{mpsc, watch};
 use super::ingress::{CheckedMessage, Ingress};
 use super::unreadable::UnreadablePacket;
 use crate::bridge::acks::order_acks::DestinationKeys;
+use crate::bridge::acks::received::AckBatch;
 use crate::bridge::encryption::decryptor::{DecryptionRequester, SenderTrustLevel};
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::RouteCache;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::security_checks::{NotAdmitted, SecurityCheckResult, SecurityChecker, SessionLiveness};
-use crate::mqqb::wire::{UndecodableMessage, UserMessage};
+use crate::mqqb::wire::{UndecodableMessage, UserKind, UserMessage};
 use crate::net::{MessageHandler, Peer, ReceivedMessage, SettlementHandle};
 use crate::store::Stream;
 use crate::telemetry::SessionSkew;
@@ -34,6 +35,8 @@ pub(crate) struct SessionIngress {
     skew: SessionSkew,
     destinations: DestinationKeys,
     routes: RouteCache,
+    /// Present during a burst.
+    ack_batches: Option<Vec<AckBatch>>,
 }
 
 /// A work item for the task that runs a session's security checks.
@@ -109,6 +112,7 @@ impl SessionIngress {
             skew: SessionSkew::default(),
             destinations: DestinationKeys::default(),
             routes: RouteCache::default(),
+            ack_batches: None,
         }
     }
 
@@ -164,6 +168,11 @@ impl MessageHandler for SessionIngress {
         let sent = u64::from(arrival.message.user.sent_time);
         let now = self.ingress.services.clock.unix_now();
         self.skew.note(&self.ingress.services.counters.skew, sent, now);
+        if arrival.message.kind() != UserKind::Message {
+            let mut at_once = Vec::new();
+            let batches = self.ack_batches.as_mut().unwrap_or(&mut at_once);
+            return self.ingress.ack_receiver.receive(&arrival.message, arrival.peer, verdict, batches);
+        }
         let Some(checked) = self.ingress.judge(arrival, verdict, now, &mut self.destinations, &mut self.routes) else {
             return;
         };
@@ -180,6 +189,14 @@ impl MessageHandler for SessionIngress {
     fn receive_unreadable(&mut self, packet: UndecodableMessage, peer: Peer, verdict: SettlementHandle) -> bool {
         let unread = UnreadablePacket::new(&self.ingress, packet, peer, verdict, &mut self.destinations);
         unread.map(|unread| self.leave(SecurityCheckJob::Unread(Box::new(unread)))).is_some()
+    }
+
+    fn begin_burst(&mut self) {
+        self.ack_batches = Some(Vec::new());
+    }
+
+    fn end_burst(&mut self) {
+        self.ack_batches = None;
     }
 }
 

@@ -15,8 +15,9 @@ use crate::bridge::deliveries::ledger::SendOutcome;
 use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::addressing::addressed;
 use crate::bridge::peers::locator::{AddressTable, known_machine};
+use crate::bridge::peers::order_queue::is_order_queue;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
-use crate::bridge::queues::removals::Removals;
+use crate::bridge::queues::removals::{Gathering, Removals};
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::reader_lock::asked_for;
 use crate::mqqb::wire::UserKind;
@@ -27,6 +28,14 @@ use crate::store::{Position, Reader, StoreError};
 pub(super) const READ_BYTES: usize = 4 << 20;
 /// How often a failing queue is checked for expired messages, and a failed read is retried.
 const TICK: Duration = Duration::from_secs(1);
+
+/// A peer acknowledges this many messages without waiting for its timer: the bits of `RecoverableMsgAckFlags`.
+const FULL_ACK: usize = 32;
+/// The removals that share a commit while acknowledgments keep arriving. The broker waits for them, so they are at most
+/// half of the default prefetch.
+const REMOVALS: Gathering = Gathering { count: 128, delay: Duration::from_millis(3) };
+/// Nothing waits for the removal of order and final acknowledgments.
+const ACK_REMOVALS: Gathering = Gathering { count: 1024, delay: Duration::from_millis(100) };
 
 pub(super) struct OutgoingSender {
     pub(super) context: Arc<SenderContext>,
@@ -77,7 +86,7 @@ impl OutgoingSender {
             addresses: context.connections.locator.changes(),
             key: context.connections.locator.session_key(&queue.name),
             transmitter: Transmitter::new(queue.id, context.store.restored_below()),
-            reader: context.store.reader(queue.id),
+            reader: context.store.reader(queue.id).following(),
             watcher: context.store.reader(queue.id),
             sweeps: ExpiryScanSchedule::default(),
             removals: Removals::new(context.store.clone(), context.clock, queue.id, queue.name.to_string()),
@@ -314,7 +323,13 @@ impl OutgoingSender {
         self.queue.state.works(peer);
         if !positions.is_empty() {
             context.outgoing.count_sent(&self.queue, positions.len());
-            self.removals.start(positions, Vec::new());
+            let is_busy = self.transmitter.is_sending() || self.removals.gathered() + positions.len() >= FULL_ACK;
+            let gathering = match (is_busy, is_order_queue(&self.queue.name)) {
+                (false, _) => Gathering { count: 1, ..REMOVALS },
+                (true, false) => REMOVALS,
+                (true, true) => ACK_REMOVALS,
+            };
+            self.removals.gather(positions, gathering);
         }
         context.connections.pool.worked(&self.key).await;
     }

@@ -4,8 +4,10 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
+
+use foldhash::HashMap;
 
 use crate::bridge::deliveries::Source;
 use crate::bridge::deliveries::ledger::{DeliveryLedger, SendPermission};
@@ -201,7 +203,7 @@ impl Transmitter {
             cursor: Cursor::Start,
             pending: VecDeque::new(),
             has_session: false,
-            in_flight: HashMap::new(),
+            in_flight: HashMap::default(),
             bytes_in_flight: 0,
             next_token: 0,
             removing: 0,
@@ -278,6 +280,11 @@ impl Transmitter {
     /// Whether no message is in flight or being removed.
     pub(crate) fn is_quiet(&self) -> bool {
         self.in_flight.is_empty() && self.removing == 0
+    }
+
+    /// Whether any message lacks its session acknowledgment.
+    pub(crate) fn is_sending(&self) -> bool {
+        !self.in_flight.is_empty()
     }
 
     /// Handles the rows from a read. An empty `rows` means the end of the queue.
@@ -473,7 +480,7 @@ impl Transmitter {
     ) -> Action {
         let (position, bytes) = (stored.position, stored.frame.len());
         let is_journaled = message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL);
-        let source = context.ledger.on_sent((self.queue, position));
+        let source = context.ledger.on_sent((self.queue, position), context.now);
         let disposal = match place {
             Some(_) => {
                 let awaits_final = is_journaled || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL);

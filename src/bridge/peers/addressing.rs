@@ -43,7 +43,7 @@ pub(crate) fn addressed(
 /// destination, because the signature may cover it.
 fn other_name(message: &UserMessage, queue: &FormatName) -> Option<QueueField> {
     let (QueueField::Direct(field), FormatName::Direct(name)) = (&message.user.destination, queue) else { return None };
-    let name = DirectField { name: WideText::from_text(&name.to_text()), ..DirectField::default() };
-    let is_same = field.name == name.name || field.name.to_text().eq_ignore_ascii_case(&name.name.to_text());
-    (!is_same && !message.is_signed()).then_some(QueueField::Direct(name))
+    let name = name.to_text();
+    let is_other = !message.is_signed() && !field.name.to_text().eq_ignore_ascii_case(&name);
+    is_other.then(|| QueueField::Direct(DirectField { name: WideText::from_text(&name), ..DirectField::default() }))
 }

@@ -13,9 +13,12 @@ use crate::store::{NewMessage, Position, QueueId, RetentionQueue, Store, StoreEr
 const RETRY_BATCH: usize = 32;
 /// Delay before retrying a failed removal.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Time and size limits for batching removals that no sender waits for, so that they share one sync.
-const GATHERING: Duration = Duration::from_millis(10);
-const GATHERED: usize = 64;
+/// How many removals are gathered, and for how long, so that they share one sync.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Gathering {
+    pub(crate) count: usize,
+    pub(crate) delay: Duration,
+}
 
 /// The pending removals of one queue. Failed removals are retried. Until one succeeds, a restart would send its
 /// messages again (marked as redelivered where possible), so nothing is lost.
@@ -70,12 +73,17 @@ impl Removals {
     }
 
     /// Adds messages to the next batch of removals. With a journal they are removed at once, to keep their order in it.
-    pub(crate) fn gather(&mut self, positions: Vec<Position>) {
-        let (_, gathered) = self.gathered.get_or_insert_with(|| (self.clock.now() + GATHERING, Vec::new()));
+    pub(crate) fn gather(&mut self, positions: Vec<Position>, Gathering { count, delay }: Gathering) {
+        let (_, gathered) = self.gathered.get_or_insert_with(|| (self.clock.now() + delay, Vec::new()));
         gathered.extend(positions);
-        if gathered.len() >= GATHERED || self.journal.is_some() {
+        if gathered.len() >= count || self.journal.is_some() {
             self.start_gathered();
         }
+    }
+
+    /// Returns the size of the next batch so far.
+    pub(crate) fn gathered(&self) -> usize {
+        self.gathered.as_ref().map_or(0, |(_, positions)| positions.len())
     }
 
     fn start_gathered(&mut self) {

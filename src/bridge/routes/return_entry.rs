@@ -40,6 +40,11 @@ impl ReturnEntry {
         self.config.settle_after(&self.options)
     }
 
+    /// Returns whether the route may raise its prefetch above `from.prefetch`.
+    pub(crate) const fn adapts_prefetch(&self) -> bool {
+        self.options.adapts_prefetch
+    }
+
     /// `from.ledger`.
     pub(crate) fn ledger(&self) -> Option<&str> {
         self.options.ledger.as_deref()

@@ -79,7 +79,7 @@ impl Bridge {
             parts;
         check_connectors(&config, &connectors)?;
         options.check_pull_sources(&config).map_err(|lost| RouteTableError::Lost(lost.to_string()))?;
-        let opener = BodyDecryptor::from_config(&config, keyring, clock);
+        let opener = BodyDecryptor::from_config(&config, options, keyring, clock);
         let services = Arc::new(services(store, &config, clock, chance, &opener));
         let routing =
             RoutingLayer::build(&services, &mut config, options, guid, directory.clone(), opener, credentials).await?;
@@ -496,7 +496,7 @@ mod tests {
         let store = Store::open(&folder.path().join("store.redb"), options).unwrap();
         let locator = Locator::new(None, ReturnAddresses::load(&store).unwrap());
         let clock = Clock::start();
-        let opener = BodyDecryptor::from_config(&config, Keyring::default(), clock);
+        let opener = BodyDecryptor::from_config(&config, &Options::default(), Keyring::default(), clock);
         let sealer = sealer(&config, Guid::NULL, None, &locator, &opener, clock).unwrap();
 
         let opening = opener.cpu_pool().stop().await;

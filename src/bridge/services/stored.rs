@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::mqqb::wire::{BaseHeader, Frame, Malformed, UserMessage};
+use crate::mqqb::wire::{BaseHeader, Frame, Guid, Malformed, MessageId, UserMessage};
 use crate::net::Clock;
 use crate::store::StoreError;
 
@@ -19,6 +19,15 @@ pub(crate) struct InvalidStoredPacket(#[from] Malformed);
 /// Decodes a packet in the form of a session. A pulled message is an error: local queues are read with `StoredPacket`.
 pub(crate) fn read_packet(packet: &Bytes) -> Result<UserMessage, InvalidStoredPacket> {
     Ok(UserMessage::decode(&Frame::new(packet.clone())?)?)
+}
+
+/// Reads the message id and `UserHeader.Flags` from the start of a packet in the form of a session.
+pub(crate) fn read_id_and_flags(packet: &[u8]) -> Option<(MessageId, u32)> {
+    const BETWEEN: usize = 16 /* QueueManagerAddress */ + 4 /* TimeToBeReceived */ + 4 /* SentTime */;
+    let (source, rest) = packet.get(BaseHeader::SIZE..)?.split_first_chunk()?;
+    let (ordinal, rest) = rest.get(BETWEEN..)?.split_first_chunk()?;
+    let id = MessageId { source: Guid::from_wire(*source), ordinal: u32::from_le_bytes(*ordinal) };
+    Some((id, u32::from_le_bytes(*rest.first_chunk()?)))
 }
 
 /// Awaits a write, and retries it with `again` until it succeeds. Fails only if the store is closed or the message is

@@ -113,6 +113,7 @@ struct Scenario {
     unsendable: Unsendable,
     /// Without one, the broker drops what is rejected.
     has_dead_letter_exchange: bool,
+    adapts_prefetch: bool,
 }
 
 impl Scenario {
@@ -159,7 +160,7 @@ fn number(body: &[u8]) -> u32 {
 
 /// Returns the number of messages that were resent for another bridge.
 fn simulate(scenario: Scenario) -> usize {
-    let (routes, mut taken_over) = (bridge::routes(scenario), 0);
+    let (routes, mut taken_over, mut prefetch_changes) = (bridge::routes(scenario), 0, 0);
     for seed in test_support::seeds::range(SEEDS) {
         println!("seed {seed}: {scenario:?}");
         let mut world = World {
@@ -207,7 +208,9 @@ fn simulate(scenario: Scenario) -> usize {
         }
         audit::check_outcome(&world, &bridges, ids);
         taken_over += world.audit.taken_over;
+        prefetch_changes += world.audit.prefetch_changes;
     }
+    assert_eq!(prefetch_changes > 0, scenario.adapts_prefetch);
     taken_over
 }
 
@@ -226,6 +229,7 @@ const ONE_BRIDGE: Scenario = Scenario {
     answers_obsolete: true,
     unsendable: Unsendable::Absent,
     has_dead_letter_exchange: true,
+    adapts_prefetch: false,
 };
 const REJECTING: Scenario = Scenario {
     faults: &[Fault::Crash, Fault::Restart, Fault::Reload, Fault::BrokerCut, Fault::WindowsOff, Fault::StoreFull],
@@ -260,6 +264,15 @@ const NEVER_DUE: Option<Duration> = Some(Duration::from_mins(25));
 fn one_bridge_delivers_transactional_messages_once_and_in_order() {
     simulate(ONE_BRIDGE);
     simulate(Scenario { settle_after: None, ..ONE_BRIDGE });
+}
+
+#[test]
+fn a_prefetch_that_grows_causes_no_further_duplicates() {
+    use Fault::{Crash, PowerLoss, Severed, Stall, UnnoticedCut};
+    let growing = Scenario { adapts_prefetch: true, ..ONE_BRIDGE };
+    simulate(growing);
+    let faults = &[PowerLoss, UnnoticedCut, Stall, Severed, Crash];
+    simulate(Scenario { faults, duplicates: Duplicates::ReportedWithoutId, ..growing });
 }
 
 #[test]

@@ -4,27 +4,28 @@ use redb::WriteTransaction;
 
 use super::Batch;
 use crate::store::engine_errors::DatabaseFailure;
-use crate::store::{DeliveryRecord, DeliveryUpdate, Enqueued, NewMessage, Note, StoreError, deliveries, schema};
+use crate::store::{DeliveryUpdate, Enqueued, NewDelivery, Position, StoreError, deliveries, schema};
 
 impl<'r> Batch<'_, 'r> {
     pub(super) fn store_delivery(
         &mut self,
         transaction: &WriteTransaction,
-        message: &'r NewMessage,
-        (record, request): &'r (DeliveryRecord, Option<Note>),
-        is_retry: bool,
-    ) -> Result<Result<Enqueued, StoreError>, DatabaseFailure> {
-        if is_retry
+        NewDelivery { message, record, request, is_retry }: &'r NewDelivery,
+    ) -> Result<Result<Position, StoreError>, DatabaseFailure> {
+        if *is_retry
             && let Some((_, (_, position))) = deliveries::find(&transaction.open_table(schema::NOTES)?, record.number)?
         {
-            return Ok(Ok(Enqueued::Stored(position)));
+            return Ok(Ok(position));
         }
-        let outcome = self.store_in_stream(message, false);
-        if let Ok(Enqueued::Stored(position)) = outcome {
-            self.new_deliveries.push((record, (message.queue, position)));
-            self.notes.extend(request);
-        }
-        Ok(outcome)
+        let position = match self.store_in_stream(message, false) {
+            Ok(Enqueued::Stored(position)) => position,
+            Ok(other) => return Ok(Err(StoreError::Disk(format!("unexpected outcome for a delivery: {other:?}")))),
+            Err(error) => return Ok(Err(error)),
+        };
+        self.new_deliveries.push((record, (message.queue, position)));
+        self.notes.extend(request);
+        self.keep_copy(message, position);
+        Ok(Ok(position))
     }
 
     pub(super) fn update_deliveries(&mut self, update: &'r DeliveryUpdate) -> Result<(), DatabaseFailure> {

@@ -1,12 +1,13 @@
 //! Moves message rows between queues. Frame slices are not copied.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use redb::ReadableTable;
 
 use super::{Batch, MessageHistory, QuotaMode, in_stream};
 use crate::store::engine_errors::DatabaseFailure;
-use crate::store::schema::{self, Row, RowHeader};
+use crate::store::schema::{self, MessageKey, Row, RowHeader};
 use crate::store::{
     Change, Enqueued, IfFull, NewMessage, Position, QueueId, Reason, Requeue, Requeued, RetentionQueue, SetAside,
     StoreError, Transfer, TransferItem, Transferred,
@@ -119,34 +120,49 @@ impl<'r> Batch<'_, 'r> {
         Ok(MoveResult::Moved)
     }
 
-    /// Moves a message to the same position of another queue.
+    /// Moves messages to the same positions of another queue. An unreadable one stays, and is the error.
     pub(super) fn shift(
         &mut self,
         from: QueueId,
-        position: Position,
+        positions: &[Position],
         to: QueueId,
     ) -> Result<Result<(), StoreError>, DatabaseFailure> {
         if self.writer_state.ledger.account(to).is_none() {
             return Ok(Err(StoreError::NoSuchQueue(to)));
         }
-        let key = schema::message_key(from, position);
-        let Some(value) = self.messages.get(&key)?.map(|value| value.value().to_vec()) else { return Ok(Ok(())) };
-        let row = match Row::decode(&key, &value) {
-            Ok(row) => row,
-            Err(why) => return Ok(Err(StoreError::Unreadable { position, reason: why.to_owned() })),
-        };
-        let bytes = u64::from(row.head.length);
-        if self.writer_state.ledger.add_again(to, bytes).is_none() {
-            return Ok(Err(StoreError::NoSuchQueue(to)));
+        let (repeated_below, mut outcome) = (self.writer_state.repeated_below, Ok(()));
+        let (mut encoded, mut moved) = (Vec::new(), Vec::with_capacity(positions.len()));
+        let taken = self.take_rows(from, positions, |position, row| match row {
+            Ok(Row { head, inline, .. }) => {
+                let may_be_repeated = head.may_be_repeated || position.arrival < repeated_below;
+                let (key, start) = (schema::message_key(to, position), encoded.len());
+                schema::encode_row(&mut encoded, &key, RowHeader { may_be_repeated, ..head }, None, inline);
+                moved.push((key, start..encoded.len()));
+                true
+            }
+            Err(why) => {
+                outcome = Err(StoreError::Unreadable { position, reason: why.to_owned() });
+                false
+            }
+        })?;
+        for head in taken.into_iter().filter_map(|(_, head)| head) {
+            self.writer_state.ledger.add_again(to, head.length.into());
         }
-        self.writer_state.ledger.subtract(from, bytes);
-        self.messages.remove(&key)?;
-        let may_be_repeated = row.head.may_be_repeated || position.arrival < self.writer_state.repeated_below;
-        // Insert at once: the key may precede existing rows, and the bulk insert at the end can only append.
-        let (key, mut moved) = (schema::message_key(to, position), Vec::new());
-        schema::encode_row(&mut moved, &key, RowHeader { may_be_repeated, ..row.head }, None, row.inline);
-        self.messages.insert(&key, moved.as_slice())?;
-        Ok(Ok(()))
+        // Insert at once: the keys may precede existing rows, and the bulk insert at the end can only append.
+        let (Some((first, _)), Some((last, _))) = (moved.first(), moved.last()) else { return Ok(outcome) };
+        let rows = moved.iter().map(|(key, place)| (key, encoded.get(place.clone()).unwrap_or_default()));
+        if self.messages.range::<&MessageKey>(first..=last)?.next().is_some() {
+            for (key, row) in rows {
+                self.messages.insert(key, row)?;
+            }
+        } else {
+            let mut cursor = self.messages.upper_bound_mut(Bound::Included(first))?;
+            for (key, row) in rows {
+                cursor.insert_before(key, row)?;
+            }
+            cursor.close()?;
+        }
+        Ok(outcome)
     }
 
     fn relocate(
@@ -180,7 +196,7 @@ impl<'r> Batch<'_, 'r> {
         };
         let bytes = u64::from(row.head.length);
         // Subtract first, so that a move between a queue and its sub-queue is not counted twice against the quota.
-        self.writer_state.ledger.subtract(from, bytes);
+        self.writer_state.ledger.subtract(from, position, bytes);
         let used = self.writer_state.ledger.bytes_with_sub_queues(to);
         let are_related = self.writer_state.ledger.are_related(from, to);
         // Messages that pass through short queues must not accumulate in one that then fills the store.

@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::store::{
-    DeliveryRecord, Enqueued, NewMessage, Position, QueueId, SetAside, Store, StoreOptions, StoredMessage, answer,
+    DeliveryRecord, Enqueued, NewDelivery, NewMessage, Position, QueueId, SetAside, Store, StoreOptions, StoredMessage,
 };
 
 const OPTIONS: StoreOptions =
@@ -247,9 +247,8 @@ fn a_lost_message_loses_its_delivery_record_so_that_the_broker_can_replace_it() 
     let positions: Vec<Position> = (0..3)
         .map(|number| {
             let record = DeliveryRecord { number, source: 1, fingerprint: [0; 16], flags: 0, kept_id: None };
-            let (done, stored) = answer();
-            store.submit_delivery(message(queue, 0, number as u32, 9000), record, None, false, done);
-            store.end_burst();
+            let stored =
+                store.store_delivery(NewDelivery::new(message(queue, 0, number as u32, 9000), record, None, false));
             block_on(stored).unwrap()
         })
         .collect();

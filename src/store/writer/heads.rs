@@ -40,7 +40,7 @@ impl Writer<'_> {
     /// Executes the requests that need no disk, parks those that must wait, and returns the rest. Waiting requests are
     /// considered first.
     pub(super) fn dispatch(&mut self, batch: Vec<Request>) -> Vec<Request> {
-        let mut next = NextTransaction::default();
+        let mut next = NextTransaction { requests: Vec::with_capacity(batch.len()), ..NextTransaction::default() };
         let mut has_moved = !batch.is_empty();
         for lane in self.writer_state.parked.lanes() {
             while let Some(request) = self.writer_state.parked.front(&lane) {
@@ -190,7 +190,7 @@ impl Writer<'_> {
             Request::WriteHead { queue, .. } => Vec::from_iter(all(*queue)),
             Request::DropQueues { queues, .. } => queues.iter().copied().filter_map(all).collect(),
             Request::Remove { queue, positions, keep: Some(_), .. } => Vec::from_iter(these(*queue, positions.clone())),
-            Request::Shift { from, position, .. } => Vec::from_iter(these(*from, vec![*position])),
+            Request::Shift { from, positions, .. } => Vec::from_iter(these(*from, positions.clone())),
             Request::Requeue { from, items, .. } => {
                 Vec::from_iter(these(*from, items.iter().map(|item| item.position).collect()))
             }

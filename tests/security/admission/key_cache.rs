@@ -1,10 +1,11 @@
 //! Each encrypted message is one hit or one miss, and is decrypted once while it stays in memory.
 
+use mqbridge::mqqb::wire::Guid;
 use mqbridge::security::{Cipher, KeyCacheStats};
 use test_support::vectors::message;
 
 use super::fixture::GuardedBridge;
-use super::{numbered, sealed, sealing_key};
+use super::{log, numbered, sealed, sealing_key};
 
 /// Sends `each` messages with each of five keys, and waits until they are published.
 async fn send(setup: &GuardedBridge, each: u32, is_broker_down: bool) -> KeyCacheStats {
@@ -49,4 +50,26 @@ async fn a_message_in_memory_is_decrypted_once() {
     tokio::join!(setup.send(&messages), reconnect);
     setup.wait_for(5).await;
     assert_eq!(setup.figures().opener.cache.rsa_operations, 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_names_the_limit_for_which_a_key_in_use_was_evicted() {
+    log::install();
+    let key = sealing_key("qm-local-2048", Cipher::Aes256);
+    let from = |machine: u32, ordinal| {
+        let mut message = numbered(message(b"order"), ordinal);
+        message.user.source_queue_manager = Guid::derived(Guid::NULL, &format!("evicted {machine}"));
+        sealed(message, &key)
+    };
+    let warnings = |remedy: &str| log::lines("key_cache_too_small").iter().filter(|line| line.contains(remedy)).count();
+    for (setting, count, remedy) in
+        [("memory = '64 KiB'", 100, "raise memory in"), ("machines = 3", 4, "raise machines in")]
+    {
+        let setup = GuardedBridge::start(&format!("[key_cache]\n{setting}"), "").await;
+        setup.send(&(0..count).map(|machine| from(machine, 1)).collect::<Vec<_>>()).await;
+        assert!(setup.figures().opener.cache.evictions > 0);
+        assert_eq!(warnings(remedy), 0, "no evicted key has come again");
+        setup.send(&[from(0, 2), from(1, 2)]).await;
+        assert_eq!(warnings(remedy), 1);
+    }
 }

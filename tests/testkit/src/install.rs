@@ -63,6 +63,11 @@ pub fn install_jq_if_missing() -> Result<(), TestkitError> {
     Programs { programs: &["jq"], packages: &["jq"], instead: "" }.install_if_missing()
 }
 
+/// Installs `valgrind`, which counts instructions, if it is missing and this process may do so.
+pub fn install_valgrind_if_missing() -> Result<(), TestkitError> {
+    Programs { programs: &["valgrind", "vgdb"], packages: &["valgrind"], instead: "" }.install_if_missing()
+}
+
 /// Installs `cppcheck`, which lints C, if it is missing and this process may do so.
 pub fn install_cppcheck_if_missing() -> Result<(), TestkitError> {
     Programs { programs: &["cppcheck"], packages: &["cppcheck"], instead: "" }.install_if_missing()

@@ -43,7 +43,7 @@ pub use domain::{Domain, PrivateDomain};
 pub use error::TestkitError;
 pub use install::{
     install_cppcheck_if_missing, install_journald_if_missing, install_jq_if_missing, install_manual_judges_if_missing,
-    install_rsyslog_if_missing,
+    install_rsyslog_if_missing, install_valgrind_if_missing,
 };
 pub use mono::Mono;
 #[cfg(feature = "namespaces")]

@@ -17,9 +17,13 @@ struct Rig {
 
 impl Rig {
     fn new() -> Self {
+        Self::with(256, None)
+    }
+
+    fn with(prefetch: u16, window: Option<WindowLimits>) -> Self {
         let (mut ledger, now, minute) = (DeliveryLedger::default(), Moment::default(), Duration::from_mins(1));
-        let channel = ChannelOptions { settle_after: Some(minute), prefetch: 256, ..ChannelOptions::default() };
-        let options = ConsumerOptions { channel, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
+        let channel = ChannelOptions { settle_after: Some(minute), prefetch, ..ChannelOptions::default() };
+        let options = ConsumerOptions { channel, blocked_timeout: minute, drain_timeout: minute, window, jitter: 1.0 };
         Self { consumer: Consumer::new(options, None, &mut ledger, now), ledger, now }
     }
 
@@ -46,6 +50,27 @@ impl Rig {
         self.after(Event::Delivered(Delivery { message, receipt: Receipt::new(drop) }, identity))
     }
 
+    /// Takes a delivery until it is sent, and returns its position.
+    fn send(&mut self) -> Position {
+        let PreparedMessage { number, .. } = self.submit(100);
+        let position = Position::of_lowest_priority(number);
+        self.ledger.on_stored(number, (QUEUE, position), self.now);
+        self.after(Event::Stored { count: 1, bytes: 100 });
+        self.ledger.on_sent((QUEUE, position), self.now);
+        position
+    }
+
+    /// Returns the prefetch that the consumer changes to after an acknowledgment that takes `delay`.
+    fn acknowledge(&mut self, positions: &[Position], delay: Duration) -> Option<u16> {
+        self.now = self.now + delay;
+        assert!(self.consumer.poll(&mut self.ledger, self.now).is_none());
+        self.ledger.on_removed(QUEUE, positions, SendOutcome::Delivered, self.now);
+        match self.consumer.poll(&mut self.ledger, self.now)? {
+            Action::Close(CloseReason::Resized(prefetch)) => Some(prefetch),
+            action => panic!("{action:?}"),
+        }
+    }
+
     fn submit(&mut self, bytes: usize) -> PreparedMessage<()> {
         let Some(Action::Prepare(job)) = self.deliver(bytes) else { panic!("not prepared") };
         let prepared_message = PreparedMessage { number: job.number, queue: QUEUE, bytes, content: () };
@@ -61,7 +86,7 @@ fn a_slow_disk_stops_receiving() {
     let mut rig = Rig::new();
     let bytes = rig.submit(MAX_STORING_BYTES).bytes;
     assert!(rig.deliver(1).is_none() && !rig.consumer.wants_delivery());
-    assert!(matches!(rig.after(Event::Stored { bytes }), Some(Action::ReportHealthy)));
+    assert!(matches!(rig.after(Event::Stored { count: 1, bytes }), Some(Action::ReportHealthy)));
     assert!(matches!(rig.consumer.poll(&mut rig.ledger, rig.now), Some(Action::Prepare(_))));
 }
 
@@ -108,7 +133,7 @@ fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_se
     }
     let position = Position::of_lowest_priority(0);
     rig.ledger.on_stored(prepared_message.number, (QUEUE, position), rig.now);
-    assert!(rig.after(Event::Stored { bytes: 1 }).is_none(), "the stored message is still open");
+    assert!(rig.after(Event::Stored { count: 1, bytes: 1 }).is_none(), "the stored message is still open");
     assert!(rig.deliver(1 << 20).is_none(), "it would overtake the dropped ones");
     assert_eq!((rig.consumer.backlog_bytes, rig.consumer.deadline(&rig.ledger)), (0, None));
     rig.ledger.on_removed(QUEUE, &[position], SendOutcome::Delivered, rig.now);
@@ -124,7 +149,7 @@ fn a_lost_channel_closes_after_pending_writes_complete() {
     rig.submit(1);
     assert!(rig.after(Event::ChannelLost("cut".to_owned())).is_none() && !rig.consumer.wants_delivery());
     assert_eq!(rig.consumer.deadline(&rig.ledger), None);
-    assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(CloseReason::Lost(_)))));
+    assert!(matches!(rig.after(Event::Stored { count: 1, bytes: 1 }), Some(Action::Close(CloseReason::Lost(_)))));
 }
 
 #[test]
@@ -138,10 +163,34 @@ fn unsent_rows_are_discarded_in_one_commit_once_all_are_stored() {
         Some(ledger::Action::Commit(update)) => update.remove_rows,
         _ => Vec::new(),
     };
-    assert!(rig.after(Event::Stored { bytes: 1 }).is_none());
+    assert!(rig.after(Event::Stored { count: 1, bytes: 1 }).is_none());
     assert_eq!(removals(&mut rig.ledger), []);
     assert_eq!(rig.ledger.clearance(rows[0], MessageId { source: Guid::NULL, ordinal: 1 }), SendPermission::Pending);
     rig.ledger.on_stored(second.number, rows[1], rig.now);
-    assert!(matches!(rig.after(Event::Stored { bytes: 1 }), Some(Action::Close(CloseReason::Stopped))));
+    assert!(matches!(rig.after(Event::Stored { count: 1, bytes: 1 }), Some(Action::Close(CloseReason::Stopped))));
     assert_eq!(removals(&mut rig.ledger), rows);
+}
+
+const LIMITS: WindowLimits = WindowLimits { base: 4, quota: 1 << 20 };
+
+#[test]
+fn the_prefetch_grows_only_after_a_full_window_has_waited() {
+    for (sent, delay_ms, has_grown) in [(4, 500, true), (3, 500, false), (4, 5, false)] {
+        let mut rig = Rig::with(4, Some(LIMITS));
+        let positions: Vec<_> = (0..sent).map(|_| rig.send()).collect();
+        let prefetch = rig.acknowledge(&positions, Duration::from_millis(delay_ms));
+        assert_eq!(prefetch.is_some_and(|prefetch| prefetch > 600), has_grown, "{sent} {delay_ms} {prefetch:?}");
+    }
+}
+
+#[test]
+fn an_unused_prefetch_is_given_up_once_nothing_is_open() {
+    let mut rig = Rig::with(64, Some(LIMITS));
+    assert!(matches!(rig.at_deadline(), Some(Action::ReportHealthy)));
+    rig.now = rig.now + Duration::from_mins(4);
+    let positions: Vec<_> = (0..5).map(|_| rig.send()).collect();
+    assert_eq!(rig.acknowledge(&positions, Duration::from_mins(4)), None, "it was needed four minutes ago");
+    let position = rig.send();
+    assert!(rig.at_deadline().is_none() && rig.consumer.waits_for_ledger());
+    assert_eq!(rig.acknowledge(&[position], Duration::ZERO), Some(4));
 }

@@ -37,7 +37,8 @@ pub(super) struct Packet {
 
 /// A delivery translated to an MSMQ message, with its encoded packet.
 pub(super) struct PreparedPacket {
-    pub(super) message: UserMessage,
+    /// Boxed, because it is large and passes through several futures.
+    pub(super) message: Box<UserMessage>,
     pub(super) packet: Bytes,
     pub(super) destination: FormatName,
     /// Why the body could not be converted to the format that the route requests.
@@ -158,7 +159,7 @@ impl ConsumerTask {
             renumber(&mut message, world.fresh);
         }
         let request = self.track_request(incoming, &destination, &mut message, world.fresh);
-        let message = self.sealer.seal(message, &destination, config.protection).await?;
+        let message = Box::new(self.sealer.seal(message, &destination, config.protection).await?);
         let packet = encode(&message).map_err(unsendable)?;
         self.check_size(packet.len())?;
         // Only a replay may stop before it asks for the queue, which makes the same check.

@@ -11,6 +11,7 @@ use crate::bridge::amqp_out::preparation::{PrepareError, PublishPreparer, expire
 use crate::bridge::amqp_out::reading::DecodedMessage;
 use crate::bridge::amqp_out::refusal_exchange::DivertedMessage;
 use crate::bridge::amqp_out::set_aside::UndeliverableMessage;
+use crate::bridge::queues::removals::Gathering;
 use crate::bridge::routes::order_gate::OrderGate;
 use crate::bridge::routes::pace::ConfirmPace;
 use crate::bridge::services::balance::Account;
@@ -22,6 +23,9 @@ use crate::config::{FailureDestination, UnroutablePolicy};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{Position, StoreError};
 use crate::telemetry::millis;
+
+/// The confirmed messages that share a commit, if no sender waits for their removal. A crash publishes them again.
+const REMOVALS: Gathering = Gathering { count: 512, delay: Duration::from_millis(25) };
 
 impl<'a> ForwarderDriver<'a> {
     /// Returns `Some` for [`Action::Exit`].
@@ -227,7 +231,7 @@ impl<'a> ForwarderDriver<'a> {
             // The senders are waiting for acknowledgments that the removal triggers, so do not batch it.
             self.removals.start(confirmed, answers);
         } else if answers.is_empty() {
-            self.removals.gather(confirmed);
+            self.removals.gather(confirmed, REMOVALS);
         } else if self.machine.pending() >= MANY {
             // A busy session acknowledges final acknowledgments at once, so they need not be stored. A single one may take
             // half a second.

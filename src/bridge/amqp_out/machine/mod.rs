@@ -5,7 +5,6 @@
 mod expiry;
 mod interface;
 mod lookahead;
-mod positions;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -14,13 +13,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use connector_api::DeliveryError;
+use foldhash::{HashMap, HashSet};
 
 use self::expiry::ExpiryTracker;
 pub(crate) use self::interface::{
     Action, BrokerLink, Event, OnExpiry, OnUnroutable, QueuedMessage, SetAsideOutcome, Settings,
 };
 use self::lookahead::Lookahead;
-use self::positions::{PositionMap, PositionSet};
 use self::window::Window;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
@@ -48,10 +47,10 @@ pub(crate) struct ForwarderMachine<M, T> {
     backoff: Backoff,
     lookahead: Lookahead<M>,
     /// Messages that are being published or set aside.
-    active: PositionMap<ActiveMessage>,
+    active: HashMap<Position, ActiveMessage>,
     active_bytes: usize,
     /// Finished messages that the store still has. They must be neither published nor expired.
-    removing: PositionSet,
+    removing: HashSet<Position>,
     /// Messages whose publish failed, and which the broker may have nevertheless.
     in_doubt: UnconfirmedPositions,
     expiry: ExpiryTracker,
@@ -120,9 +119,9 @@ impl<M, T> ForwarderMachine<M, T> {
             window: Window::new(settings.max_in_flight),
             backoff: Backoff::new(),
             lookahead: Lookahead::new([]),
-            active: PositionMap::default(),
+            active: HashMap::default(),
             active_bytes: 0,
-            removing: PositionSet::default(),
+            removing: HashSet::default(),
             in_doubt: UnconfirmedPositions::new(),
             expiry: ExpiryTracker::new(settings.max_deadlines),
             actions: VecDeque::new(),

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use connector_api::Receipt;
 
-use super::{ChannelId, DeliveryLedger, EntryNumber, FingerprintIndex, LedgerEntry, RowState};
+use super::{ChannelId, DeliveryLedger, EntryNumber, FingerprintIndex, LedgerEntry, RowState, fingerprint_key};
 use crate::bridge::deliveries::{DeliveryIdentity, Source};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId};
@@ -92,7 +92,7 @@ impl DeliveryLedger {
         match evidence {
             Evidence::Requeued => true,
             Evidence::Repeat(number) | Evidence::Elsewhere(number, _) => {
-                self.entries.get(&number).is_some_and(LedgerEntry::is_unique)
+                self.entry(number).is_some_and(LedgerEntry::is_unique)
             }
             Evidence::New | Evidence::Candidate(_) | Evidence::Doubt(_) => false,
         }
@@ -113,7 +113,7 @@ impl DeliveryLedger {
                 // After a crash, its old number would hide that it is among the latest deliveries.
                 self.set_flag(number, DeliveryRecord::AWAITED);
                 self.attach(number, id, &delivery, receipt, now);
-                if self.entries.get(&number).is_some_and(|entry| entry.is_settled || entry.row == RowState::Gone) {
+                if self.entry(number).is_some_and(|entry| entry.is_settled || entry.row == RowState::Gone) {
                     self.settle(number, now);
                 }
                 return Admission::Repeat;
@@ -152,10 +152,10 @@ impl DeliveryLedger {
     /// Reserves a message's original MSMQ id. Fails if `machine` (null if unknown) may get that id for another message or
     /// queue: it would drop one of the two (MS-MQQB 3.1.5.8.1).
     pub(crate) fn keep_id(&mut self, number: EntryNumber, id: MessageId, machine: Guid) -> bool {
-        let Some(own) = self.entries.get(&number).map(|entry| (entry.record.source, entry.record.fingerprint)) else {
+        let Some(own) = self.entry(number).map(|entry| (entry.record.source, entry.record.fingerprint)) else {
             return false;
         };
-        for other in numbers(&self.by_kept_id, id.to_wire()).filter_map(|other| self.entries.get(&other)) {
+        for other in numbers(&self.by_kept_id, id.to_wire()).filter_map(|other| self.entry(other)) {
             if (other.record.source, other.record.fingerprint) == own {
                 // The same message again, and the id is reserved for it.
                 break;
@@ -176,7 +176,8 @@ impl DeliveryLedger {
         source: Source,
         delivery: &DeliveryIdentity,
     ) -> impl DoubleEndedIterator<Item = &'a LedgerEntry> + use<'a> {
-        let entries = move |fingerprint| numbers(index, fingerprint).filter_map(|number| self.entries.get(&number));
+        let entries =
+            move |fingerprint| numbers(index, fingerprint_key(fingerprint)).filter_map(|number| self.entry(number));
         let current = entries(delivery.fingerprint).filter(move |entry| self.is_predecessor(entry.source(), source));
         delivery.former_fingerprint.into_iter().flat_map(entries).chain(current)
     }
@@ -187,7 +188,7 @@ impl DeliveryLedger {
 
     /// Notes that an entry has had the delivery that it was waiting for.
     fn end_waiting(&mut self, number: EntryNumber) {
-        if let Some(key) = self.entries.get(&number).map(LedgerEntry::key) {
+        if let Some(key) = self.entry(number).map(LedgerEntry::key) {
             self.returned.remove(&key);
             self.awaited.remove(&key);
         }
@@ -206,6 +207,8 @@ impl DeliveryLedger {
             channel.progress_at = now;
         }
         entry.attempt = delivery.attempt;
+        // There is rarely a second one.
+        entry.receipts.reserve_exact(1);
         entry.receipts.push(receipt);
         if entry.receipts.len() == 1 {
             self.last_order += 1;

@@ -45,7 +45,7 @@ impl DeliveryLedger {
             if room == 0 {
                 break;
             }
-            let entry = self.entries.get(&number);
+            let entry = self.entry(number);
             // After a restart these are in the order of their records, but a refused message was settled before its turn.
             room -= u16::from(entry.is_none_or(|entry| !entry.record.has(DeliveryRecord::UNDELIVERED)));
             if let Some(entry) = entry.filter(|entry| entry.receipts.is_empty()) {
@@ -58,7 +58,7 @@ impl DeliveryLedger {
     /// Marks returned deliveries on disk before newer ones arrive. After a crash, an unmarked record without a row looks
     /// settled, and only the latest of those are awaited.
     pub(super) fn mark_returned(&mut self) {
-        let returned = self.returned.iter().filter_map(|(_, number)| self.entries.get(number));
+        let returned = self.returned.iter().filter_map(|(_, number)| self.entry(*number));
         let records: Vec<_> = returned.map(|entry| entry.record).collect();
         for record in records.into_iter().filter(|record| !record.has(DeliveryRecord::SHARED)) {
             // A record without an id lacks its flag only if version 0.2 has written it.
@@ -86,7 +86,7 @@ impl DeliveryLedger {
     }
 
     fn expire_waiting(&mut self, now: Moment) {
-        let waiting = self.returned.union(&self.awaited).filter_map(|(_, number)| self.entries.get(number));
+        let waiting = self.returned.union(&self.awaited).filter_map(|(_, number)| self.entry(*number));
         let mut waiting: Vec<_> =
             waiting.filter(|it| is_finished(it)).map(|it| (it.changed_at, it.record.number)).collect();
         let is_overdue = |(since, _): &&(Moment, EntryNumber)| *since + MAX_WAIT <= now;

@@ -45,10 +45,15 @@ impl DeliveryLedger {
     }
 
     /// Notes that a row is sent. Returns its source if a shared ledger lists it.
-    pub(crate) fn on_sent(&mut self, row: RowKey) -> Option<Source> {
+    pub(crate) fn on_sent(&mut self, row: RowKey, now: Moment) -> Option<Source> {
         let entry = self.entries.get_mut(self.by_row.get(&row)?)?;
         entry.row = RowState::Sent(row);
-        entry.logged_id.map(|_| entry.source())
+        let source = entry.logged_id.map(|_| entry.source());
+        if let (Some(channel), Some(false)) = (entry.channel, entry.attempt.redelivered) {
+            let order = entry.order;
+            self.begin_stall(channel, order, now);
+        }
+        source
     }
 
     /// Forgets a queue's removed rows. Called when its sender holds no rows in memory and is about to read.
@@ -78,6 +83,9 @@ impl DeliveryLedger {
             }
             (entry.row, entry.outcome) = (RowState::Gone, outcome);
             let is_returned = !entry.is_settled && entry.receipts.is_empty();
+            if let Some(channel) = entry.channel {
+                self.end_stall(channel, outcome, now);
+            }
             if outcome != SendOutcome::Delivered {
                 self.set_flag(number, DeliveryRecord::UNDELIVERED);
             }
@@ -121,6 +129,6 @@ impl DeliveryLedger {
     }
 
     fn entry_at(&self, row: RowKey) -> Option<&LedgerEntry> {
-        self.entries.get(self.by_row.get(&row)?)
+        self.entry(*self.by_row.get(&row)?)
     }
 }

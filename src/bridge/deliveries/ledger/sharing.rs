@@ -39,7 +39,7 @@ impl DeliveryLedger {
 
     /// Has a row of `source` recorded with its sequence position. Returns `false` if it is not one that waits for this.
     pub(crate) fn log_row(&mut self, row: RowKey, source: Source, (sequence, number): (TxSequenceId, u32)) -> bool {
-        let Some(entry) = self.by_row.get(&row).and_then(|number| self.entries.get(number)) else { return false };
+        let Some(entry) = self.by_row.get(&row).and_then(|number| self.entry(*number)) else { return false };
         let (Some(id), Some(channel), record) = (entry.logged_id, entry.channel, entry.record) else { return false };
         if self.clearance(row, id) != SendPermission::LogFirst(source) {
             return false;
@@ -70,7 +70,7 @@ impl DeliveryLedger {
     /// Applies a change that was read from the shared ledger. Returns whether a delivery has lost its entry, and can only
     /// be requeued.
     pub(crate) fn on_log_changed(&mut self, id: MessageId, change: Change, now: Moment) -> bool {
-        let Some(entry) = self.by_logged_id.get(&id).and_then(|number| self.entries.get(number)) else { return false };
+        let Some(entry) = self.by_logged_id.get(&id).and_then(|number| self.entry(*number)) else { return false };
         let (record, is_open) = (entry.record, !entry.receipts.is_empty());
         match change {
             Change::Finished(outcome) => self.on_finished_elsewhere(id, outcome, now),
@@ -94,7 +94,7 @@ impl DeliveryLedger {
 
     /// Whether this bridge sends a recorded message from its own outgoing queue, or has finished doing so.
     pub(crate) fn is_sent_from_here(&self, id: MessageId) -> bool {
-        let entry = self.by_logged_id.get(&id).and_then(|number| self.entries.get(number));
+        let entry = self.by_logged_id.get(&id).and_then(|number| self.entry(*number));
         entry.is_some_and(|entry| entry.row != RowState::Elsewhere)
     }
 
@@ -108,7 +108,7 @@ impl DeliveryLedger {
         let mut discarded = BTreeMap::<QueueId, usize>::new();
         for number in self.shared_entries(source, true) {
             let Some(entry) = self.entries.get_mut(&number) else { continue };
-            match (open.get(&entry.key()), entry.row) {
+            match (open.get(&(entry.record.fingerprint, number)), entry.row) {
                 (Some(&logged_id), RowState::Logging(row) | RowState::Sent(row)) => {
                     (entry.row, entry.logged_id) = (RowState::Sent(row), Some(logged_id));
                     self.by_logged_id.insert(logged_id, number);
@@ -189,7 +189,7 @@ impl DeliveryLedger {
 
     /// Appends a change of an entry through its route's channel. Without one, the next [`Self::reconcile`] does.
     pub(super) fn log_change_of(&mut self, number: EntryNumber, change: Change) {
-        let Some((id, source)) = self.entries.get(&number).and_then(|it| Some((it.logged_id?, it.source()))) else {
+        let Some((id, source)) = self.entry(number).and_then(|it| Some((it.logged_id?, it.source()))) else {
             return;
         };
         let is_its = |options: super::ChannelOptions| options.is_shared && self.is_predecessor(source, options.source);
@@ -211,9 +211,7 @@ impl DeliveryLedger {
     fn shared_entries(&self, source: Source, is_current: bool) -> Vec<EntryNumber> {
         let sources = self.predecessors(source).into_iter().filter(|other| other.has_ledger_of(source) == is_current);
         let numbers = sources.filter_map(|other| self.sources.get(&other)).flat_map(|other| &other.entries).copied();
-        numbers
-            .filter(|number| self.entries.get(number).is_some_and(|it| it.record.has(DeliveryRecord::SHARED)))
-            .collect()
+        numbers.filter(|number| self.entry(*number).is_some_and(|it| it.record.has(DeliveryRecord::SHARED))).collect()
     }
 
     fn queue_for_log(&mut self, id: ChannelId, add: impl FnOnce(&mut LogQueue)) {

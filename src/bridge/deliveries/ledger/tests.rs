@@ -62,7 +62,7 @@ fn store(ledger: &mut DeliveryLedger, channel: ChannelId, identity: DeliveryIden
 }
 
 fn send(ledger: &mut DeliveryLedger, channel: ChannelId, identity: DeliveryIdentity) -> Option<RowKey> {
-    store(ledger, channel, identity).inspect(|row| _ = ledger.on_sent(*row))
+    store(ledger, channel, identity).inspect(|row| _ = ledger.on_sent(*row, Moment::ZERO))
 }
 
 /// Returns whether the message was new.

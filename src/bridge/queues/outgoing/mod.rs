@@ -8,7 +8,7 @@ pub(crate) mod stall;
 pub(crate) mod state;
 pub(crate) mod status;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::Ordering;
@@ -60,7 +60,7 @@ struct OutgoingTable {
 #[derive(Default)]
 struct QueueIndex {
     by_name: BTreeMap<DestinationKey, Arc<OutgoingQueue>>,
-    by_number: HashMap<u32, Arc<OutgoingQueue>>,
+    by_number: foldhash::HashMap<u32, Arc<OutgoingQueue>>,
 }
 
 /// The most outgoing queues in total. Messages can name their own destination, so the number needs a limit.

@@ -28,6 +28,7 @@ pub(super) struct Audit {
     pub(super) ended_channels: [usize; QUEUES],
     /// The number of messages that were resent for another bridge.
     pub(super) taken_over: usize,
+    pub(super) prefetch_changes: usize,
 }
 
 /// Asserts the balance of each route, and that every other message is still in the broker.

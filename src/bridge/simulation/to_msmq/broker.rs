@@ -10,7 +10,6 @@ use super::audit::Audit;
 use super::{QUEUES, Scenario, number};
 use crate::mqqb::Moment;
 
-pub(super) const PREFETCH: u16 = 12;
 /// A header that tells equal messages apart for the audit. The bridge ignores it.
 const PLACE: &str = "x-opt-place";
 
@@ -32,6 +31,7 @@ struct Queued {
 
 struct Channel {
     queue: usize,
+    prefetch: u16,
     open: BTreeSet<u32>,
     deliveries: VecDeque<Delivery>,
     settle: mpsc::Sender<InTransit>,
@@ -78,11 +78,12 @@ impl Broker {
         self.queues[queue].values().map(|queued| number(&queued.message.body))
     }
 
-    pub(super) fn open(&mut self, queue: usize) -> u64 {
+    pub(super) fn open(&mut self, queue: usize, prefetch: u16) -> u64 {
         let (settle, in_transit) = mpsc::channel();
         self.next_channel += 1;
         let channel = Channel {
             queue,
+            prefetch,
             open: BTreeSet::new(),
             deliveries: VecDeque::new(),
             settle,
@@ -145,7 +146,7 @@ impl Broker {
                 }
             }
         }
-        let room = if is_active { usize::from(PREFETCH) - channel.open.len() } else { 0 };
+        let room = if is_active { usize::from(channel.prefetch) - channel.open.len() } else { 0 };
         for (&place, queued) in self.queues[queue].iter_mut().filter(|(_, queued)| !queued.is_open).take(room) {
             let settle = channel.settle.clone();
             let receipt = Receipt::new(move |it| settle.send(InTransit::Settlement(place, it)).unwrap_or_default());

@@ -28,6 +28,8 @@ pub(super) struct Disk {
     /// The queue and body of each delivery that was kept because it could not be sent.
     pub(super) unsendable: Vec<(usize, u32)>,
     pub(super) is_full: bool,
+    /// The prefetch of the routes that have changed it, by their outgoing queue.
+    pub(super) prefetch: BTreeMap<QueueId, u16>,
 }
 
 impl Disk {

@@ -5,12 +5,14 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::{Io, LedgerLink, Refusal, Write};
-use crate::bridge::amqp_in::consumer::{Action, Consumer, ConsumerOptions, Event, PreparedMessage, TranslationJob};
+use crate::bridge::amqp_in::consumer::{
+    Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage, TranslationJob, WindowLimits,
+};
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::ledger::{ChannelOptions, DeliveryLedger};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
-use crate::bridge::simulation::to_msmq::broker::{PREFETCH, place};
+use crate::bridge::simulation::to_msmq::broker::place;
 use crate::bridge::simulation::to_msmq::disk::Disk;
 use crate::bridge::simulation::to_msmq::{World, number};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};
@@ -18,6 +20,10 @@ use crate::config::{ReturnOptions, ReturnRoute};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{FormatName, Guid, MessageId, TxSequenceId, UserMessage};
 use crate::store::{DeliveryRecord, QueueId, RowKey, Stream};
+
+const PREFETCH: u16 = 12;
+/// With this quota, a window holds about 24 deliveries.
+const GROWING: WindowLimits = WindowLimits { base: 4, quota: 16 * 24 * 24 };
 
 pub(super) struct Intake {
     queue: QueueId,
@@ -131,7 +137,7 @@ impl Intake {
     pub(super) fn on_committed(&mut self, Submission { prepared_message, row, .. }: Submission, io: &mut Io<'_>) {
         let event = if let Some(row) = row {
             io.ledger.on_stored(prepared_message.number, row, io.world.now);
-            Event::Stored { bytes: prepared_message.bytes }
+            Event::Stored { count: 1, bytes: prepared_message.bytes }
         } else {
             Event::StoreFailed(prepared_message)
         };
@@ -187,7 +193,11 @@ impl Intake {
                 Some(Action::RoundTrip) => io.world.broker.begin_round_trip(self.channel),
                 Some(Action::Sharing(action)) => self.link.as_mut().unwrap().act(action, io.world),
                 Some(Action::ReportRepeat(_) | Action::ReportHealthy) => {}
-                Some(Action::Close(_)) => {
+                Some(Action::Close(reason)) => {
+                    if let CloseReason::Resized(prefetch) = reason {
+                        io.disk.prefetch.insert(self.queue, prefetch);
+                        io.world.audit.prefetch_changes += 1;
+                    }
                     if io.world.broker.works(self.channel) {
                         io.world.broker.serve(self.channel, usize::MAX, &mut io.world.audit);
                         io.ledger.on_close_confirmed(consumer.channel(), self.fingerprinter.source());
@@ -223,20 +233,23 @@ impl Intake {
             sharing = Some(state);
         }
         let settle_after = io.world.scenario.settle_after;
+        let window = io.world.scenario.adapts_prefetch.then_some(GROWING);
+        let prefetch = io.disk.prefetch.get(&self.queue).copied().unwrap_or(window.map_or(PREFETCH, |it| it.base));
         let options = ConsumerOptions {
             channel: ChannelOptions {
                 source,
                 former_source: self.fingerprinter.former_source(),
                 settle_after,
-                prefetch: PREFETCH,
+                prefetch,
                 has_round_trips: true,
                 is_shared: sharing.is_some(),
             },
             blocked_timeout: settle_after.unwrap_or(Duration::from_mins(1)),
             drain_timeout: Duration::from_secs(5),
+            window,
             jitter: io.world.rng.random(),
         };
-        self.channel = io.world.broker.open(self.queue.0 as usize);
+        self.channel = io.world.broker.open(self.queue.0 as usize, prefetch);
         self.consumer = Some(Consumer::new(options, sharing, io.ledger, io.world.now));
         self.stream = Stream::new();
     }

@@ -1,0 +1,183 @@
+//! Gathers the prepared messages of a channel, and passes them to the store together.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Context;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::sync::mpsc;
+use tokio::time::Sleep;
+
+use super::ConsumerTask;
+use super::preparation::Packet;
+use crate::bridge::amqp_in::consumer::PreparedMessage;
+use crate::bridge::deliveries::ledger::ChannelId;
+use crate::bridge::requests::PendingRequest;
+use crate::store::{NewDelivery, NewMessage, Position, StoreError, Stream};
+
+const MAX_BYTES: usize = 1 << 20;
+
+/// How far a burst grows while at least `open` earlier deliveries keep the destination busy.
+struct Limit {
+    open: usize,
+    messages: usize,
+    /// How long it goes on when the task has to wait.
+    linger: Duration,
+}
+
+/// The destination is the bottleneck. Few large bursts leave more commits to the final acknowledgments.
+const BACKLOG: Limit = Limit { open: 512, messages: 512, linger: Duration::from_millis(25) };
+/// Half of the default prefetch is stored while the other half is sent.
+const BUSY: Limit = Limit { open: 32, messages: 128, linger: Duration::from_millis(2) };
+const IDLE: Limit = Limit { open: 0, linger: Duration::ZERO, ..BUSY };
+
+/// The number and total size of stored messages, or a message and why it was not stored.
+pub(super) type StoreCompletion = Result<(usize, usize), Box<(PreparedMessage<Packet>, StoreError)>>;
+
+pub(super) struct Burst<'a> {
+    task: &'a ConsumerTask,
+    channel: ChannelId,
+    complete: mpsc::UnboundedSender<StoreCompletion>,
+    gathered: Mutex<Gathered>,
+}
+
+#[derive(Default)]
+struct Gathered {
+    messages: Vec<PreparedMessage<Packet>>,
+    bytes: usize,
+    stream: Stream,
+    is_retry: bool,
+    linger: Option<Pin<Box<Sleep>>>,
+}
+
+impl<'a> Burst<'a> {
+    pub(super) fn new(task: &'a ConsumerTask, channel: ChannelId) -> (Self, mpsc::UnboundedReceiver<StoreCompletion>) {
+        let (complete, completions) = mpsc::unbounded_channel();
+        (Self { task, channel, complete, gathered: Mutex::default() }, completions)
+    }
+
+    /// Runs `work`, and ends the burst or starts its timer whenever that has to wait, for any reason.
+    pub(super) async fn around<T>(&self, mut work: Pin<Box<impl Future<Output = T>>>) -> T {
+        let poll = |context: &mut Context<'_>| {
+            let poll = work.as_mut().poll(context);
+            self.on_wait(context);
+            poll
+        };
+        std::future::poll_fn(poll).await
+    }
+
+    pub(super) async fn add(&self, message: PreparedMessage<Packet>) {
+        if self.gathered().messages.is_empty() {
+            self.task.services.store.ready().await;
+        }
+        let mut gathered = self.gathered();
+        gathered.bytes += message.bytes;
+        gathered.messages.push(message);
+        let count = gathered.messages.len();
+        if gathered.bytes >= MAX_BYTES || count.is_multiple_of(IDLE.messages) && count >= self.limit(count).messages {
+            self.submit(&mut gathered);
+        }
+    }
+
+    /// Stores messages that have failed. Nothing else may be in the burst or in the store's queue.
+    pub(super) async fn retry(&self, messages: Vec<PreparedMessage<Packet>>) {
+        *self.gathered() = Gathered { is_retry: true, ..Gathered::default() };
+        for message in messages {
+            self.add(message).await;
+        }
+        let mut gathered = self.gathered();
+        self.submit(&mut gathered);
+        gathered.is_retry = false;
+    }
+
+    fn on_wait(&self, context: &mut Context<'_>) {
+        let mut gathered = self.gathered();
+        if gathered.messages.is_empty() {
+            return;
+        }
+        let linger = self.limit(gathered.messages.len()).linger;
+        let timer = || Box::pin(tokio::time::sleep(linger));
+        if linger.is_zero() || gathered.linger.get_or_insert_with(timer).poll_unpin(context).is_ready() {
+            self.submit(&mut gathered);
+        }
+    }
+
+    fn limit(&self, gathered: usize) -> Limit {
+        let open = self.task.deliveries.with(|ledger, _| ledger.open_deliveries(self.channel));
+        [BACKLOG, BUSY].into_iter().find(|limit| open >= limit.open + gathered).unwrap_or(IDLE)
+    }
+
+    fn submit(&self, gathered: &mut Gathered) {
+        let (task, messages) = (self.task, std::mem::take(&mut gathered.messages));
+        (gathered.bytes, gathered.linger) = (0, None);
+        // Taken last, because a record that is not on disk yet would miss a change of its flags.
+        let records: Vec<_> = task.deliveries.with(|ledger, _| {
+            messages
+                .iter()
+                .map(|message| ledger.on_storing(message.number, message.queue, message.content.id))
+                .collect()
+        });
+        let marks = task.marks();
+        let (now, mut last_queue) = (task.services.clock.unix_now(), None);
+        let (mut submitted, mut deliveries) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
+        for (mut prepared, record) in messages.into_iter().zip(records) {
+            let Some(record) = record else {
+                // The receiver is gone only if the whole bridge was dropped.
+                let _ = self.complete.send(Err(Box::new((prepared, StoreError::Interrupted))));
+                continue;
+            };
+            let queue = prepared.queue;
+            last_queue.take_if(|(last, _)| *last != queue);
+            let (_, counts_too) = *last_queue.get_or_insert_with(|| {
+                task.note_queue(queue);
+                (queue, task.outgoing.kept_until_final(queue))
+            });
+            let message = NewMessage {
+                marks,
+                queue_quota: task.route.config.to.quota,
+                counts_too,
+                stream: Some(gathered.stream.clone()),
+                ..NewMessage::plain(queue, prepared.content.priority, prepared.content.frame.clone(), now)
+            };
+            let request = prepared.content.request.as_deref_mut().map(PendingRequest::commit);
+            deliveries.push(NewDelivery::new(message, record, request, gathered.is_retry));
+            submitted.push(prepared);
+        }
+        if !deliveries.is_empty() {
+            task.services.store.submit_deliveries(deliveries, self.on_committed(submitted));
+        }
+    }
+
+    /// The callback runs on the store's thread, so that the ledger learns of a row before it can learn of its removal.
+    fn on_committed(
+        &self,
+        messages: Vec<PreparedMessage<Packet>>,
+    ) -> impl FnOnce(Vec<Result<Position, StoreError>>) + Send + use<> {
+        let (route, deliveries, complete) =
+            (Arc::clone(&self.task.route), self.task.deliveries.clone(), self.complete.clone());
+        move |outcomes| {
+            let (mut count, mut bytes) = (0, 0);
+            deliveries.with(|ledger, now| {
+                for (message, outcome) in messages.iter().zip(&outcomes) {
+                    let Ok(position) = outcome else { continue };
+                    route.counters.received(message.content.kind, message.bytes);
+                    ledger.on_stored(message.number, (message.queue, *position), now);
+                    (count, bytes) = (count + 1, bytes + message.bytes);
+                }
+            });
+            let failures = messages
+                .into_iter()
+                .zip(outcomes)
+                .filter_map(|(message, outcome)| outcome.err().map(|error| Err(Box::new((message, error)))));
+            for completion in (count > 0).then_some(Ok((count, bytes))).into_iter().chain(failures) {
+                // The receiver is gone only if the whole bridge was dropped.
+                let _ = complete.send(completion);
+            }
+        }
+    }
+
+    fn gathered(&self) -> MutexGuard<'_, Gathered> {
+        self.gathered.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
