@@ -11,46 +11,64 @@ use lapin::{BasicProperties, Confirmation};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 
 use super::daemon::Bridge;
-use super::figures::{Figures, Table, measure, own_cpu};
+use super::figures::{Cells, Figures, Table, measure, own_cpu};
 use super::flow::Flow;
 use super::program::Program;
 use super::publisher::publish;
 use super::queues::{Queue, channel};
 use super::{BURST, TIMEOUT, WINDOW};
 
-/// The prefetch of the relay and of the recoverable route. Transactional routes use their default.
+/// The relay has the default prefetch of the routes that it is compared with.
 const PREFETCH: u16 = 256;
+const TRANSACTIONAL_PREFETCH: u16 = 2048;
+
+const ORDER_ACKS: [(&str, OrderAckMode); 2] = [("at once", OrderAckMode::AtOnce), ("500 ms", OrderAckMode::Timer)];
 
 pub(super) async fn recoverable(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    fill(queue, messages).await;
-    let bare = relay(queue, messages, PREFETCH).await;
-    table.add("relay", bare.beside(bare));
-    let prefetch = format!("prefetch = {PREFETCH}");
-    let case = Case { from: &prefetch, to: "", order_acks: OrderAckMode::AtOnce, has_final_acks: false };
+    let bare = relay_row(queue, messages, PREFETCH, table).await;
+    let case = Case { from: "", to: "", order_acks: OrderAckMode::AtOnce, has_final_acks: false };
     for program in Program::all() {
-        table.add(format!("recoverable{}", program.suffix), bridge(&program, queue, messages, case).await.beside(bare));
+        table.add(format!("recoverable{}", program.suffix), bridge(&program, queue, messages, case, bare).await);
     }
 }
 
-/// With the default prefetch of transactional routes.
+/// With default settings.
 pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    fill(queue, messages).await;
-    let (bare, program) = (relay(queue, messages, 2048).await, Program::under_test());
-    table.add("relay", bare.beside(bare));
-    for (timing, order_acks) in [("at once", OrderAckMode::AtOnce), ("500 ms", OrderAckMode::Timer)] {
+    let bare = relay_row(queue, messages, TRANSACTIONAL_PREFETCH, table).await;
+    for (timing, order_acks) in ORDER_ACKS {
+        let case = Case { from: "", to: "delivery = 'transactional'", order_acks, has_final_acks: true };
+        for program in Program::all() {
+            // A route needs one window to measure the delay, and the last acknowledgment comes late too.
+            let is_long = order_acks == OrderAckMode::Timer && program.suffix.is_empty();
+            let cells = bridge(&program, queue, if is_long { 5 * messages } else { messages }, case, bare).await;
+            table.add(format!("acks {timing}{}", program.suffix), cells);
+        }
+    }
+}
+
+/// Transactional routes with other settings.
+pub(super) async fn settings(queue: &Queue<'_>, messages: usize, table: &mut Table) {
+    let (bare, program) = (relay_row(queue, messages, TRANSACTIONAL_PREFETCH, table).await, Program::under_test());
+    for (timing, order_acks) in ORDER_ACKS {
         let ledger = format!("acknowledge = 'confirmed'\nledger = '{}.{}'", queue.name, rand::random::<u32>());
         let cases = [
-            ("transactional", "", ""),
-            ("  dead_letter = false", "", "dead_letter = false"),
-            ("  confirmed", "acknowledge = 'confirmed'", ""),
-            ("  shared ledger", &ledger, ""),
+            ("dead_letter = false", "prefetch = 2048", "dead_letter = false"),
+            ("confirmed", "acknowledge = 'confirmed'", ""),
+            ("shared ledger", &ledger, ""),
         ];
         for (name, from, setting) in cases {
             let to = format!("delivery = 'transactional'\n{setting}");
             let case = Case { from, to: &to, order_acks, has_final_acks: setting.is_empty() };
-            table.add(format!("{name}, acks {timing}"), bridge(&program, queue, messages / 2, case).await.beside(bare));
+            table.add(format!("{name}, acks {timing}"), bridge(&program, queue, messages / 2, case, bare).await);
         }
     }
+}
+
+async fn relay_row(queue: &Queue<'_>, messages: usize, prefetch: u16, table: &mut Table) -> Figures {
+    fill(queue, messages).await;
+    let bare = relay(queue, messages, prefetch).await;
+    table.add("relay", [bare.beside(bare), vec![("peak MiB", f64::NAN)]].concat());
+    bare
 }
 
 #[derive(Clone, Copy)]
@@ -77,23 +95,24 @@ pub(super) async fn publish_numbered(queue: &Queue<'_>, first: usize, messages: 
     publish(&queue.channel, &queue.name, messages, Flow::window(WINDOW), properties).await;
 }
 
-/// Configures a route from `queue` to `receiver`. `from` and `to` are added to its two sections.
-pub(super) fn configure(directory: &Path, queue: &Queue<'_>, receiver: &ReferenceReceiver, from: &str, to: &str) {
-    let Queue { broker, name, .. } = queue;
-    std::fs::write(directory.join("directory.toml"), receiver.directory()).unwrap();
+/// Returns a route from `queue` to the reference receiver. `from` and `to` are added to its two sections.
+pub(super) fn route(Queue { name, .. }: &Queue<'_>, from: &str, to: &str) -> String {
     let declare = if from.contains("ledger") { "declare = true" } else { "" };
-    let route = format!(
-        "{declare}\n[from]\nconnector = 'rabbit'\nqueue = '{name}'\n{from}\n[to]\nqueue = '{DESTINATION}'\n{to}\n"
-    );
-    Bridge::configure(directory, &broker.uri(), &[("bench", route)], "[directory]\nkind = \"file\"\n");
+    format!("{declare}\n[from]\nconnector = 'rabbit'\nqueue = '{name}'\n{from}\n[to]\nqueue = '{DESTINATION}'\n{to}\n")
+}
+
+/// `process` is added to the main file.
+pub(super) fn configure(directory: &Path, uri: &str, receiver: &ReferenceReceiver, route: String, process: &str) {
+    std::fs::write(directory.join("directory.toml"), receiver.directory()).unwrap();
+    Bridge::configure(directory, uri, &[("bench", route)], &format!("{process}[directory]\nkind = 'file'\n"));
 }
 
 /// Measures until the receiver has every message and has sent every final acknowledgment.
-async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'_>) -> Figures {
+async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'_>, relay: Figures) -> Cells {
     fill(queue, messages).await;
     let receiver = ReferenceReceiver::start(case.order_acks);
     let directory = tempfile::tempdir().unwrap();
-    configure(directory.path(), queue, &receiver, case.from, case.to);
+    configure(directory.path(), &queue.broker.uri(), &receiver, route(queue, case.from, case.to), "");
     let bridge = Bridge::start(program, directory.path());
     let done = || {
         let state = receiver.state();
@@ -107,11 +126,12 @@ async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Cas
         }
     })
     .await;
+    let memory = vec![("peak MiB", bridge.peak_resident())];
     // A killed bridge would leave its open deliveries to the next row.
     bridge.stop();
     assert_eq!(queue.depth().await, 0);
     assert_eq!(receiver.state().accepted.len(), messages);
-    figures
+    [figures.beside(relay), memory].concat()
 }
 
 /// A minimal lossless relay: consumes, publishes in bursts, and acknowledges each delivery once it is confirmed.

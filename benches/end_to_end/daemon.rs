@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use mqbridge::bridge::StatusReport;
 use mqbridge::security::{PrivateKey, PublicKey};
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::setup::Builder;
@@ -100,9 +101,13 @@ impl Bridge {
         PrivateKey::from_pem(&std::fs::read_to_string(&self.key).unwrap()).unwrap().public().clone()
     }
 
+    pub(super) async fn status(&self) -> StatusReport {
+        mqbridge::admin::socket::ask_status(&self.socket).await.unwrap()
+    }
+
     pub(super) async fn wait_until_forwarding(&self) {
         loop {
-            let report = mqbridge::admin::socket::ask_status(&self.socket).await.unwrap();
+            let report = self.status().await;
             let Some(route) = report.routes.iter().find(|route| route.state != "forwarding") else { return };
             assert!(self.started.elapsed() < TIMEOUT, "{route:?}");
             tokio::time::sleep(self.started.elapsed() / 8).await;
@@ -118,8 +123,17 @@ impl Bridge {
 
     /// Returns the process's memory in MiB.
     pub(super) fn resident(&self) -> f64 {
+        self.memory("VmRSS:")
+    }
+
+    /// Returns the most memory that the process has had, in MiB.
+    pub(super) fn peak_resident(&self) -> f64 {
+        self.memory("VmHWM:")
+    }
+
+    fn memory(&self, field: &str) -> f64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("it runs");
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("it runs");
         line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1024.0
     }
 }

@@ -40,6 +40,11 @@ impl Table {
         }
     }
 
+    /// Returns the number of earlier rounds. Call it after adding the first row of a round.
+    pub(super) fn rounds(&self) -> usize {
+        self.0.first().map_or(0, |(_, rounds)| rounds.len() - 1)
+    }
+
     /// Prints the medians.
     pub(super) fn print(&self, title: &str) {
         let Some((_, first)) = self.0.first() else { return };
@@ -52,7 +57,8 @@ impl Table {
             for column in 0..first[0].len() {
                 let median = percentile(rounds.iter().map(|cells| cells[column].1), 50);
                 let decimals = usize::from(median < 100.0) + usize::from(median < 10.0);
-                print!("{median:>14.decimals$}");
+                let text = if median.is_nan() { String::new() } else { format!("{median:.decimals$}") };
+                print!("{text:>14}");
             }
         }
         println!();

@@ -15,12 +15,15 @@
 mod back;
 mod backlog;
 mod backup;
+mod costs;
 mod daemon;
 mod figures;
 mod flood;
 mod flow;
 mod instructions;
 mod latency;
+mod lockstep;
+mod machines;
 mod program;
 mod protocols;
 mod publisher;
@@ -33,6 +36,7 @@ mod slow;
 mod there;
 mod transactional;
 mod trial;
+mod workload;
 
 use std::time::{Duration, Instant};
 
@@ -53,17 +57,21 @@ const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The sections, each with its default queue types.
-const SECTIONS: [(&str, &str); 23] = [
+const SECTIONS: [(&str, &str); 27] = [
     ("there", "quorum,classic"),
     ("instructions", "quorum"),
+    ("costs", "quorum"),
     ("shovel", "quorum,classic"),
     ("windows", "quorum"),
     ("transactional", "quorum,classic"),
+    ("final-acks", "quorum,classic"),
     ("sealed", "quorum,classic"),
+    ("machines", "quorum"),
     ("amqp10", "quorum,classic"),
     ("latency", "quorum"),
     ("back", "quorum,classic"),
     ("back-transactional", "quorum,classic"),
+    ("back-settings", "quorum"),
     ("pull", "quorum"),
     ("pull-idle", "quorum"),
     ("pull-backlog", "quorum"),
@@ -115,6 +123,10 @@ async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Ta
     match section {
         "there" => there::full_speed(queue, messages, table).await,
         "instructions" => instructions::count(queue, table).await,
+        "costs" => costs::check(queue, table).await,
+        "machines" => machines::in_turn(queue, table).await,
+        "final-acks" => transactional::final_acks(queue, messages, table).await,
+        "back-settings" => back::settings(queue, messages, table).await,
         "shovel" => there::beside_shovel(queue, messages, table).await,
         "windows" => there::windows(queue, table).await,
         "transactional" => transactional::compare(queue, messages, table).await,

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use super::SOURCES;
 use super::daemon::{Bridge, route};
 use super::figures::{Cells, Table, measure};
+use super::program::Program;
 use super::queues::Queue;
 use super::senders::{Sender, connect, send};
 use super::trial::Trial;
@@ -31,17 +32,20 @@ pub(super) async fn sessions(queue: &Queue<'_>, messages: usize, table: &mut Tab
     }
 }
 
-/// Routes, each with its queue in the store and its channel. One of them gets messages.
+/// Routes, each with its queue in the store. One of them gets messages.
 pub(super) async fn routes(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     for count in [50, 500, 5000] {
-        let directory = tempfile::tempdir().unwrap();
-        let bridge = with_routes(directory.path(), queue, count).await;
-        let mut cells = vec![("start ms", millis(bridge.started.elapsed())), ("start CPU ms", millis(bridge.cpu()))];
-        cells.extend(idle_and_busy(&bridge, queue, messages).await);
-        let began = Instant::now();
-        Bridge::reload(directory.path());
-        cells.push(("reload ms", millis(began.elapsed())));
-        table.add(format!("{count} routes"), cells);
+        for program in Program::all() {
+            let directory = tempfile::tempdir().unwrap();
+            let bridge = with_routes(&program, directory.path(), queue, count).await;
+            let mut cells =
+                vec![("start ms", millis(bridge.started.elapsed())), ("start CPU ms", millis(bridge.cpu()))];
+            cells.extend(idle_and_busy(&bridge, queue, messages).await);
+            let began = Instant::now();
+            Bridge::reload(directory.path());
+            cells.push(("reload ms", millis(began.elapsed())));
+            table.add(format!("{count} routes{}", program.suffix), cells);
+        }
     }
 }
 
@@ -49,7 +53,7 @@ pub(super) async fn routes(queue: &Queue<'_>, messages: usize, table: &mut Table
 pub(super) async fn queues(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     for count in [10, 100, 1000] {
         let directory = tempfile::tempdir().unwrap();
-        let bridge = with_routes(directory.path(), queue, count).await;
+        let bridge = with_routes(&Program::under_test(), directory.path(), queue, count).await;
         let each = messages / SOURCES;
         let share = |number| {
             let mut sender = Sender::clear(number);
@@ -70,13 +74,15 @@ pub(super) async fn queues(queue: &Queue<'_>, messages: usize, table: &mut Table
 }
 
 pub(super) fn name(index: usize) -> String {
-    if index == 0 { "bench".to_owned() } else { format!("queue-{index}") }
+    // The busy route comes last in the order of names.
+    if index == 0 { "bench".to_owned() } else { format!("a-{index}") }
 }
 
-async fn with_routes(directory: &Path, queue: &Queue<'_>, count: usize) -> Bridge {
+async fn with_routes(program: &Program, directory: &Path, queue: &Queue<'_>, count: usize) -> Bridge {
     let names: Vec<_> = (0..count).map(name).collect();
     let routes: Vec<_> = names.iter().map(|name| (name.as_str(), route(name, &queue.name, "safe"))).collect();
-    let bridge = Bridge::with_routes(directory, &queue.broker.uri(), &routes, "");
+    Bridge::configure(directory, &queue.broker.uri(), &routes, "");
+    let bridge = Bridge::start(program, directory);
     bridge.wait_until_forwarding().await;
     bridge
 }
@@ -84,8 +90,10 @@ async fn with_routes(directory: &Path, queue: &Queue<'_>, count: usize) -> Bridg
 async fn idle_and_busy(bridge: &Bridge, queue: &Queue<'_>, messages: usize) -> Cells {
     let before = bridge.cpu();
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let mut cells = vec![("idle CPU ms/s", millis(bridge.cpu().saturating_sub(before))), ("MiB", bridge.resident())];
+    let mut cells =
+        vec![("idle CPU ms/s", millis(bridge.cpu().saturating_sub(before))), ("idle MiB", bridge.resident())];
     cells.extend(Trial::of(messages).on(bridge, queue).await.cells());
+    cells.push(("busy MiB", bridge.resident()));
     cells
 }
 

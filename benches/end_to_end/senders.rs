@@ -1,6 +1,6 @@
 //! Simulated MSMQ senders, well-behaved and flooding.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ pub(super) fn sealing_key(receiver: &PublicKey) -> BodyEncryptionKey {
 impl Sender {
     /// The machine of that number, which sends in clear.
     pub(super) fn clear(number: usize) -> Self {
-        let source = Guid::from_random([number as u8 + 1; 16]);
+        let source = Guid::derived(Guid::NULL, &number.to_string());
         Self { source, ordinal: 0, queue: WideText::from_text(r"OS:bench\private$\bench"), key: None }
     }
 
@@ -140,21 +140,25 @@ pub(super) async fn connect(address: SocketAddr, window: u16) -> OutgoingSession
     dial(Clock::start(), &[address], Guid::NULL, settings, Duration::from_secs(5)).await.unwrap()
 }
 
-/// Starts a proxy and returns its address. The bridge limits by source address, so the flooder needs its own.
-pub(super) async fn from_elsewhere(bridge: SocketAddr) -> SocketAddr {
-    const ELSEWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2)), 0);
+/// Starts a proxy for one source address, and returns the proxy's address. The bridge limits each address separately.
+pub(super) async fn from_address(source: Ipv4Addr, bridge: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((mut near, _)) = listener.accept().await {
             let socket = TcpSocket::new_v4().unwrap();
-            socket.bind(ELSEWHERE).unwrap();
+            socket.bind((source, 0).into()).unwrap();
             let mut far = socket.connect(bridge).await.unwrap();
             // Runs until either side closes.
             tokio::spawn(async move { copy_bidirectional(&mut near, &mut far).await });
         }
     });
     address
+}
+
+/// Starts a proxy that gives a flooder an address of its own.
+pub(super) async fn from_elsewhere(bridge: SocketAddr) -> SocketAddr {
+    from_address(Ipv4Addr::new(127, 0, 0, 2), bridge).await
 }
 
 /// Kinds of floods that force RSA operations.

@@ -14,11 +14,14 @@ use super::{BODY, SETTINGS, WINDOW};
 pub(super) async fn full_speed(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     let bare = publisher::run(queue, messages, Flow::window(WINDOW), properties(None)).await;
     table.add("publisher", bare.beside(bare));
-    for acknowledge in SETTINGS {
-        for program in Program::all() {
-            if let Some(figures) = (Trial { acknowledge, ..Trial::of(messages) }).run_with(&program, queue).await {
-                table.add(format!("{acknowledge}{}", program.suffix), figures.beside(bare));
-            }
+    let with_programs = |acknowledge| Program::all().into_iter().map(move |program| (acknowledge, program));
+    let mut cases: Vec<_> = SETTINGS.into_iter().flat_map(with_programs).collect();
+    // The case that follows the publisher is slower, so each round begins with another one.
+    let first = table.rounds() % cases.len();
+    cases.rotate_left(first);
+    for (acknowledge, program) in cases {
+        if let Some(figures) = (Trial { acknowledge, ..Trial::of(messages) }).run_with(&program, queue).await {
+            table.add(format!("{acknowledge}{}", program.suffix), figures.beside(bare));
         }
     }
 }

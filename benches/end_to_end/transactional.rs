@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -18,9 +18,10 @@ use mqbridge::net::{
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::daemon::{Bridge, route};
+use super::daemon::{self, Bridge};
 use super::figures::{Figures, Table, measure};
 use super::flow::Flow;
+use super::program::Program;
 use super::publisher::{self, properties};
 use super::queues::Queue;
 use super::senders::Sender;
@@ -37,7 +38,6 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
     // With transactional_order each sender waits for every confirm, so those rows get fewer messages.
     for (name, kind, senders, transactional_order, divisor) in [
         ("transactional_order false", Kind::Ordered, SOURCES, false, 1),
-        ("transactional_order false, final acks", Kind::Final, SOURCES, false, 1),
         ("transactional_order true", Kind::Ordered, SOURCES, true, 5),
         ("transactional_order false, 1 sender", Kind::Ordered, 1, false, 2),
         ("transactional_order true, 1 sender", Kind::Ordered, 1, true, 20),
@@ -52,6 +52,17 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
     table.add("management API, 1 sender, beside that", run(queue, messages, case).await.beside(alone));
 }
 
+/// Transactional messages that do not wait for their order, each with a final acknowledgment.
+pub(super) async fn final_acks(queue: &Queue<'_>, messages: usize, table: &mut Table) {
+    let base = Case { kind: Kind::Recoverable, senders: SOURCES, transactional_order: false, has_management: false };
+    for program in Program::all() {
+        let recoverable = run_with(&program, queue, messages, base).await;
+        table.add(format!("recoverable{}", program.suffix), recoverable.beside(recoverable));
+        let figures = run_with(&program, queue, messages, Case { kind: Kind::Final, ..base }).await;
+        table.add(format!("final acks{}", program.suffix), figures.beside(recoverable));
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Case {
     kind: Kind,
@@ -62,7 +73,7 @@ struct Case {
 
 /// The kind of message that is sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+pub(super) enum Kind {
     Recoverable,
     /// Transactional, without final acknowledgments.
     Ordered,
@@ -79,14 +90,23 @@ fn transaction() -> FieldTable {
     table
 }
 
+/// Returns the file of a route that takes both kinds of message.
+pub(super) fn route(queue: &Queue<'_>, acknowledge: &str, transactional_order: bool) -> String {
+    let keys = format!("transactional = 'both'\n[to]\ntransactional_order = {transactional_order}");
+    daemon::route("bench", &queue.name, acknowledge).replacen("[to]", &keys, 1)
+}
+
 async fn run(queue: &Queue<'_>, messages: usize, case: Case) -> Figures {
+    run_with(&Program::under_test(), queue, messages, case).await
+}
+
+async fn run_with(program: &Program, queue: &Queue<'_>, messages: usize, case: Case) -> Figures {
     let Case { kind, senders, transactional_order, has_management } = case;
     let directory = tempfile::tempdir().unwrap();
-    let keys = format!("transactional = 'both'\n[to]\ntransactional_order = {transactional_order}");
-    let route = route("bench", &queue.name, "safe").replacen("[to]", &keys, 1);
+    let routes = [("bench", route(queue, "safe", transactional_order))];
     let api = format!("[connectors.rabbit.management]\nurl = 'http://127.0.0.1:{}'", queue.broker.management_port());
-    let bridge =
-        Bridge::with_route(directory.path(), &queue.broker.uri(), &route, if has_management { &api } else { "" });
+    Bridge::configure(directory.path(), &queue.broker.uri(), &routes, if has_management { &api } else { "" });
+    let bridge = Bridge::start(program, directory.path());
     bridge.wait_until_forwarding().await;
     if has_management {
         // The two readings after a start are no part of the steady state.
@@ -94,29 +114,34 @@ async fn run(queue: &Queue<'_>, messages: usize, case: Case) -> Figures {
     }
     let each = messages / senders;
     let machines: Vec<_> = (0..senders).map(|number| Machine::new(number, each, kind)).collect();
-    let inboxes: Vec<_> = machines.iter().map(|machine| machine.inbox.clone()).collect();
     let mut sending = JoinSet::new();
-    let figures = measure(queue.broker, each * senders, || bridge.cpu(), async {
-        for machine in machines {
-            sending.spawn(machine.send(bridge.address));
-        }
-        queue.wait_for(each * senders).await;
-        while kind == Kind::Final && inboxes.iter().any(|inbox| inbox.count() < each) {
-            assert!(bridge.started.elapsed() < TIMEOUT, "final acknowledgments are missing");
-            tokio::time::sleep(Duration::from_millis(3)).await;
-        }
-    })
-    .await;
+    let work = async { sending = send_all(machines, bridge.address, queue).await };
+    let figures = measure(queue.broker, each * senders, || bridge.cpu(), work).await;
     sending.shutdown().await;
     queue.purge().await;
     figures
 }
 
+/// Sends until the queue has every message, and the machines their final acknowledgments. Returns their sessions.
+pub(super) async fn send_all(machines: Vec<Machine>, address: SocketAddr, queue: &Queue<'_>) -> JoinSet<()> {
+    let (began, messages) = (Instant::now(), machines.iter().map(|machine| machine.packets.len()).sum());
+    let awaited: Vec<_> = machines.iter().map(|machine| (machine.inbox.clone(), machine.final_acks)).collect();
+    let sending = machines.into_iter().map(|machine| machine.send(address)).collect();
+    queue.wait_for(messages).await;
+    while awaited.iter().any(|(inbox, expected)| inbox.count() < *expected) {
+        assert!(began.elapsed() < TIMEOUT, "final acknowledgments are missing");
+        tokio::time::sleep(Duration::from_millis(3)).await;
+    }
+    sending
+}
+
 /// A sender that receives acknowledgments on its own session.
-struct Machine {
+pub(super) struct Machine {
     guid: Guid,
     packets: Vec<Bytes>,
     inbox: Inbox,
+    /// The number of final acknowledgments that it expects.
+    final_acks: usize,
 }
 
 /// Counts final acknowledgments. One that was not acknowledged in time comes again.
@@ -141,7 +166,7 @@ impl Inbox {
 }
 
 impl Machine {
-    fn new(number: usize, messages: usize, kind: Kind) -> Self {
+    pub(super) fn new(number: usize, messages: usize, kind: Kind) -> Self {
         let mut sender = Sender::clear(number);
         let mut sequence_number = 0;
         let final_ack = if kind == Kind::Final { TransactionHeader::FINAL_ACK } else { 0 };
@@ -157,7 +182,8 @@ impl Machine {
                 });
             }
         });
-        Self { guid: sender.source(), packets, inbox: Inbox::new(messages) }
+        let final_acks = if kind == Kind::Final { messages } else { 0 };
+        Self { guid: sender.source(), packets, inbox: Inbox::new(messages), final_acks }
     }
 
     async fn send(self, address: SocketAddr) {

@@ -15,8 +15,7 @@ use super::{key, message, policy, sealing_key};
 const MACHINES: u32 = 1000;
 const KEYS_PER_MACHINE: usize = 4;
 const TOTAL: usize = MACHINES as usize * KEYS_PER_MACHINE;
-/// Strides that visit every key, in orders that differ from the insertion order and from each other.
-const STEPS: [usize; 2] = [1579, 2741];
+const MAX_THREADS: usize = 16;
 
 type Id = (Guid, Provider, Cipher, Bytes);
 
@@ -27,7 +26,7 @@ struct Caches {
     quick_cache: quick_cache::sync::Cache<Id, Arc<UnwrappedKeys>>,
     /// One message for each thread and key. They share no memory, because shared reference counts would cause
     /// contention that is not the cache's.
-    bodies: [Vec<EncryptedBody>; STEPS.len()],
+    bodies: [Vec<EncryptedBody>; MAX_THREADS],
 }
 
 impl Caches {
@@ -50,7 +49,7 @@ impl Caches {
                 let mut message = message(machine, b"body");
                 sealing_key(&receiver).seal(&mut message).unwrap();
                 let packet = message.to_packet().unwrap();
-                let [body, _] = caches.bodies.each_mut().map(|bodies| {
+                let [body, ..] = caches.bodies.each_mut().map(|bodies| {
                     let frame = Frame::new(Bytes::copy_from_slice(&packet)).unwrap();
                     let body = EncryptedBody::of(&UserMessage::decode(&frame).unwrap(), &policy()).unwrap();
                     bodies.push(body.clone());
@@ -93,7 +92,9 @@ impl Caches {
     }
 
     fn in_order(&self, thread: usize) -> impl Iterator<Item = &EncryptedBody> {
-        (0..TOTAL).map(move |at| &self.bodies[thread][at * STEPS[thread] % TOTAL])
+        // A stride that visits every key, in an order that differs from that of the insertion and of the other threads.
+        let stride = 1579 + 70 * thread;
+        (0..TOTAL).map(move |at| &self.bodies[thread][at * stride % TOTAL])
     }
 }
 
@@ -111,25 +112,23 @@ const ALL: [(&str, LookUpAll); 4] = [
     ("none, the message is read", Caches::none),
 ];
 
-pub(super) fn by_one_thread(criterion: &mut Criterion) {
-    compare(criterion, "security/hit", 1);
-}
-
 /// Each thread goes through all keys in an order of its own.
-pub(super) fn by_two_threads(criterion: &mut Criterion) {
-    compare(criterion, "security/hit with two threads", STEPS.len());
+pub(super) fn by_threads(criterion: &mut Criterion) {
+    let caches = Caches::fill();
+    for threads in [1, 2, MAX_THREADS] {
+        compare(criterion, &caches, threads);
+    }
 }
 
 /// Measures the CPU time of one thread, because wall-clock time would include the machine's other work.
-fn compare(criterion: &mut Criterion, title: &str, threads: usize) {
-    let caches = Caches::fill();
-    let mut group = criterion.benchmark_group(title);
+fn compare(criterion: &mut Criterion, caches: &Caches, threads: usize) {
+    let mut group = criterion.benchmark_group(format!("security/hit, threads: {threads}"));
     group.throughput(Throughput::Elements(TOTAL as u64));
     for (name, look_up_all) in ALL {
         group.bench_function(name, |bencher| {
             bencher.iter_custom(|rounds| {
                 let start = Barrier::new(threads);
-                let (start, caches) = (&start, &caches);
+                let start = &start;
                 std::thread::scope(|scope| {
                     let running: Vec<_> = (0..threads)
                         .map(|thread| {

@@ -110,5 +110,5 @@ fn signatures(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, hits::by_one_thread, hits::by_two_threads, bodies, signatures, refusals::compare);
+criterion_group!(benches, hits::by_threads, bodies, signatures, refusals::compare);
 criterion_main!(benches);

@@ -3,6 +3,7 @@
 
 mod api;
 mod audit;
+mod bench;
 mod book;
 mod chaos;
 mod command;
@@ -30,7 +31,7 @@ usage: cargo xtask COMMAND
   demo     starts a private RabbitMQ and the bridge, and sends messages in both directions
   test     runs the tests on RabbitMQ 3.10, and the lints; installs missing tools if it can
              --quick                               only formatting and the tests that need no server
-             --ci                                  also RabbitMQ 4.x, Wine, and every seed of the randomised tests
+             --ci                                  also RabbitMQ 4.x, Wine, every seed of the randomised tests, and `bench costs`
   package  packages a debug build, and tests installation, upgrade and removal under systemd in separate namespaces;
            lints the shell scripts, the Dockerfile and the compose file (packaging/release.sh builds releases)
   audit    checks the licences, sources and security advisories of the dependencies with cargo-deny
@@ -39,7 +40,8 @@ usage: cargo xtask COMMAND
              --allow-skip REQUIREMENT              with --ci, allow skips for this requirement too
   api      at a release: records the public API that later versions must keep; `cargo xtask api FOLDER` reads rustdoc's
            JSON from that folder
-  bench    runs the benchmarks of docs/performance.md (release build; several minutes)
+  bench    runs the benchmarks of docs/performance.md (release build; several minutes); `cargo xtask bench costs`
+           fails if a message takes many more instructions, round trips or commits than recorded
   chaos    sends 200,000 messages in each direction while bridge, broker and connection fail, and a tenth as many between
            two bridges, on RabbitMQ 3.10 and 4.x (release build; 15 minutes or more); `cargo xtask chaos MESSAGES` sets
            the number
@@ -70,7 +72,7 @@ fn main() -> ExitCode {
         Some("api") => api::write(&rest),
         Some("audit") => with_report(&rest, audit::run),
         Some("screenshot") => screenshot(),
-        Some("bench") => bench(&rest),
+        Some("bench") => bench::run(&rest),
         Some("chaos") => chaos::run_all(&rest),
         Some("conformance") => conformance(&rest),
         Some("soak") => soak(&rest),
@@ -139,24 +141,4 @@ fn conformance(arguments: &[String]) -> Result<(), TaskError> {
     let mut command =
         command::cargo_command(&["run", "--package", "connector-amqp10", "--example", "conformance", "--"]);
     command::run(command.args(arguments))
-}
-
-/// Runs all benchmarks, or the named ones. `instructions` is the section of `end_to_end` that runs under callgrind.
-fn bench(names: &[String]) -> Result<(), TaskError> {
-    testkit::PrivateBroker::install_if_missing()?;
-    let all = ["codec", "forms", "security", "store", "end_to_end"].map(str::to_owned);
-    for name in if names.is_empty() { all.as_slice() } else { names } {
-        if name == "end_to_end" || name == "instructions" {
-            command::cargo(&["build", "--release", "--package", "mqbridge"])?;
-            let mut command = command::cargo_command(&["bench", "--package", "end-to-end-bench"]);
-            if name == "instructions" {
-                command.env("MQBRIDGE_BENCH_ONLY", name);
-            }
-            command::run(&mut command)?;
-        } else {
-            let package = if name == "forms" { "msmq-bodies" } else { "mqbridge" };
-            command::cargo(&["bench", "--package", package, "--bench", name])?;
-        }
-    }
-    Ok(())
 }

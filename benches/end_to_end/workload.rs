@@ -1,0 +1,104 @@
+//! A running bridge and the traffic of one case, for the sections that count instead of timing.
+
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+use test_support::receiver::{OrderAckMode, ReferenceReceiver};
+use tokio::task::JoinSet;
+
+use super::daemon::{Bridge, route};
+use super::program::Program;
+use super::queues::Queue;
+use super::senders::{Sender, send};
+use super::transactional::{self, Kind};
+use super::{SOURCES, TIMEOUT, back, scale};
+
+pub(super) struct Workload {
+    pub(super) bridge: Bridge,
+    traffic: Traffic,
+    _directory: TempDir,
+}
+
+enum Traffic {
+    Recoverable(Vec<Sender>),
+    /// With the number of machines that have sent. Each run has new ones.
+    Transactional(Kind, usize),
+    /// With the number of messages so far.
+    ToMsmq(ReferenceReceiver, usize),
+}
+
+impl Workload {
+    /// Starts a bridge that reaches the broker at `uri`. `process` is added to its main file. Returns `None` if that
+    /// version of the program lacks a setting.
+    pub(super) async fn start(
+        case: &str,
+        program: &Program,
+        queue: &Queue<'_>,
+        uri: &str,
+        process: &str,
+    ) -> Option<Self> {
+        let directory = tempfile::tempdir().unwrap();
+        if let Some(delivery) = case.strip_prefix("to-msmq") {
+            let receiver = ReferenceReceiver::start(OrderAckMode::AtOnce);
+            let to = if delivery.is_empty() { "" } else { "delivery = 'transactional'" };
+            let route = back::route(queue, "", to);
+            back::configure(directory.path(), uri, &receiver, route, process);
+            let bridge = Bridge::start(program, directory.path());
+            return Some(Self { bridge, traffic: Traffic::ToMsmq(receiver, 0), _directory: directory });
+        }
+        let count = case.strip_suffix("-routes").map_or(1, |count| count.parse().unwrap());
+        let names: Vec<_> = (0..count).map(scale::name).collect();
+        let text = |name: &str| match case {
+            "stored" => route(name, &queue.name, "stored"),
+            "transactional" | "final-acks" => transactional::route(queue, "confirmed", case == "transactional"),
+            _ => route(name, &queue.name, "confirmed"),
+        };
+        let routes = names.iter().map(|name| Some((name.as_str(), program.adapt(text(name))?)));
+        Bridge::configure(directory.path(), uri, &routes.collect::<Option<Vec<_>>>()?, process);
+        let bridge = Bridge::start(program, directory.path());
+        bridge.wait_until_forwarding().await;
+        let traffic = match case {
+            "transactional" => Traffic::Transactional(Kind::Ordered, 0),
+            "final-acks" => Traffic::Transactional(Kind::Final, 0),
+            "encrypted" => {
+                Traffic::Recoverable((0..SOURCES).map(|it| Sender::sealed(it, &bridge.public_key())).collect())
+            }
+            _ => Traffic::Recoverable((0..SOURCES).map(Sender::clear).collect()),
+        };
+        Some(Self { bridge, traffic, _directory: directory })
+    }
+
+    /// Moves this many messages through the bridge.
+    pub(super) async fn run(&mut self, queue: &Queue<'_>, messages: usize) {
+        let (address, each) = (self.bridge.address, messages / SOURCES);
+        match &mut self.traffic {
+            Traffic::Recoverable(senders) => {
+                let share = |sender: &mut Sender| send(address, sender.packets(each));
+                senders.iter_mut().map(share).collect::<JoinSet<_>>().join_all().await;
+                queue.wait_for(messages).await;
+            }
+            Traffic::Transactional(kind, used) => {
+                let machines = (*used..*used + SOURCES).map(|number| transactional::Machine::new(number, each, *kind));
+                transactional::send_all(machines.collect(), address, queue).await.shutdown().await;
+                *used += SOURCES;
+            }
+            Traffic::ToMsmq(receiver, published) => {
+                back::publish_numbered(queue, *published, messages).await;
+                *published += messages;
+                let began = Instant::now();
+                while receiver.state().accepted.len() < *published {
+                    assert!(began.elapsed() < TIMEOUT, "the receiver lacks messages");
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+            }
+        }
+        queue.purge().await;
+    }
+
+    pub(super) fn stop(self) {
+        // A killed bridge would leave its open deliveries to the next case.
+        if matches!(self.traffic, Traffic::ToMsmq(..)) {
+            self.bridge.stop();
+        }
+    }
+}

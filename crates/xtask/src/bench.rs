@@ -1,0 +1,28 @@
+//! `cargo xtask bench`, and the comparison of costs that `cargo xtask test --ci` makes.
+
+use crate::command::{self, TaskError};
+
+/// The sections of `end_to_end` that can be named like a benchmark.
+const SECTIONS: [&str; 2] = ["instructions", "costs"];
+
+/// Runs all benchmarks, or the named ones.
+pub(crate) fn run(names: &[String]) -> Result<(), TaskError> {
+    testkit::PrivateBroker::install_if_missing()?;
+    let all = ["codec", "forms", "security", "store", "end_to_end"].map(str::to_owned);
+    for name in if names.is_empty() { all.as_slice() } else { names } {
+        match name.as_str() {
+            "end_to_end" => end_to_end(None)?,
+            section if SECTIONS.contains(&section) => end_to_end(Some(section))?,
+            "forms" => command::cargo(&["bench", "--package", "msmq-bodies", "--bench", name])?,
+            _ => command::cargo(&["bench", "--package", "mqbridge", "--bench", name])?,
+        }
+    }
+    Ok(())
+}
+
+/// Builds the program for release, and measures it in one section or in those that the environment selects.
+pub(crate) fn end_to_end(section: Option<&str>) -> Result<(), TaskError> {
+    command::cargo(&["build", "--release", "--package", "mqbridge"])?;
+    let mut command = command::cargo_command(&["bench", "--package", "end-to-end-bench"]);
+    command::run(command.envs(section.map(|name| ("MQBRIDGE_BENCH_ONLY", name))))
+}
