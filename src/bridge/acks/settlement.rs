@@ -12,7 +12,7 @@ use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::{PREFIX, TRANSACTIONAL_DEAD_LETTERS};
-use crate::bridge::services::stored::{read_id_and_flags, read_packet, until_written};
+use crate::bridge::services::stored::{read_id, read_packet, read_user_flags, until_written};
 use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
 use crate::net::{Peer, SettlementHandle};
 use crate::store::{Position, QueueId, SetAside, StoreError};
@@ -183,7 +183,7 @@ impl AckReceiver {
         }
         let expected = Arc::clone(&ids);
         let is_read = move |position, packet: &[u8]| {
-            read_id_and_flags(packet).is_some_and(|(id, flags)| {
+            read_id(packet).zip(read_user_flags(packet)).is_some_and(|(id, flags)| {
                 let kind = flags & (UserHeader::TRANSACTION_HEADER | UserHeader::POSITIVE_SOURCE_JOURNAL);
                 expected.get(&position) == Some(&id) && kind == UserHeader::TRANSACTION_HEADER
             })

@@ -1,7 +1,7 @@
 //! Decides what a route from a broker does during the life of one channel. A state machine without I/O.
 //!
-//! A route never lowers its prefetch while deliveries are open. A quorum queue puts returned messages behind those that were returned
-//! earlier, so taking only a part of them and returning it would change their order.
+//! A route never lowers its prefetch while deliveries are open. A quorum queue puts returned messages behind those that
+//! were returned earlier, so taking only a part of them and returning it would change their order.
 
 mod admission;
 mod lookahead;

@@ -9,7 +9,8 @@ use super::machine::Ticket;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
 use crate::bridge::services::pulled::PulledPacket;
-use crate::mqqb::wire::{BaseHeader, Guid, MessageId, UserHeader};
+use crate::bridge::services::stored::read_user_flags;
+use crate::mqqb::wire::{Guid, MessageId, UserHeader};
 use crate::net::Clock;
 use crate::store::{Enqueued, NewMessage, Offer, OfferCallback, Position, StoreError, Stream};
 use crate::telemetry::Kind;
@@ -112,9 +113,8 @@ fn duplicate_key(queue: Guid, pulled: &PulledPacket) -> MessageId {
 
 /// Reads the delivery mode for the counters, without decoding the packet.
 fn kind_of(packet: &[u8]) -> Kind {
-    const FLAGS_AT: usize = BaseHeader::SIZE + 44;
     const RECOVERABLE: u32 = 1 << 5;
-    let flags = packet.get(FLAGS_AT..).and_then(<[u8]>::first_chunk).map_or(0, |flags| u32::from_le_bytes(*flags));
+    let flags = read_user_flags(packet).unwrap_or(0);
     if flags & UserHeader::TRANSACTION_HEADER != 0 {
         Kind::Transactional
     } else if flags & RECOVERABLE != 0 {

@@ -17,7 +17,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::mqqb::wire::{BaseHeader, Guid, MessageId};
+use super::stored::read_id;
+use crate::mqqb::wire::{BaseHeader, MessageId};
 
 /// How many unreadable packets in a row a route takes from Windows and sets aside.
 pub(crate) const MAX_UNREADABLE_IN_A_ROW: u32 = 3;
@@ -104,11 +105,7 @@ impl PulledPacket {
 
     /// Returns the message id without decoding the packet; `None` if it does not begin like an MSMQ packet.
     pub(crate) fn message_id(&self) -> Option<MessageId> {
-        const ORDINAL_AT: usize = BaseHeader::SIZE + 16 /* SourceQueueManager */ + 16 /* QueueManagerAddress */
-            + 4 /* TimeToBeReceived */ + 4 /* SentTime */;
-        self.base_flags()?;
-        let (source, ordinal) = (self.bytes_at(BaseHeader::SIZE)?, self.bytes_at(ORDINAL_AT)?);
-        Some(MessageId { source: Guid::from_wire(source), ordinal: u32::from_le_bytes(ordinal) })
+        self.base_flags().and_then(|_| read_id(&self.packet))
     }
 
     /// Returns the priority without decoding the packet; the default if it does not begin like an MSMQ packet.
@@ -118,12 +115,8 @@ impl PulledPacket {
 
     /// Returns the low byte of `BaseHeader.Flags`, if version and signature are right.
     fn base_flags(&self) -> Option<u8> {
-        let [version, _, flags, _, signature @ ..] = self.bytes_at::<8>(0)?;
+        let [version, _, flags, _, signature @ ..] = *self.packet.first_chunk::<8>()?;
         (version == BaseHeader::VERSION && signature == BaseHeader::SIGNATURE).then_some(flags)
-    }
-
-    fn bytes_at<const N: usize>(&self, offset: usize) -> Option<[u8; N]> {
-        self.packet.get(offset..)?.first_chunk().copied()
     }
 
     /// Returns the frame to store. The configuration limits the origin's length, and the RPC client the packet's.

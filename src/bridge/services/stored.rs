@@ -10,6 +10,9 @@ use crate::store::StoreError;
 
 /// The delay before a failed write is retried.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The offset of `UserHeader.MessageID`.
+const ORDINAL_AT: usize = BaseHeader::SIZE + 16 /* SourceQueueManager */ + 16 /* QueueManagerAddress */
+    + 4 /* TimeToBeReceived */ + 4 /* SentTime */;
 
 /// A packet in the store is not a valid message.
 #[derive(Debug, thiserror::Error)]
@@ -21,13 +24,15 @@ pub(crate) fn read_packet(packet: &Bytes) -> Result<UserMessage, InvalidStoredPa
     Ok(UserMessage::decode(&Frame::new(packet.clone())?)?)
 }
 
-/// Reads the message id and `UserHeader.Flags` from the start of a packet in the form of a session.
-pub(crate) fn read_id_and_flags(packet: &[u8]) -> Option<(MessageId, u32)> {
-    const BETWEEN: usize = 16 /* QueueManagerAddress */ + 4 /* TimeToBeReceived */ + 4 /* SentTime */;
-    let (source, rest) = packet.get(BaseHeader::SIZE..)?.split_first_chunk()?;
-    let (ordinal, rest) = rest.get(BETWEEN..)?.split_first_chunk()?;
-    let id = MessageId { source: Guid::from_wire(*source), ordinal: u32::from_le_bytes(*ordinal) };
-    Some((id, u32::from_le_bytes(*rest.first_chunk()?)))
+/// Reads the message id from the start of a packet, without decoding it.
+pub(crate) fn read_id(packet: &[u8]) -> Option<MessageId> {
+    let source = Guid::from_wire(*packet.get(BaseHeader::SIZE..)?.first_chunk()?);
+    Some(MessageId { source, ordinal: u32::from_le_bytes(*packet.get(ORDINAL_AT..)?.first_chunk()?) })
+}
+
+/// Reads `UserHeader.Flags` from the start of a packet, without decoding it.
+pub(crate) fn read_user_flags(packet: &[u8]) -> Option<u32> {
+    Some(u32::from_le_bytes(*packet.get(ORDINAL_AT + 4..)?.first_chunk()?))
 }
 
 /// Awaits a write, and retries it with `again` until it succeeds. Fails only if the store is closed or the message is
