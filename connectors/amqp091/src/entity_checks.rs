@@ -1,6 +1,7 @@
 //! Checks that exchanges and queues exist, and that queues are not streams.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use connector_api::BrokerEntity;
 use lapin::options::{BasicConsumeOptions, BasicQosOptions, ExchangeDeclareOptions, QueueDeclareOptions};
@@ -11,6 +12,12 @@ use lapin::{Channel, ErrorKind, ExchangeKind, Queue};
 use crate::connection::BrokerConnection;
 use crate::error::describe;
 use crate::pool::OpenError;
+
+/// A consumer that is counted this often is not one whose channel has just closed.
+const CONSUMER_POLLS: u32 = 20;
+/// A consumer that disappears may only be restarting, so it must stay away this many times as long as it was counted.
+const ABSENCE_FACTOR: u32 = 4;
+const CONSUMER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Returns a description of each missing exchange or queue, or an error if the connection fails.
 pub(crate) async fn missing(link: Arc<BrokerConnection>, wanted: &[BrokerEntity]) -> Result<Vec<String>, OpenError> {
@@ -68,6 +75,30 @@ pub(crate) async fn look(channel: &Channel, place: &BrokerEntity, name: ShortStr
 pub(crate) async fn inspect(channel: &Channel, queue: &ShortString) -> lapin::Result<Queue> {
     let passive = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
     channel.queue_declare(queue.clone(), passive, FieldTable::default()).await
+}
+
+/// Returns the number of messages if the queue has no consumer. A quorum queue does not count consumers that stand by,
+/// and still counts one whose channel has just closed, so this asks several times.
+pub(crate) async fn unconsumed(link: &BrokerConnection, queue: &str) -> Result<Option<u32>, OpenError> {
+    let Ok(queue) = ShortString::try_new(queue) else { return Ok(None) };
+    let _request = link.backlog().request();
+    let (channel, _place) = link.channel().await?;
+    let (mut present, mut absent) = (0, 0);
+    while present < CONSUMER_POLLS {
+        match inspect(&channel, &queue).await {
+            Ok(queue) if queue.consumer_count() == 0 && absent >= present * ABSENCE_FACTOR => {
+                return Ok(Some(queue.message_count()));
+            }
+            Ok(queue) if queue.consumer_count() == 0 => absent += 1,
+            Ok(_) if absent == 0 => present += 1,
+            Ok(_) => break,
+            // The inlet reports a queue that is missing.
+            Err(error) if error.is_amqp_soft_error() => break,
+            Err(error) => return Err(error.into()),
+        }
+        tokio::time::sleep(CONSUMER_POLL_INTERVAL).await;
+    }
+    Ok(None)
 }
 
 /// Returns a description of each queue that is a stream, or an error if the connection fails.

@@ -272,6 +272,15 @@ impl Connector for Amqp091Connector {
         .boxed()
     }
 
+    fn unconsumed<'a>(&'a self, route: &'a str, queue: &'a str) -> BoxFuture<'a, Option<u32>> {
+        self.consuming.start();
+        let count = move |link: Arc<BrokerConnection>, _| async move {
+            self.declarations.declare(route, &link).await?;
+            entity_checks::unconsumed(&link, queue).await
+        };
+        self.departures.finish(queue).then(move |()| self.consuming.open(route, count)).boxed()
+    }
+
     /// Reads on the publishing connection, because the consuming one pauses while a route leaves its deliveries unread.
     fn stream<'a>(&'a self, route: &'a str, name: &'a str) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {
         self.publishing.start();

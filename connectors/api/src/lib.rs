@@ -109,6 +109,13 @@ pub trait Connector: Send + Sync + fmt::Debug {
     /// A missing queue is not reported here, but by the first [`receive`](Inlet::receive).
     fn inlet(&self, options: InletOptions) -> BoxFuture<'_, Box<dyn Inlet>>;
 
+    /// Returns the number of messages in a queue that has no consumer. Returns `None`, the default, if it has one or if
+    /// that is unknown. Waits like [`inlet`](Self::inlet). Cancel safe.
+    fn unconsumed<'a>(&'a self, route: &'a str, queue: &'a str) -> BoxFuture<'a, Option<u32>> {
+        let _ = (route, queue);
+        Box::pin(std::future::ready(None))
+    }
+
     /// Opens a reader at the oldest entry of a stream: a queue that keeps its messages, and gives all readers the same
     /// ones in the same order. An [`Outlet`] appends to it through the default exchange. Waits while the broker is
     /// unreachable, and fails if the stream is missing or is another kind of queue. By default it always fails.

@@ -23,6 +23,7 @@ use tokio::sync::{OnceCell, watch};
 
 use self::burst::{Burst, StoreCompletion};
 pub(crate) use self::factory::ConsumerFactory;
+use self::prefetch::Prefetch;
 use self::preparation::Packet;
 use self::shared_ledger::LedgerLink;
 use self::unblocking::describe;
@@ -86,7 +87,7 @@ pub(crate) struct ConsumerTask {
 }
 
 /// An open channel, with its prefetch, and the route's shared ledger if it has one.
-type OpenChannel = (Box<dyn Inlet>, u16, Option<(Sharing, LedgerLink)>);
+type OpenChannel = (Box<dyn Inlet>, Prefetch, Option<(Sharing, LedgerLink)>);
 
 impl ConsumerTask {
     /// Runs until `stop`, and then until the messages that were sent are settled.
@@ -111,11 +112,11 @@ impl ConsumerTask {
         self.services.states.set(&config.name, RouteState::Stopped);
     }
 
-    /// Opens a channel, once the reason why the last one ended is gone. `prefetch` is that of the last one.
+    /// Opens a channel, once the reason why the last one ended is gone.
     async fn open(
         &self,
         last_end: Option<CloseReason>,
-        prefetch: &mut Option<u16>,
+        last_prefetch: &mut Option<u16>,
         backoff: &mut Backoff,
     ) -> OpenChannel {
         let config = &self.route.config;
@@ -127,14 +128,15 @@ impl ConsumerTask {
             Some(CloseReason::Overflow(shortfall)) => self.wait_for_space(*shortfall).await,
             Some(CloseReason::Stopped | CloseReason::Resized(_)) => {}
         }
-        let prefetch = *prefetch.insert(match (&last_end, *prefetch) {
-            (_, None) => self.first_prefetch().await,
-            (Some(CloseReason::Resized(wanted)), Some(last)) => self.change_prefetch(last, *wanted).await,
-            (_, Some(last)) => {
-                self.services.clock.sleep(backoff.step((self.services.chance)())).await;
-                last
-            }
-        });
+        let wanted = match last_end {
+            Some(CloseReason::Resized(wanted)) => Some(wanted),
+            _ => None,
+        };
+        if last_end.is_some() && wanted.is_none() {
+            self.services.clock.sleep(backoff.step((self.services.chance)())).await;
+        }
+        let prefetch = self.next_prefetch(*last_prefetch, wanted).await;
+        *last_prefetch = Some(prefetch.count);
         if let Some(destination) = self.required_destination() {
             // A machine with a full disk still accepts sessions. The messages already sent are the better probe.
             if matches!(last_end, Some(CloseReason::Unreachable(_) | CloseReason::Stalled | CloseReason::Blocked(_))) {
@@ -147,7 +149,7 @@ impl ConsumerTask {
             None => None,
         };
         let (route, address) = (config.name.clone(), config.from.queue.clone());
-        (self.connector.inlet(InletOptions { route, address, prefetch }).await, prefetch, shared)
+        (self.connector.inlet(InletOptions { route, address, prefetch: prefetch.count }).await, prefetch, shared)
     }
 
     async fn consume(
@@ -235,20 +237,20 @@ impl ConsumerTask {
         }
     }
 
-    fn options(&self, prefetch: u16, has_round_trips: bool) -> ConsumerOptions {
+    fn options(&self, prefetch: Prefetch, has_round_trips: bool) -> ConsumerOptions {
         let from = &self.route.config.from;
         ConsumerOptions {
             channel: ChannelOptions {
                 source: self.fingerprinter.source(),
                 former_source: self.fingerprinter.former_source(),
                 settle_after: self.route.settle_after(),
-                prefetch,
+                prefetch: prefetch.count,
                 has_round_trips,
                 is_shared: self.route.ledger().is_some(),
             },
             blocked_timeout: from.settle_after,
             drain_timeout: self.shutdown_timeout.min(MAX_DRAIN),
-            window: self.window_limits(prefetch, has_round_trips),
+            window: self.window_limits(prefetch),
             jitter: (self.services.chance)(),
         }
     }

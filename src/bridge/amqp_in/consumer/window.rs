@@ -27,7 +27,7 @@ const UNUSED: Duration = Duration::from_mins(5);
 pub(crate) struct WindowLimits {
     /// The prefetch of an idle route. It is small enough for messages of any size.
     pub(crate) base: u16,
-    /// `to.quota`.
+    /// `to.quota`, or 0 for a window that may only shrink.
     pub(crate) quota: u64,
 }
 
