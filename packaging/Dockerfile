@@ -1,4 +1,7 @@
 # Build from the root of the repository: docker build --file packaging/Dockerfile --tag mqbridge .
+# packaging/release.sh replaces the stage "build" with a static binary, and sets BASE=scratch.
+ARG BASE=debian:bookworm-slim
+
 FROM rust:1.95.0-bookworm AS build
 WORKDIR /source
 # Use the image's toolchain: the version in rust-toolchain.toml, without rustfmt and clippy.
@@ -7,20 +10,17 @@ ENV RUSTUP_TOOLCHAIN=1.95.0
 ARG MQBRIDGE_COMMIT
 COPY . .
 RUN cargo build --release --locked --package mqbridge --bin mqbridge \
-    && install -D --strip --mode 0755 target/release/mqbridge /image/usr/bin/mqbridge \
-    && install --directory --mode 0755 /image/etc/mqbridge/routes \
-    && install -D --mode 0644 --target-directory /image/usr/share/doc/mqbridge LICENSE-MIT LICENSE-APACHE \
-    # The licences of the linked libraries, as in the Debian package and the archive.
-    && cargo run --quiet --locked --package xtask -- third-party /image/usr/share/doc/mqbridge/THIRD-PARTY "$(rustc --print host-tuple)"
+    && strip target/release/mqbridge \
+    && cargo run --quiet --locked --package xtask -- third-party target/THIRD-PARTY \
+    && sh packaging/image-root.sh target/release/mqbridge target/THIRD-PARTY /etc/ssl/certs/ca-certificates.crt /
 
-FROM debian:bookworm-slim
+# hadolint ignore=DL3006
+FROM ${BASE}
 COPY --from=build /image /
-# CA certificates for amqps:// and ldaps://.
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-# A user id that is unlikely to exist on the host. New volumes inherit the directory's owner and mode.
-RUN groupadd --gid 10001 mqbridge \
-    && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /var/lib/mqbridge --shell /usr/sbin/nologin mqbridge \
-    && install --directory --owner 10001 --group 10001 --mode 0700 /var/lib/mqbridge /run/mqbridge
+# New volumes inherit the owner and mode of their directory.
+COPY --from=build --chown=10001:10001 /owned/lib /var/lib
+COPY --from=build --chown=10001:10001 /owned/run /run
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 USER 10001:10001
 VOLUME /var/lib/mqbridge
 # MSMQ sessions, MSMQ pings, and health checks and metrics if [http] is enabled.
@@ -29,5 +29,5 @@ EXPOSE 1801/tcp 3527/udp 9180/tcp
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=30s --timeout=10s --start-period=1m CMD ["mqbridge", "status"]
 ENTRYPOINT ["mqbridge"]
-# Without its volume the bridge would start with a new identity, so require the state. Run "init" once to create it.
+# Without its volume the bridge would start with a new identity, so require the state. "init --if-new" creates it.
 CMD ["run", "--require-state"]

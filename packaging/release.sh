@@ -1,151 +1,169 @@
 #!/usr/bin/env bash
-# Builds the release files: packaging/release.sh [FOLDER]
+# Builds the release files: packaging/release.sh [--all | --try] [FOLDER]
 #
-#     mqbridge-VERSION-TARGET.tar.gz         program, manual pages, completions, documents, configuration, licences
-#     mqbridge-VERSION-TARGET.debug.gz       debug symbols, for gdb
+#     mqbridge-VERSION-TARGET.tar.gz         the static program, manual, completions, configuration and licences
 #     mqbridge_VERSION-1_ARCHITECTURE.deb    the Debian package
-#     mqbridge-VERSION.cdx.json              software bill of materials (CycloneDX)
+#     mqbridge-VERSION-TARGET.image.tar      the container image, for "docker load"
+#     mqbridge-VERSION-TARGET.debug.gz       debug symbols, for gdb
+#     mqbridge-VERSION-TARGET.cdx.json       software bill of materials (CycloneDX)
 #     SHA256SUMS
+#
+# It builds for this machine's architecture, and with --all for x86-64 and arm64. --try uses the debug profile, to test
+# the packaging. It needs micromamba, buildah and jq, and installs cargo-deb and cargo-cyclonedx if they are missing.
 #
 # The build is reproducible: the same commit and toolchain give identical files. Timestamps come from the commit (or
 # SOURCE_DATE_EPOCH), and local paths are remapped. Outside a git work tree, set MQBRIDGE_COMMIT and SOURCE_DATE_EPOCH.
-# Installs cargo-deb and cargo-cyclonedx if they are missing.
-#
-# The binary is linked statically with musl if that target and musl-gcc (Debian: musl-tools) are installed, and
-# otherwise dynamically with this system's C library. The choice is printed on stderr and appears in the file names.
-# packaging/release.sh --static [FOLDER] links statically with glibc if musl is not installed.
-#
-# packaging/release.sh --try FOLDER packages the binary in target/debug, to test this script.
 set -euo pipefail
 shopt -s nullglob
 
 here=$(cd "$(dirname "$0")/.." && pwd)
 cd "$here"
-is_trial=
-is_static=
+native=$(uname -m)-unknown-linux-musl
+targets=("$native")
+profile=dist
+effort=--best
 case ${1:-} in
---try) is_trial=yes && shift ;;
---static) is_static=yes && shift ;;
+--all)
+    targets+=("$(printf '%s-unknown-linux-musl\n' x86_64 aarch64 | grep --invert-match --max-count 1 "$native")")
+    shift
+    ;;
+--try) profile=dev effort=--fast && shift ;;
+# Every build is static.
+--static) shift ;;
+-*) echo "usage: $0 [--all | --try] [FOLDER]" >&2 && exit 2 ;;
 esac
 folder=$(realpath --canonicalize-missing "${1:-target/release-files}")
-cargo_home=${CARGO_HOME:-$HOME/.cargo}
+build=${CARGO_TARGET_DIR:-target}
+stage=target/package
+# The version in Zig's copy, which packaging/musl.sh installs.
+musl_version=1.2.5
 
 say() {
     printf '\n==> %s\n' "$1"
 }
 
-tool() {
-    cargo "$1" --version >/dev/null 2>&1 || cargo install --quiet --locked "cargo-$1"
+fail() {
+    echo "$1" >&2
+    exit 1
 }
 
-is_installed() {
-    [[ -d $(rustc --print sysroot)/lib/rustlib/$1 ]]
+# Rust's copy of llvm-objcopy reads programs of every architecture.
+objcopy() {
+    LD_LIBRARY_PATH=$(rustc --print sysroot)/lib "$(rustc --print target-libdir)/../bin/rust-objcopy" "$@"
 }
 
+# Builds $program, and moves its debug information into a file of its own.
+build_program() {
+    CARGO_INCREMENTAL=0 packaging/musl.sh "$target" \
+        cargo build --profile "$profile" --locked --package mqbridge --bin mqbridge --target "$target"
+    objcopy --only-keep-debug "$program" - | gzip "$effort" --no-name >"$folder/$name.debug.gz"
+    # Keep function names for backtraces. Strip into a new file, because the binary is a hard link to cargo's cached
+    # copy, which the next release needs intact.
+    objcopy --strip-debug "$program" "$program.stripped"
+    mv --force "$program.stripped" "$program"
+}
+
+# Adds the libraries that are linked into the program without being crates.
+add_toolchain_licences() {
+    local library
+    for library in libc/musl/COPYRIGHT libunwind/LICENSE.TXT; do
+        printf '\n%s\n%s\n\n' "$(printf -- '-%.0s' {1..80})" "$(basename "$(dirname $library)")"
+        cat "$tools/zig/lib/zig/$library"
+    done >>"$stage/THIRD-PARTY"
+    gzip --best --no-name --force --keep "$stage/THIRD-PARTY"
+}
+
+build_archive() {
+    local tree=$stage/$name
+    rm -rf "$tree"
+    mkdir -p "$tree"/{systemd,packaging/record,msmq,crates/msmq}
+    install --mode 0755 "$program" "$tree/mqbridge"
+    cp -r "$stage"/{man,completions,THIRD-PARTY} "$tree"
+    # Keep the repository's layout so that relative links work.
+    cp -r CHANGELOG.md LICENSE-MIT LICENSE-APACHE docs config examples windows "$tree"
+    cp -r crates/msmq/README.md crates/msmq/examples "$tree/msmq"
+    cp crates/msmq/README.md "$tree/crates/msmq"
+    cp -r packaging/compose.yaml packaging/compose packaging/kubernetes "$tree/packaging"
+    cp packaging/README-packaged.md "$tree/README.md"
+    cp packaging/mqbridge.service "$tree/systemd"
+    if grep --recursive --files-with-matches --fixed-strings "${local_paths[@]}" "$tree"; then
+        fail "the files above contain paths of this machine"
+    fi
+    tar --create --directory "$stage" --sort name --mtime "@$SOURCE_DATE_EPOCH" --owner 0 --group 0 --numeric-owner \
+        --mode u=rwX,go=rX "$name" | gzip "$effort" --no-name >"$folder/$name.tar.gz"
+    rm -rf "$tree"
+}
+
+build_image() {
+    local architecture=${target%%-*} tag=docker.io/library/mqbridge:$version
+    architecture=${architecture/x86_64/amd64}
+    # Private storage leaves the user's own images alone.
+    local buildah=(buildah --log-level error --root "$scratch/storage" --runroot "$scratch/run" --storage-driver vfs)
+    rm -rf "$scratch/files" "$scratch/image.tar"
+    packaging/image-root.sh "$program" "$stage/THIRD-PARTY" "$tools/source/ssl/cacert.pem" "$scratch/files"
+    # Docker's format keeps the health check.
+    "${buildah[@]}" build --quiet --format docker --isolation chroot --arch "${architecture/aarch64/arm64}" \
+        --timestamp "$SOURCE_DATE_EPOCH" --identity-label=false --build-arg BASE=scratch \
+        --build-context "build=$scratch/files" --file packaging/Dockerfile --tag "$tag" "$scratch/files"
+    "${buildah[@]}" push --quiet "$tag" "docker-archive:$scratch/image.tar:$tag"
+    "${buildah[@]}" rmi "$tag" >/dev/null
+    # Podman 4.3 cannot load a compressed archive.
+    install --mode 0644 "$scratch/image.tar" "$folder/$name.image.tar"
+}
+
+write_bill_of_materials() {
+    # cargo-cyclonedx writes one file for each workspace package.
+    cargo cyclonedx --quiet --format json --spec-version 1.5 --target "$target" --no-build-deps --override-filename release-bill
+    sed "s|path+file://$here|path+file:///mqbridge|g" release-bill.json |
+        jq --arg version "$musl_version" '.components += [{
+            type: "library", name: "musl", version: $version, licenses: [{expression: "MIT"}],
+            cpe: "cpe:2.3:a:musl-libc:musl:\($version):*:*:*:*:*:*:*"
+        }]' >"$folder/$name.cdx.json"
+    find . -path ./target -prune -o -name release-bill.json -exec rm {} +
+    if grep --files-with-matches --fixed-strings "${local_paths[@]}" "$folder/$name.cdx.json"; then
+        fail "the file above contains paths of this machine"
+    fi
+}
+
+for tool in buildah jq; do
+    command -v $tool >/dev/null || fail "$tool is not installed; on Debian and Ubuntu, run: apt-get install $tool"
+done
+for tool in deb cyclonedx; do
+    cargo $tool --version >/dev/null 2>&1 || cargo install --quiet --locked cargo-$tool
+done
 package=$(cargo pkgid --package mqbridge)
 version=${package##*[#@]}
-host=$(rustc --version --verbose | sed -n 's/^host: //p')
-target=$host
-musl=${host/gnu/musl}
-if [[ $is_trial ]]; then
-    linked="the debug build, for testing only"
-elif is_installed "$musl" && command -v musl-gcc >/dev/null; then
-    target=$musl
-    linked="static, with musl"
-elif [[ $is_static ]]; then
-    linked="static, with this system's glibc"
-else
-    linked="dynamically linked and needs this system's C library or newer. A static build needs \"rustup target add $musl\" and"
-    linked+=" musl-gcc, or --static"
-fi
 if [[ -z ${MQBRIDGE_COMMIT:-} ]]; then
     MQBRIDGE_COMMIT=$(git rev-parse --short=12 HEAD)
     [[ -z $(git status --porcelain --untracked-files=no) ]] || MQBRIDGE_COMMIT+=-modified
 fi
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 export MQBRIDGE_COMMIT SOURCE_DATE_EPOCH TZ=UTC LC_ALL=C
+local_paths=(-e "$here/" -e "${CARGO_HOME:-$HOME/.cargo}/" -e "${RUSTUP_HOME:-$HOME/.rustup}/")
 umask 022
+scratch=$(mktemp --directory)
+trap 'rm -rf "$scratch"' EXIT
 mkdir -p "$folder"
 # Remove the files of an earlier release, and nothing else.
 rm -f "$folder"/mqbridge{-,_}* "$folder/SHA256SUMS"
-tool deb
-echo "mqbridge $version, commit $MQBRIDGE_COMMIT, for $target; the program is $linked" >&2
 
-if [[ $is_trial ]]; then
-    built=${CARGO_TARGET_DIR:-target}/debug/mqbridge
-    deb=(dev "$folder")
-    effort=--fast
-else
-    say "building the binary"
-    # Use a separate build directory, because different flags would invalidate the normal one.
-    folder_of_build=$here/target/reproducible
-    flags=("--remap-path-prefix=$here=/mqbridge" "--remap-path-prefix=$cargo_home=/cargo")
-    [[ ! $is_static ]] || flags+=("-Ctarget-feature=+crt-static")
-    CARGO_TARGET_DIR=$folder_of_build CARGO_INCREMENTAL=0 CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") \
-        CFLAGS="-ffile-prefix-map=$here=/mqbridge -ffile-prefix-map=$cargo_home=/cargo" \
-        cargo build --profile dist --locked --package mqbridge --bin mqbridge --target "$target"
-    built=$folder_of_build/$target/dist/mqbridge
-    objcopy --only-keep-debug "$built" "$folder/mqbridge-$version-$target.debug"
-    # objcopy copies the binary's executable mode.
-    chmod 644 "$folder/mqbridge-$version-$target.debug"
-    # Keep function names for backtraces. Strip into a new file, because the binary is a hard link to cargo's cached
-    # copy, which the next release needs intact.
-    strip --strip-debug -o "$built.stripped" "$built"
-    mv --force "$built.stripped" "$built"
-    gzip --best --no-name "$folder/mqbridge-$version-$target.debug"
-    deb=(dist "$folder" "$target" "$folder_of_build")
-    effort=--best
-fi
+for target in "${targets[@]}"; do
+    name=mqbridge-$version-$target
+    program=$build/$target/${profile/#dev/debug}/mqbridge
+    say "building mqbridge $version, commit $MQBRIDGE_COMMIT, for $target"
+    build_program
+    tools=$(packaging/musl.sh "$target" printenv MQBRIDGE_TOOLS)
+    say "building the Debian package, the archive, the image and the bill of materials"
+    # The native program writes the manual pages for every target.
+    packaging/stage.sh "$build/$native/${profile/#dev/debug}/mqbridge" "$target"
+    add_toolchain_licences
+    compression=()
+    [[ $profile == dist ]] || compression=(--fast)
+    cargo deb --quiet --no-build --no-strip --profile "$profile" --target "$target" --output "$folder/" "${compression[@]}"
+    build_archive
+    build_image
+    write_bill_of_materials
+done
 
-say "building the Debian package"
-packaging/deb.sh "${deb[@]}"
-
-say "building the archive"
-name=mqbridge-$version-$target${is_static:+-static}
-tree=target/package/$name
-rm -rf "$tree"
-mkdir -p "$tree/systemd" "$tree/packaging" "$tree/msmq" "$tree/crates/msmq"
-install --mode 0755 "$built" "$tree/mqbridge"
-[[ ! $is_trial ]] || strip "$tree/mqbridge"
-cp -r target/package/{man,completions,THIRD-PARTY} "$tree"
-# Keep the repository's layout so that relative links work.
-cp -r CHANGELOG.md LICENSE-MIT LICENSE-APACHE docs config examples windows "$tree"
-cp -r crates/msmq/README.md crates/msmq/examples "$tree/msmq"
-cp crates/msmq/README.md "$tree/crates/msmq"
-cp -r packaging/compose.yaml packaging/compose packaging/kubernetes "$tree/packaging"
-cp packaging/README-packaged.md "$tree/README.md"
-cp packaging/mqbridge.service "$tree/systemd"
-tar --create --directory target/package --sort name --mtime "@$SOURCE_DATE_EPOCH" --owner 0 --group 0 --numeric-owner \
-    --mode u=rwX,go=rX "$name" | gzip "$effort" --no-name >"$folder/$name.tar.gz"
-
-say "writing the software bill of materials"
-bill=mqbridge-$version.cdx.json
-if [[ ! $is_trial ]] || cargo cyclonedx --version >/dev/null 2>&1; then
-    tool cyclonedx
-    # cargo-cyclonedx writes one file for each workspace package.
-    cargo cyclonedx --quiet --format json --spec-version 1.5 --target "$target" --no-build-deps --override-filename release-bill
-    sed "s|path+file://$here|path+file:///mqbridge|g" release-bill.json >"$folder/$bill"
-    find . -name release-bill.json -not -path './target/*' -delete
-else
-    echo "skipped the SBOM because cargo-cyclonedx is not installed"
-fi
-
-say "checking for local paths"
-paths=(-e "$here/" -e "$cargo_home/" -e "${RUSTUP_HOME:-$HOME/.rustup}/")
-# The debug binary is built without path remapping.
-skipped=()
-[[ ! $is_trial ]] || skipped=(--exclude mqbridge)
-if grep --recursive --files-with-matches --fixed-strings "${paths[@]}" "${skipped[@]}" "$tree" "$folder"/*.json; then
-    echo "the files above contain paths of this machine" >&2
-    exit 1
-fi
-
-say "checking that no release file is executable"
-if find "$folder" -maxdepth 1 -name 'mqbridge*' -perm /111 | grep .; then
-    echo "the files above must not be executable" >&2
-    exit 1
-fi
-
-rm -rf "$tree"
 (cd "$folder" && sha256sum -- mqbridge* >SHA256SUMS)
 cat "$folder/SHA256SUMS"

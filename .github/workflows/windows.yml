@@ -1,5 +1,5 @@
 # This workflow has never run; only actionlint has checked it. After its first green run, remove this line and the
-# same note in docs/pilot.md.
+# same note in docs/development/windows-tests.md.
 name: windows
 
 on:

@@ -34,14 +34,14 @@ says() {
     grep --quiet --fixed-strings -- "$1" $said || { wrong "the output does not contain \"$1\":" && cat $said; }
 }
 
-# eventually COMMAND...: asserts that the command succeeds within ten seconds.
+# eventually COMMAND...: asserts that the command succeeds within a minute.
 eventually() {
-    local try
-    for try in {1..100}; do
+    local deadline=$((SECONDS + 60))
+    while ((SECONDS < deadline)); do
         "$@" >$said 2>&1 && return
         sleep 0.1
     done
-    wrong "$* still fails after $try attempts:"
+    wrong "$* still fails after a minute:"
     cat $said
 }
 

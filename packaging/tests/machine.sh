@@ -39,6 +39,8 @@ if [[ ${1:-} == --inside ]]; then
     units=$root/etc/systemd/system
     mkdir -p "$units"
     ln -sf /dev/null "$units/network-online.target"
+    # This service would change the interpreters of the host's kernel.
+    ln -sf /dev/null "$units/systemd-binfmt.service"
     printf '[Unit]\nRequires=sysinit.target trial.service\nAfter=sysinit.target\n' >"$units/trial.target"
     printf '%q ' "$@" >"$root/run/trial"
     cat >"$units/trial.service" <<'UNIT'

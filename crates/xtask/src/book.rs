@@ -6,8 +6,15 @@ use std::process::Command;
 
 use crate::command::{TaskError, headline, root, run, succeeds};
 
-/// The files and folders outside `docs/` that the manual links to.
-const LINKED: [&str; 9] = [
+/// The files and folders that the manual links to, and that are not pages of the book.
+const LINKED: [&str; 15] = [
+    "docs/development",
+    // These keep old addresses working.
+    "docs/active-directory.md",
+    "docs/encryption.md",
+    "docs/sending.md",
+    "docs/spec-notes.md",
+    "docs/transactional.md",
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",

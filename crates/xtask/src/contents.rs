@@ -23,16 +23,35 @@ const IN_ARCHIVE: [&str; 8] = [
     "THIRD-PARTY",
 ];
 
-/// Returns the release file whose name ends with `end`.
-pub(crate) fn release_file(release: &Path, end: &str) -> Result<PathBuf, TaskError> {
-    let is_it = |file: &PathBuf| file.to_string_lossy().ends_with(end);
-    let none = || TaskError::Other(format!("there is no file *{end} in {}", release.display()));
-    files(release)?.into_iter().find(is_it).ok_or_else(none)
+/// The files of one architecture in the folder of a release.
+#[derive(Clone, Copy)]
+pub(crate) struct ReleaseFiles<'a> {
+    pub(crate) folder: &'a Path,
+    /// Rust's name for it.
+    pub(crate) architecture: &'static str,
+}
+
+impl ReleaseFiles<'_> {
+    pub(crate) const NATIVE: &'static str = std::env::consts::ARCH;
+
+    pub(crate) fn with_extension(self, extension: &str) -> Result<PathBuf, TaskError> {
+        self.ending_with(&format!("-{}-unknown-linux-musl.{extension}", self.architecture))
+    }
+
+    pub(crate) fn package(self) -> Result<PathBuf, TaskError> {
+        self.ending_with(if self.architecture == "aarch64" { "_arm64.deb" } else { "_amd64.deb" })
+    }
+
+    fn ending_with(self, end: &str) -> Result<PathBuf, TaskError> {
+        let is_it = |file: &PathBuf| file.to_string_lossy().ends_with(end);
+        let none = || TaskError::Other(format!("there is no file *{end} in {}", self.folder.display()));
+        files(self.folder)?.into_iter().find(is_it).ok_or_else(none)
+    }
 }
 
 /// Checks that the SBOM lists a known dependency with its version from `Cargo.lock`.
-pub(crate) fn check_sbom(release: &Path) -> Result<(), TaskError> {
-    let file = release_file(release, ".cdx.json")?;
+pub(crate) fn check_sbom(release: ReleaseFiles<'_>) -> Result<(), TaskError> {
+    let file = release.with_extension("cdx.json")?;
     let wrong = |why: String| TaskError::Other(format!("{}: {why}", file.display()));
     let bill: Value = serde_json::from_str(&read(&file)?).map_err(|error| wrong(error.to_string()))?;
     let lock = read(&root().join("Cargo.lock"))?;
@@ -56,17 +75,17 @@ fn locked<'a>(lock: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Unpacks the Debian package and the archive into `folder`, and checks their files and the links in their documents.
-pub(crate) fn check_unpacked(release: &Path, folder: &Path) -> Result<(), TaskError> {
+pub(crate) fn check_unpacked(release: ReleaseFiles<'_>, folder: &Path) -> Result<(), TaskError> {
     let (debian, archive) = (folder.join("debian"), folder.join("archive"));
     if folder.exists() {
         fs::remove_dir_all(folder).map_err(|source| TaskError::File { path: folder.to_owned(), source })?;
     }
     fs::create_dir_all(&archive).map_err(|source| TaskError::File { path: archive.clone(), source })?;
-    run(Command::new("dpkg-deb").arg("--extract").arg(release_file(release, ".deb")?).arg(&debian))?;
+    run(Command::new("dpkg-deb").arg("--extract").arg(release.package()?).arg(&debian))?;
     let mut tar = Command::new("tar");
     run(tar
         .args(["--extract", "--strip-components", "1", "--file"])
-        .arg(release_file(release, ".tar.gz")?)
+        .arg(release.with_extension("tar.gz")?)
         .arg("--directory")
         .arg(&archive))?;
     let missing: Vec<_> = IN_ARCHIVE.into_iter().filter(|file| !archive.join(file).is_file()).collect();
@@ -83,7 +102,7 @@ pub(crate) fn check_unpacked(release: &Path, folder: &Path) -> Result<(), TaskEr
 fn check_links(folder: &Path) -> Result<(), TaskError> {
     let mut dead = Vec::new();
     let mut count = 0;
-    for inner in [folder.to_owned(), folder.join("docs")] {
+    for inner in [folder.to_owned(), folder.join("docs"), folder.join("docs/development")] {
         for page in files(&inner)?.into_iter().filter(|file| file.extension().is_some_and(|end| end == "md")) {
             for link in links(&read(&page)?) {
                 count += 1;

@@ -32,15 +32,16 @@ usage: cargo xtask COMMAND
   test     runs the tests on RabbitMQ 3.10, and the lints; installs missing tools if it can
              --quick                               only formatting and the tests that need no server
              --ci                                  also RabbitMQ 4.x, Wine, every seed of the randomised tests, and `bench costs`
-  package  packages a debug build, and tests installation, upgrade and removal under systemd in separate namespaces;
-           lints the shell scripts, the Dockerfile and the compose file (packaging/release.sh builds releases)
+  package  builds the release files from a static debug build, and tests them in separate namespaces: the Debian package
+           under systemd, the image with Podman, and DNS and Kerberos; lints the shell scripts and the Dockerfile
+  release  builds the optimised release files for x86-64 and arm64 into target/release-files, and tests them likewise
   audit    checks the licences, sources and security advisories of the dependencies with cargo-deny
-           Options of test, package and audit:
+           Options of test, package, release and audit:
              --ci                                  a skip is a failure unless .ci/allowed-skips lists its requirement
              --allow-skip REQUIREMENT              with --ci, allow skips for this requirement too
   api      at a release: records the public API that later versions must keep; `cargo xtask api FOLDER` reads rustdoc's
            JSON from that folder
-  bench    runs the benchmarks of docs/performance.md (release build; several minutes); `cargo xtask bench costs`
+  bench    runs the benchmarks of docs/development/benchmarks.md (release build; several minutes); `cargo xtask bench costs`
            fails if a message takes many more instructions, round trips or commits than recorded
   chaos    sends 200,000 messages in each direction while bridge, broker and connection fail, and a tenth as many between
            two bridges, on RabbitMQ 3.10 and 4.x (release build; 15 minutes or more); `cargo xtask chaos MESSAGES` sets
@@ -69,6 +70,7 @@ fn main() -> ExitCode {
         Some("demo") => demo::run_all(),
         Some("test") => test::run(&rest),
         Some("package") => with_report(&rest, package::build_and_test),
+        Some("release") => with_report(&rest, package::release),
         Some("api") => api::write(&rest),
         Some("audit") => with_report(&rest, audit::run),
         Some("screenshot") => screenshot(),

@@ -1,11 +1,32 @@
+use std::path::PathBuf;
+
 use crate::TestkitError;
+use crate::conda::CondaPackage;
 use crate::install::Programs;
 
 const PROGRAMS: Programs = Programs {
-    programs: &["dpkg-deb", "lintian", "shellcheck", "adduser", "unshare", "setpriv", "strip", "/lib/systemd/systemd"],
-    packages: &["dpkg", "lintian", "shellcheck", "adduser", "util-linux", "binutils", "systemd"],
+    programs: &[
+        "dpkg-deb",
+        "lintian",
+        "shellcheck",
+        "adduser",
+        "unshare",
+        "readelf",
+        "/lib/systemd/systemd",
+        "buildah",
+        "jq",
+    ],
+    packages: &["dpkg", "lintian", "shellcheck", "adduser", "util-linux", "binutils", "systemd", "buildah", "jq"],
     instead: "",
 };
+const CONTAINER_ENGINE: Programs = Programs {
+    programs: &["podman", "crun", "/usr/lib/podman/netavark", "/usr/lib/podman/aardvark-dns", "iptables", "ip", "curl"],
+    packages: &["podman", "crun", "netavark", "aardvark-dns", "iptables", "iproute2", "curl"],
+    instead: "",
+};
+const EMULATOR: Programs =
+    Programs { programs: &["qemu-aarch64-static"], packages: &["qemu-user-static"], instead: "" };
+const COMPOSE: CondaPackage = CondaPackage("docker-compose=5.5");
 
 /// The Debian programs that build, lint and test packages.
 #[derive(Clone, Copy, Debug)]
@@ -15,5 +36,17 @@ impl PackagingTools {
     /// Installs them from the system's packages when they are missing and this process may do so.
     pub fn install_if_missing() -> Result<(), TestkitError> {
         PROGRAMS.install_if_missing()
+    }
+
+    /// Installs Podman and Docker's Compose if they are missing. Returns the path of `docker-compose`.
+    pub fn container_engine() -> Result<PathBuf, TestkitError> {
+        CONTAINER_ENGINE.install_if_missing()?;
+        COMPOSE.install_if_missing()?;
+        Ok(COMPOSE.prefix()?.join("bin/docker-compose"))
+    }
+
+    /// Installs QEMU for programs of other architectures if it is missing.
+    pub fn install_emulator_if_missing() -> Result<(), TestkitError> {
+        EMULATOR.install_if_missing()
     }
 }

@@ -54,7 +54,7 @@ pub(super) fn run() -> Report {
         check(&mut report, "cppcheck", Command::new("cppcheck").args(options).arg("tests/e2e/on_wine"));
     }
     if let Some(program) = report.require("workflows", "actionlint", testkit::actionlint()) {
-        let workflows = [".github/workflows/test.yml", ".github/workflows/windows.yml"];
+        let workflows = ["release", "test", "windows"].map(|name| format!(".github/workflows/{name}.yml"));
         check(&mut report, "workflows", Command::new(program).args(workflows));
     }
     if let Some(sysroot) = report.require("msmq for Windows", "rust-std-windows", testkit::windows_sysroot()) {
