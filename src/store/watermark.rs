@@ -3,12 +3,13 @@
 //! It is a separate file, so that it survives the loss of the store. An older watermark is still valid. It records the
 //! identity of its own file, so that a restored copy can be detected.
 
-use std::fs::{self, Metadata, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
+use rustix::fs::{AtFlags, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
 
 use super::Store;
@@ -78,7 +79,7 @@ impl Store {
     pub(crate) fn write_watermark(&self, watermark: Watermark) -> io::Result<()> {
         let StoreLocation::File { path, .. } = &self.writer.shared.place else { return Ok(()) };
         let restored_below = self.restored_below();
-        write(&path_beside(path), |file| WatermarkFile { watermark, restored_below, birth: Some(birth(file)) })
+        write(&path_beside(path), |birth| WatermarkFile { watermark, restored_below, birth: Some(birth) })
     }
 }
 
@@ -96,29 +97,34 @@ pub(super) fn mark_as_restored(store: &Path) -> io::Result<()> {
 /// Reads the watermark, and returns whether the file is the original rather than a copy. A damaged file counts as
 /// absent.
 fn read(path: &Path) -> Option<(WatermarkFile, bool)> {
-    let metadata = fs::metadata(path).ok().filter(|file| file.is_file() && file.len() < 4096)?;
-    let text = fs::read_to_string(path).ok()?;
+    fs::metadata(path).ok().filter(|file| file.is_file() && file.len() < 4096)?;
+    let file = File::open(path).ok()?;
+    let text = io::read_to_string(&file).ok()?;
     let (json, checksum) = text.trim_end().split_once('\n')?;
     let is_intact = u32::from_str_radix(checksum, 16) == Ok(crc32fast::hash(json.as_bytes()));
     let contents: WatermarkFile = serde_json::from_str(json).ok().filter(|_| is_intact)?;
-    Some((contents, contents.birth == Some(birth(&metadata))))
+    Some((contents, contents.birth == Some(birth(&file).ok()?)))
 }
 
-fn write(path: &Path, contents: impl FnOnce(&Metadata) -> WatermarkFile) -> io::Result<()> {
+fn write(path: &Path, contents: impl FnOnce(u64) -> WatermarkFile) -> io::Result<()> {
     let unfinished = path.with_extension("watermark.new");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
     let metadata = file.metadata()?;
     if let Some(former) = fs::metadata(path).ok().filter(|former| metadata.uid() == 0 && former.uid() != 0) {
         std::os::unix::fs::fchown(&file, Some(former.uid()), Some(former.gid()))?;
     }
-    let json = serde_json::to_string(&contents(&metadata))?;
+    let json = serde_json::to_string(&contents(birth(&file)?))?;
     file.write_all(format!("{json}\n{:08x}\n", crc32fast::hash(json.as_bytes())).as_bytes())?;
     file.sync_data()?;
     fs::rename(unfinished, path)
 }
 
 /// Returns a value that copying does not preserve: the file's creation time, or else its inode number.
-fn birth(file: &Metadata) -> u64 {
-    let created = file.created().ok().and_then(|created| created.duration_since(UNIX_EPOCH).ok());
-    created.map_or(file.ino(), |created| created.as_nanos() as u64)
+fn birth(file: &File) -> io::Result<u64> {
+    // With musl, `Metadata::created` always fails, and the static build would take the store of any other for a copy.
+    let status = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::BTIME).ok();
+    let created = status.filter(|status| status.stx_mask & StatxFlags::BTIME.bits() != 0).and_then(|status| {
+        Some(Duration::new(status.stx_btime.tv_sec.try_into().ok()?, status.stx_btime.tv_nsec.min(999_999_999)))
+    });
+    created.map_or_else(|| Ok(file.metadata()?.ino()), |created| Ok(created.as_nanos() as u64))
 }
