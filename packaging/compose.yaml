@@ -1,10 +1,9 @@
 # RabbitMQ and the bridge, for evaluation or as a starting point:
 #
 #     cd packaging
-#     docker compose build
-#     docker compose run --rm mqbridge init      # once: creates the queue manager's identity
 #     docker compose up --detach
 #
+# Compose builds the image from the source, unless you have loaded that of a release.
 # The password is also set in compose/definitions.json. The bridge's configuration is in compose/.
 name: mqbridge
 
@@ -15,6 +14,8 @@ services:
     hostname: rabbitmq
     ports:
       - "127.0.0.1:15672:15672"
+      # For programs on this machine:
+      # - "127.0.0.1:5672:5672"
     volumes:
       - rabbitmq-data:/var/lib/rabbitmq
       - ./compose/rabbitmq.conf:/etc/rabbitmq/conf.d/20-mqbridge.conf:ro
@@ -27,15 +28,37 @@ services:
     restart: unless-stopped
     stop_grace_period: 1m
 
+  # Runs before each start, and creates the queue manager's identity on the first one. It records that in record/identity,
+  # which outlives the volume. If the volume is lost, it fails instead of creating another identity.
+  identity:
+    image: mqbridge:0.3.0
+    pull_policy: never
+    command: ["init", "--if-new", "--record", "/record/identity"]
+    environment: &environment
+      RABBIT_URI: amqp://mqbridge:${RABBITMQ_PASSWORD:-change-me}@rabbitmq:5672/%2f
+    # It writes to a folder of yours and to a volume of the bridge's user.
+    user: "0:0"
+    cap_drop: [ALL]
+    cap_add: [CHOWN, DAC_OVERRIDE, FOWNER]
+    network_mode: none
+    read_only: true
+    healthcheck:
+      disable: true
+    volumes:
+      - mqbridge-state:/var/lib/mqbridge
+      - ./compose/mqbridge.toml:/etc/mqbridge/mqbridge.toml:ro
+      - ./compose/routes:/etc/mqbridge/routes:ro
+      - ./record:/record
+
   mqbridge:
-    image: mqbridge:0.2.0
+    image: mqbridge:0.3.0
+    pull_policy: never
     build:
       context: ..
       dockerfile: packaging/Dockerfile
       args:
         MQBRIDGE_COMMIT: ${MQBRIDGE_COMMIT:-}
-    environment:
-      RABBIT_URI: amqp://mqbridge:${RABBITMQ_PASSWORD:-change-me}@rabbitmq:5672/%2f
+    environment: *environment
     ports:
       # The port must be 1801, because an MSMQ format name cannot contain a port.
       - "1801:1801"
@@ -45,11 +68,14 @@ services:
       - ./compose/mqbridge.toml:/etc/mqbridge/mqbridge.toml:ro
       - ./compose/routes:/etc/mqbridge/routes:ro
     depends_on:
+      identity:
+        condition: service_completed_successfully
       rabbitmq:
         condition: service_healthy
     read_only: true
     tmpfs:
-      - /run/mqbridge:uid=10001,gid=10001,mode=0700
+      # Podman knows no option for the owner. The socket in it admits only the bridge's user.
+      - /run/mqbridge:mode=1777
     cap_drop: [ALL]
     security_opt:
       - no-new-privileges:true

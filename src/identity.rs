@@ -200,22 +200,31 @@ impl Identity {
 
     /// Opens the identity in the state directory without modifying anything.
     pub fn open(state_dir: &Path, private_key_file: Option<&Path>) -> Result<Self, IdentityError> {
-        let path = state_dir.join(IDENTITY_FILE);
-        let text = match fs::read_to_string(&path) {
-            Ok(text) => text,
-            Err(why) if why.kind() == io::ErrorKind::NotFound => {
-                return Err(IdentityError::Absent(state_dir.to_owned()));
-            }
-            Err(why) if why.kind() == io::ErrorKind::InvalidData => {
-                return Err(IdentityError::Damaged { path, why: "it is not valid UTF-8".to_owned() });
-            }
-            Err(why) => return Err(IdentityError::Read { path, why }),
-        };
-        let (guid, created) = parse_file(&text).map_err(|why| IdentityError::Damaged { path, why })?;
+        let (guid, created) = read_file(state_dir)?;
         let key_file = private_key_file.map_or_else(|| state_dir.join(KEY_FILE), Path::to_owned);
         let key = private_keys::read(state_dir, &key_file, Provider::Aes.min_key_bits())?;
         Ok(Self { guid, created, key, key_file })
     }
+}
+
+/// Returns the GUID in the state directory, without reading the key.
+pub(crate) fn read_guid(state_dir: &Path) -> Result<Guid, IdentityError> {
+    read_file(state_dir).map(|(guid, _)| guid)
+}
+
+fn read_file(state_dir: &Path) -> Result<(Guid, Timestamp), IdentityError> {
+    let path = state_dir.join(IDENTITY_FILE);
+    let text = match fs::read_to_string(&path) {
+        Ok(text) => text,
+        Err(why) if why.kind() == io::ErrorKind::NotFound => {
+            return Err(IdentityError::Absent(state_dir.to_owned()));
+        }
+        Err(why) if why.kind() == io::ErrorKind::InvalidData => {
+            return Err(IdentityError::Damaged { path, why: "it is not valid UTF-8".to_owned() });
+        }
+        Err(why) => return Err(IdentityError::Read { path, why }),
+    };
+    parse_file(&text).map_err(|why| IdentityError::Damaged { path, why })
 }
 
 /// Returns whether a file in the state directory is the identity, a key or the certificate.

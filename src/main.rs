@@ -11,7 +11,7 @@ use mqbridge::config::{ConnectorConfig, UriSource};
 use mqbridge::daemon;
 
 /// A message is allocated on one thread, stored on another and freed on a third. That causes lock contention in the C
-/// library's allocator, especially musl's (docs/performance.md, "The allocator").
+/// library's allocator, especially musl's (docs/development/benchmarks.md, "The allocator").
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

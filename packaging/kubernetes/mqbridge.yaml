@@ -106,11 +106,11 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       initContainers:
-        # Runs "init" only on a volume without an identity, so that a lost store still stops the bridge. Remove this
+        # Creates the state only on an empty volume, so that a lost store still stops the bridge. Remove this
         # container after the first start if a lost volume should stop it too.
         - name: init
-          image: mqbridge:0.2.0
-          command: ["sh", "-c", "test -e /var/lib/mqbridge/identity || mqbridge init"]
+          image: mqbridge:0.3.0
+          args: ["init", "--if-new"]
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
@@ -122,7 +122,7 @@ spec:
             - {name: secret, mountPath: /run/secrets/mqbridge, readOnly: true}
       containers:
         - name: mqbridge
-          image: mqbridge:0.2.0
+          image: mqbridge:0.3.0
           args: ["run", "--require-state"]
           ports:
             - {name: msmq, containerPort: 1801}

@@ -9,6 +9,7 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser};
 
 use super::check::ReportingCheckArgs;
 use super::context::{CommandContext, Exit, report_failure};
+use super::init::FirstStartArgs;
 use super::key_pair::{self, KeyPairArgs};
 use super::new::{self, NewArgs};
 use super::queue::remote::RemotePeekArgs;
@@ -39,6 +40,8 @@ pub(super) enum Action {
     Store(StoreArgs),
 
     #[command(skip)]
+    FirstStart(FirstStartArgs),
+    #[command(skip)]
     KeyPair(KeyPairArgs),
     #[command(skip)]
     PullImport(PullImportArgs),
@@ -65,6 +68,11 @@ const EXTENSIONS: &[Extension] = &[
         command: "check",
         augment: ReportingCheckArgs::augment,
         parse: |check| ReportingCheckArgs::of(check).map(Action::ReportingCheck),
+    },
+    Extension {
+        command: "init",
+        augment: FirstStartArgs::augment,
+        parse: |init| FirstStartArgs::of(init).map(Action::FirstStart),
     },
     Extension { command: "key", augment: KeyPairArgs::augment, parse: |key| KeyPairArgs::of(key).map(Action::KeyPair) },
     Extension {
@@ -127,6 +135,7 @@ impl Action {
             Self::Receive(args) => wait_for(async |world| receive::run(&args, world).await, context),
             Self::Tap(args) => wait_for(async |world| tap::run(&args, world).await, context),
             Self::Store(args) => wait_for(async |world| store::run(args, world).await, context),
+            Self::FirstStart(args) => args.run(context),
             Self::KeyPair(args) => key_pair::run(&args, context),
             Self::PullImport(args) => args.run(context),
             Self::RemotePeek(args) => wait_for(async |world| args.run(world).await, context),

@@ -102,6 +102,7 @@ pub enum Command {
     ///
     /// Existing files stay as they are. "mqbridge run" also creates what is missing.
     #[command(after_help = "Examples:\n  mqbridge init --config /etc/mqbridge/mqbridge.toml\n  \
+                            mqbridge init --if-new --record /srv/mqbridge/identity.record\n  \
                             mqbridge init --id c778ca24-7c5a-4060-80c0-aeee428d53ae")]
     Init(InitArgs),
 

@@ -147,7 +147,7 @@ pub struct CarriedSignature {
 
 impl CarriedSignature {
     /// Returns the signature from the security header, else from the multi-queue header (MS-MQQB 3.1.5.8.3; A-22
-    /// and A-53 in `docs/spec-notes.md`).
+    /// and A-53 in `docs/development/spec-notes.md`).
     pub fn of(message: &UserMessage) -> Option<Self> {
         use SignatureVersion::{V1, V2, V3};
         let header = message.security.as_ref().map(|security| &security.signature.data);

@@ -159,11 +159,8 @@ impl SimulatedPod {
     }
 
     fn run_init_container(&self) {
-        let [shell, flag, script]: [String; 3] = serde_json::from_str(value("- name: init", "command:")).unwrap();
-        let init = format!("./mqbridge init --config {}", self.config_file().display());
-        let mut command = Self::as_user(&shell);
-        command.args([flag, self.relocate(&script).replace("mqbridge init", &init)]);
-        assert_output(command, 0, &[]);
+        let arguments: Vec<&str> = serde_json::from_str(value("- name: init", "args:")).unwrap();
+        assert_output(self.command(&arguments), 0, &[]);
     }
 
     fn main_container(&self) -> Command {

@@ -1,5 +1,7 @@
 //! `mqbridge init`.
 
+mod first_start;
+
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 use std::{fs, io};
@@ -8,6 +10,7 @@ use clap::Args;
 use jiff::Timestamp;
 use serde_json::json;
 
+pub(super) use self::first_start::FirstStartArgs;
 use super::configuration::{ConfigArgs, load_for_keys as load};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;

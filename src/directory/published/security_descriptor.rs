@@ -78,7 +78,7 @@ pub enum BadDescriptor {
 ///
 /// Entries use two kinds of access mask: MSMQ's (MS-MQMQ 2.2.24), and Active Directory's, which comes from parent
 /// objects, the schema's default and directory tools. They give the same bits different meanings; for example,
-/// `MQSEC_WRITE_MESSAGE` is "list contents" in the directory. docs/spec-notes.md explains how they are distinguished.
+/// `MQSEC_WRITE_MESSAGE` is "list contents" in the directory. docs/development/spec-notes.md explains how they are distinguished.
 pub fn access_list(descriptor: &[u8]) -> Result<AccessList, BadDescriptor> {
     let Some(([revision, _, c0, c1, offsets @ ..], _)) = descriptor.split_first_chunk::<HEADER_SIZE>() else {
         return Err(BadDescriptor::TooShort(descriptor.len()));

@@ -1,4 +1,4 @@
-//! The open points of `docs/spec-notes.md`, each with a function that answers it for a packet.
+//! The open points of `docs/development/spec-notes.md`, each with a function that answers it for a packet.
 
 use crate::commands::decode::inspection::{ANY_SIGNATURE, DecodeOptions};
 use crate::mqqb::wire::{
