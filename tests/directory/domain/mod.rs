@@ -8,3 +8,4 @@ mod machine;
 mod provision;
 mod registering;
 mod sending;
+mod templates;
