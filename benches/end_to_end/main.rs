@@ -1,6 +1,6 @@
 //! The bridge beside a bare publisher, RabbitMQ's shovel and a bare relay, in one run and on one broker.
 //!
-//! `cargo xtask bench end_to_end`. `docs/performance.md` explains the sections and the variables that choose them.
+//! `cargo xtask bench end_to_end`. `docs/development/benchmarks.md` explains the sections and the variables that choose them.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -21,7 +21,7 @@ uris = ["amqp://127.0.0.1"]
 [foreign_computers.warehouse]
 [machines.win01]
 user = "bridge"
-password_file = "win01.password"
+password = "secret"
 [connectors.rabbit]
 type = "amqp091"
 uris = ["amqp://guest:guest@127.0.0.1:5672/%2f"]
@@ -142,7 +142,7 @@ fn load(directory: &Path, kind: ConfigFileKind) -> Result<(), String> {
         // Ignore errors about the certificate and key files that the example references, which do not exist here.
         let read = FileDirectory::open(&directory.join("directory.toml"), &|_| None);
         let problems = read.map_or_else(|problems| problems.to_string(), |_| String::new());
-        let missing = |line: &&str| !line.contains("No such file");
+        let missing = |line: &&str| !line.contains("No such file") && !line.ends_with("does not exist");
         let faults: Vec<_> = problems.lines().filter(missing).filter(|line| line.contains(".toml:")).collect();
         if !faults.is_empty() {
             return Err(faults.join("\n"));

@@ -1,4 +1,4 @@
-//! The files and tests named in `docs/conformance.md` exist, and it covers every MUST of the specification.
+//! The files and tests named in `docs/development/conformance.md` exist, and it covers every MUST of the specification.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -31,7 +31,7 @@ fn the_summary_matches_the_rows() {
     for row in sections().into_iter().flat_map(|section| section.rows) {
         *counted.entry(row.kept).or_default() += row.musts;
     }
-    let text = fs::read_to_string("docs/conformance.md").unwrap();
+    let text = fs::read_to_string("docs/development/conformance.md").unwrap();
     let rows = text.lines().skip_while(|line| !line.starts_with("| Kept | MUST |")).skip(2);
     let told: BTreeMap<String, usize> = rows
         .take_while(|line| line.starts_with('|'))
@@ -45,7 +45,7 @@ fn the_summary_matches_the_rows() {
 
 #[test]
 fn files_and_tests_that_are_named_exist() {
-    let page = MarkdownPage::read(Path::new("docs/conformance.md"));
+    let page = MarkdownPage::read(Path::new("docs/development/conformance.md"));
     let mut texts: BTreeMap<String, Option<String>> = BTreeMap::new();
     let mut wrong = Vec::new();
     let mut tests = 0;
@@ -68,7 +68,7 @@ fn files_and_tests_that_are_named_exist() {
         }
     }
     assert!(tests > 300, "only {tests} tests were found");
-    assert!(wrong.is_empty(), "docs/conformance.md:\n{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "docs/development/conformance.md:\n{}", wrong.join("\n"));
 }
 
 #[test]
@@ -100,7 +100,7 @@ struct ConformanceRow {
 
 fn sections() -> Vec<ConformanceSection> {
     let mut sections: Vec<ConformanceSection> = Vec::new();
-    for line in fs::read_to_string("docs/conformance.md").unwrap().lines() {
+    for line in fs::read_to_string("docs/development/conformance.md").unwrap().lines() {
         let [section, musts, rule, code] = cells(line)[..] else { continue };
         let Ok(musts) = musts.parse() else { continue };
         if let Some(section) = section.strip_suffix(')') {

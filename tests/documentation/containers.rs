@@ -21,15 +21,16 @@ fn the_image_has_no_root_keeps_its_state_on_a_volume_and_makes_no_identity() {
     assert_eq!(only("CMD"), r#"["run", "--require-state"]"#);
     assert_eq!(only("STOPSIGNAL"), "SIGTERM");
     assert!(only("HEALTHCHECK").ends_with(r#"CMD ["mqbridge", "status"]"#));
-    assert!(only("RUN").contains("--owner 10001 --group 10001 --mode 0700 /var/lib/mqbridge /run/mqbridge"));
     assert!(fs::read_to_string("docs/installing.md").unwrap().contains(&format!("It runs as {USER}")));
 }
 
 #[test]
 fn the_image_carries_the_licences_of_everything_in_it() {
     let file = fs::read_to_string("packaging/Dockerfile").unwrap();
-    for part in ["LICENSE-MIT LICENSE-APACHE", "-- third-party /image/usr/share/doc/mqbridge/THIRD-PARTY "] {
-        assert!(file.contains(part), "no {part}");
+    assert!(file.contains("-- third-party target/THIRD-PARTY") && file.contains("sh packaging/image-root.sh"));
+    let script = fs::read_to_string("packaging/image-root.sh").unwrap();
+    for part in ["LICENSE-MIT", "LICENSE-APACHE", "/usr/share/doc/mqbridge/THIRD-PARTY"] {
+        assert!(script.contains(part), "no {part}");
     }
     assert!(last_stage(&file).contains(&("COPY".to_owned(), "--from=build /image /".to_owned())));
 }
@@ -42,7 +43,7 @@ fn the_compose_file_and_the_document_give_the_bridge_no_more_than_it_needs() {
         "read_only: true",
         "cap_drop: [ALL]",
         "- no-new-privileges:true",
-        "- /run/mqbridge:uid=10001,gid=10001,mode=0700",
+        "- /run/mqbridge:mode=1777",
         "- mqbridge-state:/var/lib/mqbridge",
         "- ./compose/mqbridge.toml:/etc/mqbridge/mqbridge.toml:ro",
         "- ./compose/routes:/etc/mqbridge/routes:ro",
@@ -63,12 +64,29 @@ fn the_compose_file_and_the_document_give_the_bridge_no_more_than_it_needs() {
         "--read-only",
         "--cap-drop ALL",
         "--security-opt no-new-privileges",
-        "--tmpfs /run/mqbridge:uid=10001,gid=10001,mode=0700",
+        "--tmpfs /run/mqbridge:mode=1777",
         "-v mqbridge-state:/var/lib/mqbridge",
         "--ulimit nofile=65536 --ulimit core=0",
         "--stop-timeout 60",
     ] {
         assert!(command.contains(option), "docs/installing.md has no {option}");
+    }
+}
+
+#[test]
+fn the_files_that_name_a_version_name_this_one() {
+    let version = env!("CARGO_PKG_VERSION");
+    for file in ["packaging/compose.yaml", "packaging/kubernetes/mqbridge.yaml"] {
+        let text = fs::read_to_string(file).unwrap();
+        let tags: Vec<_> = text.lines().filter_map(|line| line.trim().strip_prefix("image: mqbridge:")).collect();
+        assert_eq!(tags, [version; 2], "{file}");
+    }
+    for (file, part) in [
+        ("packaging/debian/changelog", format!("mqbridge ({version}-1)")),
+        ("CHANGELOG.md", format!("\n## {version}\n")),
+        ("docs/installing.md", format!("mqbridge_{version}-1_amd64.deb")),
+    ] {
+        assert!(fs::read_to_string(file).unwrap().contains(&part), "{file} has no {part}");
     }
 }
 

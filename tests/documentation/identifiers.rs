@@ -78,7 +78,7 @@ fn classes_that_are_named_exist() {
 #[test]
 fn metrics_that_are_named_are_in_the_list_of_metrics() {
     let known = metrics();
-    let is_metric = |word: &str| word.starts_with("mqbridge_") && !word.ends_with('_');
+    let is_metric = |word: &str| word.starts_with("mqbridge_") && !word.ends_with('_') && !word.contains(".deb");
     assert_known(40, |word| is_metric(word).then(|| known.contains(word.split('{').next().unwrap())));
 }
 
@@ -148,7 +148,8 @@ fn as_key(word: &str) -> Option<(String, String)> {
     };
     let key = rest.split(" =").next()?;
     // `store.redb` and `directory.toml` are files.
-    let is_key = !["toml", "redb", "redb.restoring", "pid", "sock", "spare", "watermark", "queues", ""].contains(&key)
+    let is_key = !["toml", "redb", "redb.restoring", "pid", "sock", "spare", "watermark", "queues", "password", ""]
+        .contains(&key)
         && key.chars().all(|letter| letter.is_ascii_lowercase() || "_.".contains(letter));
     (SECTIONS.contains(&section) && is_key).then(|| (section.to_owned(), key.to_owned()))
 }
@@ -192,7 +193,7 @@ fn occurs_in_code(word: &str) -> bool {
     static WORDS: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
         let mut files =
             sources(&["src", "crates/msmq/src", "connectors", "examples", "tests/testkit/src", "crates/xtask/src"]);
-        files.extend(["config/mqbridge.toml", "config/directory.toml"].map(Into::into));
+        files.extend(["config/mqbridge.toml", "config/amqp10.toml", "config/directory.toml"].map(Into::into));
         let mut words = BTreeSet::new();
         for file in files {
             let text = fs::read_to_string(file).unwrap();

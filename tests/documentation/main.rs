@@ -7,6 +7,7 @@ mod conformance;
 mod containers;
 mod events;
 mod identifiers;
+mod key_reference;
 mod links;
 mod pages;
 mod powershell;

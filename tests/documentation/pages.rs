@@ -17,6 +17,7 @@ pub(crate) fn all() -> Vec<MarkdownPage> {
     .into_iter()
     .map(PathBuf::from)
     .chain(book_files())
+    .chain(markdown_files("docs/development"))
     .collect();
     files.sort();
     files.into_iter().map(|path| MarkdownPage::read(&path)).collect()
@@ -24,7 +25,11 @@ pub(crate) fn all() -> Vec<MarkdownPage> {
 
 /// Returns the Markdown files in `docs/`.
 pub(crate) fn book_files() -> Vec<PathBuf> {
-    let entries = fs::read_dir("docs").unwrap().map(|entry| entry.unwrap().path());
+    markdown_files("docs")
+}
+
+fn markdown_files(folder: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<PathBuf> = entries.filter(|path| path.extension().is_some_and(|end| end == "md")).collect();
     files.sort();
     files

@@ -266,8 +266,8 @@ fn an_oversized_delivery_from_a_queue_without_a_dead_letter_exchange_still_exist
     let _bridge = setup.spawn();
     let (code, output) = paste(refused["replay"].as_str().unwrap());
     assert!(code == 1 && output.contains("because"), "{output}");
-    // The commands of docs/sending.md.
-    let manual = std::fs::read_to_string("docs/sending.md").unwrap();
+    // The commands of docs/queues.md.
+    let manual = std::fs::read_to_string("docs/queues.md").unwrap();
     let mut commands = manual.lines().filter(|line| line.contains("unsendable.jsonl"));
     let (export, extract) = (commands.next().unwrap(), commands.next().unwrap());
     let (code, output) =

@@ -64,7 +64,10 @@ fn every_point_of_the_notes_is_accounted_for() {
         text.match_indices(" A-").map(|(at, _)| text[at + 1..at + 5].to_owned()).collect()
     };
     let (_, said) = report(&vector("sig-original"), &[]);
-    assert_eq!(points(&said.replace('\n', " ")), points(&fs::read_to_string("docs/spec-notes.md").unwrap()));
+    assert_eq!(
+        points(&said.replace('\n', " ")),
+        points(&fs::read_to_string("docs/development/spec-notes.md").unwrap())
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Measures the conversion time of each body format in microseconds, for the table in docs/performance.md.
+//! Measures the conversion time of each body format in microseconds, for the table in docs/development/benchmarks.md.
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::disallowed_methods, reason = "it measures and prints")]
 
 use std::hint::black_box;

@@ -154,7 +154,7 @@ fn everything_breaks(cluster: &PrivateCluster, seed: u64, released: Option<&Path
     run.judge(&mut world.hosts);
 }
 
-/// Follows the upgrade steps in `docs/cluster.md`. Each sender stays with its bridge until no stored message could be
+/// Follows the upgrade steps in `docs/upgrading.md` and `docs/cluster.md`. Each sender stays with its bridge until no stored message could be
 /// overtaken.
 fn upgrade(run: &mut ChaosRun, world: &mut ClusterTopology, random: &mut StdRng) {
     let mut steps = vec![InjectedFault::BridgeKilled];

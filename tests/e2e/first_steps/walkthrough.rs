@@ -9,6 +9,7 @@
 //! | a block `toml` after a line with ``rite `FILE` `` or ``dd this to `FILE` `` | is written to the file, or appended |
 //! | `<!-- fails -->` | The last command of the next `sh` block must fail |
 //! | `<!-- stop: TEXT -->` | Ctrl-C in the terminals whose command contains the text |
+//! | `<!-- end of the walkthrough -->` | The rest of the page is left out |
 //! | `<!-- skip -->` | The next block is left out. Blocks of other languages always are |
 //!
 //! Output is compared without regard to GUIDs, times, message numbers and runs of spaces; `…` stands for any text. A last command
@@ -16,10 +17,10 @@
 //!
 //! The only substitutions are these, because fixed ports may be taken:
 //!
-//! * `127.0.0.1:5672` and the ports 1801 to 1809 become free ports: in commands, in `toml` blocks, and in the files that
+//! * The ports 5672, 15672, 9180 and 1801 to 1809 become free ports: in commands, in `toml` blocks, and in the files that
 //!   `mqbridge new` has written. Output is translated back.
 //! * `send` without `--port` and `receive` without `--listen` get the substitute for their default.
-//! * `sudo rabbitmqctl` addresses the private RabbitMQ.
+//! * `sudo rabbitmqctl` addresses the private RabbitMQ. It starts with the management plugin if the page enables that.
 //! * On a machine with `/etc/mqbridge/mqbridge.toml`, `MQBRIDGE_CONFIG` is `mqbridge.toml`, so that its bridge is left alone.
 
 use std::fs;
@@ -31,7 +32,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use test_support::process::TIMEOUT;
 use test_support::shell;
-use testkit::{PortBlock, PrivateBroker};
+use testkit::{BrokerOptions, PortBlock, PrivateBroker};
 
 use super::terminal::{CapturedCommand, finish};
 
@@ -39,13 +40,15 @@ use super::terminal::{CapturedCommand, finish};
 const LONG_RUNNING: [(&str, &str); 3] =
     [("mqbridge run", "listening for MSMQ senders"), ("mqbridge receive", "listening"), ("mqbridge tap", "\n")];
 /// Read-only commands whose output may lag, and which can therefore be retried.
-const REPEATABLE: [&str; 4] = ["mqbridge status", "mqbridge queue peek", "mqbridge queue list", "rabbitmqctl list_"];
+const REPEATABLE: [&str; 5] =
+    ["mqbridge status", "mqbridge queue peek", "mqbridge queue list", "rabbitmqctl list_", "ack_requeue_true"];
+const ENABLE_MANAGEMENT: &str = "sudo rabbitmq-plugins enable rabbitmq_management";
 
 /// Runs the page `docs/NAME`.
 pub(crate) fn run(name: &str) {
     let page = fs::read_to_string(Path::new("docs").join(name)).unwrap();
-    let mut reader = WalkthroughRunner::new();
-    let (mut lines, mut prose) = (page.lines(), "");
+    let mut reader = WalkthroughRunner::new(page.contains(ENABLE_MANAGEMENT));
+    let (mut lines, mut prose) = (page.lines().take_while(|line| *line != "<!-- end of the walkthrough -->"), "");
     let mut compared = 0;
     while let Some(line) = lines.next() {
         let Some(language) = line.strip_prefix("```") else {
@@ -84,7 +87,7 @@ struct WalkthroughRunner {
 }
 
 impl WalkthroughRunner {
-    fn new() -> Self {
+    fn new(has_management: bool) -> Self {
         let home = tempfile::tempdir().unwrap();
         assert!(!home.path().starts_with(env!("CARGO_MANIFEST_DIR")), "the temporary folder is in the checkout");
         for folder in ["bin", "empty"] {
@@ -94,14 +97,20 @@ impl WalkthroughRunner {
         // executed.
         let (code, text) = finish(Command::new("cp").arg(env!("CARGO_BIN_EXE_mqbridge")).arg(home.path().join("bin")));
         assert_eq!(code, 0, "{text}");
-        let (broker, ports) = (PrivateBroker::running().unwrap(), PortBlock::claim().unwrap());
+        let plugins = has_management.then_some("rabbitmq_management").into_iter().collect();
+        let broker = PrivateBroker::new(BrokerOptions { plugins, ..BrokerOptions::default() }).unwrap();
+        broker.start().unwrap();
+        let ports = PortBlock::claim().unwrap();
         Self { terminals: Vec::new(), broker, ports, home, prelude: String::new(), last_block: Vec::new() }
     }
 
     fn type_block(&mut self, block: &str, last_fails: bool) {
         self.last_block.clear();
         let joined = block.replace("\\\n", "");
-        let commands: Vec<_> = joined.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+        let commands: Vec<_> = joined
+            .lines()
+            .filter(|line| !line.is_empty() && !line.starts_with('#') && *line != ENABLE_MANAGEMENT)
+            .collect();
         for (index, command) in commands.iter().copied().enumerate() {
             if command.starts_with("cd ") || command.starts_with("export ") {
                 self.prelude.extend([command, "\n"]);
@@ -220,7 +229,9 @@ impl WalkthroughRunner {
 
     /// Returns pairs of text in the page and its replacement.
     fn substitutions(&self) -> Vec<(String, String)> {
-        let mut pairs = vec![("127.0.0.1:5672".to_owned(), format!("127.0.0.1:{}", self.broker.port()))];
+        let others = [(5672, self.broker.port()), (15672, self.broker.management_port()), (9180, self.ports.port(0))];
+        let mut pairs =
+            others.map(|(fixed, free)| (format!("127.0.0.1:{fixed}"), format!("127.0.0.1:{free}"))).to_vec();
         for offset in 1..=9 {
             let (fixed, free) = (1800 + offset, self.ports.port(offset));
             pairs.extend(

@@ -98,7 +98,7 @@ fn the_defaults_in_the_shipped_files_are_the_defaults() {
             skipping = ["[addresses]", "[directory]", "[foreign_computers.", "[machines.", "[http]"]
                 .iter()
                 .any(|section| key.starts_with(section))
-                || (skipping && !key.is_empty());
+                || (skipping && !line.is_empty());
             let is_example = skipping || EXAMPLES.iter().any(|example| key.starts_with(example));
             if key.is_empty() || is_example { line } else { key }
         });

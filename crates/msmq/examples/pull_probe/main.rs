@@ -1,7 +1,7 @@
 //! Empties test queues on a Windows machine, and reports how the machine treats a remote reader:
 //! `cargo run --features remote --example pull_probe -- --help`.
 //!
-//! A line that begins with a number answers that open point of `docs/pilot.md`.
+//! A line that begins with a number answers that open point of `docs/development/windows-tests.md`.
 
 mod arguments;
 mod checks;
