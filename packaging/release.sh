@@ -89,8 +89,7 @@ build_archive() {
     if grep --recursive --files-with-matches --fixed-strings "${local_paths[@]}" "$tree"; then
         fail "the files above contain paths of this machine"
     fi
-    tar --create --directory "$stage" --sort name --mtime "@$SOURCE_DATE_EPOCH" --owner 0 --group 0 --numeric-owner \
-        --mode u=rwX,go=rX "$name" | gzip "$effort" --no-name >"$folder/$name.tar.gz"
+    tar --create --directory "$stage" "${reproducible[@]}" "$name" | gzip "$effort" --no-name >"$folder/$name.tar.gz"
     rm -rf "$tree"
 }
 
@@ -104,11 +103,28 @@ build_image() {
     # Docker's format keeps the health check.
     "${buildah[@]}" build --quiet --format docker --isolation chroot --arch "${architecture/aarch64/arm64}" \
         --timestamp "$SOURCE_DATE_EPOCH" --identity-label=false --build-arg BASE=scratch \
-        --build-context "build=$scratch/files" --file packaging/Dockerfile --tag "$tag" "$scratch/files"
+        --build-context "build=$scratch/files" --file packaging/Dockerfile --tag "$tag" "$scratch/files" >/dev/null
     "${buildah[@]}" push --quiet "$tag" "docker-archive:$scratch/image.tar:$tag"
     "${buildah[@]}" rmi "$tag" >/dev/null
-    # Podman 4.3 cannot load a compressed archive.
-    install --mode 0644 "$scratch/image.tar" "$folder/$name.image.tar"
+    repack_image
+}
+
+# Buildah records the random id of its working container. Without it, the archive is reproducible.
+repack_image() {
+    local parts=$scratch/parts config id
+    rm -rf "$parts"
+    mkdir "$parts"
+    tar --extract --file "$scratch/image.tar" --directory "$parts"
+    config=$(jq --compact-output 'del(.container, .container_config, .config.Hostname)' \
+        "$parts/$(jq --raw-output '.[0].Config' "$parts/manifest.json")")
+    id=$(sha256sum <<<"$config" | cut -d ' ' -f 1)
+    rm -f "$parts/$id.json"
+    echo "$config" >"$parts/$id.json"
+    jq --compact-output --arg config "$id.json" '.[0].Config = $config' "$parts/manifest.json" >"$scratch/manifest.json"
+    mv --force "$scratch/manifest.json" "$parts"
+    # It stays uncompressed, because Podman 4.3 cannot load a compressed archive.
+    jq --raw-output '"manifest.json", .[0].Config, .[0].Layers[]' "$parts/manifest.json" |
+        tar --create --file "$folder/$name.image.tar" --directory "$parts" "${reproducible[@]}" --files-from -
 }
 
 write_bill_of_materials() {
@@ -139,6 +155,7 @@ if [[ -z ${MQBRIDGE_COMMIT:-} ]]; then
 fi
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 export MQBRIDGE_COMMIT SOURCE_DATE_EPOCH TZ=UTC LC_ALL=C
+reproducible=(--sort name --mtime "@$SOURCE_DATE_EPOCH" --owner 0 --group 0 --numeric-owner --mode "u=rwX,go=rX")
 local_paths=(-e "$here/" -e "${CARGO_HOME:-$HOME/.cargo}/" -e "${RUSTUP_HOME:-$HOME/.rustup}/")
 umask 022
 scratch=$(mktemp --directory)
