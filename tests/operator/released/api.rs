@@ -11,6 +11,9 @@ released! {
         TlsError: enum { Read{path source} Pem{path what source} NoCertificate{path} InvalidAuthority{path source}
             NoSystemAuthorities Identity{key_file source} Setup{0}; _ }
     }
+    mqbridge_http {
+        [BoxError Request Response StatusCode exchange header]
+    }
     msmq {
         [Moment Sender SenderError net remote sequence session timers wire]
         Moment: impl { ZERO from_start since_start as_timestamp saturating_since }
@@ -20,11 +23,11 @@ released! {
     msmq::net {
         [Anonymous Arrival Clock Consignment DialError Dialed Intake LabelCounters Lane Lanes LanesParts LinkSettings
             ListenError Listener LocalSession LocalSessionError Located MessageHandler OutgoingSession Peer PeerLocation
-            PingResponder Places ReceivedMessage Reception RemoteError RemoteErrorKind RemoteLogin RemoteMachine
-            RemoteQueue RetrySchedule RpcConnection SendRequest Sender SenderError SessionChoice SessionCloser
-            SessionCounts SessionEnd SessionHandle SessionHandler SessionLimits SessionPool SessionPoolConfig
-            SessionReport SessionRole SessionTally Sessions SettlementHandle Stop StopSwitch Unreachable Verdict Way
-            WordCounters connect dial open_port resolve]
+            PingResponder Places QueueBrowser ReceivedMessage Reception RemoteError RemoteErrorKind RemoteLogin
+            RemoteMachine RemoteQueue RemoteTrace RetrySchedule RpcConnection SendRequest Sender SenderError
+            SessionChoice SessionCloser SessionCounts SessionEnd SessionHandle SessionHandler SessionLimits SessionPool
+            SessionPoolConfig SessionReport SessionRole SessionTally Sessions SettlementHandle Stop StopSwitch
+            TracedStep Unreachable Verdict Way WordCounters connect dial open_port resolve]
         Anonymous: struct { }
         Arrival: same { msmq::net::ReceivedMessage }
         Clock: impl { start off_by now instant sleep_until sleep unix_now since_epoch }
@@ -47,12 +50,14 @@ released! {
         PeerLocation: struct { addresses server }
         PingResponder: impl { bind bind_all address run }
         Places: same { msmq::net::SessionLimits }
+        QueueBrowser: impl { open first_message next_message close }
         ReceivedMessage: struct { message frame peer }
-        RemoteError: impl { kind }
+        RemoteError: impl { status kind }
         RemoteErrorKind: enum { Unreachable NotRunning LoginRefused LoginUnanswered LoginUnavailable AccessDenied
             QueueNotFound SharingViolation Protocol Other; _ }
-        RemoteMachine: impl { with_port with_mapper_port with_connect_timeout with_call_timeout }
+        RemoteMachine: impl { with_port with_mapper_port with_connect_timeout with_call_timeout with_trace }
         RemoteQueue: impl { open port start_receive peek end_receive close }
+        RemoteTrace: impl { steps }
         RetrySchedule: struct { first longest connect }
         RpcConnection: impl { open port call }
         SendRequest: struct { token packet recoverable alone acknowledged }
@@ -65,7 +70,8 @@ released! {
         SessionHandle: impl { peer ip is_open closed reason was_idle send }
         SessionLimits: impl { new within }
         SessionLimits: struct { open pending }
-        SessionPool: impl { new sessions_with sessions_between called_by failed worked finished abandon }
+        SessionPool: impl { new for_queue_manager sessions_with sessions_between called_by failed worked finished
+            abandon }
         SessionPoolConfig: struct { clock settings reception sessions schedule most ping_port stop }
         SessionReport: struct { peer role since received }
         SessionRole: enum { Acceptor Initiator }
@@ -75,23 +81,26 @@ released! {
         SettlementHandle: impl { session_end stored rejected hold }
         Stop: impl { requested is_requested }
         StopSwitch: impl { new stop }
+        TracedStep: struct { number purpose port opnum sent received status error is_finished; .. }
         Unreachable: struct { reason attempt again_at }
         Verdict: same { msmq::net::SettlementHandle }
         Way: same { msmq::net::SessionChoice }
         WordCounters: same { msmq::net::LabelCounters }
     }
     msmq::remote {
-        [Access Answer Call Connection EndReceive Endpoint Fragment Interface MAX_ANSWER_SIZE Ntlm QueueHandle
-            QueuedPacket RemoteMessage RpcError SecurityContext SecurityError Status]
+        [Access Answer Call Connection Cursor EndReceive Endpoint Fragment Interface MAX_ANSWER_SIZE Ntlm PduSummary
+            QueueHandle QueuedPacket RemoteMessage RpcError SecurityContext SecurityError Status]
         Access: enum { Peek Receive ReceiveExclusive; _ }
         Answer: enum { Bound Response{0}; _ }
         Call<()>: impl { opnum stub decode }
-        Connection: impl { bind is_login_unanswered call receive }
+        Connection: impl { bind is_login_unanswered is_idle call receive }
         EndReceive: enum { Delete GiveBack }
         Endpoint: struct { interface port; .. }
         Fragment: struct { header body trailer signs_header }
         Interface: impl { REMOTE_READ MAPPER new serves }
         Ntlm: impl { new }
+        PduSummary: impl { all absorb }
+        PduSummary: struct { kind flags fragments size auth_size status; .. }
         QueuedPacket: impl { decode }
         QueuedPacket: struct { message message_size windows_authenticated was_encrypted came_over_http; .. }
         RemoteMessage: struct { packet lookup_id arrived; .. }
@@ -111,7 +120,8 @@ released! {
         OrderAckSchedule: impl { DELAY LONGEST new on_message due on_sent }
         OrderCheck: enum { Now Past NotYet Stale }
         OutgoingSequence: impl { new add_lives is_in_doubt first_unacknowledged abandon_unacknowledged begin step sent
-            read_to_the_end on_order_ack finish arrival is_due due on_session_end unacknowledged last_acknowledged }
+            read_to_the_end on_order_ack finish position arrival is_due due on_session_end unacknowledged
+            last_acknowledged }
         Place: same { msmq::sequence::SequencePosition }
         ResendSchedule: impl { on_sent on_progress on_due on_session_end due interval }
         SendAction: enum { Send{0} Skip Wait }
@@ -174,7 +184,7 @@ released! {
         FinalAckBody: struct { sequence_id sequence_number previous_sequence_number message }
         FormatName: enum { Direct{0} Public{queue suffix} Private{machine id suffix} DistributionList{list domain}
             Machine{machine queue} Connector{site transactional} Multicast{address port} }
-        FormatName: impl { parse_list parse_direct to_text is_read_only }
+        FormatName: impl { parse_list is_list parse_direct to_text is_read_only }
         FormatNameError: struct { text why }
         Frame: impl { new bytes base packet_size }
         FrameCutter: same { msmq::wire::FrameSplitter }
@@ -293,9 +303,9 @@ released! {
     connector_api {
         [Address Body BrokerConfig BrokerEntity BrokerUri BurstSettlement ClientCertificate Connector CredentialSource
             Credentials Delivery DeliveryError Disposition GROUP_ID Headers Incoming IncomingMessage Inlet InletError
-            InletOptions MAX_DEPTH MAX_VALUES Mechanism Message Outlet OutletOptions Place QueueDeclaration Receipt
-            ReloadError Secret Settlement SharedCredentials Status TlsFiles UriError Value conformance conformance_tests
-            memory reconnect with_conformance_checks]
+            InletOptions MAX_DEPTH MAX_VALUES MESSAGE_TYPE Mechanism Message NO_PRIORITY Outlet OutletOptions Place
+            QueueDeclaration Receipt ReloadError Secret Settlement SharedCredentials Status StreamReader TlsFiles
+            UriError Value conformance conformance_tests memory reconnect with_conformance_checks]
         Address: struct { exchange routing_key }
         Body: enum { Clear{0} Sealed{ciphertext encrypted_key algorithm provider} }
         Body: impl { bytes into_bytes }
@@ -311,7 +321,7 @@ released! {
         Delivery: struct { message receipt }
         DeliveryError: enum { Retry{reason} Unroutable{reason} Refused{reason} }
         Disposition: enum { Accept Refuse Requeue }
-        Headers: impl { new with_capacity get len is_empty table_size iter }
+        Headers: impl { new with_capacity get remove len is_empty table_size iter }
         Incoming: same { connector_api::IncomingMessage }
         IncomingMessage: impl { new }
         IncomingMessage: struct { address message_id correlation_id reply_to timestamp priority durable expiration
@@ -323,8 +333,8 @@ released! {
             headers body }
         OutletOptions: struct { route max_in_flight }
         Place: same { connector_api::BrokerEntity }
-        QueueDeclaration: impl { ANY_KEY behind_exchange }
-        QueueDeclaration: struct { name binding dead_letters; .. }
+        QueueDeclaration: impl { ANY_KEY ADVICE behind_exchange with_single_active_consumer }
+        QueueDeclaration: struct { name binding dead_letters single_active_consumer stream_bytes; .. }
         Receipt: impl { accept refuse refuse_because requeue }
         ReloadError: enum { Source{0} NoUri TimedOut Aborted{0}; _ }
         Secret: impl { expose }
@@ -403,6 +413,22 @@ released! {
         Proxy: struct { url exceptions }
         Settings: struct { connector method clock }
         SettingsError: enum { AuthorityHost MetadataHost Proxy ManagedIdentity{0}; _ }
+    }
+    connector_management {
+        [ApiUrl Client Keys Login Queue Reach ReadError Topology UrlError]
+        ApiUrl: impl { is_tls is_loopback }
+        Client: impl { new read }
+        Keys: enum { One{0} Like{0} }
+        Keys: impl { may_match }
+        Login: impl { new }
+        Queue: impl { name is_quorum is_durable is_temporary may_reject drops_head message_ttl expires delivery_limit
+            dead_letters consumer_timeout has_single_active_consumer has_max_priority consumer_tags }
+        Reach: struct { queues is_complete is_always_routed; .. }
+        ReadError: enum { Network{0} Tls{0} Timeout{0} Refused{0} Status{status resource} Malformed{resource line
+            column} TooMany{resource limit}; _ }
+        ReadError: impl { remedy }
+        Topology: impl { reach version queue has_exchange }
+        UrlError: enum { Form Login; _ }
     }
     mqbridge {
         [admin bridge cli commands config daemon directory identity mqqb net security store telemetry]
@@ -513,11 +539,11 @@ released! {
             OpenerFigures OperationCounts Ordinals Origin Outcome Outgoing OutgoingQueues OutgoingState OutgoingStatus
             OwnName OwnNames OwnQueues Parts Peek PeekRow Plan PrivateKeyStatus Purge QueueAdmin QueueError QueueFigures
             QueueManagerStatus QueueObject QueueStats QueueStatus Readiness Record RecordReason Reencryptor Refit
-            RefusalCode RefusalStatus Rejection ReloadChanges ReloadInput ReloadPlan Reloadable Reloader Renewal
-            ReplyAddresses Resealer ReturnRouteStatus RouteEntry RouteFigures RouteServices RouteState RouteStates
-            RouteStats RouteStatus RouteTable RouteTableError Sealer SendersList SessionFigures SessionStats
-            SessionStatus SetAsideMessage SetAsideQueue StartError StateBoard StatusReport Stopping Tally Terms Verdict
-            View translate]
+            RefusalCode RefusalStatus Rejection ReloadChanges ReloadInput ReloadPlan Reloadable Reloader Renewal Replay
+            ReplayCounts ReplayRequest ReplyAddresses Resealer ReturnRouteStatus RouteBalance RouteEntry RouteFigures
+            RouteServices RouteState RouteStates RouteStats RouteStatus RouteTable RouteTableError Sealer SendersList
+            SessionFigures SessionStats SessionStatus SetAsideMessage SetAsideQueue StartError StateBoard StatusReport
+            Stopping Tally Terms Verdict View translate]
         AccessListSource: enum { Route Directory Descriptor }
         Acknowledger: impl { all all_at_once report companion }
         Admission: impl { new routes is_ours judge find is_acks }
@@ -533,7 +559,7 @@ released! {
         BridgeSnapshot: struct { queue_manager started_at is_ready not_ready reloads routes return_routes refusals
             refused refused_without_route stored queues outgoing destinations outward unacknowledged final_acks_owed
             final_acks_awaited sessions signatures bodies out_of_sequence opener skew connectors directory store }
-        BridgeView: impl { figures guid internal queues liveness readiness headline pulse report }
+        BridgeView: impl { balances figures guid internal queues liveness readiness headline pulse report }
         Cannot: same { mqbridge::bridge::ExplainError }
         ChangedNames: impl { is_empty }
         ChangedNames: struct { added changed removed unchanged }
@@ -601,7 +627,7 @@ released! {
         Plan: same { mqbridge::bridge::ReloadPlan }
         PrivateKeyStatus: struct { fingerprint bits published former }
         Purge: impl { tally step }
-        QueueAdmin: impl { begin_export begin_import begin_move begin_purge set_aside peek }
+        QueueAdmin: impl { begin_export begin_import begin_move begin_purge begin_replay set_aside peek }
         QueueError: enum { Unknown{name nearest} Senseless{0} Busy{0} Underway{0} Store{0} Stopping }
         QueueFigures: same { mqbridge::bridge::QueueStats }
         QueueManagerStatus: struct { name guid version listen uptime_s }
@@ -627,10 +653,14 @@ released! {
         Reloadable<()>: impl { new now }
         Reloader: impl { counters plan plan_with carry_out }
         Renewal: same { mqbridge::bridge::ReloadInput }
+        Replay: impl { counts step }
+        ReplayCounts: struct { messages bytes destinations skipped unreadable; .. }
+        ReplayRequest: struct { queue conditions limit rate dry_run; .. }
         ReplyAddresses: impl { of }
         Resealer: same { mqbridge::bridge::Reencryptor }
         ReturnRouteStatus: struct { name queue connector destination state reason received_messages duplicates
             rejected_messages }
+        RouteBalance: struct { route accepted delivered waiting kept discarded; .. }
         RouteEntry: struct { config queue private_id guid clock_skew handling signatures trust access object replies
             counters; .. }
         RouteFigures: same { mqbridge::bridge::RouteStats }
@@ -996,17 +1026,19 @@ released! {
         Moment: same { msmq::Moment }
     }
     mqbridge::mqqb::remote {
-        [Access Answer Call Connection EndReceive Endpoint Fragment Interface MAX_ANSWER_SIZE Ntlm QueueHandle
-            QueuedPacket RemoteMessage RpcError SecurityContext SecurityError Status]
+        [Access Answer Call Connection Cursor EndReceive Endpoint Fragment Interface MAX_ANSWER_SIZE Ntlm PduSummary
+            QueueHandle QueuedPacket RemoteMessage RpcError SecurityContext SecurityError Status]
         Access: same { msmq::remote::Access }
         Answer: same { msmq::remote::Answer }
         Call<()>: same { msmq::remote::Call<()> }
         Connection: same { msmq::remote::Connection }
+        Cursor: same { msmq::remote::Cursor }
         EndReceive: same { msmq::remote::EndReceive }
         Endpoint: same { msmq::remote::Endpoint }
         Fragment: same { msmq::remote::Fragment }
         Interface: same { msmq::remote::Interface }
         Ntlm: same { msmq::remote::Ntlm }
+        PduSummary: same { msmq::remote::PduSummary }
         QueueHandle: same { msmq::remote::QueueHandle }
         QueuedPacket: same { msmq::remote::QueuedPacket }
         RemoteMessage: same { msmq::remote::RemoteMessage }
@@ -1119,11 +1151,11 @@ released! {
     mqbridge::net {
         [Anonymous Arrival Clock Consignment DialError Dialed Intake LabelCounters Lane Lanes LanesParts LinkSettings
             ListenError Listener LocalSession LocalSessionError Located MessageHandler OutgoingSession Peer PeerLocation
-            PingResponder Places ReceivedMessage Reception RemoteError RemoteErrorKind RemoteLogin RemoteMachine
-            RemoteQueue RetrySchedule RpcConnection SendRequest Sender SenderError SessionChoice SessionCloser
-            SessionCounts SessionEnd SessionHandle SessionHandler SessionLimits SessionPool SessionPoolConfig
-            SessionReport SessionRole SessionTally Sessions SettlementHandle Stop StopSwitch Unreachable Verdict Way
-            WordCounters connect dial open_port resolve]
+            PingResponder Places QueueBrowser ReceivedMessage Reception RemoteError RemoteErrorKind RemoteLogin
+            RemoteMachine RemoteQueue RemoteTrace RetrySchedule RpcConnection SendRequest Sender SenderError
+            SessionChoice SessionCloser SessionCounts SessionEnd SessionHandle SessionHandler SessionLimits SessionPool
+            SessionPoolConfig SessionReport SessionRole SessionTally Sessions SettlementHandle Stop StopSwitch
+            TracedStep Unreachable Verdict Way WordCounters connect dial open_port resolve]
         Anonymous: same { msmq::net::Anonymous }
         Arrival: same { msmq::net::ReceivedMessage }
         Clock: same { msmq::net::Clock }
@@ -1145,11 +1177,13 @@ released! {
         PeerLocation: same { msmq::net::PeerLocation }
         PingResponder: same { msmq::net::PingResponder }
         Places: same { msmq::net::SessionLimits }
+        QueueBrowser: same { msmq::net::QueueBrowser }
         ReceivedMessage: same { msmq::net::ReceivedMessage }
         RemoteError: same { msmq::net::RemoteError }
         RemoteErrorKind: same { msmq::net::RemoteErrorKind }
         RemoteMachine: same { msmq::net::RemoteMachine }
         RemoteQueue: same { msmq::net::RemoteQueue }
+        RemoteTrace: same { msmq::net::RemoteTrace }
         RetrySchedule: same { msmq::net::RetrySchedule }
         RpcConnection: same { msmq::net::RpcConnection }
         SendRequest: same { msmq::net::SendRequest }
@@ -1170,6 +1204,7 @@ released! {
         SettlementHandle: same { msmq::net::SettlementHandle }
         Stop: same { msmq::net::Stop }
         StopSwitch: same { msmq::net::StopSwitch }
+        TracedStep: same { msmq::net::TracedStep }
         Unreachable: same { msmq::net::Unreachable }
         Verdict: same { msmq::net::SettlementHandle }
         Way: same { msmq::net::SessionChoice }
@@ -1215,7 +1250,7 @@ released! {
         CipherPolicy: struct { ciphers min_key_bits }
         Claimant: same { mqbridge::security::ClaimedSender }
         ClaimedSender: impl { sender is_registered owner }
-        ClearBody: impl { of plaintext sealed_with }
+        ClearBody: impl { of plaintext sealed_with is_ambiguous }
         DecryptError: enum { Cipher{0} ShortKey{found least} Closed }
         DecryptedJwe: struct { plaintext content_type }
         DirectoryAnswer: enum { Unavailable Unknown Certificates{0} Damaged{0} }
@@ -1370,15 +1405,16 @@ released! {
     mqbridge::telemetry::log {
         [JOURNAL_SOCKET LogError LogHandle LogLayer Record Sink init layer]
         LogError: enum { AlreadyStarted Thread{0} }
-        LogHandle: impl { level set_level change_level settle flush }
+        LogHandle: impl { apply level set_level change_level settle flush }
         Record: struct { line datagram }
     }
     testkit {
-        [BrokerOptions BrokerProfile Browser Call Certificates Domain Issuer Mono Outage PackagingTools PortBlock
-            PrivateBroker PrivateCluster PrivateDomain PrivatePrometheus ProtonBroker Proxy Release SKIP_FILE_VARIABLE
-            ScapyServer ScratchDir Screen ScriptedBroker SharedBroker SharedDomain TestkitError Tls TokenServer
-            actionlint freeze install_journald_if_missing install_jq_if_missing install_manual_judges_if_missing
-            left_out node_with_amqplib powershell require skip wait_until_closed windows_sysroot]
+        [BrokerOptions BrokerProfile Browser Call Certificates Domain Mono PackagingTools PortBlock PrivateBroker
+            PrivateCluster PrivateDomain PrivatePrometheus ProtonBroker Proxy Release SKIP_FILE_VARIABLE ScapyServer
+            ScratchDir Screen ScriptedBroker SharedBroker SharedDomain TestkitError Tls Wine actionlint freeze
+            install_cppcheck_if_missing install_journald_if_missing install_jq_if_missing
+            install_manual_judges_if_missing install_rsyslog_if_missing install_valgrind_if_missing left_out
+            node_with_amqplib powershell require skip wait_until_closed windows_sysroot]
         BrokerOptions: struct { plugins tls release }
         BrokerProfile: enum { Generic ServiceBus Artemis ActiveMq IbmMq; _ }
         Browser: impl { install_if_missing running hurry open resize evaluate picture requests complaints }
@@ -1388,10 +1424,8 @@ released! {
         Domain: impl { CONTROLLER kerberos_config_file add_user_with_password export_keytab lock_out_after
             set_user_attribute bad_password_count logon_count BASE_DN ADMINISTRATOR PASSWORD at uri plain_uri address
             authority_file directory samba_tool add_user ldapmodify ldapsearch ldapsearch_as ldapsearch_below }
-        Issuer: struct { secret lifetime outage requests issued tunnels }
         Mono: impl { installed compile command }
-        Outage: enum { Silent Throttled{0} Answer{0 1} }
-        PackagingTools: impl { install_if_missing }
+        PackagingTools: impl { install_if_missing container_engine install_emulator_if_missing }
         PackagingTools: struct { }
         PortBlock: impl { SIZE claim port }
         PrivateBroker: impl { install_if_missing running new start kill restart pause resume rabbitmqctl cpu_time uri
@@ -1415,6 +1449,6 @@ released! {
             to} NotStarted{server seconds reason log} NotRunning{0} NoDomain{0} NoAddress Shared{0} Io{what source} }
         TestkitError: impl { is_unavailable }
         Tls: enum { Off Plain Mutual }
-        TokenServer: impl { TENANT_ID CLIENT_ID TOKEN_PREFIX start token authority_host http_url ca_file issuer }
+        Wine: impl { installed compile command }
     }
 }
