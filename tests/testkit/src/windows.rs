@@ -1,4 +1,4 @@
-//! Tools that check the PowerShell scripts, the build for Windows and the GitHub workflows. Each function installs its
+//! Tools that check the PowerShell scripts, the C# examples, the build for Windows and the GitHub workflows. Each function installs its
 //! package if it is missing.
 
 use std::path::PathBuf;
@@ -9,6 +9,11 @@ use crate::conda::CondaPackage;
 /// Returns the path of `pwsh`.
 pub fn powershell() -> Result<PathBuf, TestkitError> {
     Ok(installed(&CondaPackage("powershell=7.6"))?.join("bin/pwsh"))
+}
+
+/// Returns the path of `dotnet`, with the SDK.
+pub fn dotnet() -> Result<PathBuf, TestkitError> {
+    Ok(installed(&CondaPackage("dotnet-sdk=10"))?.join("lib/dotnet/dotnet"))
 }
 
 /// Returns the path of `actionlint`.

@@ -1,4 +1,4 @@
-//! The checks that run after the tests: Clippy, rustdoc, Ruff, mypy, cppcheck, the GitHub workflows and the build for Windows.
+//! The checks that run after the tests: Clippy, rustdoc, Ruff, mypy, cppcheck, dotnet format, the GitHub workflows and the build for Windows.
 
 use std::process::{Command, Stdio};
 
@@ -52,6 +52,13 @@ pub(super) fn run() -> Report {
     if report.require("cppcheck", "cppcheck", testkit::install_cppcheck_if_missing()).is_some() {
         let options = ["--quiet", "--enable=warning,style,portability", "--platform=win64", "--error-exitcode=1"];
         check(&mut report, "cppcheck", Command::new("cppcheck").args(options).arg("tests/e2e/on_wine"));
+    }
+    if let Some(program) = report.require("dotnet format", "dotnet", testkit::dotnet()) {
+        // The other analyzers and the compiler would need RabbitMQ's client from NuGet.
+        let mut format = Command::new(program);
+        format.args(["format", "whitespace", "examples/dotnet", "--folder", "--verify-no-changes"]);
+        let settings = ["DOTNET_CLI_TELEMETRY_OPTOUT", "DOTNET_NOLOGO", "DOTNET_SYSTEM_GLOBALIZATION_INVARIANT"];
+        check(&mut report, "dotnet format", format.envs(settings.map(|name| (name, "1"))));
     }
     if let Some(program) = report.require("workflows", "actionlint", testkit::actionlint()) {
         let workflows = ["release", "test", "windows"].map(|name| format!(".github/workflows/{name}.yml"));
