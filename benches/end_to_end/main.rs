@@ -57,7 +57,7 @@ const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The sections, each with its default queue types.
-const SECTIONS: [(&str, &str); 27] = [
+const SECTIONS: [(&str, &str); 28] = [
     ("there", "quorum,classic"),
     ("instructions", "quorum"),
     ("costs", "quorum"),
@@ -67,6 +67,7 @@ const SECTIONS: [(&str, &str); 27] = [
     ("final-acks", "quorum,classic"),
     ("sealed", "quorum,classic"),
     ("machines", "quorum"),
+    ("tls", "quorum"),
     ("amqp10", "quorum,classic"),
     ("latency", "quorum"),
     ("back", "quorum,classic"),
@@ -100,6 +101,9 @@ fn main() {
     if sections.iter().any(|(section, _)| *section == "transactional") {
         options.plugins.push("rabbitmq_management");
     }
+    if sections.iter().any(|(section, _)| *section == "tls") {
+        options.tls = testkit::Tls::Plain;
+    }
     let broker = PrivateBroker::new(options).unwrap();
     broker.start().unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -131,7 +135,8 @@ async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Ta
         "windows" => there::windows(queue, table).await,
         "transactional" => transactional::compare(queue, messages, table).await,
         "sealed" => there::sealed(queue, messages, table).await,
-        "amqp10" => protocols::compare(queue, messages, table).await,
+        "tls" => protocols::tls(queue, messages, table).await,
+        "amqp10" => protocols::amqp10(queue, messages, table).await,
         "latency" => latency::compare(queue, table).await,
         "back" => back::recoverable(queue, messages, table).await,
         "back-transactional" => back::transactional(queue, messages, table).await,
