@@ -31,6 +31,9 @@ macro_rules! members {
     (impl $name:ident, $type:ty, { $($item:ident)* }) => {
         let _ = || { $(let _ = <$type>::$item;)* };
     };
+    // These cannot be named here. `cargo xtask api --check` compares their names.
+    (generic $name:ident, $type:ty, $items:tt) => {};
+    (trait $name:ident, $type:ty, $items:tt) => {};
     // A further path of a type whose members are listed under `$first`.
     (same $name:ident, $type:ty, { $first:ty }) => {
         let _: std::marker::PhantomData<$first> = std::marker::PhantomData::<$type>;

@@ -1,12 +1,14 @@
 //! Lists the public API in the form that `tests/operator/released.rs` compiles.
 
+mod ceiling;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::command::{TaskError, cargo_command, root, run, target};
+use crate::command::{TaskError, cargo_command, file_error, read, root, run, target};
 
 /// Every library of the workspace but `test-support`, each before those that re-export from it.
 const CRATES: [&str; 13] = [
@@ -26,32 +28,44 @@ const CRATES: [&str; 13] = [
 ];
 const LISTING: &str = "tests/operator/released/api.rs";
 const WIDTH: usize = 120;
+const RUSTDOC: &str = "crates/xtask/unstable-rustdoc.sh";
+const RUSTDOC_FLAGS: &str = "-Zunstable-options --output-format=json --document-hidden-items";
 
 /// Writes the listing for this work tree, or from a folder with rustdoc's JSON of another version.
 pub(crate) fn write(arguments: &[String]) -> Result<(), TaskError> {
     let folder = arguments.first().map_or_else(document, |folder| Ok(folder.into()))?;
+    let path = root().join(LISTING);
+    fs::write(&path, listing(&folder, &CRATES)?).map_err(file_error(&path))
+}
+
+/// Fails if the public API differs from the listing by more than the additions that have a reason.
+pub(crate) fn check() -> Result<(), TaskError> {
+    let (released, additions) = (read(&root().join(LISTING))?, read(&root().join(ceiling::ADDITIONS))?);
+    let violations = ceiling::violations(&released, &listing(&document()?, &CRATES)?, &additions);
+    if violations.is_empty() { Ok(()) } else { Err(TaskError::Other(violations.join("\n"))) }
+}
+
+fn document() -> Result<PathBuf, TaskError> {
+    let mut command = cargo_command(&["doc", "--workspace", "--all-features", "--no-deps", "--lib", "--quiet"]);
+    run(command.env("RUSTDOC", root().join(RUSTDOC)).env("RUSTDOCFLAGS", RUSTDOC_FLAGS))?;
+    Ok(target().join("doc"))
+}
+
+/// Lists the crates whose JSON is in `folder`.
+fn listing(folder: &Path, names: &[&'static str]) -> Result<String, TaskError> {
     let mut crates = BTreeMap::new();
-    for name in CRATES {
+    for name in names {
         let path = folder.join(name).with_extension("json");
         let json = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-        crates.insert(name, Crate(json.map_err(|source| TaskError::File { path, source })?));
+        crates.insert(*name, Crate(json.map_err(file_error(&path))?));
     }
     let mut listing = Listing { crates: &crates, described: BTreeMap::new(), lines: Vec::new() };
-    for name in CRATES {
+    for name in names {
         let krate = &crates[name];
         listing.module(name, krate, krate.item(&krate.0["root"]))?;
     }
     let lines = listing.lines.join("\n");
-    let text = format!("//! Written by `cargo xtask api` at a release. Do not edit.\n\nreleased! {{\n{lines}\n}}\n");
-    let path = root().join(LISTING);
-    fs::write(&path, text).map_err(|source| TaskError::File { path, source })
-}
-
-fn document() -> Result<PathBuf, TaskError> {
-    let mut command = cargo_command(&["doc", "--workspace", "--no-deps", "--lib"]);
-    command.env("RUSTDOC", root().join("crates/xtask/unstable-rustdoc.sh"));
-    run(command.env("RUSTDOCFLAGS", "-Zunstable-options --output-format=json --document-hidden-items"))?;
-    Ok(target().join("doc"))
+    Ok(format!("//! Written by `cargo xtask api` at a release. Do not edit.\n\nreleased! {{\n{lines}\n}}\n"))
 }
 
 struct Listing<'a> {
@@ -79,6 +93,8 @@ impl<'a> Listing<'a> {
                 members.extend(krate.members(name(import), definition, inner));
                 let first = format!("{path}::{}", name(import));
                 self.described.insert(summary["path"].to_string(), (first, type_arguments(inner)));
+            } else if let Some(inner) = definition["inner"].get("trait") {
+                members.push(format!("{}: trait {{ {} }}", name(import), names(krate.items(&inner["items"]))));
             }
         }
         if items.is_empty() {
@@ -151,13 +167,16 @@ impl Crate {
             ("struct", self.fields(item, &inner["kind"]))
         };
         let blocks = self.items(&inner["impls"]).map(|block| &block["inner"]["impl"]);
+        let associated = blocks.filter(|block| block["trait"].is_null());
+        let associated = associated.flat_map(|block| self.items(&block["items"]).map(move |item| (block, item)));
         // Generic functions, and those of one instance of a generic type, can't be named without their type arguments.
-        let blocks =
-            blocks.filter(|block| block["trait"].is_null() && type_parameters(block) == type_parameters(inner));
-        let associated = blocks.flat_map(|block| self.items(&block["items"]));
-        let associated = associated.filter(|item| type_parameters(&item["inner"]["function"]) == 0);
-        let entries = [shape, ("impl", associated.map(name).collect::<Vec<_>>().join(" "))].into_iter();
-        let entries = entries.filter(|(kind, body)| !matches!((*kind, body.as_str()), ("impl", "") | (_, "; ..")));
+        let (plain, generic): (Vec<_>, Vec<_>) = associated.partition(|(block, item)| {
+            type_parameters(block) == type_parameters(inner) && type_parameters(&item["inner"]["function"]) == 0
+        });
+        let [plain, generic] = [plain, generic].map(|found| names(found.into_iter().map(|(_, item)| item)));
+        let entries = [shape, ("impl", plain), ("generic", generic)].into_iter();
+        let entries =
+            entries.filter(|(kind, body)| !matches!((*kind, body.as_str()), ("impl" | "generic", "") | (_, "; ..")));
         entries.map(|(kind, body)| format!("{type_name}{arguments}: {kind} {{ {body} }}")).collect()
     }
 
@@ -167,7 +186,7 @@ impl Crate {
         let ids = kind.get("tuple").unwrap_or(&named["fields"]);
         let has_private = named["has_stripped_fields"] == true || elements(ids).any(Value::is_null);
         let rest = if has_private || is_non_exhaustive(item) { "; .." } else { "" };
-        self.items(ids).map(name).collect::<Vec<_>>().join(" ") + rest
+        names(self.items(ids)) + rest
     }
 }
 
@@ -177,6 +196,10 @@ fn elements(list: &Value) -> impl Iterator<Item = &Value> {
 
 fn name(item: &Value) -> &str {
     item["name"].as_str().unwrap_or_default()
+}
+
+fn names<'a>(items: impl Iterator<Item = &'a Value>) -> String {
+    items.map(name).collect::<Vec<_>>().join(" ")
 }
 
 fn is_non_exhaustive(item: &Value) -> bool {

@@ -41,6 +41,7 @@ usage: cargo xtask COMMAND
              --allow-skip REQUIREMENT              with --ci, allow skips for this requirement too
   api      at a release: records the public API that later versions must keep; `cargo xtask api FOLDER` reads rustdoc's
            JSON from that folder
+             --check                               only compare the public API with that record, as `test` does
   bench    runs the benchmarks of docs/development/benchmarks.md (release build; several minutes); `cargo xtask bench costs`
            fails if a message takes many more instructions, round trips or commits than recorded
   chaos    sends 200,000 messages in each direction while bridge, broker and connection fail, and a tenth as many between
@@ -71,6 +72,7 @@ fn main() -> ExitCode {
         Some("test") => test::run(&rest),
         Some("package") => with_report(&rest, package::build_and_test),
         Some("release") => with_report(&rest, package::release),
+        Some("api") if rest == ["--check"] => api::check(),
         Some("api") => api::write(&rest),
         Some("audit") => with_report(&rest, audit::run),
         Some("screenshot") => screenshot(),

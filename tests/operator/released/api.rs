@@ -17,6 +17,7 @@ released! {
     msmq {
         [Moment Sender SenderError net remote sequence session timers wire]
         Moment: impl { ZERO from_start since_start as_timestamp saturating_since }
+        Sender: generic { send_all }
         Sender: impl { connect connect_at connect_with send message acknowledged session close }
         SenderError: enum { Name{0} Unsupported{0} NoHost{0} Resolve{0} Message{0} Session{0}; _ }
     }
@@ -34,6 +35,8 @@ released! {
         Consignment: same { msmq::net::SendRequest }
         DialError: enum { Resolve{host source} Connect{address source} Lost{0} PeerClosed Session{0} Malformed{0} }
         Dialed: same { msmq::net::OutgoingSession }
+        Intake: trait { receive receive_unreadable begin_burst end_burst }
+        LabelCounters: generic { new and_later }
         LabelCounters: impl { count read }
         Lane: same { msmq::net::SessionHandle }
         Lanes: same { msmq::net::SessionPool }
@@ -44,6 +47,7 @@ released! {
         LocalSession: impl { new submit settled }
         LocalSessionError: enum { Malformed{0} Closed{0}; _ }
         Located: same { msmq::net::PeerLocation }
+        MessageHandler: trait { receive receive_unreadable begin_burst end_burst }
         OutgoingSession: impl { remote window_left send acknowledged take_messages received close }
         Peer: struct { address local queue_manager }
         PeerLocation: impl { is_at }
@@ -52,9 +56,12 @@ released! {
         Places: same { msmq::net::SessionLimits }
         QueueBrowser: impl { open first_message next_message close }
         ReceivedMessage: struct { message frame peer }
+        Reception: trait { begin ready stands_in_for }
         RemoteError: impl { status kind }
         RemoteErrorKind: enum { Unreachable NotRunning LoginRefused LoginUnanswered LoginUnavailable AccessDenied
             QueueNotFound SharingViolation Protocol Other; _ }
+        RemoteLogin: trait { context }
+        RemoteMachine: generic { new }
         RemoteMachine: impl { with_port with_mapper_port with_connect_timeout with_call_timeout with_trace }
         RemoteQueue: impl { open port start_receive peek end_receive close }
         RemoteTrace: impl { steps }
@@ -68,8 +75,10 @@ released! {
         SessionCounts: struct { opened closes malformed twins }
         SessionEnd: same { msmq::net::SessionCloser }
         SessionHandle: impl { peer ip is_open closed reason was_idle send }
+        SessionHandler: trait { begin ready stands_in_for }
         SessionLimits: impl { new within }
         SessionLimits: struct { open pending }
+        SessionPool: generic { open open_by open_as }
         SessionPool: impl { new for_queue_manager sessions_with sessions_between called_by failed worked finished
             abandon }
         SessionPoolConfig: struct { clock settings reception sessions schedule most ping_port stop }
@@ -92,6 +101,8 @@ released! {
             QueueHandle QueuedPacket RemoteMessage RpcError SecurityContext SecurityError Status]
         Access: enum { Peek Receive ReceiveExclusive; _ }
         Answer: enum { Bound Response{0}; _ }
+        Call<()>: generic { map open_queue create_cursor start_receive peek peek_current peek_next end_receive
+            close_cursor close_queue }
         Call<()>: impl { opnum stub decode }
         Connection: impl { bind is_login_unanswered is_idle call receive }
         EndReceive: enum { Delete GiveBack }
@@ -106,6 +117,7 @@ released! {
         RemoteMessage: struct { packet lookup_id arrived; .. }
         RpcError: enum { Malformed{0} Truncated{0} TooLarge Cut{sent full} Unsigned Security{0} LoginRefused{0}
             LoginRequired LoginNotOffered{0} BindRejected{0} InterfaceRejected Failed{0} Shutdown InvalidRequest{0}; _ }
+        SecurityContext: trait { auth_type first_token last_token signature_len seal unseal }
         SecurityError: enum { Refused{0} Unavailable{0} Signature{0}; _ }
         Status: impl { code }
     }
@@ -113,6 +125,7 @@ released! {
         [Acknowledged Epochs IncomingSequence Lives Numbering OrderAckSchedule OrderCheck OutgoingSequence Place
             ResendSchedule SendAction SequenceNumbering SequencePosition Step Turn]
         Acknowledged: struct { arrival awaits_final }
+        Epochs: generic { new }
         IncomingSequence: impl { turn after }
         IncomingSequence: struct { id number }
         Lives: same { msmq::sequence::Epochs }
@@ -164,6 +177,7 @@ released! {
             TxSequenceId UndecodableMessage Unreadable UserHeader UserKind UserMessage WideText append_session_header]
         AckRequest: impl { POSITIVE_ARRIVAL POSITIVE_READ NEGATIVE_ARRIVAL NEGATIVE_READ EVERYTHING asks }
         AckRequest: struct { 0 }
+        AddressList: generic { new }
         AddressList: impl { FIXED_SIZE DESTINATION_ID ADMINISTRATION_ID RESPONSE_ID header_size }
         AddressList: struct { reserved elements format_name_list padding padding_left_out }
         BaseHeader: impl { SIZE INFINITE DEFAULT_PRIORITY INTERNAL SESSION_HEADER DEBUG_HEADER TRACE priority
@@ -298,6 +312,7 @@ released! {
     }
     mqbridge_kerberos {
         [Client accepts login]
+        Client: generic { with_config_file with_clock }
         Client: impl { new login }
     }
     connector_api {
@@ -309,38 +324,52 @@ released! {
         Address: struct { exchange routing_key }
         Body: enum { Clear{0} Sealed{ciphertext encrypted_key algorithm provider} }
         Body: impl { bytes into_bytes }
+        BrokerConfig<()>: generic { with_uris }
         BrokerConfig<()>: impl { new }
         BrokerConfig<()>: struct { uris tls heartbeat confirm_timeout connection_name }
         BrokerEntity: enum { Exchange{0} Queue{0} }
         BrokerUri: impl { parse expose holds_secret is_tls user password host port endpoint virtual_host heartbeat
             frame_max channel_max connection_timeout mechanism warnings }
         ClientCertificate: struct { cert_file key_file }
+        Connector: trait { name status inlet_status set_credential_source begin declare restrict_addresses
+            restrict_to_queues held_up outlet inlet unconsumed stream probe missing unfit unwritable why_unchecked close
+            }
         Credentials: impl { new uri_for }
         Credentials: struct { uris password; .. }
         Delivery: impl { accept refuse requeue }
         Delivery: struct { message receipt }
         DeliveryError: enum { Retry{reason} Unroutable{reason} Refused{reason} }
+        DeliveryError: generic { retry }
         Disposition: enum { Accept Refuse Requeue }
+        Headers: generic { set }
         Headers: impl { new with_capacity get remove len is_empty table_size iter }
         Incoming: same { connector_api::IncomingMessage }
         IncomingMessage: impl { new }
         IncomingMessage: struct { address message_id correlation_id reply_to timestamp priority durable expiration
             content_type content_encoding kind app_id user_id headers redelivered body }
+        Inlet: trait { receive marks_redeliveries round_trip close }
+        InletError: generic { new }
         InletError: struct { reason }
         InletOptions: struct { route address prefetch }
         Mechanism: enum { Plain AmqPlain External Anonymous }
         Message: struct { address message_id correlation_id reply_to timestamp priority durable expiration content_type
             headers body }
+        Outlet: trait { deliver deliver_burst }
         OutletOptions: struct { route max_in_flight }
         Place: same { connector_api::BrokerEntity }
+        QueueDeclaration: generic { new stream bound_to with_dead_letters }
         QueueDeclaration: impl { ANY_KEY ADVICE behind_exchange with_single_active_consumer }
         QueueDeclaration: struct { name binding dead_letters single_active_consumer stream_bytes; .. }
+        Receipt: generic { new with_reason }
         Receipt: impl { accept refuse refuse_because requeue }
         ReloadError: enum { Source{0} NoUri TimedOut Aborted{0}; _ }
+        Secret: generic { new }
         Secret: impl { expose }
+        SharedCredentials: generic { set_source connect }
         SharedCredentials: impl { new current reload removed }
         Status: enum { Connecting{attempt reason} Up{peer} Blocked{peer reason} Closed }
         Status: impl { is_connected }
+        StreamReader: trait { next }
         TlsFiles: impl { identity }
         TlsFiles: struct { ca_file client }
         UriError: enum { Scheme Host Port{0} Encoding{0} Path Parameter{0} Value{name value} }
@@ -369,11 +398,17 @@ released! {
             headers body }
         ArrivedValue: enum { Bool{0} Int{0} Text{0} Bytes{0} Table{0} Null Float{0} Decimal{scale unscaled} Timestamp{0}
             List{0} }
+        Rig: trait { connector destination unroutable refusing source delete arrived disconnect freeze reconnect block
+            unblock secrets largest_body marks_redeliveries }
         Source: same { connector_api::conformance::SourceQueue }
         SourceQueue: struct { queue entrance dead_letters }
+        TestBroker: trait { connector destination unroutable refusing source delete arrived disconnect freeze reconnect
+            block unblock secrets largest_body marks_redeliveries }
     }
     connector_api::memory {
         [MemoryBroker MemoryConnector MemorySystem PEER PublishResponse Treatment]
+        MemoryBroker: generic { declare single_active_consumer put replace_stream connector disconnect drop_connections
+            block }
         MemoryBroker: impl { delete cancel_inlets forbid hide_redeliveries lose_settlements waiting unsettled drain
             refused new arrived take treat reconnect unblock confirm_after }
         MemorySystem: same { connector_api::memory::MemoryBroker }
@@ -387,7 +422,9 @@ released! {
     }
     connector_amqp091 {
         [Amqp091Config Amqp091Connector BrokerUri CHATTY_LOG_TARGETS ConfigError TlsFiles UriError]
+        Amqp091Config: generic { new }
         Amqp091Config: struct { name uris tls heartbeat connection_name connect_timeout confirm_timeout }
+        Amqp091Connector: generic { for_broker }
         Amqp091Connector: impl { new }
         BrokerUri: same { connector_api::BrokerUri }
         ConfigError: enum { NoUri HalfIdentity UnusedTls NoCertificateForLogin }
@@ -404,6 +441,7 @@ released! {
         Login: struct { user password }
         Options: struct { dialect jms_property_names jms_text_messages backout_queue tokens connect_to; .. }
         Settings: struct { name broker login clock }
+        TokenSource: trait { token }
     }
     connector_entra {
         [Application EntraTokens Method Proxy SecretSource Settings SettingsError]
@@ -619,6 +657,7 @@ released! {
             queue_messages queue_bytes queue_oldest_seconds last_acknowledged unacknowledged_messages final_acks_awaited
             next_resend_s }
         OwnName: enum { Configured AcceptAs Local Called }
+        OwnNames: generic { new }
         OwnNames: impl { mean why }
         OwnQueues: impl { new }
         Parts: same { mqbridge::bridge::BridgeParts }
@@ -655,7 +694,9 @@ released! {
         Renewal: same { mqbridge::bridge::ReloadInput }
         Replay: impl { counts step }
         ReplayCounts: struct { messages bytes destinations skipped unreadable; .. }
+        ReplayRequest: generic { new }
         ReplayRequest: struct { queue conditions limit rate dry_run; .. }
+        ReplyAddresses: generic { new }
         ReplyAddresses: impl { of }
         Resealer: same { mqbridge::bridge::Reencryptor }
         ReturnRouteStatus: struct { name queue connector destination state reason received_messages duplicates
@@ -673,6 +714,7 @@ released! {
         RouteStatus: struct { name queue format_names connector state reason received_messages duplicates
             confirmed_messages rejected_messages dead_lettered_messages set_aside_messages queue_messages queue_bytes
             queue_oldest_seconds }
+        RouteTable: generic { build }
         RouteTable: impl { entries by_path by_private_id by_guid registered_as nearest }
         RouteTableError: enum { Store{0} Trust{route why} Lost{0} PrivateId{id first second} }
         Sealer: same { mqbridge::bridge::MessageProtector }
@@ -700,7 +742,9 @@ released! {
         Contents: same { mqbridge::bridge::translate::ForwardedBody }
         ForwardedBody: enum { AsItCame Clear{0} Resealed{0} }
         Found: same { mqbridge::bridge::translate::ProcessedBody }
+        LeadsTo: trait { queue }
         ProcessedBody: struct { contents marks }
+        ReplyQueueLookup: trait { queue }
         Resealed: enum { Msmq{message provider} Jwe{0} }
         Translated: struct { destination message }
         TranslationContext: struct { fresh now acks leads_to }
@@ -766,6 +810,7 @@ released! {
         RouteArgs: struct { command }
         RouteCommand: enum { Explain{0} Import{0} }
         RunArgs: struct { config require_state }
+        Said: generic { new }
         Said: impl { print }
         Said: struct { text json }
         SendArgs: struct { to host port label body body_file body_type body_as delivery wait_final priority
@@ -792,6 +837,7 @@ released! {
         Command: same { mqbridge::cli::Command }
         CommandContext: same { mqbridge::cli::Surroundings }
         Exit: same { mqbridge::cli::Exit }
+        Invocation: generic { parse }
         Invocation: impl { definition execute }
         Surroundings: same { mqbridge::cli::Surroundings }
     }
@@ -882,10 +928,12 @@ released! {
         ReturnRoute: impl { signs }
         ReturnRoute: struct { name from to protection required }
         Route: struct { name from to mode reseal refused unroutable required }
+        RoutingKeyTemplate: generic { render }
         RoutingKeyTemplate: impl { MAX_LENGTH fixed }
         SecurityMode: enum { Transparent NonTransparent }
         Senders: enum { Everyone Listed{0} }
         Senders: impl { named }
+        Settings: generic { load }
         Settings: impl { split summary }
         Severity: enum { Error Warning }
         Signature: enum { V1 V2 V3 }
@@ -910,6 +958,9 @@ released! {
             Reachability RegistrationStatus Standing Unavailable User cached digest file ldap published registration]
         CertificateDigest: struct { 0 }
         Condition: same { mqbridge::directory::DirectoryHealth }
+        Directory: trait { is_kept_elsewhere name condition user_by_sid user_by_certificate machine_by_guid
+            machine_by_name queue_by_guid queue_by_path user_by_sid_anew machine_by_guid_anew queue_by_path_anew
+            names_of_groups }
         DirectoryHealth: struct { kind reach cache }
         Host: enum { Ip{0} Name{0} }
         Machine: impl { key_for key_for_jwe }
@@ -1001,6 +1052,7 @@ released! {
         FormerKeyCard: impl { of }
         FormerKeyCard: struct { file number bits fingerprint }
         FormerKeySelector: enum { Number{0} File{0} }
+        Identity: generic { adopt certificate_of_now certificate_or_create renew_certificate rotate open_or_create }
         Identity: impl { card certificate_file certificate retire open }
         Identity: struct { guid created key key_file }
         IdentityCard: struct { name guid created names public_keys former_keys }
@@ -1043,6 +1095,7 @@ released! {
         QueuedPacket: same { msmq::remote::QueuedPacket }
         RemoteMessage: same { msmq::remote::RemoteMessage }
         RpcError: same { msmq::remote::RpcError }
+        SecurityContext: trait { auth_type first_token last_token signature_len seal unseal }
         SecurityError: same { msmq::remote::SecurityError }
         Status: same { msmq::remote::Status }
     }
@@ -1162,6 +1215,7 @@ released! {
         Consignment: same { msmq::net::SendRequest }
         DialError: same { msmq::net::DialError }
         Dialed: same { msmq::net::OutgoingSession }
+        Intake: trait { receive receive_unreadable begin_burst end_burst }
         LabelCounters: same { msmq::net::LabelCounters }
         Lane: same { msmq::net::SessionHandle }
         Lanes: same { msmq::net::SessionPool }
@@ -1172,6 +1226,7 @@ released! {
         LocalSession: same { msmq::net::LocalSession }
         LocalSessionError: same { msmq::net::LocalSessionError }
         Located: same { msmq::net::PeerLocation }
+        MessageHandler: trait { receive receive_unreadable begin_burst end_burst }
         OutgoingSession: same { msmq::net::OutgoingSession }
         Peer: same { msmq::net::Peer }
         PeerLocation: same { msmq::net::PeerLocation }
@@ -1179,8 +1234,10 @@ released! {
         Places: same { msmq::net::SessionLimits }
         QueueBrowser: same { msmq::net::QueueBrowser }
         ReceivedMessage: same { msmq::net::ReceivedMessage }
+        Reception: trait { begin ready stands_in_for }
         RemoteError: same { msmq::net::RemoteError }
         RemoteErrorKind: same { msmq::net::RemoteErrorKind }
+        RemoteLogin: trait { context }
         RemoteMachine: same { msmq::net::RemoteMachine }
         RemoteQueue: same { msmq::net::RemoteQueue }
         RemoteTrace: same { msmq::net::RemoteTrace }
@@ -1194,6 +1251,7 @@ released! {
         SessionCounts: same { msmq::net::SessionCounts }
         SessionEnd: same { msmq::net::SessionCloser }
         SessionHandle: same { msmq::net::SessionHandle }
+        SessionHandler: trait { begin ready stands_in_for }
         SessionLimits: same { msmq::net::SessionLimits }
         SessionPool: same { msmq::net::SessionPool }
         SessionPoolConfig: same { msmq::net::SessionPoolConfig }
@@ -1224,6 +1282,7 @@ released! {
         Access: enum { Allow Deny }
         AccessDenied: enum { Denied NotAllowed NoSenderId QueueManager Unreadable{0} }
         AccessEntry: struct { access trustee }
+        AccessList: generic { new unreadable }
         AccessList: impl { everyone entries why_unreadable permit permit_user }
         Authenticity: enum { Unsigned Proven{0} }
         Authenticity: impl { of proof }
@@ -1234,6 +1293,7 @@ released! {
             ShortKey{found least} LongKey{0} Exponent{0} Length{found modulus} NotOpened{0} LabelWithNul
             WeakVersion{found least} HashDiffers }
         BadSignature: impl { is_unread }
+        BodyEncryptionKey: generic { generate }
         BodyEncryptionKey: impl { provider cipher seal }
         CacheFigures: same { mqbridge::security::KeyCacheStats }
         CacheLimits: struct { machines keys_per_machine lifetime }
@@ -1242,6 +1302,7 @@ released! {
         CannotSign: same { mqbridge::security::SignError }
         CarriedSignature: impl { of }
         CarriedSignature: struct { value versions }
+        Certificate: generic { internal }
         Certificate: impl { from_der der key digest names }
         CertificateError: enum { NotX509 NotRsa Key{0} NotMade{0} }
         ChainPosition: enum { Senders Intermediate }
@@ -1249,7 +1310,9 @@ released! {
         Cipher: impl { ALL from_calg calg name }
         CipherPolicy: struct { ciphers min_key_bits }
         Claimant: same { mqbridge::security::ClaimedSender }
+        ClaimedSender: generic { of }
         ClaimedSender: impl { sender is_registered owner }
+        ClearBody: generic { open }
         ClearBody: impl { of plaintext sealed_with is_ambiguous }
         DecryptError: enum { Cipher{0} ShortKey{found least} Closed }
         DecryptedJwe: struct { plaintext content_type }
@@ -1263,6 +1326,7 @@ released! {
         HashAlgorithm: enum { Md2 Md4 Md5 Sha1 Sha256 Sha512 }
         HashAlgorithm: impl { from_calg calg }
         Holding: same { mqbridge::security::PrivateKeyInfo }
+        Jwe: generic { seal open }
         Jwe: impl { as_str }
         JweDecryptError: enum { Form Algorithm{0} Closed }
         JweEncryptError: struct { }
@@ -1271,12 +1335,14 @@ released! {
         KeyError: enum { Pkcs1 Encrypted Der NotAKey NotAPublicKey Size{0} Exponent Generation Encoding }
         KeyForm: enum { AsTransported ZeroSalt Effective40 }
         KeyUnwrapGuard: impl { land }
+        Keyring: generic { unwrap }
         Keyring: impl { MAX_KEYS_PER_PROVIDER MAX_FORMER MAX_BITS new put retire opens_all_of holdings published }
         Landing: same { mqbridge::security::KeyUnwrapFuture }
         Lookup: enum { Hit{0} Miss{0} Joined{0} }
         OpenedJwe: same { mqbridge::security::DecryptedJwe }
         OpenedSignature: same { mqbridge::security::RecoveredSignature }
         Owner: same { mqbridge::security::SenderIdentity }
+        PrivateKey: generic { generate }
         PrivateKey: impl { BITS from_file from_pem to_pem public }
         PrivateKeyInfo: struct { fingerprint bits published former }
         Proof: same { mqbridge::security::VerifiedSignature }
@@ -1286,12 +1352,15 @@ released! {
         QueueNames: enum { Property Wire WireWithPadding Name NameWithoutNul PropertyWithoutNul PropertyLower
             PropertyShort PropertyLowerShort }
         Reading: same { mqbridge::security::SignatureLayout }
+        ReceivedJwe: generic { open }
         ReceivedJwe: impl { read }
         RecoveredSignature: impl { certificate verify }
         SealedBody: same { mqbridge::security::EncryptedBody }
         SealedWith: same { mqbridge::security::EncryptionParameters }
         SealingKey: same { mqbridge::security::BodyEncryptionKey }
+        SendKeyCache: generic { key_for }
         SendKeyCache: impl { new }
+        SenderIdentity: generic { of }
         SenderIdentity: impl { sender is_proven }
         SignError: enum { ObsoleteHash{0} NoName NoLists OtherKey Failed{0} }
         SignatureClaim: impl { of certificate open }
@@ -1302,6 +1371,7 @@ released! {
         SignaturePolicy: struct { min_hash min_key_bits min_version }
         SignatureVersion: enum { V1 V2 V3 }
         SignatureVersion: impl { signature_type }
+        Signer: generic { sign }
         Signer: struct { key certificate hash form }
         Trust: impl { MIN_BITS add_pem has_root judge trace }
         Trustee: enum { Everyone Sid{0} Group{0} }
@@ -1333,11 +1403,13 @@ released! {
         Keep: same { mqbridge::store::RetentionQueue }
         Latest: same { mqbridge::store::LatestMessages }
         LatestMessages: struct { messages unreadable }
+        Medium: trait { length read set_length write sync }
         NewMessage: struct { queue priority frame received_at duplicate_key sequence foreign marks queue_quota
             counts_too stream companions if_full }
         Note: impl { new }
         NoteCategory: enum { Machine Queue }
         Offer: struct { message id writing may_be_repeated waiter }
+        OfferCallback: trait { taken settled take_decoded }
         OverflowAction: struct { answers dead_letter }
         Position: impl { priority arrival of_lowest_priority }
         Pulse: same { mqbridge::store::WriterLiveness }
@@ -1351,6 +1423,7 @@ released! {
         SequenceKey: struct { source destination }
         SequenceState: struct { last seen from }
         SetAside: struct { origin class reason at }
+        Store: generic { submit refuse refuse_without_queue replace }
         Store: impl { offer write_head checkpoint heads head_filled is_any_in_head end_stream condition commits
             has_lost_its_writer pulse note notes queue queue_when_made open_queue drop_queues find queues transfer shift
             message begin_life set_aside set_aside_with requeue limit remove_keeping restore open open_on sequences
@@ -1367,6 +1440,7 @@ released! {
         TransferItem: struct { position is_repeat companions }
         Transferred: struct { moved removed stopped }
         VolumeSpace: struct { size free reserve }
+        Waiter: trait { taken settled take_decoded }
         WritePolicy: enum { AtOnce Late Never }
         WriterLiveness: struct { turns is_at_disk }
         Writing: same { mqbridge::store::WritePolicy }
@@ -1379,6 +1453,7 @@ released! {
         Counters: struct { signatures bodies out_of_sequence outward skew; .. }
         Kind: enum { Express Recoverable Transactional }
         LabelCounters: same { msmq::net::LabelCounters }
+        Latency: generic { confirmed }
         Latency: impl { BOUNDS stored at_least read }
         LatencyReading: struct { cumulative sum }
         Metric: struct { name help labels }
@@ -1407,14 +1482,16 @@ released! {
         LogError: enum { AlreadyStarted Thread{0} }
         LogHandle: impl { apply level set_level change_level settle flush }
         Record: struct { line datagram }
+        Sink: trait { put flush }
     }
     testkit {
-        [BrokerOptions BrokerProfile Browser Call Certificates Domain Mono PackagingTools PortBlock PrivateBroker
-            PrivateCluster PrivateDomain PrivatePrometheus ProtonBroker Proxy Release SKIP_FILE_VARIABLE ScapyServer
-            ScratchDir Screen ScriptedBroker SharedBroker SharedDomain TestkitError Tls Wine actionlint freeze
-            install_cppcheck_if_missing install_journald_if_missing install_jq_if_missing
-            install_manual_judges_if_missing install_rsyslog_if_missing install_valgrind_if_missing left_out
-            node_with_amqplib powershell require skip wait_until_closed windows_sysroot]
+        [BrokerOptions BrokerProfile Browser Call Certificates Domain Issuer Mono NetworkNamespace Outage PackagingTools
+            PortBlock PrivateBroker PrivateCluster PrivateDomain PrivatePrometheus ProtonBroker Proxy Release
+            SKIP_FILE_VARIABLE ScapyServer ScratchDir Screen ScriptedBroker SharedBroker SharedDomain TestkitError Tls
+            TokenServer Wine actionlint dotnet freeze install_cppcheck_if_missing install_journald_if_missing
+            install_jq_if_missing install_manual_judges_if_missing install_rsyslog_if_missing
+            install_valgrind_if_missing left_out node_with_amqplib powershell require skip wait_until_closed
+            windows_sysroot]
         BrokerOptions: struct { plugins tls release }
         BrokerProfile: enum { Generic ServiceBus Artemis ActiveMq IbmMq; _ }
         Browser: impl { install_if_missing running hurry open resize evaluate picture requests complaints }
@@ -1424,7 +1501,10 @@ released! {
         Domain: impl { CONTROLLER kerberos_config_file add_user_with_password export_keytab lock_out_after
             set_user_attribute bad_password_count logon_count BASE_DN ADMINISTRATOR PASSWORD at uri plain_uri address
             authority_file directory samba_tool add_user ldapmodify ldapsearch ldapsearch_as ldapsearch_below }
+        Issuer: struct { secret lifetime outage requests issued tunnels }
         Mono: impl { installed compile command }
+        NetworkNamespace: impl { new id run enter }
+        Outage: enum { Silent Throttled{0} Answer{0 1} }
         PackagingTools: impl { install_if_missing container_engine install_emulator_if_missing }
         PackagingTools: struct { }
         PortBlock: impl { SIZE claim port }
@@ -1442,6 +1522,7 @@ released! {
             remaining calls }
         ScratchDir: impl { new path }
         Screen: struct { width height scale dark }
+        ScriptedBroker: generic { start }
         ScriptedBroker: impl { uri }
         SharedBroker: impl { VARIABLE NEWEST_VARIABLE uri newest_uri start }
         SharedDomain: impl { VARIABLE open }
@@ -1449,6 +1530,7 @@ released! {
             to} NotStarted{server seconds reason log} NotRunning{0} NoDomain{0} NoAddress Shared{0} Io{what source} }
         TestkitError: impl { is_unavailable }
         Tls: enum { Off Plain Mutual }
+        TokenServer: impl { TENANT_ID CLIENT_ID TOKEN_PREFIX start token authority_host http_url ca_file issuer }
         Wine: impl { installed compile command }
     }
 }

@@ -1,11 +1,12 @@
-//! The checks that run after the tests: Clippy, rustdoc, Ruff, mypy, cppcheck, dotnet format, the GitHub workflows and the build for Windows.
+//! The checks that run after the tests: Clippy, rustdoc, the public API, Ruff, mypy, cppcheck, dotnet format, the
+//! GitHub workflows and the build for Windows.
 
 use std::process::{Command, Stdio};
 
 use super::output;
 use crate::command::{TaskError, cargo_command, clock, command_line, root, spawn_error};
-use crate::python;
 use crate::report::Report;
+use crate::{api, python};
 
 const WINDOWS: &str = "x86_64-pc-windows-msvc";
 
@@ -20,8 +21,9 @@ pub(super) fn run() -> Report {
     let mut clippy =
         cargo_command(&["clippy", "--workspace", "--all-targets", "--keep-going", "--quiet", "--", "-Dwarnings"]);
     check(&mut report, "clippy", &mut clippy);
-    let mut rustdoc = cargo_command(&["doc", "--workspace", "--no-deps", "--quiet"]);
+    let mut rustdoc = cargo_command(&["doc", "--workspace", "--all-features", "--no-deps", "--quiet"]);
     check(&mut report, "rustdoc", rustdoc.env("RUSTDOCFLAGS", "-D warnings"));
+    report.check("public API", api::check());
     let name = "documentation tests";
     match run_quietly(name, &mut cargo_command(&["test", "--workspace", "--doc", "--quiet"])) {
         Ok(text) => report.merge(output::parse_documentation_tests(&text)),

@@ -57,7 +57,7 @@ fn print_omissions(scope: Scope) {
     if scope == Scope::Quick {
         println!("    the test binaries {}", plan::NEED_SERVERS.join(", "));
         println!("    the modules {}", plan::START_SERVERS.join(", "));
-        println!("    Clippy, rustdoc, documentation tests, actionlint and the build for Windows");
+        println!("    Clippy, rustdoc, the public API, documentation tests, actionlint and the build for Windows");
     } else {
         println!("    the tests on RabbitMQ 4");
     }
