@@ -1,6 +1,8 @@
 //! The bridge continues the work that the released version had in hand when it was killed.
 //! `tests/fixtures/upgrade/README.md` describes that state.
 
+mod shared_ledger;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -27,7 +29,7 @@ use test_support::wait::{eventually, until};
 use test_support::{sender, thread_log};
 
 const STATE: &str = "format-3-late";
-/// A minute after the kill. The tests set the clock to it, so that nothing in the state expires as the fixture ages.
+/// A minute after the kill.
 const RESTARTED_AT: i64 = 1_798_353_054;
 const PULLED: &str = r"pull:win01\private$\orders";
 const INVOICES: &str = r"private$\invoices";
@@ -60,7 +62,7 @@ impl Site {
         let machine = format!("[machines.win01]\nhost = '127.0.0.1'\nport = {}\nlogin = 'none'", win01.rpc_port());
         let mut setup = Setup::new(&machine, &[]);
         unpack(STATE, setup.path());
-        setup.set_forward(RESTARTED_AT - Clock::start().unix_now().cast_signed());
+        set_clock(&setup, RESTARTED_AT);
         setup.guid = received(&setup, "entry-1").id().source;
         for queue in ["ledger", "prices", "notices"] {
             setup.system.declare(queue);
@@ -73,38 +75,57 @@ impl Site {
     async fn start(&self) -> RunningBridge {
         self.setup.start_on(store(&self.setup.path().join("state")).await).await
     }
+}
 
-    /// Sends an order acknowledgment from `win02`, or with any other class a final one.
-    async fn acknowledge(&self, running: &RunningBridge, about: &UserMessage, class: MessageClass) {
-        let header = about.transaction().unwrap();
-        let (sequence_id, sequence_number) = (header.sequence_id, header.sequence_number);
-        let previous_sequence_number = header.previous_sequence_number;
-        let (ordinal, body) = if class == MessageClass::ORDER_ACK {
-            let body = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };
-            // The bridge would drop a second acknowledgment with the same id.
-            (!about.id().ordinal, body.encode())
-        } else {
-            (3, FinalAckBody { sequence_id, sequence_number, previous_sequence_number, message: about.id() }.encode())
-        };
-        let order_queue = QueueField::PrivateOnDestination(UserMessage::ORDER_QUEUE_ID);
-        let mut ack = UserMessage::new(MessageId { source: self.win02.guid, ordinal }, 1, self.setup.guid, order_queue);
-        // The session acknowledges a recoverable message sooner.
-        ack.delivery = DeliveryMode::Recoverable;
-        ack.properties.class = class;
-        ack.properties.label = Some(WideText::from_text(UserMessage::ORDERING_LABEL));
-        ack.properties.set_body(body, 0);
-        send_as(self.win02.guid, running.address, [ack]).await;
-    }
+/// Sets the bridge's clock to a fixed time, so that nothing in a state expires as the fixture ages.
+fn set_clock(setup: &Setup, unix_seconds: i64) {
+    setup.set_forward(unix_seconds - Clock::start().unix_now().cast_signed());
+}
 
-    /// Waits until the broker has `count` messages with this routing key, and returns them.
-    async fn published(&self, routing_key: &str, count: usize) -> Vec<Message> {
-        eventually(&format!("{count} messages for {routing_key}"), || {
-            let mut messages = self.setup.system.arrived();
-            messages.retain(|message| message.address.routing_key == routing_key);
-            (messages.len() >= count).then_some(messages)
-        })
-        .await
-    }
+/// Returns the messages in the store by queue, in the form of the manifest.
+async fn contents(setup: &Setup) -> BTreeMap<String, Vec<String>> {
+    let store = store(&setup.path().join("state")).await;
+    let queues = store.queues().into_iter();
+    let queues = queues.map(|(name, queue)| (name, read_all(&store, queue).iter().map(described).collect()));
+    queues.filter(|(_, rows): &(_, Vec<_>)| !rows.is_empty()).collect()
+}
+
+/// Sends an order acknowledgment from `win02`, or with any other class a final one.
+async fn acknowledge(
+    win02: &FakeQueueManager,
+    setup: &Setup,
+    running: &RunningBridge,
+    about: &UserMessage,
+    class: MessageClass,
+) {
+    let header = about.transaction().unwrap();
+    let (sequence_id, sequence_number) = (header.sequence_id, header.sequence_number);
+    let previous_sequence_number = header.previous_sequence_number;
+    let (ordinal, body) = if class == MessageClass::ORDER_ACK {
+        let body = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };
+        // The bridge would drop a second acknowledgment with the same id.
+        (!about.id().ordinal, body.encode())
+    } else {
+        (3, FinalAckBody { sequence_id, sequence_number, previous_sequence_number, message: about.id() }.encode())
+    };
+    let order_queue = QueueField::PrivateOnDestination(UserMessage::ORDER_QUEUE_ID);
+    let mut ack = UserMessage::new(MessageId { source: win02.guid, ordinal }, 1, setup.guid, order_queue);
+    // The session acknowledges a recoverable message sooner.
+    ack.delivery = DeliveryMode::Recoverable;
+    ack.properties.class = class;
+    ack.properties.label = Some(WideText::from_text(UserMessage::ORDERING_LABEL));
+    ack.properties.set_body(body, 0);
+    send_as(win02.guid, running.address, [ack]).await;
+}
+
+/// Waits until the broker has `count` messages with this routing key, and returns them.
+async fn published(setup: &Setup, routing_key: &str, count: usize) -> Vec<Message> {
+    eventually(&format!("{count} messages for {routing_key}"), || {
+        let mut messages = setup.system.arrived();
+        messages.retain(|message| message.address.routing_key == routing_key);
+        (messages.len() >= count).then_some(messages)
+    })
+    .await
 }
 
 /// A watermark names the file that it was written to, so an unpacked one marks the store as a restored copy. This gives
@@ -159,13 +180,7 @@ fn ordinals(messages: &[Message]) -> Vec<u32> {
 async fn every_message_is_there_before_and_after_a_run_without_peers() {
     let (site, expected) = (Site::in_place(), manifest(STATE));
     assert_eq!(expected.values().map(Vec::len).sum::<usize>(), 17);
-    let contents = async || {
-        let store = store(&site.setup.path().join("state")).await;
-        let queues = store.queues().into_iter();
-        let queues = queues.map(|(name, queue)| (name, read_all(&store, queue).iter().map(described).collect()));
-        queues.filter(|(_, rows): &(_, Vec<_>)| !rows.is_empty()).collect::<BTreeMap<_, _>>()
-    };
-    assert_eq!(contents().await, expected);
+    assert_eq!(contents(&site.setup).await, expected);
 
     site.setup.system.disconnect("away");
     let running = site.start().await;
@@ -173,7 +188,7 @@ async fn every_message_is_there_before_and_after_a_run_without_peers() {
         assert_eq!(running.peek(queue).len(), messages.len(), "{queue}");
     }
     running.bridge.stop().await.unwrap();
-    assert_eq!(contents().await, expected);
+    assert_eq!(contents(&site.setup).await, expected);
 }
 
 #[tokio::test]
@@ -181,7 +196,7 @@ async fn pulled_messages_are_forwarded_before_new_ones() {
     let site = Site::in_place();
     site.win01.push(ORDERS, QueueForm::new(5, "body 5").build());
     let running = site.start().await;
-    let messages = site.published("orders", 4).await;
+    let messages = published(&site.setup, "orders", 4).await;
     assert_eq!(ordinals(&messages), [2, 3, 4, 5]);
     for message in &messages[..3] {
         assert_eq!(message.headers.get("msmq-pulled-from"), Some(&Value::Text(r"win01\private$\orders".to_owned())));
@@ -197,7 +212,7 @@ async fn waiting_messages_are_forwarded_and_their_repeats_dropped() {
     let site = Site::in_place();
     let running = site.start().await;
     send_as(sender::source(), running.address, [7, 8].map(|ordinal| sender::message("invoices", ordinal))).await;
-    assert_eq!(ordinals(&site.published("invoices", 3).await), [6, 7, 8]);
+    assert_eq!(ordinals(&published(&site.setup, "invoices", 3).await), [6, 7, 8]);
     running.bridge.stop().await.unwrap();
 }
 
@@ -207,9 +222,9 @@ async fn set_aside_messages_and_dead_letters_can_be_replayed() {
     let running = site.start().await;
     running.wait_for_depth(INVOICES, 0).await;
     assert_eq!(running.shift(&format!("{INVOICES};failed"), INVOICES, &[]).await.unwrap().messages, 2);
-    assert_eq!(ordinals(&site.published("invoices", 4).await), [6, 7, 1, 2]);
+    assert_eq!(ordinals(&published(&site.setup, "invoices", 4).await), [6, 7, 1, 2]);
     assert_eq!(running.shift(DEAD_LETTERS, r"private$\quotes", &[]).await.unwrap().messages, 2);
-    assert_eq!(ordinals(&site.published("quotes", 2).await), [3, 4]);
+    assert_eq!(ordinals(&published(&site.setup, "quotes", 2).await), [3, 4]);
     assert_eq!(running.ordinals(DEAD_LETTERS), [5], "the misaddressed one stays");
     running.bridge.stop().await.unwrap();
 }
@@ -251,14 +266,14 @@ async fn redeliveries_are_recognised_and_keep_their_ids_and_sequence_numbers() {
         let routes = running.report().return_routes;
         assert_eq!(routes.iter().find(|route| route.name == "ledger").unwrap().duplicates, 4);
 
-        site.acknowledge(&running, &before[3], MessageClass::ORDER_ACK).await;
+        acknowledge(win02, setup, &running, &before[3], MessageClass::ORDER_ACK).await;
         until("only the new one is open", || setup.system.unsettled("ledger") == 1).await;
         let is_new = |message: &UserMessage| message.properties.body == "entry 5";
         let new = eventually("the new one", || win02.inbox.messages().into_iter().find(is_new)).await;
         assert!(before.iter().all(|old| old.id() != new.id()), "{}", new.id());
 
         running.wait_for_depth(LEDGER_SENT, 4).await;
-        site.acknowledge(&running, &before[0], MessageClass::ACK_RECEIVE).await;
+        acknowledge(win02, setup, &running, &before[0], MessageClass::ACK_RECEIVE).await;
         running.wait_for_depth(LEDGER_SENT, 3).await;
         running.crash().await;
     }
@@ -271,8 +286,8 @@ async fn redeliveries_that_come_after_new_messages_and_a_restart_are_recognised(
     let Site { setup, win02, .. } = &site;
     setup.system.put("ledger", entry(5));
     let running = site.start().await;
-    site.acknowledge(&running, &win02.wait_for(3).await[2], MessageClass::ORDER_ACK).await;
-    site.acknowledge(&running, &win02.wait_for(4).await[3], MessageClass::ORDER_ACK).await;
+    acknowledge(win02, setup, &running, &win02.wait_for(3).await[2], MessageClass::ORDER_ACK).await;
+    acknowledge(win02, setup, &running, &win02.wait_for(4).await[3], MessageClass::ORDER_ACK).await;
     until("the new one is settled", || setup.system.unsettled("ledger") == 0).await;
     running.bridge.stop().await.unwrap();
 
@@ -300,7 +315,7 @@ async fn replies_find_their_requests_by_either_convention() {
         });
     send_as(site.win02.guid, running.address, replies).await;
     for (client, call) in [("client-1", "call 1"), ("client-2", "call 2")] {
-        assert_eq!(site.published(client, 1).await[0].correlation_id.as_deref(), Some(call));
+        assert_eq!(published(&site.setup, client, 1).await[0].correlation_id.as_deref(), Some(call));
     }
     running.bridge.stop().await.unwrap();
 }
