@@ -1,10 +1,10 @@
-//! Measures key lookup, decryption, and verifying and creating signatures.
+//! Measures the key cache, decryption, and verifying and creating signatures.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a benchmark fails by panicking")]
 #![allow(clippy::cast_precision_loss, reason = "counts of tries are small")]
 #![allow(missing_docs, reason = "the macros of criterion make public items")]
 
-mod hits;
+mod key_cache;
 mod refusals;
 
 use std::hint::black_box;
@@ -16,6 +16,10 @@ use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Certificate, Cipher, CipherPolicy, ClearBody, EncryptedBody, HashAlgorithm,
     Keyring, PrivateKey, Provider, SignatureForm, SignaturePolicy, SignatureVersion, Signer,
 };
+
+/// The allocator of the program.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const BODY_SIZES: [usize; 2] = [1024, 64 * 1024];
 
@@ -110,5 +114,5 @@ fn signatures(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, hits::by_threads, bodies, signatures, refusals::compare);
+criterion_group!(benches, key_cache::compare, bodies, signatures, refusals::compare);
 criterion_main!(benches);

@@ -160,11 +160,11 @@ impl CachedDirectory {
         K: Clone + Eq + Hash + Send + 'static,
         T: Send + Sync + 'static,
     {
-        let flight = match shelf.look(&key, wanted) {
+        let pending = match shelf.look(&key, wanted) {
             CacheProbe::Answer(answer) => return answer,
-            CacheProbe::Flight(flight) => flight,
+            CacheProbe::Pending(pending) => pending,
             CacheProbe::Nothing { number, failures, sender } => {
-                let flight = sender.subscribe();
+                let pending = sender.subscribe();
                 let (shelf, behind) = (Arc::clone(shelf), Arc::clone(&self.behind));
                 let asked_for = key.clone();
                 // Run in a separate task: the first caller may be cancelled while others still wait.
@@ -181,17 +181,17 @@ impl CachedDirectory {
                     shelf.keep(key, number, asked_at, wanted, failures, &answer);
                     let _ = sender.send(Some(answer));
                 });
-                flight
+                pending
             }
         };
-        await_lookup(flight).await
+        await_lookup(pending).await
     }
 }
 
-async fn await_lookup<T>(mut flight: PendingLookup<T>) -> Answer<T> {
+async fn await_lookup<T>(mut pending: PendingLookup<T>) -> Answer<T> {
     let lost =
         || Unavailable { reason: "the lookup ended without a result; this is a bug, please report it".to_owned() };
-    let answer = flight.wait_for(Option::is_some).await.map_err(|_| lost())?.clone();
+    let answer = pending.wait_for(Option::is_some).await.map_err(|_| lost())?.clone();
     answer.unwrap_or_else(|| Err(lost()))
 }
 
@@ -352,7 +352,7 @@ enum LookupState<T> {
     /// The last `failures` lookups failed; no retry before `until`.
     Failed { until: Moment, failures: u32, why: Unavailable },
     /// A lookup is in progress.
-    Asked { number: u64, failures: u32, flight: PendingLookup<T> },
+    Asked { number: u64, failures: u32, pending: PendingLookup<T> },
 }
 
 /// Receives the result of a lookup in progress.
@@ -361,7 +361,7 @@ type PendingLookup<T> = watch::Receiver<Option<Answer<T>>>;
 /// Result of checking the cache.
 enum CacheProbe<T> {
     Answer(Answer<T>),
-    Flight(PendingLookup<T>),
+    Pending(PendingLookup<T>),
     /// Cache miss: the caller must perform the lookup and publish its result through `sender`.
     Nothing {
         number: u64,
@@ -403,9 +403,9 @@ impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
                 return CacheProbe::Answer(Err(why.clone()));
             }
             // Ignore a lookup whose task ended without a result.
-            Some(LookupState::Asked { flight, .. }) if flight.has_changed().is_ok() || flight.borrow().is_some() => {
+            Some(LookupState::Asked { pending, .. }) if pending.has_changed().is_ok() || pending.borrow().is_some() => {
                 self.misses.fetch_add(1, Ordering::Relaxed);
-                return CacheProbe::Flight(flight.clone());
+                return CacheProbe::Pending(pending.clone());
             }
             Some(LookupState::Failed { failures: so_far, .. } | LookupState::Asked { failures: so_far, .. }) => {
                 failures = *so_far;
@@ -416,8 +416,8 @@ impl<K: Clone + Eq + Hash, T> LookupCache<K, T> {
         self.lookups.fetch_add(1, Ordering::Relaxed);
         places.number += 1;
         let number = places.number;
-        let (sender, flight) = watch::channel(None);
-        places.others.put(key.clone(), LookupState::Asked { number, failures, flight });
+        let (sender, pending) = watch::channel(None);
+        places.others.put(key.clone(), LookupState::Asked { number, failures, pending });
         CacheProbe::Nothing { number, failures, sender }
     }
 

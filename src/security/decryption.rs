@@ -71,7 +71,7 @@ pub enum DecryptError {
         /// The policy's minimum in bits.
         least: usize,
     },
-    /// Any other failure. The causes are indistinguishable, because revealing the failed step would create a decryption
+    /// Any other fault of the message, such as a wrong key. The causes are indistinguishable, because revealing the failed step would create a decryption
     /// oracle.
     #[error(
         "cannot decrypt the body: it is damaged, encrypted for another queue manager, or does not match its \
@@ -169,6 +169,7 @@ impl fmt::Debug for ClearBody {
 pub struct EncryptedBody {
     source: Guid,
     key_id: KeyId,
+    encryption_key: Bytes,
     blob: SimpleBlob,
     body: Bytes,
 }
@@ -186,14 +187,15 @@ impl EncryptedBody {
         let provider = Provider::of_privacy_level(properties.privacy_level).ok_or(DecryptError::Closed)?;
         let encryption_key = security.encryption_key.data.clone();
         let blob = SimpleBlob::decode(&encryption_key).ok_or(DecryptError::Closed)?;
-        let check_move = provider.key_size(cipher).is_some()
+        let is_consistent = provider.key_size(cipher).is_some()
             && blob.calg == cipher.calg()
             && cipher.may_have_length(properties.body.len());
-        if !check_move {
+        if !is_consistent {
             return Err(DecryptError::Closed);
         }
         let source = message.user.source_queue_manager;
-        Ok(Self { source, key_id: KeyId { provider, cipher, encryption_key }, blob, body: properties.body.clone() })
+        let key_id = KeyId { provider, cipher, wrapped: blob.unpadded_value() };
+        Ok(Self { source, key_id, encryption_key, blob, body: properties.body.clone() })
     }
 
     /// Returns the source queue manager that the message claims; not verified.
@@ -213,7 +215,7 @@ impl EncryptedBody {
 
     /// `EncryptionKey`, as on the wire.
     pub const fn encryption_key(&self) -> &Bytes {
-        &self.key_id.encryption_key
+        &self.encryption_key
     }
 
     pub(super) const fn key_id(&self) -> &KeyId {

@@ -90,6 +90,6 @@ impl BodyEncryptionKey {
 /// Omits the key.
 impl fmt::Debug for BodyEncryptionKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SealingKey({}, {})", self.provider, self.cipher)
+        write!(f, "BodyEncryptionKey({}, {})", self.provider, self.cipher)
     }
 }

@@ -1,28 +1,57 @@
-//! Caches the symmetric keys of decrypted bodies per source machine (MS-MQQB 3.1.1.3.3).
+//! A concurrent LRU cache of the symmetric keys of each source machine (MS-MQQB 3.1.1.3.3).
 //!
-//! RSA costs milliseconds, a lookup less than a microsecond, and senders use a key for hours. The cache never performs
-//! or waits for RSA, and holds no lock during it: it selects one caller to do the operation and lets the others await
-//! the result.
+//! Decrypting a key with RSA takes milliseconds and a hit about a microsecond, and a sender uses one key for hours.
+//!
+//! * **A hit locks one [`Shard`]**, which the machine's GUID selects. A shard keeps its machines in LRU order, and each
+//!   [machine](machine) its keys.
+//! * **The limits apply to the whole cache.** An insertion compares the least recently used machines of all shards, so
+//!   eviction takes constant time and follows the same order as a single list.
+//! * **The LRU has two segments**, because anyone with the public key can invent machines. A new machine is on probation
+//!   until its key is used again. Those on probation are evicted first, so a flood of new GUIDs displaces only itself.
+//! * **Concurrent misses share one RSA operation**, which the caller performs while the cache holds no lock; see
+//!   [`Lookup`].
 
-mod eviction;
+mod evicted;
+mod machine;
+mod shard;
 #[cfg(test)]
 mod tests;
 
-use std::hash::{Hash, Hasher};
 use std::num::NonZeroUsize;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
-use dashmap::{DashMap, Entry};
+use dashmap::Entry;
 
-pub(crate) use self::eviction::CacheLimit;
-use self::eviction::{EvictedKeys, Rank};
+use self::evicted::EvictedKeys;
+pub(super) use self::machine::KeyId;
+use self::machine::Usage;
+use self::shard::{Segment, Shard};
 use super::single_flight::{KeyUnwrapFuture, KeyUnwrapGuard, PendingKeyUnwraps};
-use super::{Cipher, EncryptedBody, ProvenKey, Provider, UnwrappedKeys};
+use super::{EncryptedBody, ProvenKey, UnwrappedKeys};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
+
+/// More shards would make hits collide less often, but an insertion visits all of them.
+const SHARDS: usize = 16;
+
+/// A thread-safe LRU cache of symmetric body keys by source machine. Keys are zeroized on eviction.
+///
+/// A full cache first evicts the machines whose key was used only once, so that a flood of invented machines does not
+/// displace those that keep sending.
+#[derive(Debug)]
+pub struct KeyCache {
+    shards: [Mutex<Shard>; SHARDS],
+    /// Also held throughout an insertion, so that two of them do not evict for the same excess. A hit does not take it.
+    evicted: Mutex<EvictedKeys>,
+    pending: Arc<PendingKeyUnwraps>,
+    limits: CacheLimits,
+    capacity: Capacity,
+    misses: AtomicU64,
+    joined: AtomicU64,
+    evictions: AtomicU64,
+}
 
 /// The size and lifetime limits of a key cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,25 +65,34 @@ pub struct CacheLimits {
     pub lifetime: Duration,
 }
 
-/// A thread-safe cache of symmetric body keys, which are zeroized on eviction.
-///
-/// The source machine is not authenticated, so any sender with the public key can invent machines. A full cache therefore
-/// evicts the machines that were silent for an hour, and then those that have been sending for the shortest time.
+/// The limit for which a key was evicted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CacheLimit {
+    Memory,
+    Machines,
+    KeysPerMachine,
+}
+
+/// The result of looking up a body's key in the cache.
 #[derive(Debug)]
-pub struct KeyCache {
-    machines: DashMap<Guid, Mutex<MachineEntry>>,
-    /// Held while a key is added, so that the limits are never exceeded.
-    evicted: Mutex<EvictedKeys>,
-    /// The estimated memory of all entries.
-    bytes: AtomicUsize,
-    max_bytes: usize,
-    flights: Arc<PendingKeyUnwraps>,
-    limits: CacheLimits,
-    /// Hits of evicted machines.
-    past_hits: AtomicU64,
-    misses: AtomicU64,
-    joined: AtomicU64,
-    evictions: AtomicU64,
+pub enum Lookup {
+    /// The key is cached and can decrypt the body.
+    Hit(UnwrappedKeys),
+    /// The key is not cached. Perform the RSA operation, pass its result to the guard, decrypt the body, put the key into
+    /// the cache, and only then drop the guard.
+    Miss(KeyUnwrapGuard),
+    /// Another caller is unwrapping this key. Await it, decrypt the body, and put the key into the cache, because the
+    /// other caller's body may fail to decrypt. On `None` it was cancelled; repeat the lookup.
+    Joined(KeyUnwrapFuture),
+}
+
+/// Whether a lookup is the first for its message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LookupKind {
+    /// The message has just arrived. The lookup is counted, and a hit shows that the machine still sends.
+    Arrival,
+    /// The message was looked up before, for example before it was stored. It must not end its own machine's probation.
+    Repeat,
 }
 
 /// The statistics of a key cache.
@@ -70,82 +108,10 @@ pub struct KeyCacheStats {
     pub evictions: u64,
     /// RSA operations performed.
     pub rsa_operations: u64,
-    /// Machines in the cache.
+    /// Machines with keys in the cache.
     pub machines: usize,
     /// Keys in the cache.
     pub keys: usize,
-}
-
-/// The result of looking up a body's key in the cache.
-#[derive(Debug)]
-pub enum Lookup {
-    /// The key is cached and can decrypt the body.
-    Hit(UnwrappedKeys),
-    /// The key is not cached. Perform the RSA operation, [publish](KeyUnwrapGuard::land) its result, decrypt the body, put the
-    /// key into the cache, and only then drop the guard.
-    Miss(KeyUnwrapGuard),
-    /// Another caller is unwrapping this key. Await it, decrypt the body, and put the key into the cache, because the
-    /// other caller's body may fail to decrypt. On `None` it was cancelled; repeat the lookup.
-    Joined(KeyUnwrapFuture),
-}
-
-/// Identifies a cached key within its source machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct KeyId {
-    pub(super) provider: Provider,
-    pub(super) cipher: Cipher,
-    pub(super) encryption_key: Bytes,
-}
-
-impl KeyId {
-    /// Returns the last eight bytes. They are RSA output, so a sender cannot produce many valid keys that share them.
-    fn tag(&self) -> u64 {
-        self.encryption_key.last_chunk().map_or(0, |last| u64::from_le_bytes(*last))
-    }
-
-    /// Returns the memory of a cached key, with what the allocator adds.
-    const fn bytes(&self) -> usize {
-        256 + self.encryption_key.len()
-    }
-}
-
-impl Hash for KeyId {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64(self.tag());
-    }
-}
-
-/// The memory of a machine without keys, in a hash table that has just grown.
-const MACHINE_BYTES: usize = 224;
-
-/// The cache entry of one source machine.
-#[derive(Debug)]
-struct MachineEntry {
-    first_arrival: Moment,
-    last_arrival: Moment,
-    /// Counted per machine, because a global counter would be contended on every hit.
-    hits: u64,
-    /// The most recently used key comes first. Most machines have one.
-    keys: Vec<CachedKey>,
-}
-
-#[derive(Debug)]
-struct CachedKey {
-    tag: u64,
-    id: KeyId,
-    key: UnwrappedKeys,
-    since: Moment,
-}
-
-impl MachineEntry {
-    fn position(&self, id: &KeyId) -> Option<usize> {
-        let tag = id.tag();
-        self.keys.iter().position(|cached| cached.tag == tag && cached.id == *id)
-    }
-
-    fn bytes(&self) -> usize {
-        MACHINE_BYTES + self.keys.iter().map(|cached| cached.id.bytes()).sum::<usize>()
-    }
 }
 
 impl KeyCache {
@@ -160,115 +126,75 @@ impl KeyCache {
     /// Creates an empty cache that also takes at most `memory` bytes.
     pub(crate) fn with_memory(limits: CacheLimits, memory: u64) -> Self {
         Self {
-            machines: DashMap::new(),
-            evicted: Mutex::new(EvictedKeys::new()),
-            bytes: AtomicUsize::new(0),
-            max_bytes: usize::try_from(memory).unwrap_or(usize::MAX),
-            flights: Arc::default(),
+            shards: Default::default(),
+            evicted: Mutex::default(),
+            pending: Arc::default(),
             limits,
-            past_hits: AtomicU64::new(0),
+            capacity: Capacity { machines: limits.machines.get(), bytes: memory.try_into().unwrap_or(usize::MAX) },
             misses: AtomicU64::new(0),
             joined: AtomicU64::new(0),
             evictions: AtomicU64::new(0),
         }
     }
 
+    /// Returns the key of `body` if it is cached. Unlike [`Self::look_up`], it does nothing about a miss.
+    pub(crate) fn get(&self, body: &EncryptedBody, kind: LookupKind, now: Moment) -> Option<UnwrappedKeys> {
+        self.shard(body.source()).get(body.source(), body.key_id(), kind, now)
+    }
+
     /// Looks up the key of `body`.
     pub fn look_up(&self, body: &EncryptedBody, now: Moment) -> Lookup {
-        self.search(body, now, 1)
+        self.look_up_as(body, LookupKind::Arrival, now)
     }
 
-    /// Like [`Self::look_up`], for a body whose hit or miss has already been counted.
-    pub(crate) fn look_up_again(&self, body: &EncryptedBody, now: Moment) -> Lookup {
-        self.search(body, now, 0)
+    pub(crate) fn look_up_as(&self, body: &EncryptedBody, kind: LookupKind, now: Moment) -> Lookup {
+        if let Some(keys) = self.get(body, kind, now) {
+            return Lookup::Hit(keys);
+        }
+        let (lookup, counter) = match self.pending.entry(body.source(), body.key_id().clone()) {
+            Entry::Occupied(operation) => (Lookup::Joined(operation.get().result()), &self.joined),
+            // An operation may have cached this key and ended since the first check.
+            Entry::Vacant(vacant) => match self.get(body, kind, now) {
+                Some(keys) => return Lookup::Hit(keys),
+                None => (Lookup::Miss(KeyUnwrapGuard::begin(&self.pending, vacant)), &self.misses),
+            },
+        };
+        if kind == LookupKind::Arrival {
+            counter.fetch_add(1, Ordering::Relaxed);
+        }
+        lookup
     }
 
-    /// Looks up the key, and adds `count` to the hit, miss or joined counter.
-    fn search(&self, body: &EncryptedBody, now: Moment, count: u64) -> Lookup {
-        if let Some(key) = self.find(body.source(), body.key_id(), now, count) {
-            return Lookup::Hit(key);
-        }
-        match self.flights.entry(body.source(), body.key_id().clone()) {
-            Entry::Occupied(flying) => {
-                self.joined.fetch_add(count, Ordering::Relaxed);
-                Lookup::Joined(flying.get().landing())
-            }
-            Entry::Vacant(place) => {
-                // Check again: a caller caches its key before it ends its operation, which may have happened since the
-                // first check.
-                let (source, id) = place.key();
-                if let Some(key) = self.find(*source, id, now, count) {
-                    return Lookup::Hit(key);
-                }
-                self.misses.fetch_add(count, Ordering::Relaxed);
-                Lookup::Miss(KeyUnwrapGuard::begin(&self.flights, place))
-            }
-        }
-    }
-
-    fn find(&self, source: Guid, id: &KeyId, now: Moment, count: u64) -> Option<UnwrappedKeys> {
-        let machine = self.machines.get(&source)?;
-        let mut machine = lock(&machine);
-        // Decrypting a stored message again does not show that its machine still sends.
-        if count > 0 {
-            machine.last_arrival = machine.last_arrival.max(now);
-        }
-        let position = machine.position(id)?;
-        machine.keys.get_mut(..=position)?.rotate_right(1);
-        let cached = machine.keys.first()?;
-        if now.saturating_since(cached.since) < self.limits.lifetime {
-            let key = cached.key.clone();
-            machine.hits += count;
-            return Some(key);
-        }
-        self.count_removed(&machine.keys.remove(0));
-        None
-    }
-
-    /// Caches a key that successfully decrypted a body.
+    /// Caches a key that successfully decrypted a body, and evicts what no longer fits.
     pub fn put(&self, key: &ProvenKey, now: Moment) {
         let mut evicted = lock(&self.evicted);
-        if self.machines.get(&key.source).is_some_and(|machine| lock(&machine).position(&key.id).is_some()) {
-            return;
+        if let Some(displaced) = self.shard(key.source).put(key, &self.limits, now) {
+            self.count_evictions(1);
+            if !displaced.is_expired(now) {
+                evicted.record(key.source, displaced.tag(), CacheLimit::KeysPerMachine);
+            }
         }
-        self.make_room(key, &mut evicted, now);
-        let new = || {
-            self.bytes.fetch_add(MACHINE_BYTES, Ordering::Relaxed);
-            Mutex::new(MachineEntry { first_arrival: now, last_arrival: now, hits: 0, keys: Vec::with_capacity(1) })
-        };
-        let machine = self.machines.entry(key.source).or_insert_with(new).downgrade();
-        let keys = &mut lock(&machine).keys;
-        if keys.len() >= self.limits.keys_per_machine.get()
-            && let Some(oldest) = keys.pop()
-        {
-            self.count_removed(&oldest);
-            evicted.note(key.source, oldest.tag, CacheLimit::KeysPerMachine);
+        while let Some((source, limit)) = self.next_eviction(key.source) {
+            let Some(machine) = self.shard(source).remove(source) else { continue };
+            self.count_evictions(machine.usage().keys);
+            for cached in machine.keys().filter(|cached| !cached.is_expired(now)) {
+                evicted.record(source, cached.tag(), limit);
+            }
         }
-        // Copy the bytes: a slice would keep the whole message in memory.
-        let id = KeyId { encryption_key: Bytes::copy_from_slice(&key.id.encryption_key), ..key.id };
-        self.bytes.fetch_add(id.bytes(), Ordering::Relaxed);
-        keys.reserve_exact(1);
-        keys.insert(0, CachedKey { tag: id.tag(), id, key: key.keys.clone(), since: now });
     }
 
-    /// Evicts other machines until a key fits. Ranking visits every machine, so a sixty-fourth of them goes at once.
-    fn make_room(&self, key: &ProvenKey, evicted: &mut EvictedKeys, now: Moment) {
-        let exceeded = || {
-            if self.machines.len() >= self.limits.machines.get() && !self.machines.contains_key(&key.source) {
-                return Some(CacheLimit::Machines);
-            }
-            let bytes = self.bytes.load(Ordering::Relaxed) + MACHINE_BYTES + key.id.bytes();
-            (bytes > self.max_bytes).then_some(CacheLimit::Memory)
-        };
-        while let Some(limit) = exceeded() {
-            let others = self.machines.iter().filter(|machine| *machine.key() != key.source);
-            let mut ranked: Vec<_> = others.map(|machine| (Rank::of(&lock(&machine), now), *machine.key())).collect();
-            let Some(last) = ranked.len().div_ceil(64).checked_sub(1) else { return };
-            ranked.select_nth_unstable_by_key(last, |(rank, _)| *rank);
-            for (_, source) in ranked.into_iter().take(last + 1) {
-                self.remove(source).for_each(|cached| evicted.note(source, cached.tag, limit));
-            }
+    /// Returns the machine to evict and the limit that requires it, or `None` if the cache is within its limits.
+    /// `inserting` has just added a key.
+    fn next_eviction(&self, inserting: Guid) -> Option<(Guid, CacheLimit)> {
+        let (mut probation, mut protected) = (SegmentTotal::default(), SegmentTotal::default());
+        for shard in self.shards() {
+            probation.add(&shard.probation, inserting);
+            protected.add(&shard.protected, inserting);
         }
+        let limit = self.capacity.exceeded_by(probation.usage + protected.usage)?;
+        let has_too_many_protected = self.capacity.protected_share().exceeded_by(protected.usage).is_some();
+        let (_, source) = if has_too_many_protected { protected.least_recent } else { probation.least_recent }?;
+        Some((source, limit))
     }
 
     /// Returns the limit for which the key of `body` was evicted, if it was. Keeps only a sample of many evictions.
@@ -276,69 +202,90 @@ impl KeyCache {
         lock(&self.evicted).take(body.source(), body.key_id().tag())
     }
 
-    /// Removes a machine, and returns its keys.
-    fn remove(&self, source: Guid) -> impl Iterator<Item = CachedKey> + use<> {
-        let machine = self
-            .machines
-            .remove(&source)
-            .map(|(_, machine)| machine.into_inner().unwrap_or_else(PoisonError::into_inner));
-        if let Some(machine) = &machine {
-            self.count_gone(machine);
-        }
-        machine.into_iter().flat_map(|machine| machine.keys)
-    }
-
-    fn count_gone(&self, machine: &MachineEntry) {
-        self.past_hits.fetch_add(machine.hits, Ordering::Relaxed);
-        self.evictions.fetch_add(machine.keys.len() as u64, Ordering::Relaxed);
-        self.bytes.fetch_sub(machine.bytes(), Ordering::Relaxed);
-    }
-
-    fn count_removed(&self, cached: &CachedKey) {
-        self.evictions.fetch_add(1, Ordering::Relaxed);
-        self.bytes.fetch_sub(cached.id.bytes(), Ordering::Relaxed);
-    }
-
-    /// Removes expired keys, and machines that have none left. Call it periodically, because otherwise keys expire only
-    /// when looked up.
+    /// Removes the keys that have expired, and the machines that have been silent for a key's lifetime. Call it
+    /// periodically: a lookup never returns an expired key, but leaves it in memory.
     pub fn sweep(&self, now: Moment) {
-        self.machines.retain(|_, machine| {
-            let mut machine = lock(machine);
-            let is_expired = |cached: &mut CachedKey| now.saturating_since(cached.since) >= self.limits.lifetime;
-            machine.keys.extract_if(.., is_expired).for_each(|cached| self.count_removed(&cached));
-            machine.keys.shrink_to_fit();
-            if machine.keys.is_empty() {
-                self.count_gone(&machine);
-            }
-            !machine.keys.is_empty()
-        });
+        self.count_evictions(self.shards().map(|mut shard| shard.expire(self.limits.lifetime, now)).sum());
     }
 
     /// Removes all keys, for example after a private key is retired. Later lookups do not join RSA operations in
     /// progress, and the caller must not cache their results.
     pub fn clear(&self) {
-        self.flights.forget();
-        let sources: Vec<Guid> = self.machines.iter().map(|machine| *machine.key()).collect();
-        for source in sources {
-            drop(self.remove(source));
-        }
+        self.pending.forget();
+        self.count_evictions(self.shards().map(|mut shard| shard.clear()).sum());
     }
 
     /// Returns the current statistics.
     pub fn figures(&self) -> KeyCacheStats {
-        let (present, keys) = self.machines.iter().fold((0, 0), |(hits, keys), machine| {
-            let machine = lock(&machine);
-            (hits + machine.hits, keys + machine.keys.len())
-        });
+        // An insertion exceeds the limits until it has evicted.
+        let _no_insertion = lock(&self.evicted);
+        let (mut hits, mut usage) = (0, Usage::default());
+        for shard in self.shards() {
+            hits += shard.hits;
+            usage += shard.usage();
+        }
         KeyCacheStats {
-            hits: self.past_hits.load(Ordering::Relaxed) + present,
+            hits,
             misses: self.misses.load(Ordering::Relaxed),
             joined: self.joined.load(Ordering::Relaxed),
             evictions: self.evictions.load(Ordering::Relaxed),
-            rsa_operations: self.flights.rsa_operations(),
-            machines: self.machines.len(),
-            keys,
+            rsa_operations: self.pending.rsa_operations(),
+            machines: usage.machines_with_keys,
+            keys: usage.keys,
         }
+    }
+
+    fn count_evictions(&self, keys: usize) {
+        self.evictions.fetch_add(keys as u64, Ordering::Relaxed);
+    }
+
+    /// Locks the shard of a machine. A sender can choose its shard, but gains nothing, because shards have no limits.
+    fn shard(&self, source: Guid) -> MutexGuard<'_, Shard> {
+        let hash = source.to_wire().into_iter().fold(0, |hash, byte| hash ^ byte);
+        lock(&self.shards[usize::from(hash) % SHARDS])
+    }
+
+    /// Locks one shard after another.
+    fn shards(&self) -> impl Iterator<Item = MutexGuard<'_, Shard>> {
+        self.shards.iter().map(lock)
+    }
+}
+
+/// The limits on all machines together.
+#[derive(Clone, Copy, Debug)]
+struct Capacity {
+    machines: usize,
+    bytes: usize,
+}
+
+impl Capacity {
+    fn exceeded_by(self, usage: Usage) -> Option<CacheLimit> {
+        if usage.machines > self.machines {
+            return Some(CacheLimit::Machines);
+        }
+        (usage.bytes > self.bytes).then_some(CacheLimit::Memory)
+    }
+
+    /// Returns the part that protected machines can keep in a full cache. The last fifth lets a new machine stay until
+    /// its second message.
+    const fn protected_share(self) -> Self {
+        Self { machines: self.machines - self.machines.div_ceil(5), bytes: self.bytes - self.bytes.div_ceil(5) }
+    }
+}
+
+/// One segment, summed over all shards.
+#[derive(Default)]
+struct SegmentTotal {
+    usage: Usage,
+    least_recent: Option<(Moment, Guid)>,
+}
+
+impl SegmentTotal {
+    fn add(&mut self, segment: &Segment, inserting: Guid) {
+        self.usage += segment.usage();
+        let candidates = self.least_recent.into_iter().chain(segment.least_recent());
+        // With a coarse clock, the machine that has just added a key is still the more recent one.
+        self.least_recent = candidates.min_by_key(|(last_used, source)| (*last_used, *source == inserting));
     }
 }
 

@@ -50,7 +50,7 @@ pub use encryption::{BodyEncryptionKey, EncryptError};
 pub use hash::HashAlgorithm;
 pub(crate) use hex::Hex;
 pub use jwe::{BadJwe, DecryptedJwe, Jwe, JweDecryptError, JweEncryptError, ReceivedJwe};
-pub(crate) use key_cache::CacheLimit;
+pub(crate) use key_cache::{CacheLimit, LookupKind};
 pub use key_cache::{CacheLimits, KeyCache, KeyCacheStats, Lookup};
 pub use keyring::{Keyring, PrivateKeyInfo};
 pub use keys::{KeyError, PrivateKey, PublicKey};

@@ -36,6 +36,13 @@ impl SimpleBlob {
         blob.into()
     }
 
+    /// Returns the value without its padding, of which a sender can add any amount. It keeps whole words of eight bytes,
+    /// because a valid value may end in a zero, and must differ from the invalid one without it.
+    pub(super) fn unpadded_value(&self) -> Bytes {
+        let significant = self.value.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        self.value.slice(..significant.next_multiple_of(8).min(self.value.len()))
+    }
+
     /// Returns the big-endian value for a modulus of `size` bytes, or `None` if it is shorter or has non-zero bytes
     /// beyond that size.
     pub(super) fn value_for(&self, size: usize) -> Option<Vec<u8>> {

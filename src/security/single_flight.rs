@@ -18,18 +18,18 @@ type UnwrapId = (Guid, KeyId);
 /// The RSA operations in progress. Bounded by the number of callers.
 #[derive(Default)]
 pub(super) struct PendingKeyUnwraps {
-    flying: DashMap<UnwrapId, Arc<UnwrapState>>,
+    operations: DashMap<UnwrapId, Arc<UnwrapState>>,
     rsa_operations: AtomicU64,
 }
 
 impl PendingKeyUnwraps {
     pub(super) fn entry(&self, source: Guid, id: KeyId) -> Entry<'_, UnwrapId, Arc<UnwrapState>> {
-        self.flying.entry((source, id))
+        self.operations.entry((source, id))
     }
 
     /// Prevents new callers from joining the operations in progress. Existing waiters still get their results.
     pub(super) fn forget(&self) {
-        self.flying.clear();
+        self.operations.clear();
     }
 
     pub(super) fn rsa_operations(&self) -> u64 {
@@ -39,7 +39,7 @@ impl PendingKeyUnwraps {
 
 impl fmt::Debug for PendingKeyUnwraps {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Flights({})", self.flying.len())
+        write!(f, "PendingKeyUnwraps({})", self.operations.len())
     }
 }
 
@@ -47,37 +47,42 @@ impl fmt::Debug for PendingKeyUnwraps {
 /// key; if it has no result yet, the waiters get `None`.
 #[must_use = "other callers wait for its result"]
 pub struct KeyUnwrapGuard {
-    route: UnwrapId,
+    id: UnwrapId,
     state: Arc<UnwrapState>,
-    flights: Arc<PendingKeyUnwraps>,
+    pending: Arc<PendingKeyUnwraps>,
 }
 
 impl KeyUnwrapGuard {
-    pub(super) fn begin(flights: &Arc<PendingKeyUnwraps>, place: VacantEntry<'_, UnwrapId, Arc<UnwrapState>>) -> Self {
-        let state = Arc::new(UnwrapState(Mutex::new(UnwrapProgress::Flying(Vec::new()))));
-        let route = place.key().clone();
-        place.insert(Arc::clone(&state));
-        Self { route, state, flights: Arc::clone(flights) }
+    pub(super) fn begin(pending: &Arc<PendingKeyUnwraps>, vacant: VacantEntry<'_, UnwrapId, Arc<UnwrapState>>) -> Self {
+        let state = Arc::new(UnwrapState(Mutex::new(UnwrapProgress::Running(Vec::new()))));
+        let id = vacant.key().clone();
+        vacant.insert(Arc::clone(&state));
+        Self { id, state, pending: Arc::clone(pending) }
     }
 
     /// Passes the unwrapped keys to the waiters, each of which decrypts its own body.
     pub fn land(&self, keys: &UnwrappedKeys) {
-        self.flights.rsa_operations.fetch_add(keys.operations(), Ordering::Relaxed);
-        self.state.end(UnwrapProgress::Landed(keys.clone()));
+        self.complete(keys);
+    }
+
+    /// [`Self::land`] is the released name of this method.
+    pub(crate) fn complete(&self, keys: &UnwrappedKeys) {
+        self.pending.rsa_operations.fetch_add(keys.operations(), Ordering::Relaxed);
+        self.state.end(UnwrapProgress::Completed(keys.clone()));
     }
 }
 
 impl Drop for KeyUnwrapGuard {
     fn drop(&mut self) {
         // The entry may belong to a newer operation if the table was cleared meanwhile.
-        self.flights.flying.remove_if(&self.route, |_, state| Arc::ptr_eq(state, &self.state));
-        self.state.end(UnwrapProgress::Lost);
+        self.pending.operations.remove_if(&self.id, |_, state| Arc::ptr_eq(state, &self.state));
+        self.state.end(UnwrapProgress::Cancelled);
     }
 }
 
 impl fmt::Debug for KeyUnwrapGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Flight")
+        f.write_str("KeyUnwrapGuard")
     }
 }
 
@@ -85,20 +90,20 @@ impl fmt::Debug for KeyUnwrapGuard {
 pub(super) struct UnwrapState(Mutex<UnwrapProgress>);
 
 enum UnwrapProgress {
-    Flying(Vec<Waker>),
-    Landed(UnwrappedKeys),
-    Lost,
+    Running(Vec<Waker>),
+    Completed(UnwrappedKeys),
+    Cancelled,
 }
 
 impl UnwrapState {
-    pub(super) fn landing(self: &Arc<Self>) -> KeyUnwrapFuture {
+    pub(super) fn result(self: &Arc<Self>) -> KeyUnwrapFuture {
         KeyUnwrapFuture(Arc::clone(self))
     }
 
     /// Sets the result and wakes the waiters. Later calls have no effect.
     fn end(&self, end: UnwrapProgress) {
         let mut progress = lock(&self.0);
-        if let UnwrapProgress::Flying(waiting) = &mut *progress {
+        if let UnwrapProgress::Running(waiting) = &mut *progress {
             let waiting = std::mem::take(waiting);
             *progress = end;
             drop(progress);
@@ -116,9 +121,9 @@ impl Future for KeyUnwrapFuture {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         match &mut *lock(&self.0.0) {
-            UnwrapProgress::Landed(keys) => Poll::Ready(Some(keys.clone())),
-            UnwrapProgress::Lost => Poll::Ready(None),
-            UnwrapProgress::Flying(waiting) => {
+            UnwrapProgress::Completed(keys) => Poll::Ready(Some(keys.clone())),
+            UnwrapProgress::Cancelled => Poll::Ready(None),
+            UnwrapProgress::Running(waiting) => {
                 if !waiting.iter().any(|waker| waker.will_wake(context.waker())) {
                     waiting.push(context.waker().clone());
                 }
@@ -130,6 +135,6 @@ impl Future for KeyUnwrapFuture {
 
 impl fmt::Debug for KeyUnwrapFuture {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Landing")
+        f.write_str("KeyUnwrapFuture")
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mqbridge::mqqb::Moment;
-use mqbridge::mqqb::wire::{Guid, UserMessage};
+use mqbridge::mqqb::wire::{Guid, SecurityItem, UserMessage};
 use mqbridge::security::{
     BodyEncryptionKey, CacheLimits, Cipher, ClearBody, EncryptedBody, KeyCache, Keyring, Lookup, Provider, SendKeyCache,
 };
@@ -50,9 +50,9 @@ fn receive(cache: &KeyCache, keyring: &Keyring, message: &UserMessage, now: Mome
     let sealed = EncryptedBody::of(message, &any_cipher()).unwrap();
     let opened = match cache.look_up(&sealed, now) {
         Lookup::Hit(keys) => sealed.open(&keys, &any_cipher()),
-        Lookup::Miss(flight) => {
+        Lookup::Miss(guard) => {
             let keys = keyring.unwrap(&sealed, &mut rand::rng());
-            flight.land(&keys);
+            guard.land(&keys);
             let opened = sealed.open(&keys, &any_cipher());
             if let Ok((_, proven)) = &opened {
                 cache.put(proven, now);
@@ -171,6 +171,19 @@ fn cached_keys_are_not_shared_between_machines() {
     assert!(EncryptedBody::of(&lying, &any_cipher()).is_err());
 }
 
+/// Otherwise one RSA operation would buy a sender the memory of 70 machines.
+#[test]
+fn zeros_behind_a_wrapped_key_do_not_make_it_another_key() {
+    let (cache, keyring, key) = (cache(4, 4), keyring(), sealing_key());
+    for zeros in [60_000, 0, 8] {
+        let mut message = sealed(1, &key);
+        let wrapped = &mut message.security.as_mut().unwrap().encryption_key;
+        *wrapped = SecurityItem::new([&wrapped.data[..], &vec![0; zeros]].concat().into());
+        assert_eq!(receive(&cache, &keyring, &message, at(0)).unwrap(), "the body");
+    }
+    assert_eq!((cache.figures().keys, cache.figures().rsa_operations), (1, 1));
+}
+
 /// Decrypts as the daemon does, with RSA on a blocking thread behind a semaphore.
 async fn receive_among_others(
     cache: Arc<KeyCache>,
@@ -180,19 +193,19 @@ async fn receive_among_others(
 ) -> bool {
     let sealed = EncryptedBody::of(&message, &any_cipher()).unwrap();
     for _ in 0..10 {
-        let (keys, _flight) = match cache.look_up(&sealed, Moment::ZERO) {
+        let (keys, _guard) = match cache.look_up(&sealed, Moment::ZERO) {
             Lookup::Hit(keys) => return sealed.open(&keys, &any_cipher()).is_ok(),
-            Lookup::Joined(landing) => match landing.await {
+            Lookup::Joined(pending) => match pending.await {
                 Some(keys) => (keys, None),
                 None => continue,
             },
-            Lookup::Miss(flight) => {
+            Lookup::Miss(guard) => {
                 let _permit = permits.acquire().await.unwrap();
                 let (keyring, body) = (Arc::clone(&keyring), sealed.clone());
                 let keys = tokio::task::spawn_blocking(move || keyring.unwrap(&body, &mut rand::rng()));
                 let keys = keys.await.unwrap();
-                flight.land(&keys);
-                (keys, Some(flight))
+                guard.land(&keys);
+                (keys, Some(guard))
             }
         };
         let opened = sealed.open(&keys, &any_cipher());
@@ -238,24 +251,24 @@ async fn a_cancelled_unwrap_lets_the_next_waiter_try() {
     let (cache, keyring, key) = (Arc::new(cache(4, 4)), keyring(), sealing_key());
     let message = sealed(1, &key);
     let body = EncryptedBody::of(&message, &any_cipher()).unwrap();
-    let Lookup::Miss(flight) = cache.look_up(&body, at(0)) else { panic!("the first one is to do it") };
+    let Lookup::Miss(guard) = cache.look_up(&body, at(0)) else { panic!("the first one is to do it") };
     let woken = Arc::new(AtomicUsize::new(0));
     let waiting: Vec<_> = (0..3)
         .map(|_| {
-            let Lookup::Joined(landing) = cache.look_up(&body, at(0)) else { panic!("the others are to wait") };
+            let Lookup::Joined(pending) = cache.look_up(&body, at(0)) else { panic!("the others are to wait") };
             let woken = Arc::clone(&woken);
             tokio::spawn(async move {
-                let landed = landing.await;
+                let result = pending.await;
                 woken.fetch_add(1, Ordering::Relaxed);
-                landed.is_none()
+                result.is_none()
             })
         })
         .collect();
     tokio::task::yield_now().await;
-    assert_eq!(woken.load(Ordering::Relaxed), 0, "nothing has landed");
-    drop(flight);
+    assert_eq!(woken.load(Ordering::Relaxed), 0, "there is no result yet");
+    drop(guard);
     for waiting in waiting {
-        assert!(waiting.await.unwrap(), "it never landed");
+        assert!(waiting.await.unwrap(), "it was cancelled");
     }
     assert!(receive(&cache, &keyring, &message, at(0)).is_some());
     assert_eq!((cache.figures().misses, cache.figures().joined, cache.figures().rsa_operations), (2, 3, 1));

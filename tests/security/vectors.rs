@@ -313,10 +313,10 @@ fn the_key_cache_hits_and_misses_as_stated() {
                 assert_eq!(stated["lookup"], "hit", "{name}");
                 sealed.open(&keys, &policy).unwrap();
             }
-            Lookup::Miss(flight) => {
+            Lookup::Miss(guard) => {
                 assert_eq!(stated["lookup"], "miss", "{name}");
                 let keys = keyring.unwrap(&sealed, &mut rand::rng());
-                flight.land(&keys);
+                guard.land(&keys);
                 if let Ok((_, proven)) = sealed.open(&keys, &policy) {
                     cache.put(&proven, Moment::ZERO);
                 }

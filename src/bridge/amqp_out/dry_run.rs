@@ -49,7 +49,7 @@ impl DryRun {
         };
         match preparer.prepare(DecodedMessage::new(stored, None), false).await {
             Ok((message, _)) => DryOutcome::Published(Box::new(message)),
-            Err(PrepareError::Misfit(message, _)) => DryOutcome::Refused(message.reason),
+            Err(PrepareError::Undeliverable(message, _)) => DryOutcome::Refused(message.reason),
             Err(PrepareError::Later(reason)) => DryOutcome::Held(reason),
         }
     }

@@ -1,14 +1,20 @@
-//! Prepares a stored message for publishing: decrypts, converts, re-encrypts and translates it.
+//! Prepares a stored message for publishing.
+//!
+//! The store holds a message as it arrived. [`PublishPreparer::process_body`] applies the route's security mode: a
+//! transparent route leaves the body as it is, and a non-transparent one decrypts, converts and perhaps re-encrypts it.
+
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
 use connector_api::{Message, Value};
 
 use super::in_flight::PublishTicket;
-use super::pulled::{NotForwarded, PulledAdmission};
+use super::pulled::{NotForwarded, PulledAdmission, PulledRefusal};
 use super::reading::DecodedMessage;
 use super::set_aside::UndeliverableMessage;
-use crate::bridge::encryption::decryptor::DecryptionRequester;
+use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptFailure, DecryptionRequester};
 use crate::bridge::encryption::reencryptor::{ReencryptError, ReencryptionKey, Reencryptor};
 use crate::bridge::requests::Requests;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
@@ -25,8 +31,8 @@ use crate::config::{BodyPolicy, Brokers, FailureDestination};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
 use crate::net::Clock;
-use crate::security::Authenticity;
-use crate::store::{Position, StoredMessage};
+use crate::security::{Authenticity, CipherPolicy, ClearBody, EncryptedBody};
+use crate::store::StoredMessage;
 
 /// The context for preparing the messages of one burst.
 pub(super) struct PublishPreparer<'a> {
@@ -35,7 +41,8 @@ pub(super) struct PublishPreparer<'a> {
     cpu_pool: &'a CpuPool,
     requests: &'a Requests,
     pulled: &'a PulledAdmission,
-    reseal: Option<(&'a Reencryptor, ReencryptionKey)>,
+    /// The recipient's key is looked up once for the burst.
+    reencryption: Option<(&'a Reencryptor, ReencryptionKey)>,
     /// Seconds since 1970 (UTC).
     now: u64,
     handed_over: Moment,
@@ -46,9 +53,26 @@ pub(super) struct PublishPreparer<'a> {
 /// The reason why a message cannot be published.
 pub(super) enum PrepareError<'a> {
     /// The message is undeliverable, and goes to the given queue or exchange.
-    Misfit(UndeliverableMessage, &'a FailureDestination),
-    /// The directory or re-encryption is unavailable. The message and those behind it stay in the queue.
+    Undeliverable(UndeliverableMessage, &'a FailureDestination),
+    /// The directory, decryption or re-encryption is unavailable. The message and those behind it stay in the queue.
     Later(String),
+}
+
+/// The failure of one step. [`PublishPreparer::prepare`] adds the message, to make a [`PrepareError`].
+enum StepError<'a> {
+    Undeliverable {
+        class: MessageClass,
+        reason: String,
+        destination: &'a FailureDestination,
+        refusal: Option<Box<PulledRefusal>>,
+    },
+    Later(String),
+}
+
+impl<'a> StepError<'a> {
+    const fn undeliverable(class: MessageClass, reason: String, destination: &'a FailureDestination) -> Self {
+        Self::Undeliverable { class, reason, destination, refusal: None }
+    }
 }
 
 impl<'a> PublishPreparer<'a> {
@@ -59,8 +83,10 @@ impl<'a> PublishPreparer<'a> {
         requests: &'a Requests,
         pulled: &'a PulledAdmission,
     ) -> Result<Self, ReencryptError> {
-        let reseal = match &route.handling {
-            BodyHandling::NonTransparent { resealer: Some(resealer), .. } => Some((resealer, resealer.key().await?)),
+        let reencryption = match &route.handling {
+            BodyHandling::NonTransparent { resealer: Some(reencryptor), .. } => {
+                Some((reencryptor, reencryptor.key().await?))
+            }
             _ => None,
         };
         Ok(Self {
@@ -69,7 +95,7 @@ impl<'a> PublishPreparer<'a> {
             cpu_pool,
             requests,
             pulled,
-            reseal,
+            reencryption,
             now: clock.unix_now(),
             handed_over: clock.now(),
             destination: DestinationText::default(),
@@ -77,113 +103,156 @@ impl<'a> PublishPreparer<'a> {
         })
     }
 
-    /// Builds the broker's form of a message. `repeated` means that it may have been published before.
+    /// Builds the broker's form of a message. `is_repeat` means that it may have been published before.
     pub(super) async fn prepare(
         &mut self,
         DecodedMessage { stored, message }: DecodedMessage,
-        repeated: bool,
+        is_repeat: bool,
     ) -> Result<(Message, PublishTicket), PrepareError<'a>> {
-        let (position, config) = (stored.position, &self.route.config);
-        let undeliverable =
-            |packet, class, reason, place| PrepareError::Misfit(undeliverable(&stored, packet, class, reason), place);
-        let packet = message
-            .map_err(|error| undeliverable(None, MessageClass::NACK_DELETED, error.to_string(), &config.refused))?;
+        let packet = message.map_err(|unreadable| {
+            let message = undeliverable(&stored, None, MessageClass::NACK_DELETED, unreadable.to_string());
+            PrepareError::Undeliverable(message, &self.route.config.refused)
+        })?;
+        match self.translate(&stored, &packet, is_repeat).await {
+            Ok(translated) => {
+                let id = packet.message().id();
+                let asks = packet.into_session().filter(|message| wants_answers(message));
+                let StoredMessage { position, frame: packet, received_at, .. } = stored;
+                let (size, handed_over) = (packet.len().max(translated.body.bytes().len()), self.handed_over);
+                Ok((translated, PublishTicket { position, id, packet, size, received_at, handed_over, asks }))
+            }
+            Err(StepError::Undeliverable { class, reason, destination, refusal }) => {
+                let message = UndeliverableMessage { refusal, ..undeliverable(&stored, Some(packet), class, reason) };
+                Err(PrepareError::Undeliverable(message, destination))
+            }
+            Err(StepError::Later(reason)) => Err(PrepareError::Later(reason)),
+        }
+    }
+
+    async fn translate(
+        &mut self,
+        stored: &StoredMessage,
+        packet: &StoredPacket,
+        is_repeat: bool,
+    ) -> Result<Message, StepError<'a>> {
+        let (route, message) = (self.route, packet.message());
         let marks = match packet.pulled() {
             None => AuthenticationFlags::from_bits(stored.marks),
             // Boxed, so that its size does not add to the future of every other message.
-            Some(pulled) => match Box::pin(self.pulled.admit(pulled, self.route)).await {
-                Ok(marks) => marks,
-                Err(why) => return Err(self.not_forwarded(&stored, packet, why)),
-            },
+            Some(pulled) => Box::pin(self.pulled.admit(pulled, route)).await.map_err(|why| self.not_forwarded(why))?,
         };
-        let message = packet.message();
-        let contents = match self.open(position, message).await {
-            Ok(contents) => contents,
-            // The message was admitted, so a key or a setting has been removed since.
-            Err(why) => {
-                return Err(undeliverable(Some(packet), MessageClass::NACK_BAD_ENCRYPTION, why, &config.refused));
-            }
-        };
-        let conversion = self.convert(&contents, message.properties.body_type).await;
-        let contents = match (contents, &self.reseal) {
-            (ForwardedBody::Clear(body), Some((resealer, key))) => {
-                let resealed = resealer.seal(key, message, &body, conversion.body()).await;
-                ForwardedBody::Resealed(resealed.map_err(|why| PrepareError::Later(why.to_string()))?)
-            }
-            (contents, _) => contents,
-        };
-        let found = ProcessedBody { contents, marks };
-        let stay = stay(self.route, self.clock, self.now, &stored, message);
-        let translated = forwarded(message, self.route, stay, repeated, found, &conversion, &mut self.destination);
-        let mut translated = match translated {
-            Ok(translated) => translated,
-            Err(why) => {
-                let (class, place) = match why {
-                    Untranslatable::Expired { .. } => (MessageClass::NACK_RECEIVE_TIMEOUT, config.dead_letters()),
-                    // Refused by `to.extension_policy`.
-                    Untranslatable::Extension { .. } => (MessageClass::NACK_RECEIVE_REJECTED, config.dead_letters()),
-                    Untranslatable::RoutingKey(_) => (MessageClass::NACK_RECEIVE_REJECTED, &config.refused),
-                };
-                return Err(undeliverable(Some(packet), class, why.to_string(), place));
-            }
-        };
-        let id = message.id();
+        let (contents, conversion) = self.process_body(stored, message).await?;
+        let (body, queued) =
+            (ProcessedBody { contents, marks }, queue_time(route, self.clock, self.now, stored, message));
+        let mut translated = forwarded(message, route, queued, is_repeat, body, &conversion, &mut self.destination)
+            .map_err(|why| self.untranslatable(&why))?;
         if let ConversionResult::Unread { reason } = &conversion {
-            let sets_aside = config.to.body.is_some_and(|body| body.policy == BodyPolicy::SetAside);
-            if sets_aside || !repeated {
-                self.warn_unconverted(reason, id);
+            let sets_aside = route.config.to.body.is_some_and(|body| body.policy == BodyPolicy::SetAside);
+            if sets_aside || !is_repeat {
+                self.warn_unconverted(reason, message.id());
             }
             if sets_aside {
-                let reason = format!("its body can't be converted: {reason}");
-                return Err(undeliverable(Some(packet), MessageClass::NACK_RECEIVE_REJECTED, reason, &config.refused));
+                return Err(self.rejected(format!("its body can't be converted: {reason}")));
             }
         }
-        let requester = self.requests.requester_of(message, config.to.routing_key.is_reply_to());
-        if let Err(why) = address_reply(&mut translated, &config.to, requester, &self.brokers) {
-            return Err(undeliverable(
-                Some(packet),
-                MessageClass::NACK_RECEIVE_REJECTED,
-                why.to_string(),
-                &config.refused,
-            ));
-        }
-        if !repeated {
-            self.warn_unparsed(&translated, id);
+        let requester = self.requests.requester_of(message, route.config.to.routing_key.is_reply_to());
+        address_reply(&mut translated, &route.config.to, requester, &self.brokers)
+            .map_err(|why| self.rejected(why.to_string()))?;
+        if !is_repeat {
+            self.warn_unparsed(&translated, message.id());
         }
         if let Some(pulled) = packet.pulled() {
             add_pulled_headers(pulled, &mut translated.headers);
         }
-        let asks = packet.into_session().filter(|message| wants_answers(message));
-        let StoredMessage { frame: packet, received_at, .. } = stored;
-        let size = packet.len().max(translated.body.bytes().len());
-        Ok((translated, PublishTicket { position, id, packet, size, received_at, handed_over: self.handed_over, asks }))
+        Ok(translated)
     }
 
-    fn not_forwarded(&self, stored: &StoredMessage, packet: StoredPacket, why: NotForwarded) -> PrepareError<'a> {
-        let (class, reason, refusal) = match why {
-            NotForwarded::Later(reason) => return PrepareError::Later(reason),
-            NotForwarded::Refused(refusal) => (refusal.terms.class, refusal.diagnosis.reason.clone(), Some(refusal)),
-            NotForwarded::Transparent => {
-                let reason = "it was pulled from Windows, which decrypts bodies, but the route is transparent";
-                (MessageClass::NACK_RECEIVE_REJECTED, reason.to_owned(), None)
+    /// Applies the route's security mode.
+    async fn process_body(
+        &self,
+        stored: &StoredMessage,
+        message: &UserMessage,
+    ) -> Result<(ForwardedBody, ConversionResult), StepError<'a>> {
+        let body = match &self.route.handling {
+            BodyHandling::Transparent => return Ok((ForwardedBody::AsItCame, ConversionResult::AsIs)),
+            BodyHandling::NonTransparent { opener: decryptor, ciphers, .. } => {
+                // While a message stays in memory, the plaintext from its admission is still there.
+                match ClearBody::of(message).or_else(|| self.route.decrypted.take(stored.position)) {
+                    Some(body) => body,
+                    None => self.decrypt(message, decryptor, ciphers).await?,
+                }
             }
         };
-        let message = UndeliverableMessage { refusal, ..undeliverable(stored, Some(packet), class, reason) };
-        PrepareError::Misfit(message, &self.route.config.refused)
+        let conversion = self.convert(&body, message.properties.body_type).await;
+        let Some((reencryptor, key)) = &self.reencryption else { return Ok((ForwardedBody::Clear(body), conversion)) };
+        match reencryptor.encrypt(key, message, &body, conversion.body()).await {
+            Ok(reencrypted) => Ok((ForwardedBody::Resealed(reencrypted), conversion)),
+            Err(why) => Err(StepError::Later(why.to_string())),
+        }
     }
 
-    async fn convert(&self, contents: &ForwardedBody, body_type: u32) -> ConversionResult {
-        let (ForwardedBody::Clear(clear), Some(body)) = (contents, self.route.config.to.body) else {
-            return ConversionResult::AsIs;
+    /// Decrypts a message again. It was admitted, so it is invalid only if a key or a setting has been removed since.
+    async fn decrypt(
+        &self,
+        message: &UserMessage,
+        decryptor: &BodyDecryptor,
+        ciphers: &CipherPolicy,
+    ) -> Result<ClearBody, StepError<'a>> {
+        let route = self.route;
+        let invalid =
+            |reason| StepError::undeliverable(MessageClass::NACK_BAD_ENCRYPTION, reason, &route.config.refused);
+        let encrypted = EncryptedBody::of(message, ciphers).map_err(|why| invalid(why.to_string()))?;
+        let mut body = match decryptor.decrypt(&encrypted, ciphers, DecryptionRequester::Route).await {
+            Ok(body) => body,
+            Err(DecryptFailure::Invalid(why)) => return Err(invalid(why.to_string())),
+            Err(DecryptFailure::Interrupted(why)) => return Err(StepError::Later(why.to_string())),
         };
-        ConversionResult::run(
-            clear.plaintext().clone(),
-            body_type,
-            body.form,
-            self.route.body_reading().clone(),
-            self.cpu_pool,
-        )
-        .await
+        if message.is_signed() {
+            // Already verified on arrival. Verifying again selects the right plaintext where two are possible.
+            let _ = Authenticity::of(message, &mut body, &route.signatures);
+        }
+        body.resolve(route.key_forms()).map_err(|parameters| {
+            let advice = ambiguous_body(parameters.cipher, parameters.provider, &route.config.name);
+            invalid(format!("{}; {}", advice.cause, advice.remedy))
+        })?;
+        Ok(body)
+    }
+
+    async fn convert(&self, body: &ClearBody, body_type: u32) -> ConversionResult {
+        let Some(wanted) = self.route.config.to.body else { return ConversionResult::AsIs };
+        let (plaintext, reading) = (body.plaintext().clone(), self.route.body_reading().clone());
+        ConversionResult::run(plaintext, body_type, wanted.form, reading, self.cpu_pool).await
+    }
+
+    /// The error for a message that goes where `on_failure.refused` says.
+    fn rejected(&self, reason: String) -> StepError<'a> {
+        StepError::undeliverable(MessageClass::NACK_RECEIVE_REJECTED, reason, &self.route.config.refused)
+    }
+
+    fn not_forwarded(&self, why: NotForwarded) -> StepError<'a> {
+        match why {
+            NotForwarded::Later(reason) => StepError::Later(reason),
+            NotForwarded::Refused(refusal) => StepError::Undeliverable {
+                class: refusal.terms.class,
+                reason: refusal.diagnosis.reason.clone(),
+                destination: &self.route.config.refused,
+                refusal: Some(refusal),
+            },
+            NotForwarded::Transparent => {
+                self.rejected("it was pulled from Windows, which decrypts bodies, but the route is transparent".into())
+            }
+        }
+    }
+
+    fn untranslatable(&self, why: &Untranslatable) -> StepError<'a> {
+        let config = &self.route.config;
+        let (class, destination) = match why {
+            Untranslatable::Expired { .. } => (MessageClass::NACK_RECEIVE_TIMEOUT, config.dead_letters()),
+            // Refused by `to.extension_policy`.
+            Untranslatable::Extension { .. } => (MessageClass::NACK_RECEIVE_REJECTED, config.dead_letters()),
+            Untranslatable::RoutingKey(_) => (MessageClass::NACK_RECEIVE_REJECTED, &config.refused),
+        };
+        StepError::undeliverable(class, why.to_string(), destination)
     }
 
     fn warn_unconverted(&self, reason: &str, id: MessageId) {
@@ -208,33 +277,10 @@ impl<'a> PublishPreparer<'a> {
             );
         }
     }
-
-    /// Returns the body, decrypted unless the route is transparent, or the reason why it can't be.
-    async fn open(&self, position: Position, message: &UserMessage) -> Result<ForwardedBody, String> {
-        let BodyHandling::NonTransparent { opener, ciphers, .. } = &self.route.handling else {
-            return Ok(ForwardedBody::AsItCame);
-        };
-        if message.is_encrypted()
-            && let Some(body) = self.route.decrypted.take(position)
-        {
-            return Ok(ForwardedBody::Clear(body));
-        }
-        let mut body =
-            opener.open(message, ciphers, DecryptionRequester::Route).await.map_err(|why| why.to_string())?;
-        if message.is_encrypted() && message.is_signed() {
-            // Already verified on arrival. Verifying again selects the right plaintext where two are possible.
-            let _ = Authenticity::of(message, &mut body, &self.route.signatures);
-        }
-        body.resolve(self.route.key_forms()).map_err(|sealed_with| {
-            let advice = ambiguous_body(sealed_with.cipher, sealed_with.provider, &self.route.config.name);
-            format!("{}; {}", advice.cause, advice.remedy)
-        })?;
-        Ok(ForwardedBody::Clear(body))
-    }
 }
 
 /// Returns how long a message has been queued. The precise value is computed only if it can expire.
-pub(super) fn stay(
+pub(super) fn queue_time(
     route: &RouteEntry,
     clock: Clock,
     unix_now: u64,
@@ -293,27 +339,5 @@ fn waited(by_wall: Duration, steady: Option<Duration>) -> Duration {
         // Too new for a monotonic timestamp; the wall clock merely ticked over.
         None if by_wall <= SECOND => Duration::ZERO,
         None => by_wall,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn waiting_time_is_the_longer_of_both_clocks_ignoring_second_rounding() {
-        let millis = Duration::from_millis;
-        for (by_wall, steady, expected) in [
-            (1000, Some(3), 3),
-            (0, Some(900), 900),
-            (11_000, Some(11_400), 11_400),
-            // Clock set back; clock set forward; queued before the last start.
-            (0, Some(11_400), 11_400),
-            (3_600_000, Some(5), 3_600_000),
-            (60_000, None, 60_000),
-            (1000, None, 0),
-        ] {
-            assert_eq!(waited(millis(by_wall), steady.map(millis)), millis(expected), "{by_wall} {steady:?}");
-        }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::machine::{QueuedMessage, READ_BYTES};
-use super::preparation::stay;
+use super::preparation::queue_time;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::stored_packet::{StoredPacket, UnreadableFrame};
 use crate::bridge::translate::time_left;
@@ -141,6 +141,6 @@ impl Cursors {
     }
 
     fn time_left(&self, stored: &StoredMessage, message: &UserMessage, unix_now: u64) -> Option<Duration> {
-        time_left(message, &self.route, stay(&self.route, self.clock, unix_now, stored, message))
+        time_left(message, &self.route, queue_time(&self.route, self.clock, unix_now, stored, message))
     }
 }

@@ -1,5 +1,6 @@
 use std::sync::{Arc, PoisonError, RwLock};
 
+use super::decryptor::Interrupted;
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{Destination, Protection};
@@ -72,6 +73,12 @@ pub(crate) struct RecipientKey {
     pub(crate) key: PublicKey,
     pub(crate) provider: Provider,
     pub(crate) cipher: Cipher,
+}
+
+impl From<Interrupted> for ProtectError {
+    fn from(interrupted: Interrupted) -> Self {
+        Self::Later(interrupted.to_string())
+    }
 }
 
 impl From<Unavailable> for ProtectError {

@@ -12,7 +12,7 @@ use crate::security::{Cipher, ClearBody, EncryptError, Jwe, JweEncryptError, Pro
 #[derive(Clone, Debug)]
 pub struct Reencryptor {
     reseal: Arc<Reseal>,
-    sealer: MessageProtector,
+    protector: MessageProtector,
     /// The last key that was logged as too short.
     short: Arc<Mutex<Option<PublicKey>>>,
 }
@@ -64,14 +64,14 @@ pub(crate) enum ReencryptError {
 }
 
 impl Reencryptor {
-    pub(crate) fn new(reseal: Reseal, sealer: MessageProtector) -> Self {
-        Self { reseal: Arc::new(reseal), sealer, short: Arc::default() }
+    pub(crate) fn new(reseal: Reseal, protector: MessageProtector) -> Self {
+        Self { reseal: Arc::new(reseal), protector, short: Arc::default() }
     }
 
     /// Looks up the recipient's current key in the directory.
     pub(crate) async fn key(&self) -> Result<ReencryptionKey, ReencryptError> {
         let Reseal { machine: name, form } = &*self.reseal;
-        let machine = self.sealer.locator().machine_by_name(name).await?;
+        let machine = self.protector.locator().machine_by_name(name).await?;
         let machine = machine.ok_or_else(|| ReencryptError::NoMachine(name.clone()))?;
         Ok(match form {
             ResealForm::Msmq => ReencryptionKey::Msmq(RecipientKey::of(&machine, Cipher::Aes256)?),
@@ -101,7 +101,7 @@ impl Reencryptor {
     }
 
     /// Encrypts the decrypted body of `message`, or its converted form.
-    pub(in crate::bridge) async fn seal(
+    pub(in crate::bridge) async fn encrypt(
         &self,
         key: &ReencryptionKey,
         message: &UserMessage,
@@ -113,9 +113,9 @@ impl Reencryptor {
             Some(body) => (body.clone(), is_msmq.then(|| unsigned(message, body.clone()))),
             None => (body.plaintext().clone(), is_msmq.then(|| in_clear(message, body))),
         };
-        let sealed = self.sealer.blocking(move |sealer| match (key, message) {
+        let sealed = self.protector.blocking(move |protector| match (key, message) {
             (ReencryptionKey::Msmq(receiver), Some(mut message)) => {
-                sealer.encrypt(&mut message, &receiver)?;
+                protector.encrypt(&mut message, &receiver)?;
                 Ok(Resealed::Msmq { message: Box::new(message), provider: receiver.provider })
             }
             (ReencryptionKey::Msmq(_), None) => Err(ReencryptError::Stopping),

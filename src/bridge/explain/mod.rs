@@ -346,13 +346,14 @@ impl Explainer {
         }
         let manager = &config.queue_manager;
         let listed = listed_access(&config.routes, &options, &manager.name, directory.as_deref()).await?;
-        let opener = BodyDecryptor::from_config(&config, &options, Keyring::default(), clock);
-        let checker = SecurityChecker::new(directory.clone(), opener.cpu_pool(), clock, Arc::default());
+        let decryptor = BodyDecryptor::from_config(&config, &options, Keyring::default(), clock);
+        let checker = SecurityChecker::new(directory.clone(), decryptor.cpu_pool(), clock, Arc::default());
         let locator = Locator::new(directory.clone(), ReturnAddresses::load(&store)?).with_addresses(&options);
         let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime);
-        let sealer = MessageProtector::new(own, None, locator.clone(), keys, opener.cpu_pool(), clock);
+        let protector = MessageProtector::new(own, None, locator.clone(), keys, decryptor.cpu_pool(), clock);
         let own_queues = OwnQueues::from_config(&config, &options);
-        let route_services = RouteServices::from_config(&config, &own_queues, own, &store, &opener, &sealer).await;
+        let route_services =
+            RouteServices::from_config(&config, &own_queues, own, &store, &decryptor, &protector).await;
         let routes =
             RouteTable::build_with(config.routes, &options, &route_services, &listed, &RouteTable::default(), |_| {
                 false
@@ -375,7 +376,7 @@ impl Explainer {
         Ok(Self {
             admission,
             checker,
-            cpu_pool: opener.cpu_pool(),
+            cpu_pool: decryptor.cpu_pool(),
             locator,
             return_routes,
             options,

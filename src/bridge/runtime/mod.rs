@@ -58,16 +58,16 @@ pub struct BridgeParts {
 /// A handle for replacing the private keys of a running bridge. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct KeySlots {
-    opener: BodyDecryptor,
-    sealer: MessageProtector,
+    decryptor: BodyDecryptor,
+    protector: MessageProtector,
 }
 
 impl KeySlots {
     /// Decrypts with `keyring` and signs with `credentials` from now on. Cached session keys that came from a removed
     /// private key are no longer used.
     pub fn replace(&self, keyring: Keyring, credentials: Option<Credentials>) {
-        self.opener.replace(keyring);
-        self.sealer.replace(credentials);
+        self.decryptor.replace(keyring);
+        self.protector.replace(credentials);
     }
 }
 

@@ -79,10 +79,11 @@ impl Bridge {
             parts;
         check_connectors(&config, &connectors)?;
         options.check_pull_sources(&config).map_err(|lost| RouteTableError::Lost(lost.to_string()))?;
-        let opener = BodyDecryptor::from_config(&config, options, keyring, clock);
-        let services = Arc::new(services(store, &config, clock, chance, &opener));
+        let decryptor = BodyDecryptor::from_config(&config, options, keyring, clock);
+        let services = Arc::new(services(store, &config, clock, chance, &decryptor));
         let routing =
-            RoutingLayer::build(&services, &mut config, options, guid, directory.clone(), opener, credentials).await?;
+            RoutingLayer::build(&services, &mut config, options, guid, directory.clone(), decryptor, credentials)
+                .await?;
         let (manager, switches) = (&config.queue_manager, StopSignals::new());
         let (ports, sessions, mut background) = (Ports::open(manager)?, Sessions::new(places), JoinSet::new());
         let (queues, opened) =
@@ -108,7 +109,7 @@ impl Bridge {
         };
 
         let RoutingLayer { route_services, routes, own_queues, admission, locator, .. } = routing;
-        let keys = KeySlots { opener: route_services.opener.clone(), sealer: route_services.sealer.clone() };
+        let keys = KeySlots { decryptor: route_services.opener.clone(), protector: route_services.sealer.clone() };
         let (active_routes, reconnects) = (Reloadable::<ActiveRoutes>::default(), Reconnects::default());
         let consumers = queues.consumers(&services, connections, &keys, own_queues, manager);
         let internal = queues.admin(&config, consumers.clone(), checker.clone(), active_routes.clone(), stop);
@@ -121,7 +122,7 @@ impl Bridge {
             sessions: sessions.clone(),
             services: &services,
             reconnects: reconnects.clone(),
-            opener: keys.opener.clone(),
+            decryptor: keys.decryptor.clone(),
             directory: directory.clone(),
         }));
         internal.drop_orphaned_queues().await;
@@ -193,7 +194,7 @@ impl RoutingLayer {
         options: &Options,
         own: Guid,
         directory: Option<Arc<dyn Directory>>,
-        opener: BodyDecryptor,
+        decryptor: BodyDecryptor,
         credentials: Option<Credentials>,
     ) -> Result<Self, StartError> {
         let own_queues = OwnQueues::from_config(config, options);
@@ -202,9 +203,9 @@ impl RoutingLayer {
         let listed = listed_access(&routes, options, &manager.name, directory.as_deref()).await?;
         let return_addresses = ReturnAddresses::load(&services.store)?;
         let locator = Locator::new(directory, return_addresses.clone()).with_addresses(options);
-        let sealer = sealer(config, own, credentials, &locator, &opener, services.clock)?;
+        let protector = protector(config, own, credentials, &locator, &decryptor, services.clock)?;
         let route_services =
-            RouteServices::from_config(config, &own_queues, own, &services.store, &opener, &sealer).await;
+            RouteServices::from_config(config, &own_queues, own, &services.store, &decryptor, &protector).await;
         let own_queues = Reloadable::new(own_queues);
         let routes =
             RouteTable::build_with(routes, options, &route_services, &listed, &RouteTable::default(), |_| false);
@@ -332,8 +333,8 @@ impl QueueLayer {
             services: Arc::clone(services),
             outgoing: self.outgoing.clone(),
             connections,
-            sealer: keys.sealer.clone(),
-            opener: keys.opener.clone(),
+            protector: keys.protector.clone(),
+            decryptor: keys.decryptor.clone(),
             rollback: self.rollback.clone(),
             takeovers: self.takeovers.clone(),
             deliveries: self.deliveries.clone(),
@@ -387,14 +388,14 @@ impl StopSignals {
     }
 }
 
-fn services(store: Store, config: &Config, clock: Clock, chance: fn() -> f64, opener: &BodyDecryptor) -> Services {
+fn services(store: Store, config: &Config, clock: Clock, chance: fn() -> f64, decryptor: &BodyDecryptor) -> Services {
     store.reserve_for_short_queues();
     Services {
         balances: Balances::new(store.clone(), clock),
         replay: ReplayCommand::new(config.source_files.first().map(PathBuf::as_path)),
         counters: Arc::default(),
         states: RouteStates::default(),
-        cpu_pool: opener.cpu_pool(),
+        cpu_pool: decryptor.cpu_pool(),
         store,
         clock,
         chance,
@@ -415,12 +416,12 @@ fn check_connectors(config: &Config, connectors: &BTreeMap<String, Arc<dyn Conne
     }
 }
 
-fn sealer(
+fn protector(
     config: &Config,
     own: Guid,
     credentials: Option<Credentials>,
     locator: &Locator,
-    opener: &BodyDecryptor,
+    decryptor: &BodyDecryptor,
     clock: Clock,
 ) -> Result<MessageProtector, StartError> {
     if credentials.is_none()
@@ -429,7 +430,7 @@ fn sealer(
         return Err(StartError::NoCertificate(route.name.clone()));
     }
     let keys = SendKeyCache::new(config.key_cache.machines, config.key_cache.lifetime.min(SEND_KEY_LIFETIME));
-    Ok(MessageProtector::new(own, credentials, locator.clone(), keys, opener.cpu_pool(), clock))
+    Ok(MessageProtector::new(own, credentials, locator.clone(), keys, decryptor.cpu_pool(), clock))
 }
 
 fn pool(
@@ -496,12 +497,12 @@ mod tests {
         let store = Store::open(&folder.path().join("store.redb"), options).unwrap();
         let locator = Locator::new(None, ReturnAddresses::load(&store).unwrap());
         let clock = Clock::start();
-        let opener = BodyDecryptor::from_config(&config, &Options::default(), Keyring::default(), clock);
-        let sealer = sealer(&config, Guid::NULL, None, &locator, &opener, clock).unwrap();
+        let decryptor = BodyDecryptor::from_config(&config, &Options::default(), Keyring::default(), clock);
+        let protector = protector(&config, Guid::NULL, None, &locator, &decryptor, clock).unwrap();
 
-        let opening = opener.cpu_pool().stop().await;
-        assert!(sealer.blocking(|_| ()).now_or_never().is_none());
+        let opening = decryptor.cpu_pool().stop().await;
+        assert!(protector.blocking(|_| ()).now_or_never().is_none());
         drop(opening);
-        assert_eq!(sealer.blocking(|_| ()).await, Some(()));
+        assert_eq!(protector.blocking(|_| ()).await, Some(()));
     }
 }

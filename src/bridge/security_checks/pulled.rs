@@ -29,7 +29,7 @@ impl SecurityChecker {
             outcome => return outcome.map(|result| result.marks),
         };
         if Self::has_requirements(route) {
-            match self.admit(message, route, None).await {
+            match self.check_access(message, route, None).await {
                 Ok(_) => {}
                 // The failure says why.
                 Err(NotAdmitted::Refused(Rejection::Unproven { .. })) => return Err(failure.into()),

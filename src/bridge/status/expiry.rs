@@ -14,7 +14,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
             () = view.clock.sleep(EVERY) => {}
             () = shutdown.requested() => return,
         }
-        view.opener.sweep();
+        view.decryptor.sweep();
         if let Err(error) = view.store.expire_history(view.clock.unix_now()).await {
             tracing::warn!(event = "history_not_expired", reason = %error, "cannot remove old message ids from the duplicate history");
         }

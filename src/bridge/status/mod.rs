@@ -55,7 +55,7 @@ pub struct BridgeView {
     sessions: Sessions,
     counters: Arc<Counters>,
     states: RouteStates,
-    opener: BodyDecryptor,
+    decryptor: BodyDecryptor,
     directory: Option<Arc<dyn Directory>>,
     clock: Clock,
     started: Moment,
@@ -77,7 +77,7 @@ pub(super) struct BridgeViewParts<'a> {
     pub(super) sessions: Sessions,
     pub(super) services: &'a Services,
     pub(super) reconnects: Reconnects,
-    pub(super) opener: BodyDecryptor,
+    pub(super) decryptor: BodyDecryptor,
     pub(super) directory: Option<Arc<dyn Directory>>,
 }
 
@@ -101,7 +101,7 @@ impl BridgeView {
             sessions,
             services,
             reconnects,
-            opener,
+            decryptor,
             directory,
         } = parts;
         let Services { counters, states, .. } = services;
@@ -124,7 +124,7 @@ impl BridgeView {
             sessions,
             counters: Arc::clone(counters),
             states: states.clone(),
-            opener,
+            decryptor,
             directory,
             clock,
         }

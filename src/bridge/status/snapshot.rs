@@ -222,7 +222,7 @@ impl BridgeView {
             signatures: self.counters.signatures.read(),
             bodies: self.counters.bodies.read(),
             out_of_sequence: self.counters.out_of_sequence.read(),
-            opener: self.opener.figures(),
+            opener: self.decryptor.figures(),
             skew: self.counters.skew.largest(now),
             connectors: self.connector_figures(&active_routes),
             directory: self.directory.as_ref().map(|directory| {

@@ -167,7 +167,7 @@ impl Summaries {
 
     /// Logs the key cache statistics, if they have changed.
     fn log_keys(&mut self, view: &BridgeView) {
-        let figures = view.opener.figures();
+        let figures = view.decryptor.figures();
         let cache = &figures.cache;
         let opened = cache.hits + cache.joined + cache.misses + cache.rsa_operations;
         if std::mem::replace(&mut self.opened, opened) != opened {
@@ -180,7 +180,7 @@ impl Summaries {
                 rsa_seconds = figures.rsa_time.as_secs_f64(),
                 key_cache_machines = cache.machines,
                 key_cache_keys = cache.keys,
-                most_misses = view.opener.most_misses(),
+                most_misses = view.decryptor.most_misses(),
                 "key cache statistics since startup"
             );
         }

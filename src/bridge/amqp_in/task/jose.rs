@@ -8,23 +8,22 @@ use crate::security::DecryptedJwe;
 
 /// Returns the delivery with its decrypted body and inner content type. Returns `None` if it is not a JWE or is for
 /// another recipient; it then passes through unchanged.
-pub(super) async fn opened(
+pub(super) async fn decrypted(
     incoming: &IncomingMessage,
-    opener: &BodyDecryptor,
+    decryptor: &BodyDecryptor,
 ) -> Result<Option<IncomingMessage>, ProtectError> {
     if !is_jose(incoming.content_type.as_deref().unwrap_or_default()) {
         return Ok(None);
     }
-    match opener.open_jwe(&incoming.body).await {
-        Some(Ok(opened)) => Ok(opened.map(|DecryptedJwe { plaintext: body, content_type }| IncomingMessage {
+    match decryptor.decrypt_jwe(&incoming.body).await? {
+        Ok(decrypted) => Ok(decrypted.map(|DecryptedJwe { plaintext: body, content_type }| IncomingMessage {
             body,
             content_type,
             ..incoming.clone()
         })),
-        Some(Err(why)) => {
+        Err(why) => {
             Err(ProtectError::Refused(format!("it is encrypted for this bridge but cannot be decrypted: {why}")))
         }
-        None => Err(ProtectError::Later("the bridge is stopping".to_owned())),
     }
 }
 

@@ -140,7 +140,7 @@ impl ConsumerTask {
         let leads_to = &own_queues.of_connector(&config.from.connector);
         let world = TranslationContext { fresh, now, acks: &self.acks, leads_to };
         let opened = match config.protection {
-            Protection::Own { .. } => jose::opened(incoming, &self.opener).await?,
+            Protection::Own { .. } => jose::decrypted(incoming, &self.decryptor).await?,
             Protection::Transparent => None,
         };
         let incoming = opened.as_ref().unwrap_or(incoming);
@@ -159,7 +159,7 @@ impl ConsumerTask {
             renumber(&mut message, world.fresh);
         }
         let request = self.track_request(incoming, &destination, &mut message, world.fresh);
-        let message = Box::new(self.sealer.seal(message, &destination, config.protection).await?);
+        let message = Box::new(self.protector.seal(message, &destination, config.protection).await?);
         let packet = encode(&message).map_err(unsendable)?;
         self.check_size(packet.len())?;
         // Only a replay may stop before it asks for the queue, which makes the same check.

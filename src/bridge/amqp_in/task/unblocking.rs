@@ -40,7 +40,7 @@ impl ConsumerTask {
         let config = &self.route.config;
         match obstacle {
             BlockReason::Deferred(job) => {
-                if let Err(lack) = self.sealer.check(&config.to.queue, config.protection).await {
+                if let Err(lack) = self.protector.check(&config.to.queue, config.protection).await {
                     return Some(lack.into_reason());
                 }
                 match self.translate_for_queue(job).await.err()? {

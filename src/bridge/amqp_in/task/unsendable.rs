@@ -63,7 +63,7 @@ impl ConsumerTask {
         // A body that the route encrypts never reaches the disk as plaintext.
         let is_encrypted = matches!(config.protection, Protection::Own { encrypt: Some(_), .. });
         if is_encrypted {
-            match self.opener.seal_for_self(message.body).await.map_err(|error| error.to_string())? {
+            match self.decryptor.encrypt_for_self(message.body).await.map_err(|error| error.to_string())? {
                 Some(jwe) => message.body = jwe,
                 None => return Ok(CopyOutcome::NotStored(DiscardReason::KeepingOff)),
             }
@@ -132,7 +132,7 @@ impl ConsumerTask {
         if is_encrypted {
             let no_key =
                 || ProtectError::Refused("the bridge no longer has the key that its copy is encrypted for".into());
-            message.body = self.opener.open_own(&message.body).await.ok_or_else(no_key)?;
+            message.body = self.decryptor.decrypt_own(&message.body).await?.ok_or_else(no_key)?;
         }
         let PreparedPacket { message, packet, destination, request, .. } = self.translate(&message, None).await?;
         if is_dry_run {

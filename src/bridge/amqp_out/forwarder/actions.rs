@@ -125,7 +125,7 @@ impl<'a> ForwarderDriver<'a> {
                     burst.push(message);
                     tickets.push(ticket);
                 }
-                Err(PrepareError::Misfit(undeliverable, place)) => {
+                Err(PrepareError::Undeliverable(undeliverable, place)) => {
                     if let Some(reason) = self.set_aside(vec![(undeliverable, place)]).await {
                         preparation = Err(reason);
                     }

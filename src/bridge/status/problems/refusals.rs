@@ -34,7 +34,8 @@ impl BridgeView {
                 return found.is_none_or(|found| found.is_err_and(|again| again.terms().reason == group.cause.outcome));
             }
             Dependency::Keys => {
-                let keys: Vec<_> = self.opener.figures().private_keys.into_iter().map(|key| key.fingerprint).collect();
+                let keys: Vec<_> =
+                    self.decryptor.figures().private_keys.into_iter().map(|key| key.fingerprint).collect();
                 format!("{:?}", (keys, route.map(|route| route.key_forms())))
             }
             // Every reload reads these again, and only the next message shows whether that helped.
