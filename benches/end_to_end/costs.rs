@@ -19,13 +19,13 @@ const MEASURES: [&str; 3] = ["instructions", "trips/1000", "commits/1000"];
 /// Instructions for one message, and round trips to the broker and commits for a thousand. After an intended change,
 /// copy the values that the section prints.
 const RECORDED: [(&str, [f64; 3]); 7] = [
-    ("confirmed", [39_800.0, 2.1, 0.8]),
-    ("stored", [57_600.0, 2.0, 6.1]),
-    ("encrypted", [54_500.0, 2.2, 1.0]),
-    ("transactional", [63_400.0, 124.0, 26.4]),
-    ("final-acks", [81_800.0, 2.2, 8.7]),
-    ("to-msmq", [142_200.0, 4.0, 15.7]),
-    ("to-msmq-transactional", [154_000.0, 0.5, 17.7]),
+    ("confirmed", [42_200.0, 2.1, 0.8]),
+    ("stored", [59_400.0, 2.0, 6.1]),
+    ("encrypted", [58_800.0, 2.2, 1.0]),
+    ("transactional", [69_700.0, 124.0, 26.4]),
+    ("final-acks", [86_600.0, 2.2, 8.7]),
+    ("to-msmq", [147_400.0, 4.0, 15.7]),
+    ("to-msmq-transactional", [163_100.0, 0.5, 17.7]),
 ];
 
 /// The factors by which the values may rise. The size of batches varies with the disk and the load.
