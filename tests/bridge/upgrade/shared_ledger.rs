@@ -93,7 +93,7 @@ async fn the_same_bridge_completes_its_open_deliveries() {
     let (setup, win02) = unpacked(Builder::in_process()).await;
     let running = start(&setup).await;
     complete_receipts(&setup, &win02, &running).await;
-    assert_eq!(running.depth(RECEIPTS), 1);
+    running.wait_for_depth(RECEIPTS, 1).await;
     running.crash().await;
 }
 
