@@ -163,10 +163,25 @@ impl Publisher {
     }
 
     pub(crate) async fn publish(&self, queue: &str, properties: BasicProperties, body: &[u8]) {
+        self.publish_all(queue, [(properties, body)]).await;
+    }
+
+    /// Waits for the confirms only at the end, because RabbitMQ 3.10 needs 25 ms to confirm a lone persistent message.
+    pub(crate) async fn publish_all(
+        &self,
+        queue: &str,
+        messages: impl IntoIterator<Item = (BasicProperties, impl AsRef<[u8]>)>,
+    ) {
         let options = BasicPublishOptions { mandatory: true, ..Default::default() };
-        let published = self.channel.basic_publish("".into(), queue.into(), options, body, properties).await.unwrap();
-        let confirmed = in_time("a confirm", published).await.unwrap();
-        assert!(matches!(confirmed, Confirmation::Ack(None)), "nobody has {queue}");
+        let mut confirms = Vec::new();
+        for (properties, body) in messages {
+            let published = self.channel.basic_publish("".into(), queue.into(), options, body.as_ref(), properties);
+            confirms.push(published.await.unwrap());
+        }
+        for confirm in confirms {
+            let confirmed = in_time("a confirm", confirm).await.unwrap();
+            assert!(matches!(confirmed, Confirmation::Ack(None)), "nobody has {queue}");
+        }
     }
 
     /// Consumes `count` messages from the queue.

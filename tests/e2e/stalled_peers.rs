@@ -36,7 +36,9 @@ fn an_offline_destination_keeps_memory_within_the_limit() {
     drop(publisher);
     let began = Instant::now();
     let mut bridge = setup.spawn();
-    let before = bridge.memory();
+    // The connection to the broker has buffers of its own, which do not depend on the backlog.
+    bridge.wait_for_event("route_forwarding");
+    let before = bridge.anonymous_memory();
     let feeder = {
         let (uri, queue) = (uri.clone(), queue.clone());
         std::thread::spawn(move || runtime().block_on(feed(&uri, &queue)))
@@ -51,7 +53,7 @@ fn an_offline_destination_keeps_memory_within_the_limit() {
     let mut most = 0;
     let until = Instant::now() + Duration::from_secs(4);
     while Instant::now() < until {
-        most = most.max(bridge.memory());
+        most = most.max(bridge.anonymous_memory());
         std::thread::sleep(Duration::from_millis(100));
     }
     let waiting = &status(&setup)["outgoing"][0];
@@ -158,14 +160,13 @@ fn first_arrivals(machine: &BlockingMachine) -> Vec<u32> {
 }
 
 async fn feed(uri: &str, queue: &str) {
-    let publisher = Publisher::connect(uri).await;
-    let mut body = vec![b'x'; BODY];
-    for number in 0..MESSAGES {
+    let messages = (0..MESSAGES).map(|number| {
+        let mut body = vec![b'x'; BODY];
         body[..4].copy_from_slice(&number.to_be_bytes());
         let id = format!("standstill {number}");
-        let properties = BasicProperties::default().with_delivery_mode(2).with_message_id(id.into());
-        publisher.publish(queue, properties, &body).await;
-    }
+        (BasicProperties::default().with_delivery_mode(2).with_message_id(id.into()), body)
+    });
+    Publisher::connect(uri).await.publish_all(queue, messages).await;
 }
 
 /// The connection stays open but silent. The route reports that and resumes when the broker responds.

@@ -150,9 +150,10 @@ impl BridgeProcess {
         self.log.lines.lock().unwrap().clone()
     }
 
-    /// Resident memory, in bytes.
-    pub fn memory(&self) -> u64 {
-        self.memory_figure("VmRSS:")
+    /// Resident heap and stacks, in bytes. The program's code is left out: the kernel maps its pages on first use and
+    /// drops them at will.
+    pub fn anonymous_memory(&self) -> u64 {
+        self.memory_figure("RssAnon:")
     }
 
     /// The highest resident memory so far, in bytes.
