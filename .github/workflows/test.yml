@@ -25,3 +25,5 @@ jobs:
       # As root the tests install what they need. Ubuntu has no package chromium-headless-shell.
       - name: Test
         run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" CARGO_INCREMENTAL=0 cargo xtask test --ci --allow-skip chromium
+      - name: Compare the costs of a message with the recorded ones
+        run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" CARGO_INCREMENTAL=0 cargo xtask bench costs

@@ -1,4 +1,4 @@
-//! Compares what a message costs with recorded values, and fails on a large rise. `cargo xtask test --ci` runs it.
+//! Compares what a message costs with recorded values, and fails on a large rise. `.ci/run` runs it.
 //!
 //! It counts instead of timing, so that the result does not depend on the machine.
 

@@ -1,4 +1,4 @@
-//! `cargo xtask bench`, and the comparison of costs that `cargo xtask test --ci` makes.
+//! `cargo xtask bench`: runs the benchmarks.
 
 use crate::command::{self, TaskError};
 
@@ -21,7 +21,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), TaskError> {
 }
 
 /// Builds the program for release, and measures it in one section or in those that the environment selects.
-pub(crate) fn end_to_end(section: Option<&str>) -> Result<(), TaskError> {
+fn end_to_end(section: Option<&str>) -> Result<(), TaskError> {
     command::cargo(&["build", "--release", "--package", "mqbridge"])?;
     let mut command = command::cargo_command(&["bench", "--package", "end-to-end-bench"]);
     command::run(command.envs(section.map(|name| ("MQBRIDGE_BENCH_ONLY", name))))

@@ -31,7 +31,7 @@ usage: cargo xtask COMMAND
   demo     starts a private RabbitMQ and the bridge, and sends messages in both directions
   test     runs the tests on RabbitMQ 3.10, and the lints; installs missing tools if it can
              --quick                               only formatting and the tests that need no server
-             --ci                                  also RabbitMQ 4.x, Wine, every seed of the randomised tests, and `bench costs`
+             --ci                                  also RabbitMQ 4.x, Wine, and every seed of the randomised tests
   package  builds the release files from a static debug build, and tests them in separate namespaces: the Debian package
            under systemd, the image with Podman, and DNS and Kerberos; lints the shell scripts and the Dockerfile
   release  builds the optimised release files for x86-64 and arm64 into target/release-files, and tests them likewise

@@ -14,7 +14,7 @@ use self::scope::Scope;
 use self::servers::Servers;
 use crate::command::{TaskError, cargo, headline};
 use crate::report::{Report, with_report};
-use crate::{bench, disk_space, python};
+use crate::{disk_space, python};
 
 pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
     let scope = Scope::of(arguments);
@@ -38,11 +38,6 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
             headline("lints and API documentation");
             report.merge(lints::run());
         }
-        let costs = "costs of a message";
-        if scope == Scope::Ci && report.require(costs, "valgrind", testkit::install_valgrind_if_missing()).is_some() {
-            headline(costs);
-            report.check(costs, bench::end_to_end(Some("costs")));
-        }
         print_omissions(scope);
         Ok(())
     })
@@ -61,7 +56,6 @@ fn print_omissions(scope: Scope) {
     } else {
         println!("    the tests on RabbitMQ 4");
     }
-    println!("    the comparison of instructions, round trips and commits with their recorded values");
 }
 
 /// Installs the tools that every run needs, checks the formatting and builds the tests.

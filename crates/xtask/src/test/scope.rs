@@ -7,7 +7,7 @@ pub(super) enum Scope {
     Quick,
     /// Everything that needs only the packaged RabbitMQ.
     Default,
-    /// `--ci`: both versions of RabbitMQ, Wine, every seed, and the costs of a message.
+    /// `--ci`: both versions of RabbitMQ, Wine, and every seed.
     Ci,
 }
 
