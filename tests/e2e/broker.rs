@@ -166,7 +166,7 @@ impl Publisher {
         self.publish_all(queue, [(properties, body)]).await;
     }
 
-    /// Waits for the confirms only at the end, because RabbitMQ 3.10 needs 25 ms to confirm a lone persistent message.
+    /// Waits for the confirms only at the end, so that the broker need not write each message to its disk alone.
     pub(crate) async fn publish_all(
         &self,
         queue: &str,

@@ -38,7 +38,7 @@ fn an_offline_destination_keeps_memory_within_the_limit() {
     let mut bridge = setup.spawn();
     // The connection to the broker has buffers of its own, which do not depend on the backlog.
     bridge.wait_for_event("route_forwarding");
-    let before = bridge.anonymous_memory();
+    let before = bridge.memory();
     let feeder = {
         let (uri, queue) = (uri.clone(), queue.clone());
         std::thread::spawn(move || runtime().block_on(feed(&uri, &queue)))
@@ -53,7 +53,7 @@ fn an_offline_destination_keeps_memory_within_the_limit() {
     let mut most = 0;
     let until = Instant::now() + Duration::from_secs(4);
     while Instant::now() < until {
-        most = most.max(bridge.anonymous_memory());
+        most = most.max(bridge.memory());
         std::thread::sleep(Duration::from_millis(100));
     }
     let waiting = &status(&setup)["outgoing"][0];

@@ -152,7 +152,7 @@ impl BridgeProcess {
 
     /// Resident heap and stacks, in bytes. The program's code is left out: the kernel maps its pages on first use and
     /// drops them at will.
-    pub fn anonymous_memory(&self) -> u64 {
+    pub fn memory(&self) -> u64 {
         self.memory_figure("RssAnon:")
     }
 
