@@ -78,8 +78,13 @@ impl Store {
             volume: shared.place.space(),
             commits: self.commits(),
             failures: shared.record.failures.load(Ordering::Relaxed),
-            is_writable: !shared.record.is_failing.load(Ordering::Relaxed) && self.look_for_file().is_ok(),
+            is_writable: !self.has_failed_write() && self.look_for_file().is_ok(),
         }
+    }
+
+    /// Returns whether the last write has failed.
+    pub(crate) fn has_failed_write(&self) -> bool {
+        self.writer.shared.record.is_failing.load(Ordering::Relaxed)
     }
 
     /// Returns the number of commits since the store was opened.

@@ -28,6 +28,12 @@ impl Store {
         shared.line.nudge();
         pulse
     }
+
+    /// Returns a number for the disk operation that the writer is in, if it is in one.
+    pub(crate) fn disk_operation(&self) -> Option<u64> {
+        let WriterLiveness { turns, is_at_disk } = self.writer.shared.beat.read();
+        is_at_disk.then_some(turns)
+    }
 }
 
 /// Progress counters that the writer thread updates for the liveness check.

@@ -10,6 +10,7 @@ use super::counter_table::TableCounts;
 use super::pull::PullCounters;
 use super::refusal_causes::RefusalCauses;
 use super::tap::Taps;
+use super::wait::RouteWait;
 use super::{LabelCounters, Latency, Skew};
 use crate::mqqb::wire::MessageClass;
 
@@ -97,6 +98,7 @@ counters! {
         pub latency: Latency,
         pub(super) table: TableCounts,
         pub(crate) pull: PullCounters,
+        pub(crate) wait: RouteWait,
     }
     "Messages that a route has received and stored, from MSMQ or from a broker."
         "mqbridge_received_messages_total" ("kind", "express") Express express;

@@ -19,6 +19,7 @@ mod sink;
 mod skew;
 pub(crate) mod tap;
 pub(crate) mod text;
+pub(crate) mod wait;
 
 pub use crate::net::LabelCounters;
 pub(crate) use counters::ReloadFailure;

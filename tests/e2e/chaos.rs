@@ -1,26 +1,27 @@
-//! Kills bridges, brokers and connections under load. No message may be lost or reordered, duplicates must be marked,
-//! every message must be acknowledged to its sender, and the balance of every route must add up. `to_msmq` covers the
-//! direction from RabbitMQ to MSMQ.
+//! Kills three bridges, three RabbitMQ nodes and their connections under load. No message may be lost or reordered,
+//! duplicates must be marked, every message must be acknowledged to its sender, and the balance of every route must add up.
+//! `to_msmq` covers the direction from RabbitMQ to MSMQ.
 //!
-//! `cargo xtask chaos` makes the runs longer through the environment:
+//! `cargo xtask chaos` controls this test and the [swarm test](crate::swarm) through the environment:
 //!
-//! | `MQBRIDGE_CHAOS_…` | Meaning |
-//! | --- | --- |
-//! | `MESSAGES` | messages of a run |
-//! | `RUNS`, `SEED` | how many runs, and the first one's seed for the order and moments of faults |
-//! | `ACKNOWLEDGE` | the only setting of the single bridge |
-//! | `DIRECTION` | `to-amqp` or `to-msmq`: the only direction of the cluster |
-//! | `PAUSE_MS`, `OUTAGE_S` | how long a fault lasts, and how long the cluster has no majority |
-//! | `PACE_US` | slows the publishers of the bridges back to back |
-//! | `PROGRAM` | another build of mqbridge for the single bridge and the cluster |
-//! | `UPGRADE_FROM` | the released program, with which the cluster's bridges begin |
+//! | `MQBRIDGE_CHAOS_…` | Test | Meaning |
+//! | --- | --- | --- |
+//! | `RUNS`, `SEED` | both | how many runs, and the first one's seed |
+//! | `DIRECTION` | both | `to-amqp` or `to-msmq`: the only direction |
+//! | `PROGRAM` | both | another build of mqbridge |
+//! | `MESSAGES` | this | messages of a run |
+//! | `PAUSE_MS`, `OUTAGE_S` | this | how long a fault lasts, and how long the cluster has no majority |
+//! | `UPGRADE_FROM` | this | the released program, with which the bridges begin |
+//! | `ACKNOWLEDGE` | swarm | the only setting of `from.acknowledge` |
+//! | `BACKLOG`, `LARGE` | swarm | the most small messages of a backlog, and the messages of 4 MB in `backlogs.rs` |
+//! | `CLUSTER` | swarm | if set, RabbitMQ has three nodes |
+//! | `STRICT` | swarm | if set, a known fault fails its seed, and is reported in full |
+//! | `WORKERS` | swarm | how many seeds run at once |
 
 mod arrival_audit;
-mod back_to_back;
 mod balance;
 mod cluster;
 mod host;
-mod one_bridge;
 mod reader;
 mod run;
 mod senders;
@@ -29,9 +30,10 @@ mod to_msmq;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Duration;
 
-fn number(name: &str, usual: u32) -> u32 {
+pub(crate) fn number(name: &str, usual: u32) -> u32 {
     std::env::var(name).map_or(usual, |text| text.parse().unwrap_or_else(|_| panic!("{name} is no number: {text}")))
 }
 
@@ -39,7 +41,12 @@ fn pause() -> Duration {
     Duration::from_millis(number("MQBRIDGE_CHAOS_PAUSE_MS", 700).into())
 }
 
-fn includes(direction: &str) -> bool {
+/// Returns the path of the executable under test.
+pub(crate) fn program() -> PathBuf {
+    std::env::var_os("MQBRIDGE_CHAOS_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_mqbridge").into()).into()
+}
+
+pub(crate) fn includes(direction: &str) -> bool {
     std::env::var_os("MQBRIDGE_CHAOS_DIRECTION").is_none_or(|chosen| chosen == direction)
 }
 

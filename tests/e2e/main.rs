@@ -45,6 +45,7 @@ mod shared_ledger;
 mod signatures;
 mod simulated_sender;
 mod stalled_peers;
+mod swarm;
 mod tools;
 mod upgrade;
 mod volume;

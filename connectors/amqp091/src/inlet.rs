@@ -5,13 +5,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use connector_api::{Delivery, Inlet, InletError, InletOptions, reconnect};
 use futures_util::future::BoxFuture;
 use futures_util::stream::Peekable;
 use futures_util::{FutureExt, StreamExt};
-use lapin::options::{BasicConsumeOptions, BasicQosOptions};
+use lapin::options::{BasicConsumeOptions, BasicPublishOptions, BasicQosOptions};
 use lapin::types::{FieldTable, ShortString};
-use lapin::{Channel, Consumer};
+use lapin::{BasicProperties, Channel, Consumer};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Sleep, sleep, timeout};
@@ -222,6 +223,26 @@ impl Inlet for AmqpInlet {
             }
         };
         Some(answer.boxed())
+    }
+
+    fn append(&self, stream: &str, entry: Bytes) {
+        let (InletState::Open(subscription), Ok(stream)) = (&self.state, ShortString::try_new(stream)) else { return };
+        let (channel, options) = (subscription.deliveries.channel.clone(), BasicPublishOptions::default());
+        // A failure closes the channel, which `receive` reports.
+        subscription.runtime.spawn(async move {
+            drop(channel.basic_publish("".into(), stream, options, &entry, BasicProperties::default()).await);
+        });
+    }
+
+    fn ready_messages(&self) -> BoxFuture<'static, Option<u32>> {
+        let InletState::Open(subscription) = &self.state else { return std::future::ready(None).boxed() };
+        let (channel, source) = (subscription.deliveries.channel.clone(), subscription.deliveries.source.clone());
+        let answer = async move {
+            let queue = source.may_inspect.then_some(&source.queue)?;
+            // A failure closes the channel, which `receive` reports.
+            Some(entity_checks::inspect(&channel, queue).await.ok()?.message_count())
+        };
+        answer.boxed()
     }
 
     fn close(mut self: Box<Self>) -> BoxFuture<'static, ()> {

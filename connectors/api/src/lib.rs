@@ -275,6 +275,18 @@ pub trait Inlet: Send {
         None
     }
 
+    /// Appends an entry to a [stream](Connector::stream) through the inlet's own channel, and does not wait. A reader that
+    /// gets the entry knows that the inlet was still open. Unlike the answer to a [round trip](Self::round_trip), the entry
+    /// does not wait behind deliveries. Does nothing by default.
+    fn append(&self, stream: &str, entry: Bytes) {
+        let _ = (stream, entry);
+    }
+
+    /// Asks how many messages of the queue no consumer holds. Resolves to `None`, the default, if the broker does not tell.
+    fn ready_messages(&self) -> BoxFuture<'static, Option<u32>> {
+        Box::pin(std::future::ready(None))
+    }
+
     /// Closes the inlet like dropping it, and resolves when its prefetched and requeued messages are back at the front
     /// of the queue. Waits indefinitely for a broker that does not answer.
     ///

@@ -1,5 +1,5 @@
-//! `cargo xtask chaos`: runs the fault injection tests with more messages and longer faults than `cargo xtask test`
-//! does.
+//! `cargo xtask chaos`: runs the swarm test with more seeds than `cargo xtask test` does, or the cluster with more
+//! messages and longer faults.
 
 use std::process::Command;
 
@@ -13,9 +13,9 @@ const TO_MSMQ: &str = "to-msmq";
 
 #[derive(Debug, PartialEq, Eq)]
 struct Options {
-    messages: u32,
+    messages: Option<u32>,
     acknowledge: Option<String>,
-    runs: u32,
+    runs: Option<u32>,
     seed: u32,
     cluster: bool,
     direction: Option<&'static str>,
@@ -25,9 +25,9 @@ struct Options {
 impl Options {
     fn parse(arguments: &[String]) -> Result<Self, String> {
         let mut options = Self {
-            messages: 200_000,
+            messages: None,
             acknowledge: None,
-            runs: 1,
+            runs: None,
             seed: 0,
             cluster: false,
             direction: None,
@@ -43,14 +43,14 @@ impl Options {
                     Some(TO_MSMQ) => options.direction = Some(TO_MSMQ),
                     _ => return Err(format!("--direction must be {TO_AMQP} or {TO_MSMQ}")),
                 },
-                "--runs" => options.runs = number(word, words.next(), 1)?,
+                "--runs" => options.runs = Some(number(word, words.next(), 1)?),
                 "--seed" => options.seed = number(word, words.next(), 0)?,
                 "--acknowledge" => match words.next() {
                     Some(setting @ ("stored" | "safe" | "confirmed")) => options.acknowledge = Some(setting.to_owned()),
                     _ => return Err("--acknowledge must be stored, safe or confirmed".to_owned()),
                 },
                 _ if word.starts_with('-') => return Err(format!("chaos has no option {word}")),
-                _ => options.messages = number("MESSAGES", Some(word), 1)?,
+                _ => options.messages = Some(number("MESSAGES", Some(word), 1)?),
             }
         }
         if options.cluster && options.acknowledge.is_some() {
@@ -66,17 +66,6 @@ impl Options {
         self.direction.is_none_or(|chosen| chosen == direction)
     }
 
-    /// Returns the test filters for a single broker node, each with its number of messages.
-    fn single_node_tests(&self) -> Vec<(&'static str, u32)> {
-        let tests = [
-            self.includes(TO_AMQP).then_some(("chaos::one_bridge", self.messages)),
-            self.includes(TO_MSMQ).then_some(("chaos::to_msmq", self.messages)),
-            // Fewer messages, because this test waits for each confirm and its broker is down much of the time.
-            self.direction.is_none().then_some(("chaos::back_to_back", self.messages.div_ceil(10))),
-        ];
-        tests.into_iter().flatten().collect()
-    }
-
     /// Selects packages and profile as `xtask test` or `xtask bench` does, so that their build is reused.
     fn cargo_test(&self) -> Command {
         let mut command = cargo_command(&["test", "--test", "e2e"]);
@@ -88,17 +77,25 @@ impl Options {
         command
     }
 
-    fn tests(&self, filter: &str, messages: u32) -> Command {
+    fn tests(&self, filter: &str, usual_runs: u32) -> Command {
         let mut command = self.cargo_test();
         command
             .args(["--", "--nocapture", "--quiet", "--test-threads=1", filter])
-            .env("MQBRIDGE_CHAOS_MESSAGES", messages.to_string())
-            .env("MQBRIDGE_CHAOS_RUNS", self.runs.to_string())
+            .env("MQBRIDGE_CHAOS_RUNS", self.runs.unwrap_or(usual_runs).to_string())
             .env("MQBRIDGE_CHAOS_SEED", self.seed.to_string())
-            .env("MQBRIDGE_CHAOS_PAUSE_MS", "2000")
-            .env("MQBRIDGE_CHAOS_PACE_US", "1000")
-            .env("MQBRIDGE_CHAOS_OUTAGE_S", "120")
+            .envs(self.direction.map(|direction| ("MQBRIDGE_CHAOS_DIRECTION", direction)))
             .envs(self.acknowledge.iter().map(|setting| ("MQBRIDGE_CHAOS_ACKNOWLEDGE", setting)));
+        command
+    }
+
+    fn swarm(&self) -> Command {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let (runs, workers) = if self.cluster { (10, cores.div_ceil(2)) } else { (100, 2 * cores) };
+        let mut command = self.tests("swarm::every_promise", runs);
+        command
+            .env("MQBRIDGE_CHAOS_WORKERS", workers.to_string())
+            .envs(self.cluster.then_some(("MQBRIDGE_CHAOS_CLUSTER", "1")))
+            .envs(self.messages.filter(|_| !self.cluster).map(|count| ("MQBRIDGE_CHAOS_BACKLOG", count.to_string())));
         command
     }
 }
@@ -135,10 +132,13 @@ fn on_single_nodes(options: &Options) -> Result<Steps, TaskError> {
     }
     let mut steps = Steps::new();
     for release in releases {
-        for (filter, messages) in options.single_node_tests() {
-            let mut command = options.tests(filter, messages);
-            command.env(Release::VARIABLE, release.word());
-            steps.push((format!("{filter} on the {} RabbitMQ", release.word()), command));
+        let (mut swarm, mut backlogs) = (options.swarm(), options.tests("swarm::backlogs", 1));
+        swarm.env(Release::VARIABLE, release.word());
+        backlogs.env(Release::VARIABLE, release.word()).env("MQBRIDGE_CHAOS_LARGE", "300");
+        steps.push((format!("the swarm on the {} RabbitMQ", release.word()), swarm));
+        // A caller who has chosen the seeds wants only those.
+        if options.runs.is_none() && options.includes(TO_MSMQ) {
+            steps.push((format!("large backlogs on the {} RabbitMQ", release.word()), backlogs));
         }
     }
     Ok(steps)
@@ -147,13 +147,17 @@ fn on_single_nodes(options: &Options) -> Result<Steps, TaskError> {
 fn on_cluster(options: &Options) -> Result<Steps, TaskError> {
     Release::Newest.install_if_missing()?;
     let test = |direction: &str| {
-        let mut command = options.tests("chaos::cluster", options.messages);
-        command.env("MQBRIDGE_CHAOS_DIRECTION", direction);
+        let mut command = options.tests("chaos::cluster", 1);
+        command
+            .env("MQBRIDGE_CHAOS_DIRECTION", direction)
+            .env("MQBRIDGE_CHAOS_MESSAGES", options.messages.unwrap_or(200_000).to_string())
+            .env("MQBRIDGE_CHAOS_PAUSE_MS", "2000")
+            .env("MQBRIDGE_CHAOS_OUTAGE_S", "120");
         command
     };
+    let mut steps = vec![("the swarm on three nodes".to_owned(), options.swarm())];
     let directions = [TO_AMQP, TO_MSMQ].into_iter().filter(|direction| options.includes(direction));
-    let mut steps: Steps =
-        directions.map(|direction| (format!("three bridges and three nodes, {direction}"), test(direction))).collect();
+    steps.extend(directions.map(|direction| (format!("three bridges and three nodes, {direction}"), test(direction))));
     if options.includes(TO_AMQP) {
         if released::is_in_history() {
             let mut command = test(TO_AMQP);
@@ -175,20 +179,27 @@ mod tests {
     }
 
     #[test]
-    fn a_direction_selects_its_tests() {
-        let tests = |line| parse(line).map(|options| options.single_node_tests());
-        assert_eq!(tests("--direction to-msmq 50"), Ok(vec![("chaos::to_msmq", 50)]));
-        assert_eq!(tests("--direction to-amqp 50"), Ok(vec![("chaos::one_bridge", 50)]));
-        assert_eq!(tests("").map(|tests| tests.len()), Ok(3));
+    fn the_options_reach_the_swarm() {
+        let variable = |line, name: &str| {
+            let swarm = parse(line).ok()?.swarm();
+            let (_, value) = swarm.get_envs().find(|(key, _)| *key == format!("MQBRIDGE_CHAOS_{name}").as_str())?;
+            Some(value?.to_str()?.to_owned())
+        };
+        assert_eq!(variable("--direction to-msmq 50", "DIRECTION").as_deref(), Some(TO_MSMQ));
+        assert_eq!(variable("50", "BACKLOG").as_deref(), Some("50"));
+        assert_eq!(
+            ["", "--cluster", "--runs 7"].map(|line| variable(line, "RUNS")),
+            ["100", "10", "7"].map(|it| Some(it.to_owned()))
+        );
     }
 
     #[test]
     fn options_come_in_any_order_and_wrong_ones_are_named() {
         let acknowledge = Some("safe".to_owned());
         let expected = Options {
-            messages: 5000,
+            messages: Some(5000),
             acknowledge,
-            runs: 20,
+            runs: Some(20),
             seed: 7,
             cluster: false,
             direction: Some(TO_AMQP),

@@ -44,15 +44,15 @@ usage: cargo xtask COMMAND
              --check                               only compare the public API with that record, as `test` does
   bench    runs the benchmarks of docs/development/benchmarks.md (release build; several minutes); `cargo xtask bench costs`
            fails if a message takes many more instructions, round trips or commits than recorded
-  chaos    sends 200,000 messages in each direction while bridge, broker and connection fail, and a tenth as many between
-           two bridges, on RabbitMQ 3.10 and 4.x (release build; 15 minutes or more); `cargo xtask chaos MESSAGES` sets
-           the number
+  chaos    runs the swarm test on RabbitMQ 3.10 and 4.x: each seed draws routes, messages, faults and operators' actions
+           (release build; 100 seeds take about 10 minutes); `cargo xtask chaos MESSAGES` sets the largest backlog
              --direction to-amqp|to-msmq           only this direction
-             --acknowledge stored|safe|confirmed   only one bridge to AMQP, with only this setting
+             --acknowledge stored|safe|confirmed   only routes to AMQP, with only this setting
              --debug                               use the debug build of `test`
-             --runs N                              N runs with consecutive seeds for the faults
-             --seed N                              the seed of the first run
-             --cluster                             three bridges and three RabbitMQ 4.x nodes, and a rolling upgrade
+             --runs N                              N consecutive seeds; default 100
+             --seed N                              the first seed
+             --cluster                             three RabbitMQ 4.x nodes: 10 seeds, then 200,000 messages through three
+                                                   bridges in each direction, and a rolling upgrade
   conformance
            runs the connector's conformance kit against your AMQP 1.0 broker; --help lists the arguments
   soak     runs the simulations with new seeds for an hour (release build); `cargo xtask soak MINUTES` sets the time

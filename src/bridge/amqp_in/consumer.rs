@@ -5,6 +5,7 @@
 
 mod admission;
 mod lookahead;
+mod progress;
 mod sharing;
 mod takeover;
 #[cfg(test)]
@@ -18,6 +19,8 @@ use connector_api::{Delivery, IncomingMessage, Receipt};
 
 use self::admission::Inflow;
 use self::lookahead::Lookahead;
+pub(crate) use self::progress::Returned;
+use self::progress::Tally;
 pub(crate) use self::sharing::{LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
 use self::window::Window;
 pub(crate) use self::window::WindowLimits;
@@ -32,7 +35,7 @@ use crate::store::QueueId;
 /// The most bytes that may be waiting for a store commit.
 const MAX_STORING_BYTES: usize = 8 << 20;
 /// Bytes of deliveries that a blocked route holds. Beyond this it stops receiving, which stalls its connection.
-const MAX_BACKLOG_BYTES: usize = 32 << 20;
+pub(super) const MAX_BACKLOG_BYTES: usize = 32 << 20;
 /// After being blocked this long, a route drops the buffered bodies and receives again. The broker must redeliver
 /// those.
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(5);
@@ -139,6 +142,12 @@ pub(crate) enum CloseReason {
     Resized(u16),
 }
 
+impl CloseReason {
+    pub(crate) const fn is_lack_of_space(&self) -> bool {
+        matches!(self, Self::Blocked(BlockReason::NoSpace(..)) | Self::Overflow(_))
+    }
+}
+
 #[derive(Debug)]
 pub(crate) enum BlockReason {
     Deferred(Box<TranslationJob>),
@@ -200,6 +209,7 @@ pub(crate) struct Consumer<P> {
     end: Option<(CloseReason, Moment)>,
     /// Whether the unsent rows of the draining channel were discarded at least once.
     has_discarded: bool,
+    tally: Tally,
 }
 
 impl<P> Consumer<P> {
@@ -238,6 +248,7 @@ impl<P> Consumer<P> {
             was_full: false,
             end: None,
             has_discarded: false,
+            tally: Tally::new(ledger.finished(options.channel.source)),
         }
     }
 
@@ -290,6 +301,7 @@ impl<P> Consumer<P> {
         match event {
             Event::Delivered(delivery, identity) => {
                 self.inflow = Inflow::Since(now);
+                self.tally.on_delivery(size(&delivery.message));
                 if let Some(window) = &mut self.window {
                     window.on_delivery(size(&delivery.message), ledger.open_deliveries(self.channel), now);
                 }
@@ -329,9 +341,12 @@ impl<P> Consumer<P> {
                     self.inflow = Inflow::Ended;
                 }
                 ledger.on_round_trip(self.channel, now);
-                if let Some(sharing) = self.sharing.as_mut().filter(|_| self.end.is_none()) {
-                    sharing.on_round_trip((ledger, self.channel), now);
-                }
+                self.on_verified(ledger, now);
+            }
+            Event::Sharing(SharingEvent::Read(entry))
+                if self.sharing.as_ref().is_some_and(|it| it.is_proof(&entry)) =>
+            {
+                self.on_verified(ledger, now);
             }
             Event::Sharing(event) => {
                 if let Some(Err(reason)) = self.sharing.as_mut().map(|it| it.handle(event, (ledger, self.channel), now))
@@ -341,6 +356,20 @@ impl<P> Consumer<P> {
             }
             Event::ResendDeferred(job) => self.drain(CloseReason::Blocked(BlockReason::Deferred(job)), ledger, now),
             Event::Stop => self.drain(CloseReason::Stopped, ledger, now),
+        }
+    }
+
+    /// Requeues all deliveries at once, even while messages are being stored. The channel then counts as lost.
+    pub(crate) fn abandon(&mut self, reason: String, ledger: &mut DeliveryLedger, now: Moment) {
+        self.drain(CloseReason::Lost(reason), ledger, now);
+        self.admit_rest(ledger, now);
+        ledger.abandon_channel(self.channel);
+    }
+
+    /// Handles a proof that the channel is still open.
+    fn on_verified(&mut self, ledger: &mut DeliveryLedger, now: Moment) {
+        if let Some(sharing) = self.sharing.as_mut().filter(|_| self.end.is_none()) {
+            sharing.on_round_trip((ledger, self.channel), now);
         }
     }
 
@@ -459,6 +488,7 @@ impl<P> Consumer<P> {
     }
 
     fn drain(&mut self, end: CloseReason, ledger: &mut DeliveryLedger, now: Moment) {
+        self.note_first_open(ledger);
         let can_complete = matches!(end, CloseReason::Stopped | CloseReason::Blocked(_) | CloseReason::Resized(_));
         self.end = Some((end, if can_complete { now + self.options.drain_timeout } else { now }));
         ledger.drain_channel(self.channel);

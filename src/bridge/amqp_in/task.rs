@@ -1,63 +1,61 @@
-//! Runs one route to MSMQ: opens channels, and does the I/O for their [`Consumer`]s.
+//! Runs one route to MSMQ: opens channels, one after the other.
 
 mod burst;
+mod channel;
 mod factory;
 mod jose;
 mod prefetch;
 mod preparation;
+mod queue_watch;
 mod request;
 mod resending;
+mod returns;
 mod shared_ledger;
 mod unblocking;
 mod unsendable;
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use connector_api::{Connector, Delivery, Inlet, InletError, InletOptions, Status};
-use futures_util::FutureExt;
+use connector_api::{Connector, Inlet, InletOptions};
 use futures_util::future::BoxFuture;
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::OnceCell;
 
-use self::burst::{Burst, StoreCompletion};
+use self::burst::StoreCompletion;
 pub(crate) use self::factory::ConsumerFactory;
 use self::prefetch::Prefetch;
 use self::preparation::Packet;
+use self::returns::{NO_ACKNOWLEDGMENT, Returns};
 use self::shared_ledger::LedgerLink;
 use self::unblocking::describe;
-use super::consumer::{Action, CloseReason, Consumer, ConsumerOptions, Event, Sharing};
+use super::consumer::{CloseReason, ConsumerOptions, Event, Sharing};
 use crate::bridge::acks::takeovers::Takeovers;
-use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions};
+use crate::bridge::deliveries::ledger::ChannelOptions;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
 use crate::bridge::ids::rollback::RollbackGuard;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::queues::outgoing::OutgoingQueues;
+use crate::bridge::queues::outgoing::stall::MAX_ACK_DELAY;
 use crate::bridge::queues::refused::RefusedQueue;
 use crate::bridge::requests::Requests;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::bridge::services::Services;
 use crate::bridge::services::backoff::Backoff;
+use crate::bridge::services::disk_watch::DISK_HUNG;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::route_state::RouteState;
-use crate::bridge::services::{Services, fairness};
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Stop;
 use crate::store::{QueueId, StoreError};
-
-/// How long the broker may take to confirm the end of a channel.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A close that takes longer is not trusted: the connector may have stopped waiting for its settlements to take effect.
-const PROMPT_CLOSE: Duration = Duration::from_secs(2);
-/// A working destination acknowledges within ten seconds (MS-MQQB 3.1.3.2).
-const MAX_DRAIN: Duration = Duration::from_secs(15);
+use crate::telemetry::wait::Awaited;
 
 pub(crate) struct ConsumerTask {
     route: Arc<ReturnEntry>,
@@ -99,14 +97,16 @@ impl ConsumerTask {
         {
             self.note_queue(queue);
         }
-        let (mut backoff, mut last_end, mut prefetch) = (Backoff::new(), None, None);
+        let (mut backoff, mut last_end, mut prefetch, mut returns) = (Backoff::new(), None, None, Returns::default());
         loop {
             let channel = tokio::select! {
                 biased;
                 () = stop.requested() => break,
-                channel = self.open(last_end, &mut prefetch, &mut backoff) => channel,
+                channel = self.open(last_end, &mut prefetch, &mut returns, &mut backoff) => channel,
             };
-            last_end = Some(self.consume(channel, &mut backoff, &mut stop).await);
+            let (end, returned) = self.consume(channel, &mut backoff, &mut stop).await;
+            returns.on_close(&end, returned);
+            last_end = Some(end);
         }
         self.deliveries.with(|ledger, now| ledger.on_route_stopped(source, now));
         self.services.states.set(&config.name, RouteState::Stopped);
@@ -117,17 +117,26 @@ impl ConsumerTask {
         &self,
         last_end: Option<CloseReason>,
         last_prefetch: &mut Option<u16>,
+        returns: &mut Returns,
         backoff: &mut Backoff,
     ) -> OpenChannel {
         let config = &self.route.config;
+        self.route.counters.wait.begin(Some(Awaited::Answer), self.services.clock.now());
+        let (cause, mut has_waited) = match &last_end {
+            Some(CloseReason::Lost(reason)) => (Some(reason.as_str()), reason == DISK_HUNG),
+            Some(CloseReason::Unreachable(reason)) => (Some(reason.as_str()), true),
+            Some(CloseReason::Stalled) => (Some(NO_ACKNOWLEDGMENT), false),
+            _ => (None, false),
+        };
+        cause.into_iter().for_each(|cause| self.fail(cause.to_owned()));
         match &last_end {
             None => self.services.states.set(&config.name, RouteState::Waiting),
-            Some(CloseReason::Lost(reason) | CloseReason::Unreachable(reason)) => self.fail(reason.clone()),
-            Some(CloseReason::Stalled) => self.fail("the destination does not acknowledge messages".to_owned()),
-            Some(CloseReason::Blocked(obstacle)) => self.wait_until_cleared(obstacle).await,
+            Some(CloseReason::Blocked(obstacle)) => has_waited = self.wait_until_cleared(obstacle).await,
             Some(CloseReason::Overflow(shortfall)) => self.wait_for_space(*shortfall).await,
-            Some(CloseReason::Stopped | CloseReason::Resized(_)) => {}
+            Some(_) => {}
         }
+        self.wait_for_evidence(returns, cause.unwrap_or("they could not be stored"), has_waited).await;
+        self.services.disk.until(false).await;
         let wanted = match last_end {
             Some(CloseReason::Resized(wanted)) => Some(wanted),
             _ => None,
@@ -137,6 +146,7 @@ impl ConsumerTask {
         }
         let prefetch = self.next_prefetch(*last_prefetch, wanted).await;
         *last_prefetch = Some(prefetch.count);
+        let prefetch = self.limit_prefetch(prefetch, returns.prefetch_limit(config.to.quota));
         if let Some(destination) = self.required_destination() {
             // A machine with a full disk still accepts sessions. The messages already sent are the better probe.
             if matches!(last_end, Some(CloseReason::Unreachable(_) | CloseReason::Stalled | CloseReason::Blocked(_))) {
@@ -152,91 +162,6 @@ impl ConsumerTask {
         (self.connector.inlet(InletOptions { route, address, prefetch: prefetch.count }).await, prefetch, shared)
     }
 
-    async fn consume(
-        &self,
-        (mut inlet, prefetch, shared): OpenChannel,
-        backoff: &mut Backoff,
-        stop: &mut Stop,
-    ) -> CloseReason {
-        let mut connection = self.connector.inlet_status();
-        connection.mark_unchanged();
-        let (options, (sharing, mut link)) = (self.options(prefetch, inlet.round_trip().is_some()), shared.unzip());
-        let (mut consumer, has_former_records) = self.deliveries.with(|ledger, now| {
-            (Consumer::new(options, sharing, ledger, now), ledger.has_records_of(options.channel.former_source))
-        });
-        let (burst, mut completions) = Burst::new(self, consumer.channel());
-        let mut wakeups = self.deliveries.wakeups();
-        let own_wakeups = self.deliveries.wakeups_of(consumer.channel());
-        let mut interruption = pin!(self.interruption(stop));
-        let (mut event, mut round_trip) = (None, None);
-        let consuming = async {
-            loop {
-                let next = self.deliveries.with(|ledger, now| {
-                    if let Some(event) = event.take() {
-                        consumer.handle(event, ledger, now);
-                    }
-                    consumer.poll(ledger, now).ok_or_else(|| consumer.deadline(ledger))
-                });
-                match next {
-                    Ok(Action::Prepare(job)) => event = Some(self.prepare(job).await),
-                    Ok(Action::Store(message)) => burst.add(message).await,
-                    Ok(Action::Retry(messages)) => burst.retry(messages).await,
-                    Ok(Action::Resend(job, id, position)) => {
-                        let Some(link) = &mut link else { continue };
-                        event = Box::pin(self.resend(&mut link.takeover, job, id, position)).await.err();
-                    }
-                    Ok(Action::RoundTrip) => {
-                        round_trip = Some(inlet.round_trip().unwrap_or_else(|| std::future::ready(()).boxed()));
-                    }
-                    Ok(Action::Sharing(action)) => {
-                        let Some(link) = &mut link else { continue };
-                        event = Box::pin(self.share(link, action)).await.err();
-                    }
-                    Ok(Action::ReportRepeat(id)) => self.report_repeat(id.as_deref()),
-                    Ok(Action::ReportHealthy) => {
-                        backoff.reset();
-                        self.services.states.set(&self.route.config.name, RouteState::Forwarding);
-                    }
-                    Ok(Action::Close(end)) => break end,
-                    Err(deadline) => {
-                        event = tokio::select! {
-                            biased;
-                            Some(completion) = completions.recv() => Some(self.on_completion(completion)),
-                            event = &mut interruption, if !consumer.is_draining() => Some(event),
-                            event = LedgerLink::event(link.as_mut(), self), if !consumer.is_lost() => Some(event),
-                            () = completion(&mut round_trip) => Some(Event::RoundTrip),
-                            received = inlet.receive(), if consumer.wants_delivery() => {
-                                Some(self.on_received(received, inlet.marks_redeliveries(), has_former_records).await)
-                            }
-                            () = own_wakeups.notified() => None,
-                            _ = wakeups.changed(), if consumer.waits_for_ledger() => None,
-                            () = self.services.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => None,
-                        }
-                    }
-                }
-            }
-        };
-        let end = burst.around(Box::pin(consuming)).await;
-        drop((link, round_trip));
-        self.close(inlet, consumer.channel(), &end, &connection).await;
-        end
-    }
-
-    async fn close(
-        &self,
-        inlet: Box<dyn Inlet>,
-        channel: ChannelId,
-        end: &CloseReason,
-        connection: &watch::Receiver<Status>,
-    ) {
-        let prompt_until = self.services.clock.now() + PROMPT_CLOSE;
-        let is_closed = tokio::time::timeout(CLOSE_TIMEOUT, inlet.close()).await.is_ok()
-            && self.services.clock.now() < prompt_until;
-        if is_closed && !matches!(end, CloseReason::Lost(_)) && connection.has_changed().is_ok_and(|changed| !changed) {
-            self.deliveries.with(|ledger, _| ledger.on_close_confirmed(channel, self.fingerprinter.source()));
-        }
-    }
-
     fn options(&self, prefetch: Prefetch, has_round_trips: bool) -> ConsumerOptions {
         let from = &self.route.config.from;
         ConsumerOptions {
@@ -249,7 +174,7 @@ impl ConsumerTask {
                 is_shared: self.route.ledger().is_some(),
             },
             blocked_timeout: from.settle_after,
-            drain_timeout: self.shutdown_timeout.min(MAX_DRAIN),
+            drain_timeout: self.shutdown_timeout.min(MAX_ACK_DELAY),
             window: self.window_limits(prefetch),
             jitter: (self.services.chance)(),
         }
@@ -275,24 +200,6 @@ impl ConsumerTask {
         tokio::select! {
             () = stop.requested() => Event::Stop,
             Some(Ok(reason)) = probe.join_next() => Event::Unreachable(reason),
-        }
-    }
-
-    /// Not cancel safe.
-    async fn on_received(
-        &self,
-        received: Result<Delivery, InletError>,
-        marks_redeliveries: bool,
-        has_former_records: bool,
-    ) -> Event<Packet> {
-        match received {
-            Ok(delivery) => {
-                // An inlet with a backlog never suspends, which would starve the sender of a new outgoing queue.
-                fairness::charge(delivery.message.body.len()).await;
-                let identity = self.fingerprinter.identify(&delivery.message, marks_redeliveries, has_former_records);
-                Event::Delivered(delivery, identity)
-            }
-            Err(error) => Event::ChannelLost(error.to_string()),
         }
     }
 

@@ -57,6 +57,10 @@ impl Source {
         self.shares(other, Self::CONNECTOR) || self.shares(other, Self::DESTINATION)
     }
 
+    pub(crate) const fn has_ledger(self) -> bool {
+        self.0 & Self::LEDGER != 0
+    }
+
     pub(crate) const fn has_ledger_of(self, other: Self) -> bool {
         self.shares(other, Self::LEDGER)
     }

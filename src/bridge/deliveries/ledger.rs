@@ -100,6 +100,8 @@ pub(crate) struct DeliveryLedger {
     withdrawn: BTreeSet<RowKey>,
     channels: BTreeMap<ChannelId, Channel>,
     sources: BTreeMap<Source, RouteRecord>,
+    /// The configured routes that have a shared ledger, once they are known.
+    shared_routes: Option<Vec<Source>>,
     next_number: EntryNumber,
     next_channel: u64,
     last_order: u64,
@@ -178,6 +180,8 @@ struct RouteRecord {
     changed_at: Moment,
     /// Whether its shared ledger is known to have been in use.
     has_used_log: bool,
+    /// Grows whenever one of its messages leaves its outgoing queue, or is settled for the first time.
+    finished: u64,
 }
 
 const fn fingerprint_key(fingerprint: [u8; 16]) -> FingerprintKey {
@@ -284,6 +288,17 @@ impl DeliveryLedger {
     pub(crate) fn on_route_stopped(&mut self, source: Source, now: Moment) {
         let source = self.touch(source, now);
         source.routes = source.routes.saturating_sub(1);
+        self.resume_rows_without_route();
+    }
+
+    /// Returns a number that grows with the progress of a route.
+    pub(crate) fn finished(&self, source: Source) -> u64 {
+        self.sources.get(&source).map_or(0, |source| source.finished)
+    }
+
+    /// Returns the fingerprint of a channel's oldest open delivery.
+    pub(crate) fn first_open(&self, id: ChannelId) -> Option<[u8; 16]> {
+        Some(self.entry(*self.channels.get(&id)?.open.values().next()?)?.record.fingerprint)
     }
 
     pub(crate) fn has_records_of(&self, source: Source) -> bool {
@@ -377,6 +392,17 @@ impl DeliveryLedger {
         self.actions.extend(channel.to_requeue.into_iter().map(Action::Requeue));
         let source = self.touch(channel.options.source, now);
         source.channels = source.channels.saturating_sub(1);
+    }
+
+    /// Requeues a draining channel's deliveries at once. Their entries stay, as they do when its connection is lost.
+    pub(crate) fn abandon_channel(&mut self, id: ChannelId) {
+        let Some(channel) = self.channels.get_mut(&id) else { return };
+        for number in channel.open.values() {
+            for receipt in self.entries.get_mut(number).into_iter().flat_map(|entry| &mut entry.receipts) {
+                channel.to_requeue.push(std::mem::replace(receipt, Receipt::new(drop)));
+            }
+        }
+        self.actions.extend(channel.to_requeue.drain(..).map(Action::Requeue));
     }
 
     /// Returns the time since which a channel has had open deliveries without settling any.

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -111,6 +112,7 @@ impl OutgoingSender {
                 continue;
             }
             self.queue.state.waits();
+            self.queue.waits_for_ledger.store(false, Ordering::Relaxed);
             self.follow_address();
             let last_ip = context.connections.locator.last_ip(&self.queue.name);
             let opened = tokio::select! {
@@ -183,7 +185,7 @@ impl OutgoingSender {
                 return PauseReason::Moved;
             }
             self.act(Some(session)).await;
-            if !self.transmitter.is_quiet() || self.queue.sequence().unacknowledged() > 0 {
+            if self.has_sent_messages() {
                 self.queue.state.sends();
             } else {
                 self.queue.state.idles();
@@ -240,6 +242,8 @@ impl OutgoingSender {
 
     /// Waits for a reason to poll, other than the session. Cancel safe.
     async fn wait_for_work(&mut self, can_send: bool) {
+        let is_held = self.transmitter.waits_for_ledger() && !self.has_sent_messages();
+        self.queue.waits_for_ledger.store(is_held, Ordering::Relaxed);
         let deadline =
             self.transmitter.deadline(&self.queue.sequence()).filter(|_| can_send && self.epochs.is_current());
         let deadline = deadline.into_iter().chain(self.is_idle().then(|| self.queue.idle_from())).min();
@@ -379,6 +383,11 @@ impl OutgoingSender {
             queue.session_handle().set(session_handle.clone(), last);
         }
         has_better
+    }
+
+    /// Whether messages were sent and are still in the queue.
+    fn has_sent_messages(&self) -> bool {
+        !self.transmitter.is_quiet() || self.queue.sequence().unacknowledged() > 0
     }
 
     fn is_idle(&self) -> bool {

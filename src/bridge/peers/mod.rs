@@ -6,5 +6,5 @@ pub(super) mod locator;
 pub(super) mod network;
 pub(super) mod order_queue;
 pub(super) mod pulled_machines;
-mod reachability;
+pub(super) mod reachability;
 pub(super) mod return_addresses;

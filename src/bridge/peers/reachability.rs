@@ -15,10 +15,10 @@ impl Connections {
     /// Resolves once a session with the destination is open.
     pub(crate) async fn wait_until_reachable(&self, name: &FormatName, on_failure: impl Fn(String)) {
         let mut addresses = self.locator.changes();
-        while let Err(unreachable) = self.open(&self.locator.session_key(name), name).await {
-            on_failure(describe(&unreachable.reason));
+        while let Err(error) = self.open(&self.locator.session_key(name), name).await {
+            on_failure(unreachable(&error.reason));
             tokio::select! {
-                () = self.clock.sleep_until(unreachable.again_at) => {}
+                () = self.clock.sleep_until(error.again_at) => {}
                 () = self.pool.called_by(known_machine(name)) => {}
                 _ = addresses.changed() => {}
             }
@@ -30,7 +30,7 @@ impl Connections {
         loop {
             match self.open(&self.locator.session_key(&name), &name).await {
                 Ok(session_handle) => session_handle.closed().await,
-                Err(unreachable) => return describe(&unreachable.reason),
+                Err(error) => return unreachable(&error.reason),
             }
             self.clock.sleep(POLL_INTERVAL).await;
         }
@@ -44,6 +44,6 @@ impl Connections {
     }
 }
 
-fn describe(reason: &str) -> String {
+pub(crate) fn unreachable(reason: &str) -> String {
     format!("the destination is unreachable, and messages stay in the broker: {reason}")
 }

@@ -44,6 +44,7 @@ use crate::bridge::routes::{RouteServices, RouteTable, RouteTableError, listed_a
 use crate::bridge::security_checks::SecurityChecker;
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::Balances;
+use crate::bridge::services::disk_watch::DiskWatch;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::services::replay_command::ReplayCommand;
@@ -391,6 +392,7 @@ impl StopSignals {
 fn services(store: Store, config: &Config, clock: Clock, chance: fn() -> f64, decryptor: &BodyDecryptor) -> Services {
     store.reserve_for_short_queues();
     Services {
+        disk: DiskWatch::new(store.clone()),
         balances: Balances::new(store.clone(), clock),
         replay: ReplayCommand::new(config.source_files.first().map(PathBuf::as_path)),
         counters: Arc::default(),

@@ -129,6 +129,7 @@ impl RouteSupervisor {
         }
         let before = self.0.active_routes.now();
         self.0.active_routes.replace(Arc::clone(&next));
+        self.0.dependencies.consumers.set_routes(&next.return_routes);
         let wanted = next.routes();
         let State { running, ending, tasks, .. } = &mut *state;
         let RouteDependencies { services, reconnects, queue_opener, drain, .. } = &self.0.dependencies;

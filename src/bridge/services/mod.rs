@@ -5,6 +5,7 @@ pub(super) mod balance;
 pub(super) mod cpu_pool;
 pub(super) mod destination_cache;
 pub(super) mod discard;
+pub(super) mod disk_watch;
 pub(super) mod fairness;
 pub(super) mod kept_delivery;
 pub(super) mod live;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 
 use self::balance::Balances;
 use self::cpu_pool::CpuPool;
+use self::disk_watch::DiskWatch;
 use self::replay_command::ReplayCommand;
 use self::route_state::RouteStates;
 use crate::net::Clock;
@@ -31,6 +33,7 @@ use crate::telemetry::Counters;
 #[derive(Debug)]
 pub(crate) struct Services {
     pub(crate) store: Store,
+    pub(crate) disk: DiskWatch,
     pub(crate) clock: Clock,
     pub(crate) chance: fn() -> f64,
     pub(crate) counters: Arc<Counters>,

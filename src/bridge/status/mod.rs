@@ -194,6 +194,7 @@ impl BridgeView {
             self.outgoing.probe_locks();
             self.states.of("");
             // Sampled even if no status is requested, to know when a problem began.
+            self.internal.services.disk.sample(self.clock.now());
             self.outgoing.sample_stalls();
             self.recent_refusals();
         };

@@ -1,10 +1,11 @@
 //! The task that reports the state of the bridge in the log: problems, summaries and the heartbeat.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::BridgeView;
-use super::problems::lifecycle::{Change, Ending, Identity, ProblemTracker, Step};
+use super::problems::lifecycle::{Change, Ending, Flow, Identity, ProblemTracker, Step};
 use super::problems::{Audience, Problem};
 use super::summary::{self, Summaries};
 use crate::bridge::queue_admin::QueueKind;
@@ -12,6 +13,7 @@ use crate::bridge::services::queue_names::PREFIX;
 use crate::net::Stop;
 use crate::store::QueueId;
 use crate::telemetry::text::{counted, exact_span, span};
+use crate::telemetry::wait::Awaited;
 
 /// A check takes time for each route, so a bridge with thousands checks less often.
 const ROUTES_PER_SECOND: usize = 500;
@@ -46,7 +48,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
         let Ok((problems, reloads)) = checked else { continue };
         let (now, active) = (view.clock.now(), view.active_routes.now());
         let options = &active.log;
-        for change in tracker.observe(now, problems, reloads) {
+        for change in tracker.observe(now, problems, reloads, |problem| view.flow_of(problem)) {
             view.log_change(&change);
         }
         if now >= next_summary {
@@ -96,13 +98,35 @@ impl BridgeView {
         })
     }
 
-    /// Returns what waits in the bridge because of a problem.
-    fn backlog_of(&self, problem: &Problem) -> Option<Backlog> {
+    /// Returns the queues in which messages wait because of a problem.
+    fn queues_of(&self, problem: &Problem) -> Vec<QueueId> {
         let active = self.active_routes.now();
         let of_routes = problem.routes.iter().filter_map(|name| Some(active.routes.by_name(name)?.queue));
         let destinations = problem.facts.destinations.iter();
-        let of_destinations = destinations.filter_map(|name| self.store.find(&format!("{PREFIX}{name}")));
-        problem.facts.stops_messages.then(|| self.backlog(of_routes.chain(of_destinations)))
+        of_routes.chain(destinations.filter_map(|name| self.store.find(&format!("{PREFIX}{name}")))).collect()
+    }
+
+    /// Returns what waits in the bridge because of a problem.
+    fn backlog_of(&self, problem: &Problem) -> Option<Backlog> {
+        problem.facts.stops_messages.then(|| self.backlog(self.queues_of(problem).into_iter()))
+    }
+
+    /// Returns the messages of a problem that only messages can show. A connection shows by itself that it is back.
+    fn flow_of(&self, problem: &Problem) -> Flow {
+        if !problem.facts.stops_messages || problem.kind == "connector" {
+            return Flow::default();
+        }
+        let balance = self.internal.services.balances.of("", &self.queues_of(problem));
+        let (active, routes) = (self.active_routes.now(), problem.routes.iter().collect::<HashSet<_>>());
+        let waits = active
+            .return_routes
+            .iter()
+            .filter(|route| problem.kind == "route-stalled" && routes.contains(&route.config.name));
+        let in_bridge = Flow { waiting: balance.waiting, delivered: balance.delivered };
+        waits.map(|route| route.counters.wait.read()).fold(in_bridge, |sum, wait| {
+            let in_broker = if let Some(Awaited::Delivery(ready)) = wait.awaited { ready.into() } else { 0 };
+            Flow { waiting: sum.waiting + in_broker, delivered: sum.delivered + wait.progress }
+        })
     }
 
     fn log_change(&self, Change { identity, problem, step, duration }: &Change) {
@@ -201,6 +225,9 @@ fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s
             ("reloaded", format!("closed by a reload after {duration}"))
         }
         Ending::Reloaded => ("reloaded", format!("resolved by a reload after {duration}")),
+        Ending::Emptied => {
+            ("emptied", format!("closed after {duration}, as its messages are gone, though its cause may remain"))
+        }
         Ending::Quiet => ("quiet", format!("closed after {duration}, as it has not recurred for an hour")),
         Ending::Replaced => ("replaced", format!("replaced by another problem after {duration}")),
     };

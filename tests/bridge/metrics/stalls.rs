@@ -212,11 +212,11 @@ async fn neither_a_slow_queue_nor_pending_final_acknowledgments_are_a_stall() {
     for number in 0..8 {
         observed.setup.system.put("out", incoming(&number.to_string()));
     }
-    // The last message waits for seven minutes.
+    // The last message waits for five minutes.
     for message in &machine.wait_for(8).await[..8] {
         pass(SAMPLE).await;
-        pass(Duration::from_mins(1)).await;
-        assert!((60.0..300.0).contains(&observed.stalled_seconds(&destination).await));
+        pass(Duration::from_secs(40)).await;
+        assert!((40.0..300.0).contains(&observed.stalled_seconds(&destination).await));
         assert!(!observed.problems().await.to_string().contains("destination-stalled"));
         let acknowledgment = order_ack(machine.guid, observed.setup.guid, message);
         send_as(machine.guid, observed.bridge.address, [acknowledgment]).await;
@@ -226,6 +226,24 @@ async fn neither_a_slow_queue_nor_pending_final_acknowledgments_are_a_stall() {
     pass(Duration::from_mins(10)).await;
     assert_eq!(observed.stalled_seconds(&destination).await, 0.0);
     assert!(!observed.problems().await.to_string().contains("destination-stalled"));
+}
+
+#[tokio::test]
+async fn a_route_whose_broker_confirms_nothing_is_stalled() {
+    let setup = Setup::new("", &[("in", inward("orders", "x", ""))]);
+    setup.system.confirm_after(Duration::from_mins(5));
+    let observed = MonitoredBridge::start(setup).await;
+    assert!(send(observed.bridge.address, &[message("orders", 1)]).await);
+    until("it is published", || observed.bridge.report().routes[0].inflight_messages == 1).await;
+    // The first request for the problems begins the wait at the latest.
+    assert_eq!(observed.problems().await, json!([]));
+    pass(Duration::from_secs(61)).await;
+    let problem = observed.wait_for_problem("route in: the broker confirms nothing; no message has moved").await;
+    assert_eq!(problem["kind"], "route-stalled");
+    assert!(observed.bridge.report().ready);
+    pass(Duration::from_mins(5)).await;
+    until("it is confirmed", || observed.bridge.report().routes[0].queue_messages == 0).await;
+    assert_eq!(observed.problems().await, json!([]));
 }
 
 fn order_ack(machine: Guid, bridge: Guid, about: &UserMessage) -> UserMessage {

@@ -12,11 +12,11 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use testkit::{PrivateBroker, PrivateCluster, Release, require};
 
-use super::host::{BridgeHost, program};
+use super::host::BridgeHost;
 use super::run::ChaosRun;
 use super::senders::SenderGroup;
 use super::sink::SinkQueue;
-use super::{includes, number, pause, seeds, to_msmq};
+use super::{includes, number, pause, program, seeds, to_msmq};
 
 const SIZE: usize = PrivateCluster::SIZE;
 const QUEUE: &str = "invoices";
@@ -46,6 +46,7 @@ fn any_bridge_may_die_with_its_disk_and_any_node_may_fail() {
     if includes("to-msmq") {
         seeds().for_each(|seed| to_msmq::cluster::run(&cluster, seed));
     }
+    crate::swarm::stalls::a_standby_whose_node_was_cut_off_takes_over_at_once(&cluster);
 }
 
 fn to_amqp(cluster: &PrivateCluster) {

@@ -12,6 +12,7 @@ use test_support::setup::{Builder, Setup};
 use testkit::PortBlock;
 
 use super::balance::assert_balanced;
+use super::program;
 use super::senders::SenderGroup;
 use super::sink::SinkQueue;
 use crate::broker::unique;
@@ -27,11 +28,6 @@ pub(super) struct BridgeHost {
     exchange: String,
     setup: Setup,
     ports: PortBlock,
-}
-
-/// Returns the path of the executable under test.
-pub(super) fn program() -> PathBuf {
-    std::env::var_os("MQBRIDGE_CHAOS_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_mqbridge").into()).into()
 }
 
 impl BridgeHost {
@@ -70,19 +66,6 @@ impl BridgeHost {
 
     pub(super) fn write_route(&self, name: &str, text: &str) {
         self.setup.write(&format!("routes/{name}.toml"), text);
-    }
-
-    /// Adds an AMQP 1.0 connector and switches the route of `queue` to it.
-    pub(super) fn switch_to_amqp10(&self, queue: &str, uri: &str) {
-        let edit = |file: &str, old: &str, new: &str| {
-            let path = self.setup.path().join(file);
-            let text = fs::read_to_string(&path).unwrap();
-            assert!(text.contains(old), "{text}");
-            fs::write(path, text.replace(old, new)).unwrap();
-        };
-        edit("mqbridge.toml", "[log]", &format!("[connectors.bus]\ntype = 'amqp10'\nuris = ['{uri}']\n[log]"));
-        let older = format!("\"rabbit\"\nexchange = \"{}\"\nrouting_key = \"", self.exchange);
-        edit(&format!("routes/{queue}.toml"), &older, &format!("\"bus\"\naddress = \"/exchanges/{}/", self.exchange));
     }
 
     pub(super) fn address(&self) -> SocketAddr {
@@ -146,13 +129,6 @@ impl BridgeHost {
 
     pub(super) fn wait_until_consuming(&self) {
         self.bridge.as_ref().unwrap().wait_for_event("route_forwarding");
-    }
-
-    /// Waits until all queues are empty, including dead letters and messages that await a final acknowledgment.
-    pub(super) fn wait_until_queues_are_empty(&self) {
-        until("the bridge's queues are empty", || {
-            self.status()["queues"].as_array().unwrap().iter().all(|queue| queue["messages"] == 0)
-        });
     }
 
     fn ask(&self, arguments: &[&str]) -> Vec<u8> {

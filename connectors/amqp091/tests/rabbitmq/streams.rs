@@ -44,6 +44,26 @@ async fn a_declared_stream_is_read_in_order_and_keeps_only_its_latest_entries() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_that_subscribes_again_after_a_silence_misses_and_repeats_nothing() {
+    let peer = BrokerClient::shared().await;
+    let (connector, address, queue) = (connector(&[peer.uri()]), BrokerClient::nowhere(), peer.queue(&[]).await);
+    let name = address.routing_key.as_str();
+    connector.declare("route", vec![QueueDeclaration::stream(name, 1_000_000)]);
+    let mut reader = connector.stream("route", name).await.unwrap();
+    let inlet =
+        connector.inlet(InletOptions { route: "route".to_owned(), address: queue.routing_key, prefetch: 1 }).await;
+    for body in ["first", "second"] {
+        // Many short waits, as a route with other events makes them.
+        for _ in 0..60 {
+            assert!(timeout(Duration::from_millis(100), reader.next()).await.is_err());
+        }
+        inlet.append(name, body.into());
+        assert_eq!(timeout(TIMEOUT, reader.next()).await.unwrap().unwrap(), body);
+    }
+    peer.delete(name).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_stream_and_another_kind_of_queue_are_refused() {
     let peer = BrokerClient::shared().await;
     let (connector, queue) = (connector(&[peer.uri()]), peer.queue(&[]).await);

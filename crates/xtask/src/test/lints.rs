@@ -54,6 +54,8 @@ pub(super) fn run() -> Report {
     if report.require("cppcheck", "cppcheck", testkit::install_cppcheck_if_missing()).is_some() {
         let options = ["--quiet", "--enable=warning,style,portability", "--platform=win64", "--error-exitcode=1"];
         check(&mut report, "cppcheck", Command::new("cppcheck").args(options).arg("tests/e2e/on_wine"));
+        let options = options.map(|option| option.replace("win64", "unix64"));
+        check(&mut report, "cppcheck for Linux", Command::new("cppcheck").args(options).arg("tests/e2e/swarm"));
     }
     if let Some(program) = report.require("dotnet format", "dotnet", testkit::dotnet()) {
         // The other analyzers and the compiler would need RabbitMQ's client from NuGet.

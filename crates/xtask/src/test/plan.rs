@@ -13,8 +13,9 @@ pub(super) const START_SERVERS: [&str; 2] = ["prometheus::", "alerting::"];
 const SLOWEST: [&str; 7] = ["e2e", "rabbitmq", "bridge", "mqbridge-lib", "directory", "store", "brokers"];
 
 /// The modules of `e2e` that depend on the broker's behaviour under load and faults. They also run on RabbitMQ 4.
-const BROKER_FAULTS: [&str; 9] = [
+const BROKER_FAULTS: [&str; 10] = [
     "chaos::",
+    "swarm::",
     "full_disk::",
     "management::",
     "prefetch::",
@@ -110,8 +111,12 @@ fn jobs_of(binary: &TestBinary) -> Vec<Job<'_>> {
         "e2e" => vec![
             job("", &[], &BROKER_FAULTS),
             Job { is_heavy: true, ..job("-faults", &BROKER_FAULTS, &[]) },
-            // The cluster consists of RabbitMQ 4 nodes in every run.
-            Job { on_rabbitmq4: true, is_heavy: true, ..job("-faults-on-4", &BROKER_FAULTS, &["chaos::cluster"]) },
+            // The cluster consists of RabbitMQ 4 nodes in every run, and the stalls do not depend on the version.
+            Job {
+                on_rabbitmq4: true,
+                is_heavy: true,
+                ..job("-faults-on-4", &BROKER_FAULTS, &["chaos::cluster", "swarm::stalls"])
+            },
         ],
         "bridge" => vec![job("", &[], &["to_msmq::"]), job("-to-msmq", &["to_msmq::"], &[])],
         _ => vec![job("", &[], &[])],

@@ -11,6 +11,7 @@ use crate::bridge::deliveries::shared::{Change, Entry, EntryKind, InvalidEntry, 
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
+use crate::telemetry::wait::Awaited;
 
 /// How long the broker may take to deliver an entry that was appended.
 pub(crate) const LEDGER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,6 +34,8 @@ pub(crate) enum SharingEvent {
 pub(crate) enum SharingAction {
     /// Publish an entry to the stream, once.
     Append(Bytes),
+    /// Publish an entry to the stream through the consuming channel, if the connector can.
+    Verify(Bytes),
     /// Send the last resent message again.
     Repeat,
     /// Tell the destination that its negative final acknowledgments have been processed.
@@ -59,6 +62,8 @@ enum Phase {
     /// The `Join` was read back. A round trip has to show that the channel was still open then: a bridge that was
     /// suspended can hold deliveries that another one has long since completed.
     Joined,
+    /// The answer to the round trip waits behind a backlog that may not fit into memory. So an entry that is published
+    /// through the same channel, and read back, counts as an answer too.
     Verifying,
     Active,
 }
@@ -79,6 +84,10 @@ pub(crate) struct Sharing {
     /// Whether deliveries have lost their records. They come again as new messages, on the next channel.
     must_requeue: bool,
     report: Option<SharingAction>,
+    /// The entry of [`SharingAction::Verify`]. It changes nothing, and has a writer of its own.
+    proof: Bytes,
+    /// The number of changes that other bridges have appended.
+    pub(super) foreign_changes: u64,
 }
 
 impl Sharing {
@@ -88,6 +97,8 @@ impl Sharing {
             Entry { kind: EntryKind::Hello, queue, bridge, writer, stamp, changes: Vec::new(), sent: Vec::new() };
         let bytes = hello.encode();
         let sharing = Self {
+            proof: Entry { kind: EntryKind::Update, writer: !writer, ..hello.clone() }.encode(),
+            foreign_changes: 0,
             hello,
             log: SharedLog::default(),
             phase: Phase::Standby,
@@ -134,6 +145,10 @@ impl Sharing {
         self.is_voiding || self.must_requeue || self.takeover.as_ref().is_some_and(|it| !it.is_acknowledged())
     }
 
+    pub(super) fn awaited(&self) -> Option<Awaited> {
+        self.timeout_at.map(|_| Awaited::Ledger).or(self.takeover.as_ref().map(|_| Awaited::Takeover))
+    }
+
     pub(super) fn deadline(&self) -> Option<Moment> {
         self.timeout_at.into_iter().chain(self.takeover.as_ref().map(|takeover| takeover.repeat_at)).min()
     }
@@ -167,9 +182,14 @@ impl Sharing {
     pub(super) fn begin_round_trip(&mut self, now: Moment) -> bool {
         if self.phase == Phase::Joined {
             (self.phase, self.timeout_at) = (Phase::Verifying, Some(now + LEDGER_TIMEOUT));
+            self.report = Some(SharingAction::Verify(self.proof.clone()));
             return true;
         }
         false
+    }
+
+    pub(super) fn is_proof(&self, entry: &Bytes) -> bool {
+        *entry == self.proof
     }
 
     pub(super) fn on_round_trip(&mut self, (ledger, channel): (&mut DeliveryLedger, ChannelId), now: Moment) {
@@ -289,6 +309,8 @@ impl Sharing {
         if is_own {
             self.timeout_at = None;
             self.is_voiding &= ledger.log_queue(channel).is_some_and(|queue| !queue.is_empty());
+        } else {
+            self.foreign_changes += entry.changes.len() as u64;
         }
         match self.phase {
             Phase::Joining if is_own => self.phase = Phase::Joined,

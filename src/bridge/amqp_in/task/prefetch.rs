@@ -42,6 +42,19 @@ impl ConsumerTask {
         Prefetch { count, may_grow: unconsumed.is_some() }
     }
 
+    /// Lowers the prefetch of one channel to `limit`.
+    pub(super) fn limit_prefetch(&self, prefetch: Prefetch, limit: Option<u16>) -> Prefetch {
+        let Some(count) = limit.filter(|limit| *limit < prefetch.count) else { return prefetch };
+        tracing::info!(
+            event = "prefetch_changed",
+            route = %self.route.config.name,
+            from = prefetch.count,
+            to = count,
+            "the route has lowered its prefetch, because its deliveries keep going back for lack of space"
+        );
+        Prefetch { count, may_grow: false }
+    }
+
     /// Returns the prefetch to start with. Waits while the store can't be read.
     async fn stored_prefetch(&self) -> u16 {
         let (from, mut backoff) = (&self.route.config.from, Backoff::new());

@@ -17,7 +17,7 @@ const NEW_LEDGER: &str = "to go on with a new ledger, write another name in from
 
 /// The connections of one channel's [`Sharing`].
 pub(super) struct LedgerLink {
-    name: String,
+    pub(super) name: String,
     reader: Box<dyn StreamReader>,
     outlet: Box<dyn Outlet>,
     /// An entry counts when it is read back. Its confirm only tells why that will not happen.
@@ -123,6 +123,8 @@ impl ConsumerTask {
         let route = &self.route.config.name;
         match action {
             SharingAction::Append(entry) => link.append(entry).await,
+            // The caller has the inlet.
+            SharingAction::Verify(_) => {}
             SharingAction::Repeat => self.repeat(&mut link.takeover).await?,
             SharingAction::SettleRefusals => link.takeover.iter_mut().for_each(TakeoverSession::settle_refusals),
             SharingAction::EndTakeover(bridge, count) => {

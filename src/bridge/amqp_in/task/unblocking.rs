@@ -27,12 +27,15 @@ impl ConsumerTask {
         }
     }
 
-    pub(super) async fn wait_until_cleared(&self, obstacle: &BlockReason) {
-        let mut backoff = Backoff::new();
+    /// Returns whether it had to wait.
+    pub(super) async fn wait_until_cleared(&self, obstacle: &BlockReason) -> bool {
+        let (mut backoff, mut has_waited) = (Backoff::new(), false);
         while let Some(reason) = self.check(obstacle).await {
             self.fail(reason);
             self.services.clock.sleep(backoff.step((self.services.chance)())).await;
+            has_waited = true;
         }
+        has_waited
     }
 
     /// Returns why the route is still blocked, or `None` if it is not.

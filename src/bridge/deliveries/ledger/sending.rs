@@ -83,6 +83,7 @@ impl DeliveryLedger {
             }
             (entry.row, entry.outcome) = (RowState::Gone, outcome);
             let is_returned = !entry.is_settled && entry.receipts.is_empty();
+            self.sources.entry(entry.source()).or_default().finished += 1;
             if let Some(channel) = entry.channel {
                 self.end_stall(channel, outcome, now);
             }

@@ -93,6 +93,7 @@ impl DeliveryLedger {
         }
         channel.open.remove(&entry.order);
         channel.progress_at = now;
+        let is_first = !entry.is_settled;
         (entry.is_settled, entry.changed_at) = (true, now);
         if let Some(logged_id) = entry.logged_id.take() {
             self.by_logged_id.remove(&logged_id);
@@ -106,6 +107,7 @@ impl DeliveryLedger {
             self.actions.push_back(Action::WakeConsumer(id));
         }
         let source = self.sources.entry(channel.options.source).or_default();
+        source.finished += u64::from(is_first);
         source.unconfirmed.push_back(number);
         if source.unconfirmed.len() > source.prefetch.into() {
             source.unconfirmed.pop_front();

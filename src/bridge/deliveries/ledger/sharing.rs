@@ -168,9 +168,28 @@ impl DeliveryLedger {
         self.await_unconfirmed(options.source, options.prefetch);
     }
 
+    /// Notes which of the configured routes have a shared ledger.
+    pub(crate) fn set_shared_routes(&mut self, routes: Vec<Source>) {
+        self.shared_routes = Some(routes);
+        self.resume_rows_without_route();
+    }
+
+    /// Lets rows be sent that wait for a shared ledger which no route reads any more. All later rows would wait for them.
+    pub(super) fn resume_rows_without_route(&mut self) {
+        let Some(routes) = &self.shared_routes else { return };
+        let is_read = |source: Source| routes.iter().any(|it| it.is_related_to(source) && it.has_ledger_of(source));
+        let sources =
+            self.sources.iter().filter(|(source, it)| source.has_ledger() && it.routes == 0 && !is_read(**source));
+        self.resume_rows(sources.flat_map(|(_, route)| &route.entries).copied().collect());
+    }
+
     /// Lets rows be sent that wait for a shared ledger which their route no longer has.
     pub(super) fn resume_rows_of_other_ledgers(&mut self, source: Source) {
-        for number in self.shared_entries(source, false) {
+        self.resume_rows(self.shared_entries(source, false));
+    }
+
+    fn resume_rows(&mut self, numbers: Vec<EntryNumber>) {
+        for number in numbers {
             let Some(entry) = self.entries.get_mut(&number) else { continue };
             if let RowState::Logging(row) = entry.row {
                 entry.row = RowState::Sent(row);

@@ -24,6 +24,7 @@ use crate::bridge::peers::order_queue::is_order_queue;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::Balances;
+use crate::bridge::services::disk_watch::DiskWatch;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::config::check_sendable;
@@ -48,6 +49,7 @@ struct OutgoingTable {
     /// Identifies the queues that are local to this machine.
     admission: Arc<Admission>,
     store: Store,
+    disk: DiskWatch,
     clock: Clock,
     counters: Arc<Counters>,
     balances: Balances,
@@ -102,6 +104,7 @@ impl OutgoingQueues {
         let outgoing = Self(Arc::new(OutgoingTable {
             admission,
             store: services.store.clone(),
+            disk: services.disk.clone(),
             clock: services.clock,
             counters: Arc::clone(&services.counters),
             balances: services.balances.clone(),

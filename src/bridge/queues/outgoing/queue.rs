@@ -1,7 +1,7 @@
 //! The state of one outgoing queue, shared by its sender task and the code that applies acknowledgments.
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub(crate) struct OutgoingQueue {
     pub(crate) state: State,
     pub(crate) sent: AtomicU64,
     pub(crate) expired: AtomicU64,
+    /// Whether the ledger holds back the first message.
+    pub(crate) waits_for_ledger: AtomicBool,
     pub(super) stall: Mutex<StallTimer>,
     sequence: Mutex<OutgoingSequence>,
     /// The peer that transactional messages were last sent to since startup.
@@ -75,6 +77,7 @@ impl OutgoingQueue {
             id,
             sent: AtomicU64::new(0),
             expired: AtomicU64::new(0),
+            waits_for_ledger: AtomicBool::new(false),
             stall: Mutex::default(),
             sequence: Mutex::new(OutgoingSequence::new(numbering)),
             recipient: Mutex::default(),

@@ -10,6 +10,10 @@ use std::time::Duration;
 use super::OutgoingQueues;
 use super::queue::OutgoingQueue;
 use crate::mqqb::Moment;
+use crate::mqqb::wire::FormatName;
+
+/// A working destination acknowledges within ten seconds (MS-MQQB 3.1.3.2).
+pub(crate) const MAX_ACK_DELAY: Duration = Duration::from_secs(15);
 
 /// A queue that expiry has emptied continues its stall if the next message comes within this time. Otherwise messages with
 /// short time limits would hide a dead destination.
@@ -21,6 +25,8 @@ pub(crate) struct Stall {
     pub(crate) duration: Duration,
     /// The start of the stall, in Unix seconds.
     pub(crate) since: u64,
+    /// For how much of it the queue has been waiting for the destination, and not for a shared ledger or the disk.
+    pub(crate) on_destination: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,6 +34,7 @@ struct StallSample {
     waiting: u64,
     acknowledged: u64,
     expired: u64,
+    is_held: bool,
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +43,8 @@ pub(crate) struct StallTimer {
     start: Option<(Moment, u64)>,
     /// The last sample in which messages waited.
     last: (Moment, StallSample),
+    /// The last sample in which the bridge itself held the messages back.
+    held_at: Moment,
 }
 
 impl StallTimer {
@@ -53,7 +62,11 @@ impl StallTimer {
         }
         self.last = (now, counts);
         let (start, since) = *self.start.get_or_insert((now, unix_now));
-        Some(Stall { duration: now.saturating_since(start), since })
+        if counts.is_held {
+            self.held_at = now;
+        }
+        let on_destination = now.saturating_since(start.max(self.held_at));
+        Some(Stall { duration: now.saturating_since(start), since, on_destination })
     }
 }
 
@@ -64,6 +77,13 @@ impl OutgoingQueues {
         queues.iter().filter_map(|queue| self.sample(queue).map(|stall| (queue.name.to_string(), stall))).collect()
     }
 
+    /// Returns whether a destination has messages, and has acknowledged none for longer than a working one does.
+    pub(crate) fn is_silent(&self, name: &FormatName) -> bool {
+        self.by_name(name)
+            .and_then(|queue| self.sample(&queue))
+            .is_some_and(|stall| stall.on_destination > MAX_ACK_DELAY)
+    }
+
     fn sample(&self, queue: &OutgoingQueue) -> Option<Stall> {
         // The counters are read under the lock, so that concurrent samples apply in order.
         let mut timer = queue.stall.lock().unwrap_or_else(PoisonError::into_inner);
@@ -71,6 +91,7 @@ impl OutgoingQueues {
             waiting: self.0.store.depth(queue.id).messages,
             acknowledged: queue.sent.load(Ordering::Relaxed),
             expired: queue.expired.load(Ordering::Relaxed),
+            is_held: queue.waits_for_ledger.load(Ordering::Relaxed) || !self.0.disk.works(),
         };
         timer.sample(counts, self.0.clock.now(), self.0.clock.unix_now())
     }
@@ -86,7 +107,7 @@ mod tests {
         let mut stall = None;
         for &(second, waiting, acknowledged, expired) in samples {
             let now = Moment::from_start(Duration::from_secs(second));
-            stall = timer.sample(StallSample { waiting, acknowledged, expired }, now, 1000 + second);
+            stall = timer.sample(StallSample { waiting, acknowledged, expired, is_held: false }, now, 1000 + second);
             assert!(stall.is_none_or(|stall| stall.since + stall.duration.as_secs() == 1000 + second));
         }
         stall.map(|stall| stall.duration.as_secs())
@@ -101,6 +122,19 @@ mod tests {
     #[test]
     fn each_acknowledgment_restarts_the_timer() {
         assert_eq!(after(&[(0, 9, 0, 0), (200, 9, 1, 0), (400, 9, 2, 0), (410, 9, 2, 0)]), Some(10));
+    }
+
+    #[test]
+    fn the_time_that_the_bridge_holds_messages_back_is_not_the_destinations() {
+        let mut timer = StallTimer::default();
+        let stalls = [(0, false), (50, true), (70, false)].map(|(second, is_held)| {
+            let sample = StallSample { waiting: 1, is_held, ..StallSample::default() };
+            timer.sample(sample, Moment::from_start(Duration::from_secs(second)), 0)
+        });
+        assert_eq!(
+            stalls[2].map(|stall| [stall.duration, stall.on_destination].map(|it| it.as_secs())),
+            Some([70, 20])
+        );
     }
 
     #[test]

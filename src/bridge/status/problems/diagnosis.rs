@@ -54,7 +54,10 @@ impl Diagnosis {
     /// Explains why a route can't publish, consume or store.
     pub(super) fn of_route(reason: &str) -> Self {
         let address = || reason.find("exchange \"").and_then(|start| reason.get(start..)).unwrap_or("its address");
-        if let Some(name) = between(reason, "NOT_FOUND - no exchange ", " in vhost") {
+        if reason.starts_with("the same messages went back") {
+            // The cause in its parentheses may have separators of its own.
+            Self::of(&without_details(reason), "")
+        } else if let Some(name) = between(reason, "NOT_FOUND - no exchange ", " in vhost") {
             Self::new(format!("the broker has no exchange {name}"), "create it, or correct to.exchange")
         } else if let Some(name) = between(reason, "NOT_FOUND - no queue ", " in vhost") {
             let effect = Some("the broker may drop what is published for it".to_owned());

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use super::diagnosis::{Diagnosis, destination_reason};
 use super::observations::{DestinationFault, Observations, RouteFault, StoreFault, WaitingPlace};
-use super::{Problem, broker_settings, named_routes, refusals};
+use super::{Problem, broker_settings, named_routes, refusals, stalls};
 use crate::bridge::queue_admin::QueueKind;
+use crate::bridge::services::disk_watch::{DISK_HUNG, HUNG_AFTER};
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::status::refusals::RECENT;
 use crate::bridge::status::report::{ConnectorStatus, QueueStatus};
@@ -17,6 +18,10 @@ use crate::telemetry::text::{counted, span, without_numbers};
 
 /// The most replay commands that one problem shows. `mqbridge queue list` has all queues.
 const MAX_COMMANDS: usize = 10;
+
+/// When a destination that reports its failure counts as stalled. The alert `MqbridgeDestinationStalled` has the same
+/// threshold.
+const FAILING_BECOMES_STALLED: Duration = Duration::from_mins(5);
 
 const SENDERS_KEEP: &str = "senders keep new messages";
 
@@ -32,7 +37,11 @@ pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     problems.extend(seen.process.iter().map(|reason| process(reason)));
     problems.extend(seen.connectors.iter().map(|status| connector(status, &seen.routes)));
     problems.extend(routes(seen));
-    let by_cause = grouped(&seen.destinations, destination_key);
+    problems.extend(seen.stalls.iter().map(stalls::problem));
+    let destinations = seen.destinations.iter();
+    let destinations =
+        destinations.filter(|it| !it.queue.reason.as_ref().is_some_and(|why| follows_from_store(why, seen)));
+    let by_cause = grouped(destinations, destination_key);
     problems.extend(by_cause.into_iter().filter_map(|(key, faults)| destination(&key, &faults, seen)));
     problems.extend(seen.directory.as_deref().map(directory));
     problems.extend(seen.reload.as_ref().map(reload));
@@ -78,6 +87,13 @@ fn store(fault: &StoreFault) -> Problem {
             Problem::new("not-ready", "store.redb has been deleted, moved or replaced", effect, remedy)
                 .because(Some(reason))
         }
+        StoreFault::Hung => Problem::new(
+            "store-failing",
+            DISK_HUNG,
+            "senders and brokers keep new messages",
+            "check that disk, and the kernel's log; no restart is needed",
+        )
+        .because(Some(&format!("a write has been waiting for over {} s", HUNG_AFTER.as_secs()))),
         StoreFault::VolumeFull { free } => Problem::new(
             "disk-full",
             "the disk of state_dir is full",
@@ -135,10 +151,8 @@ fn connector(status: &ConnectorStatus, faults: &[RouteFault]) -> Problem {
 /// Returns the problems of routes that no other problem explains.
 fn routes(seen: &Observations) -> impl Iterator<Item = Problem> {
     let is_own = |fault: &&RouteFault| {
-        let is_about_store =
-            ["the volume of the store", "the store failed"].iter().any(|text| fault.reason.contains(text));
         fault.obstacle != Obstacle::Connector
-            && !(is_about_store && seen.store.is_some())
+            && !follows_from_store(&fault.reason, seen)
             && !seen.destinations.iter().any(|destination| explains(destination, fault))
     };
     let groups = grouped(seen.routes.iter().filter(is_own), |fault| {
@@ -148,6 +162,12 @@ fn routes(seen: &Observations) -> impl Iterator<Item = Problem> {
         without_numbers(if is_unnamed { &remedy } else { &cause })
     });
     groups.into_iter().filter_map(|(key, faults)| route(&key, &faults))
+}
+
+/// Returns whether a route or destination fails only because the store does.
+fn follows_from_store(reason: &str, seen: &Observations) -> bool {
+    seen.store.is_some()
+        && ["the volume of the store", "the store failed", DISK_HUNG].iter().any(|text| reason.contains(text))
 }
 
 fn diagnose(fault: &RouteFault) -> Diagnosis {
@@ -245,6 +265,7 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
         1 => (format!("destination {}", queue.destination), "is", "has"),
         count => (format!("{count} destinations"), "are", "have"),
     };
+    let stall = stall.filter(|stall| queue.reason.is_none() || stall.duration >= FAILING_BECOMES_STALLED);
     let (kind, state) = stall.map_or_else(
         || ("destination-failing", format!("{is} failing")),
         |stall| {

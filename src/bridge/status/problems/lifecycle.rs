@@ -42,6 +42,8 @@ struct Tracked {
     close_after: Duration,
     /// The number of reloads when the problem was last seen.
     reloads: u64,
+    /// Its messages at the last two times that it was seen. They may have moved right after it was last seen.
+    flows: [Flow; 2],
     gone_since: Option<Moment>,
     open: Option<Open>,
 }
@@ -51,6 +53,14 @@ struct Open {
     identity: Identity,
     next_reminder: Duration,
     remedies: Vec<String>,
+}
+
+/// The messages that a problem stops.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Flow {
+    pub(crate) waiting: u64,
+    /// Grows whenever one is delivered.
+    pub(crate) delivered: u64,
 }
 
 /// What the lines of a problem have in common, so that a collector can match them.
@@ -83,6 +93,8 @@ pub(crate) enum Ending {
     Resolved,
     /// It ended with a reload.
     Reloaded,
+    /// Its messages have expired or were removed, so nothing shows whether its cause is gone.
+    Emptied,
     /// Nothing more has happened for an hour.
     Quiet,
     /// Another problem has taken its place, so messages still wait.
@@ -91,13 +103,19 @@ pub(crate) enum Ending {
 
 impl ProblemTracker {
     /// Takes the current problems and the number of reloads so far. Returns what to log.
-    pub(crate) fn observe(&mut self, now: Moment, problems: Vec<Problem>, reloads: u64) -> Vec<Change> {
+    pub(crate) fn observe(
+        &mut self,
+        now: Moment,
+        problems: Vec<Problem>,
+        reloads: u64,
+        flow_of: impl Fn(&Problem) -> Flow,
+    ) -> Vec<Change> {
         self.closed.retain(|_, (at, _)| now.saturating_since(*at) < SOON);
         let order: Vec<_> = problems.iter().map(|problem| problem.facts.key.clone()).collect();
         for problem in problems {
-            self.track(now, problem, reloads);
+            self.track(now, flow_of(&problem), problem, reloads);
         }
-        let mut changes = self.close_missing(now, &order.iter().collect(), reloads);
+        let mut changes = self.close_missing(now, &order.iter().collect(), reloads, flow_of);
         for key in &order {
             changes.extend(self.tracked.get_mut(key).and_then(|tracked| tracked.advance(now, &mut self.opened)));
         }
@@ -118,7 +136,7 @@ impl ProblemTracker {
         self.tracked.values().map(|tracked| &tracked.problem).filter(|problem| problem.facts.stops_messages)
     }
 
-    fn track(&mut self, now: Moment, problem: Problem, reloads: u64) {
+    fn track(&mut self, now: Moment, flow: Flow, problem: Problem, reloads: u64) {
         // Routes report a lost connection for a moment after it is back.
         let follows_outage = problem.facts.connector.as_ref().is_some_and(|name| self.has_connector_problem(name));
         let open_after = if problem.facts.is_transient || follows_outage { OPEN_TRANSIENT_AFTER } else { OPEN_AFTER };
@@ -134,12 +152,22 @@ impl ProblemTracker {
                 open.identity.follow(&problem);
             }
             (tracked.problem, tracked.reloads, tracked.gone_since) = (problem, reloads, None);
+            tracked.flows = [tracked.flows[1], flow];
             return;
         }
         let before = self.closed.get(&problem.facts.key);
         let close_after = before.map_or(CLOSE_AFTER, |(_, before)| MAX_CLOSE_AFTER.min(*before * 2));
         let key = problem.facts.key.clone();
-        let tracked = Tracked { problem, since: now, open_after, close_after, reloads, gone_since: None, open: None };
+        let tracked = Tracked {
+            problem,
+            since: now,
+            open_after,
+            close_after,
+            reloads,
+            flows: [flow; 2],
+            gone_since: None,
+            open: None,
+        };
         self.tracked.insert(key, tracked);
     }
 
@@ -148,7 +176,13 @@ impl ProblemTracker {
         tracked.is_some_and(|tracked| tracked.open.is_some())
     }
 
-    fn close_missing(&mut self, now: Moment, present: &HashSet<&String>, reloads: u64) -> Vec<Change> {
+    fn close_missing(
+        &mut self,
+        now: Moment,
+        present: &HashSet<&String>,
+        reloads: u64,
+        flow_of: impl Fn(&Problem) -> Flow,
+    ) -> Vec<Change> {
         let is_over = |key: &String, tracked: &mut Tracked| {
             if present.contains(key) {
                 return false;
@@ -158,13 +192,20 @@ impl ProblemTracker {
         };
         let over: Vec<_> = self.tracked.extract_if(.., is_over).collect();
         let mut changes = Vec::new();
-        for (key, Tracked { problem, since, close_after, reloads: reloads_before, gone_since, open, .. }) in over {
+        for (key, Tracked { problem, since, close_after, reloads: reloads_before, flows, gone_since, open, .. }) in over
+        {
             let (Some(Open { identity, .. }), Some(end)) = (open, gone_since) else { continue };
+            let (before, after) = (flows[0], flow_of(&problem));
             let mut others = self.tracked.values().filter(|other| other.gone_since.is_none());
             let ending = if problem.facts.stops_messages && others.any(|other| replaces(&other.problem, &problem)) {
                 Ending::Replaced
             } else if problem.facts.lapses_at.is_some_and(|at| at <= end) {
                 Ending::Quiet
+            } else if flows.iter().any(|flow| flow.waiting > 0)
+                && after.waiting == 0
+                && after.delivered == before.delivered
+            {
+                Ending::Emptied
             } else if reloads == reloads_before {
                 Ending::Resolved
             } else {

@@ -10,6 +10,7 @@ mod grouping;
 pub(super) mod lifecycle;
 mod observations;
 mod refusals;
+mod stalls;
 #[cfg(test)]
 mod tests;
 

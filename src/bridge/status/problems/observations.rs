@@ -1,12 +1,13 @@
 //! Collects what is wrong with a bridge. It runs all the time, so it looks only at counts in memory, and copies
 //! nothing that is healthy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use connector_api::Status;
 
 use super::Audience;
+use super::stalls::Stalls;
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::stall::Stall;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
@@ -23,10 +24,7 @@ use crate::mqqb::Moment;
 use crate::store::VolumeSpace;
 use crate::telemetry::ReloadFailure;
 use crate::telemetry::refusal_causes::RefusalGroup;
-
-/// A stall counts as a problem after this long, which covers the first three resends of transactional messages. The
-/// alert `MqbridgeDestinationStalled` has the same threshold.
-const STALL_THRESHOLD: Duration = Duration::from_mins(5);
+use crate::telemetry::wait::{Awaited, STALL_THRESHOLD};
 
 #[derive(Debug, Default)]
 pub(super) struct Observations {
@@ -43,6 +41,7 @@ pub(super) struct Observations {
     pub(super) reviews: BTreeMap<String, BrokerReview>,
     pub(super) routes: Vec<RouteFault>,
     pub(super) destinations: Vec<DestinationFault>,
+    pub(super) stalls: Stalls,
     /// Why the directory is unreachable.
     pub(super) directory: Option<String>,
     pub(super) reload: Option<ReloadFailure>,
@@ -55,6 +54,7 @@ pub(super) struct Observations {
 #[derive(Debug)]
 pub(super) enum StoreFault {
     Missing(String),
+    Hung,
     VolumeFull { free: u64 },
     Unwritable,
 }
@@ -101,6 +101,22 @@ impl BridgeView {
         let mut reload = self.counters.reload_failure();
         // An error can quote the configuration.
         reload.iter_mut().filter(|_| audience == Audience::Anyone).for_each(|failure| failure.reason.clear());
+        let routes = self.route_faults(&active, audience);
+        let (destinations, held): (Vec<_>, Vec<_>) = self.destination_faults(&active).into_iter().partition(|fault| {
+            fault.queue.reason.is_some() || fault.stall.is_some_and(|stall| stall.on_destination >= STALL_THRESHOLD)
+        });
+        let stopped =
+            routes.iter().map(|fault| &fault.route).chain(destinations.iter().flat_map(|fault| &fault.routes));
+        let (stopped, disk_works) =
+            (stopped.map(String::as_str).collect::<HashSet<_>>(), self.internal.services.disk.works());
+        let is_explained = |route: &str| !disk_works || stopped.contains(route);
+        let mut stalls = self.stalls(&active, is_explained, now);
+        let held = held.into_iter().filter(|fault| fault.stall.is_some_and(|stall| stall.on_destination.is_zero()));
+        for route in held.flat_map(|fault| fault.routes).filter(|route| !is_explained(route)) {
+            if !stalls.values().flatten().any(|stalled| *stalled == route) {
+                stalls.entry(Awaited::Ledger).or_default().push(route);
+            }
+        }
         Observations {
             now,
             is_damaged: self.store.is_damaged(),
@@ -110,8 +126,9 @@ impl BridgeView {
             process: self.ports.now().closed.iter().filter(|_| !active.is_cut_off()).cloned().collect(),
             connectors: connector_faults(&active, audience),
             reviews: self.reviews.all().clone(),
-            routes: self.route_faults(&active, audience),
-            destinations: self.destination_faults(&active),
+            routes,
+            destinations,
+            stalls,
             directory: directory.as_ref().and_then(unreachable),
             reload,
             refusals: self.open_refusals(),
@@ -121,6 +138,9 @@ impl BridgeView {
     }
 
     fn store_fault(&self) -> Option<StoreFault> {
+        if self.internal.services.disk.is_hung() {
+            return Some(StoreFault::Hung);
+        }
         if let Err(error) = self.store.look_for_file() {
             return Some(StoreFault::Missing(error.to_string()));
         }

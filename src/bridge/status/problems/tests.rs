@@ -3,7 +3,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::diagnosis::Diagnosis;
-use super::lifecycle::{Ending, ProblemTracker, Step};
+use super::lifecycle::{Ending, Flow, ProblemTracker, Step};
 use super::*;
 use crate::bridge::queues::outgoing::stall::Stall;
 
@@ -97,7 +97,8 @@ fn symptoms_of_one_cause_are_one_problem() {
 fn a_failing_destination_that_stalls_is_the_same_problem() {
     let mut seen = seen(&json!({ "outgoing": [outgoing("win01", "refused")] }));
     let before = grouping::problems(&seen).remove(0);
-    seen.destinations[0].stall = Some(Stall { duration: Duration::from_mins(5), since: 1_800_000_000 });
+    seen.destinations[0].stall =
+        Some(Stall { duration: Duration::from_mins(5), since: 1_800_000_000, on_destination: Duration::ZERO });
     let stalled = "destination-stalled: destination win01 has made no progress for 5 min (since 2027-01-15T08:00:00Z), \
                    3 messages waiting: refused";
     assert_eq!(lines(&seen), [stalled]);
@@ -128,7 +129,8 @@ fn problem(remedy: &str) -> Problem {
 fn follow(seconds: u64, problems_at: impl Fn(u64) -> Vec<Problem>) -> Vec<(u64, Step, u64)> {
     let mut tracker = ProblemTracker::default();
     let lines = (0..seconds).flat_map(|second| {
-        let changes = tracker.observe(Moment::from_start(Duration::from_secs(second)), problems_at(second), 0);
+        let changes = tracker
+            .observe(Moment::from_start(Duration::from_secs(second)), problems_at(second), 0, |_| Flow::default());
         changes.into_iter().map(move |change| (second, change.step, change.duration.as_secs()))
     });
     lines.collect()
@@ -236,8 +238,28 @@ fn the_lines_of_a_problem_follow_a_renamed_route() {
     let mut routes = Vec::new();
     for (second, name) in [(0, "old"), (1, "old"), (120, "new")] {
         let problems = grouping::problems(&seen(&json!({ "return_routes": [failing(name, "mq", "no queue")] })));
-        let changes = tracker.observe(Moment::from_start(Duration::from_secs(second)), problems, 0);
+        let changes =
+            tracker.observe(Moment::from_start(Duration::from_secs(second)), problems, 0, |_| Flow::default());
         routes.extend(changes.into_iter().map(|change| (change.identity.number, change.identity.route.unwrap())));
     }
     assert_eq!(routes, [(1, "old".to_owned()), (1, "new".to_owned())]);
+}
+
+#[test]
+fn a_problem_is_resolved_only_if_its_messages_were_delivered_or_still_wait() {
+    let ending = |flows: [(u64, u64); 2]| {
+        let mut tracker = ProblemTracker::default();
+        let changes = (0..20).flat_map(|second| {
+            // The messages leave while the problem is seen for the last time.
+            let (waiting, delivered) = if second < 9 { (5, 100) } else { flows[usize::from(second > 9)] };
+            let problems = if second < 10 { vec![problem("a")] } else { Vec::new() };
+            tracker
+                .observe(Moment::from_start(Duration::from_secs(second)), problems, 0, |_| Flow { waiting, delivered })
+        });
+        changes.last().map(|change| change.step)
+    };
+    assert_eq!(ending([(5, 100), (0, 100)]), Some(Step::Closed(Ending::Emptied)));
+    assert_eq!(ending([(0, 100), (0, 100)]), Some(Step::Closed(Ending::Emptied)));
+    assert_eq!(ending([(0, 105), (0, 105)]), Some(Step::Closed(Ending::Resolved)));
+    assert_eq!(ending([(5, 100), (5, 100)]), Some(Step::Closed(Ending::Resolved)));
 }

@@ -23,18 +23,11 @@ pub(super) struct SourceQueue {
 pub(super) enum Ids {
     Unique,
     Missing,
-    /// Cycles through four kinds: none, unique, reused, and reused in MSMQ format.
-    Mixed,
 }
 
 impl Ids {
     pub(super) fn of(self, number: u32) -> Option<String> {
-        match (self, number % 4) {
-            (Self::Missing, _) | (Self::Mixed, 0) => None,
-            (Self::Unique, _) | (Self::Mixed, 1) => Some(format!("unique-{number}")),
-            (Self::Mixed, 2) => Some(format!("order-{}", number % 17)),
-            (Self::Mixed, _) => Some(format!(r"01010101-0101-4101-8101-010101010101\{}", 1 + number / 12)),
-        }
+        (self == Self::Unique).then(|| format!("unique-{number}"))
     }
 }
 

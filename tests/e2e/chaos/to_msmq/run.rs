@@ -78,7 +78,7 @@ impl<'a> ChaosRun<'a> {
 
     fn strike(&mut self, fault: InjectedFault) {
         let ReceiverState { highest, order_acknowledged, .. } = *self.world.receiver.state();
-        if self.world.route.is_transactional() && fault.interrupts() {
+        if fault.interrupts() {
             self.in_doubt += highest - order_acknowledged;
         }
         if std::env::var_os("MQBRIDGE_TEST_LOG").is_some() {
@@ -101,9 +101,6 @@ impl<'a> ChaosRun<'a> {
     pub(super) fn judge(mut self) {
         let published = self.world.queue.published;
         self.wait_until(|state| state.highest == published);
-        if let [host] = &self.world.hosts[..] {
-            host.wait_until_queues_are_empty();
-        }
         self.world.hosts.iter().for_each(BridgeHost::assert_balanced);
         self.world.hosts.iter_mut().for_each(BridgeHost::stop);
         let left = eventually("the queue has no consumer", || {

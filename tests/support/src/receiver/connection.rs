@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use mqbridge::mqqb::Moment;
 use mqbridge::mqqb::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
-use mqbridge::mqqb::wire::{FrameSplitter, MAX_PACKET_SIZE};
+use mqbridge::mqqb::wire::{FrameSplitter, Guid, MAX_PACKET_SIZE};
 
 use super::state::{ReceiverState, SequenceKey};
 use super::{OrderAckMode, POLL, guid};
@@ -23,6 +23,8 @@ pub(super) struct Connection {
     stream: TcpStream,
     input: BytesMut,
     session: Session,
+    /// The peer, once the session is open.
+    remote: Option<Guid>,
     /// Sequences that received a message since the last order acknowledgment.
     pending: HashSet<SequenceKey>,
     order_ack_due: Option<Moment>,
@@ -32,26 +34,39 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(stream: TcpStream) -> Self {
+    pub(super) fn accepted(stream: TcpStream) -> Self {
+        Self::new(stream, Session::acceptor(SessionSettings::new(guid()), Moment::ZERO))
+    }
+
+    pub(super) fn dialed(stream: TcpStream, remote: Guid) -> Self {
+        Self::new(stream, Session::initiator(SessionSettings::new(guid()), remote, Moment::ZERO))
+    }
+
+    fn new(stream: TcpStream, session: Session) -> Self {
         stream.set_nodelay(true).unwrap();
         stream.set_read_timeout(Some(POLL)).unwrap();
-        let start = Moment::from_start(Duration::ZERO);
         Self {
             stream,
             input: BytesMut::new(),
-            session: Session::acceptor(SessionSettings::new(guid()), start),
+            session,
+            remote: None,
             pending: HashSet::new(),
             order_ack_due: None,
-            last_order_ack: start,
+            last_order_ack: Moment::ZERO,
             in_flight: BTreeMap::new(),
         }
     }
 
     pub(super) fn serve(mut self, state: &Mutex<ReceiverState>, is_on: &AtomicBool) {
-        let (began, mut buffer) = (Instant::now(), vec![0; 1 << 17]);
-        while is_on.load(Ordering::SeqCst) && !self.session.is_closed() && self.read(&mut buffer) {
+        let (began, skipped_before, mut buffer) = (Instant::now(), state.lock().unwrap().skipped, vec![0; 1 << 17]);
+        while is_on.load(Ordering::SeqCst)
+            && !self.session.is_closed()
+            && let Some(length) = self.read(&mut buffer)
+        {
             {
-                let (mut state, now) = (state.lock().unwrap(), Moment::from_start(began.elapsed()));
+                let mut state = state.lock().unwrap();
+                let now = Moment::from_start(began.elapsed() + state.skipped.saturating_sub(skipped_before));
+                state.bytes_read += length;
                 self.receive(&mut state, now);
                 self.acknowledge(&mut state, now);
                 self.session.handle_timeout(now);
@@ -61,19 +76,21 @@ impl Connection {
                 break;
             }
         }
-        if let Some(remote) = self.session.remote() {
-            state.lock().unwrap().outboxes.entry(remote).or_default().extend(self.in_flight.into_values());
+        if let Some(remote) = self.remote {
+            let mut state = state.lock().unwrap();
+            state.outboxes.entry(remote).or_default().extend(self.in_flight.into_values());
+            state.sessions.entry(remote).and_modify(|count| *count -= 1);
         }
     }
 
-    /// Returns whether the connection is still open.
-    fn read(&mut self, buffer: &mut [u8]) -> bool {
+    /// Returns the number of bytes read, or `None` if the connection has ended.
+    fn read(&mut self, buffer: &mut [u8]) -> Option<usize> {
         match self.stream.read(buffer) {
             Ok(length) => {
                 self.input.extend_from_slice(&buffer[..length]);
-                length > 0
+                (length > 0).then_some(length)
             }
-            Err(error) => matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted),
+            Err(error) => matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted).then_some(0),
         }
     }
 
@@ -92,7 +109,8 @@ impl Connection {
                         self.session.settle(now, receipt, Settled::Stored);
                     }
                     Event::Acknowledged(token) => _ = self.in_flight.remove(&token),
-                    Event::Opened { .. } | Event::Writable | Event::Closed(_) => {}
+                    Event::Opened { remote } => *state.sessions.entry(*self.remote.insert(remote)).or_default() += 1,
+                    Event::Writable | Event::Closed(_) => {}
                 }
             }
         }

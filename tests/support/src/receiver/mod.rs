@@ -1,13 +1,13 @@
 //! A receiving queue manager that follows MS-MQQB. It shares the codec and the session layer with the bridge, but has its own
 //! duplicate detection, sequence checks, and order and final acknowledgments.
 //!
-//! Of each accepted message it keeps only the number in the first four bytes of the body (big-endian).
+//! It knows a message by its number: that in a label such as `#7`, or else in the first four bytes of the body (big-endian).
 
 mod connection;
 pub mod state;
 
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
@@ -76,6 +76,21 @@ impl ReferenceReceiver {
         self.running = Some((switch, thread::spawn(move || listen(&listener, &state, &is_on))));
     }
 
+    /// Opens a session with a queue manager that has none, if acknowledgments wait for it.
+    pub fn call_if_owing(&self, remote: Guid, address: SocketAddr) {
+        let is_owing = {
+            let state = self.state();
+            state.outboxes.get(&remote).is_some_and(|outbox| !outbox.is_empty())
+                && state.sessions.get(&remote).is_none_or(|count| *count == 0)
+        };
+        if let Some((is_on, _)) = self.running.as_ref().filter(|_| is_owing)
+            && let Ok(stream) = TcpStream::connect(address)
+        {
+            let (state, is_on) = (Arc::clone(&self.state), Arc::clone(is_on));
+            thread::spawn(move || Connection::dialed(stream, remote).serve(&state, &is_on));
+        }
+    }
+
     /// Closes the port and all connections without acknowledging anything more. [`ReceiverState`] survives.
     pub fn switch_off(&mut self) {
         if let Some((is_on, listening)) = self.running.take() {
@@ -95,7 +110,7 @@ fn listen(listener: &TcpListener, state: &Mutex<ReceiverState>, is_on: &AtomicBo
     thread::scope(|scope| {
         while is_on.load(Ordering::SeqCst) {
             match listener.accept() {
-                Ok((stream, _)) => _ = scope.spawn(|| Connection::new(stream).serve(state, is_on)),
+                Ok((stream, _)) => _ = scope.spawn(|| Connection::accepted(stream).serve(state, is_on)),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(POLL),
                 Err(error) => panic!("the receiver cannot accept: {error}"),
             }

@@ -1,7 +1,7 @@
 //! The receiver's persistent state, and the rules of MS-MQQB 3.1.5.8 that change it.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use mqbridge::mqqb::session::{Outgoing, SendToken};
@@ -25,8 +25,21 @@ pub struct ReceiverState {
     pub ignores_obsolete: bool,
     /// No packets are read while `highest` is at least this.
     pub pause_at: Option<u32>,
+    /// How many more messages are read; `None` for no limit.
+    pub allowance: Option<u32>,
+    /// The class of the final acknowledgments, if they are negative.
+    pub refusal: Option<MessageClass>,
+    /// How far the receiver's timers are ahead of real time.
+    pub skipped: Duration,
     /// The numbers of the accepted messages, in order of arrival.
     pub accepted: Vec<u32>,
+    /// The messages of `accepted`, if a test has set this to `Some`.
+    pub messages: Option<Vec<UserMessage>>,
+    /// The numbers of the accepted messages that have had a negative final acknowledgment.
+    pub refused: Vec<u32>,
+    pub bytes_read: usize,
+    /// The queue manager that sent the last accepted message.
+    pub last_sender: Option<Guid>,
     pub highest: u32,
     /// The queue manager that sent `highest`.
     pub active_sender: Option<Guid>,
@@ -35,8 +48,10 @@ pub struct ReceiverState {
     /// Duplicates, and messages out of sequence.
     pub discarded: u32,
     pub final_acks_sent: usize,
-    /// Acknowledgments that wait for a session with a queue manager. The receiver opens no sessions.
+    /// Acknowledgments that wait for a session with a queue manager.
     pub(super) outboxes: HashMap<Guid, VecDeque<Outgoing>>,
+    /// The number of open sessions with each queue manager.
+    pub(super) sessions: HashMap<Guid, usize>,
     history: DuplicateHistory,
     sequences: HashMap<SequenceKey, Sequence>,
     last_ordinal: u32,
@@ -44,13 +59,14 @@ pub struct ReceiverState {
 
 impl ReceiverState {
     pub(super) fn is_paused(&self) -> bool {
-        self.pause_at.is_some_and(|limit| self.highest >= limit)
+        self.allowance == Some(0) || self.pause_at.is_some_and(|limit| self.highest >= limit)
     }
 
     /// Processes a message. If it is transactional, returns its sequence, which needs an order acknowledgment even if
     /// the message is discarded.
     pub fn receive(&mut self, message: &UserMessage, sender: Guid) -> Option<SequenceKey> {
-        let number = u32::from_be_bytes(*message.properties.body.first_chunk().unwrap());
+        let number = number_of(message);
+        self.allowance = self.allowance.map(|left| left.saturating_sub(1));
         let (is_accepted, key) = match message.transaction() {
             None => (self.history.insert(message.id()), None),
             Some(header) => {
@@ -62,6 +78,8 @@ impl ReceiverState {
         };
         if is_accepted {
             self.accepted.push(number);
+            self.messages.iter_mut().for_each(|messages| messages.push(message.clone()));
+            self.last_sender = Some(sender);
             if number > self.highest {
                 (self.highest, self.active_sender) = (number, Some(sender));
             }
@@ -78,8 +96,9 @@ impl ReceiverState {
         let Some(previous_sequence_number) = sequence_number.checked_sub(1) else { return };
         self.order_acknowledged = self.order_acknowledged.max(sequence.last_message);
         let order = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };
-        let mut acks: Vec<_> =
-            sequence.finals.drain(..).map(|body| (MessageClass::ACK_RECEIVE, body.encode())).collect();
+        self.refused.extend(sequence.finals.iter().filter(|_| self.refusal.is_some()).map(|(number, _)| number));
+        let class = self.refusal.unwrap_or(MessageClass::ACK_RECEIVE);
+        let mut acks: Vec<_> = sequence.finals.drain(..).map(|(_, body)| (class, body.encode())).collect();
         let index = if self.order_acks == OrderAckMode::AtOnce { acks.len() } else { 0 };
         acks.insert(index, (MessageClass::ORDER_ACK, order.encode()));
         for (class, body) in acks {
@@ -87,6 +106,12 @@ impl ReceiverState {
             self.outboxes.entry(key.0).or_default().push_back(ack_packet(self.last_ordinal, class, body));
         }
     }
+}
+
+fn number_of(message: &UserMessage) -> u32 {
+    let label = message.properties.label.as_ref().map(ToString::to_string).unwrap_or_default();
+    let in_label = label.strip_prefix('#').and_then(|number| number.parse().ok());
+    in_label.unwrap_or_else(|| u32::from_be_bytes(*message.properties.body.first_chunk().unwrap()))
 }
 
 /// Builds an order or final acknowledgment packet (2.2.4, 2.2.5).
@@ -135,7 +160,8 @@ struct Sequence {
     number: u32,
     /// The number in the body of the last accepted message.
     last_message: u32,
-    finals: Vec<FinalAckBody>,
+    /// The final acknowledgments to send, each with the number of its message.
+    finals: Vec<(u32, FinalAckBody)>,
 }
 
 impl Sequence {
@@ -153,7 +179,8 @@ impl Sequence {
         let journals = UserHeader::POSITIVE_SOURCE_JOURNAL | UserHeader::NEGATIVE_SOURCE_JOURNAL;
         if header.has(TransactionHeader::FINAL_ACK) || message.user.flags & journals != 0 {
             let message = message.id();
-            self.finals.push(FinalAckBody { sequence_id, sequence_number, previous_sequence_number, message });
+            let body = FinalAckBody { sequence_id, sequence_number, previous_sequence_number, message };
+            self.finals.push((number, body));
         }
         true
     }

@@ -6,7 +6,7 @@ use rand::RngExt;
 
 use super::{Io, LedgerLink, Refusal, Write};
 use crate::bridge::amqp_in::consumer::{
-    Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage, TranslationJob, WindowLimits,
+    Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage, SharingAction, TranslationJob, WindowLimits,
 };
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::ledger::{ChannelOptions, DeliveryLedger};
@@ -191,6 +191,7 @@ impl Intake {
                     self.link.as_mut().unwrap().resend(message, position);
                 }
                 Some(Action::RoundTrip) => io.world.broker.begin_round_trip(self.channel),
+                Some(Action::Sharing(SharingAction::Verify(_))) if !io.world.broker.works(self.channel) => {}
                 Some(Action::Sharing(action)) => self.link.as_mut().unwrap().act(action, io.world),
                 Some(Action::ReportRepeat(_) | Action::ReportHealthy) => {}
                 Some(Action::Close(reason)) => {

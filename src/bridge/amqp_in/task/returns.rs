@@ -1,0 +1,139 @@
+//! Keeps a route from using up its messages: each return to the broker counts against a quorum queue's delivery limit.
+
+use std::time::Duration;
+
+use connector_api::Status;
+
+use super::ConsumerTask;
+use crate::bridge::amqp_in::consumer::{CloseReason, MAX_BACKLOG_BYTES, Returned};
+use crate::bridge::peers::reachability::unreachable;
+use crate::bridge::services::disk_watch::DISK_HUNG;
+use crate::config::Destination;
+
+const MAX_RETURNS: u32 = 3;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// What has failed must work for this long to count as repaired.
+const STEADY: Duration = Duration::from_secs(5);
+
+pub(super) const NO_ACKNOWLEDGMENT: &str = "the destination does not acknowledge messages";
+
+/// The latest channels of a route that ended with deliveries.
+#[derive(Debug, Default)]
+pub(super) struct Returns {
+    last: Option<Returned>,
+    /// How often in a row they have returned the same message first, with no progress in between.
+    count: u32,
+    /// How often in a row they have ended for lack of space, with or without progress.
+    shortages: u32,
+}
+
+impl Returns {
+    pub(super) fn on_close(&mut self, reason: &CloseReason, returned: Option<Returned>) {
+        self.shortages = if reason.is_lack_of_space() { self.shortages + 1 } else { 0 };
+        let Some(returned) = returned else { return };
+        let is_same = self.last.is_some_and(|last| (last.first, last.finished) == (returned.first, returned.finished));
+        (self.last, self.count) = (Some(returned), if is_same { self.count + 1 } else { 1 });
+    }
+
+    /// Whether the route may not consume. `finished` is the current value of [`Returned::finished`].
+    pub(super) fn are_exhausted(&self, finished: u64) -> bool {
+        self.count >= MAX_RETURNS && self.last.is_some_and(|last| last.finished == finished)
+    }
+
+    /// Returns a prefetch whose deliveries fit into memory and quota, if the usual one keeps overflowing them. Otherwise
+    /// its last messages would go back once for every quota of messages before them.
+    pub(super) fn prefetch_limit(&self, quota: u64) -> Option<u16> {
+        let size = self.last.filter(|_| self.shortages >= MAX_RETURNS)?.mean_size.max(1);
+        Some(u16::try_from(quota.min(MAX_BACKLOG_BYTES as u64) / 2 / size).unwrap_or(u16::MAX).max(1))
+    }
+}
+
+impl ConsumerTask {
+    pub(super) fn finished(&self) -> u64 {
+        self.deliveries.with(|ledger, _| ledger.finished(self.fingerprinter.source()))
+    }
+
+    /// Waits for evidence that the cause of the returns is gone: one of the route's messages is finished, or something
+    /// that the route needs has failed and works again. A reload counts too. `has_failed` is whether the route has already
+    /// seen such a failure.
+    pub(super) async fn wait_for_evidence(&self, returns: &mut Returns, cause: &str, mut has_failed: bool) {
+        let (clock, reloads) = (self.services.clock, self.services.counters.reloads().0);
+        let (mut connection, mut was_up, mut well_since) = (self.connector.inlet_status(), false, clock.now());
+        while returns.are_exhausted(self.finished()) {
+            clock.sleep(POLL_INTERVAL).await;
+            if self.services.counters.reloads().0 != reloads {
+                return *returns = Returns::default();
+            }
+            // A connection that is lost only while the route consumes, and is back at once, shows no other cause.
+            let is_lost_again = was_up && connection.has_changed().is_ok_and(|has_changed| has_changed);
+            let status = connection.borrow_and_update().clone();
+            was_up = matches!(status, Status::Up { .. });
+            let obstacle = self.find_obstacle().await;
+            if obstacle.is_some() || is_lost_again || !was_up {
+                has_failed |=
+                    obstacle.is_some() || is_lost_again || !matches!(status, Status::Connecting { attempt: 0, .. });
+                well_since = clock.now();
+                obstacle.into_iter().for_each(|reason| self.fail(reason));
+            } else if !has_failed {
+                self.fail(format!(
+                    "the same messages went back to the broker {MAX_RETURNS} times ({cause}), so the route has stopped \
+                     consuming before they reach a delivery limit; remove the cause, then run mqbridge reload"
+                ));
+            } else if clock.now() >= well_since + STEADY {
+                return;
+            }
+        }
+    }
+
+    /// Returns why a delivery could not get to the destination now, without taking one.
+    async fn find_obstacle(&self) -> Option<String> {
+        if !self.services.disk.works() {
+            return Some(if self.services.disk.is_hung() { DISK_HUNG } else { "the store failed" }.to_owned());
+        }
+        if self.route.ledger().is_some() && matches!(*self.connector.status().borrow(), Status::Blocked { .. }) {
+            return Some("the shared ledger takes no entries, because the broker has a resource alarm".to_owned());
+        }
+        let Destination::Fixed(name) = &self.route.config.to.queue else { return None };
+        match self.connections.open(&self.connections.locator.session_key(name), name).await {
+            Ok(_) => self.outgoing.is_silent(name).then(|| NO_ACKNOWLEDGMENT.to_owned()),
+            Err(error) => Some(unreachable(&error.reason)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bridge::amqp_in::consumer::DroppedDeliveries;
+
+    /// Returns the state after channels that have each returned a first message, with a number of finished ones.
+    fn after(reason: &CloseReason, channels: &[(u8, u64)]) -> Returns {
+        let mut returns = Returns::default();
+        for &(first, finished) in channels {
+            returns.on_close(reason, Some(Returned { first: [first; 16], finished, mean_size: 50_000 }));
+        }
+        returns
+    }
+
+    #[test]
+    fn three_returns_of_one_message_without_progress_stop_a_route() {
+        let mut returns = after(&CloseReason::Stalled, &[(1, 7); 2]);
+        returns.on_close(&CloseReason::Stalled, None);
+        assert!(!returns.are_exhausted(7));
+        let returns = after(&CloseReason::Stalled, &[(1, 7); 3]);
+        assert!(returns.are_exhausted(7) && !returns.are_exhausted(8));
+        assert!(
+            !after(&CloseReason::Stalled, &[(1, 7), (2, 7), (2, 7)]).are_exhausted(7),
+            "another bridge has progressed"
+        );
+        assert!(!after(&CloseReason::Stalled, &[(1, 6), (1, 7), (1, 7)]).are_exhausted(7), "equal messages");
+    }
+
+    #[test]
+    fn a_window_that_keeps_overflowing_shrinks_to_what_fits() {
+        let overflow = CloseReason::Overflow(DroppedDeliveries { queue: None, count: 1, bytes: 1 });
+        assert_eq!(after(&overflow, &[(1, 1), (2, 2)]).prefetch_limit(1 << 20), None);
+        let returns = after(&overflow, &[(1, 1), (2, 2), (3, 3)]);
+        assert_eq!([1 << 20, 1 << 30, 1].map(|quota| returns.prefetch_limit(quota)), [Some(10), Some(335), Some(1)]);
+    }
+}

@@ -1,0 +1,64 @@
+//! Reports the routes whose messages do not move, although nothing has failed.
+
+use std::collections::BTreeMap;
+
+use super::Problem;
+use crate::bridge::routes::active_routes::ActiveRoutes;
+use crate::bridge::status::BridgeView;
+use crate::mqqb::Moment;
+use crate::telemetry::wait::Awaited;
+
+/// The names of the stalled routes, by what they wait for.
+pub(super) type Stalls = BTreeMap<Awaited, Vec<String>>;
+
+impl BridgeView {
+    /// `is_explained` is whether another problem stops a route. The time of that does not count, because the route needs
+    /// a moment to recover from it.
+    pub(super) fn stalls(&self, active: &ActiveRoutes, is_explained: impl Fn(&str) -> bool, now: Moment) -> Stalls {
+        for route in active.routes.entries() {
+            let counts = route.counters.read();
+            let awaited = if counts.in_flight > 0 { Awaited::Confirm } else { Awaited::Preparation };
+            let progress = counts.confirmed + counts.returned + counts.set_aside + counts.dead_lettered;
+            route.counters.wait.note((self.store.depth(route.queue).messages > 0).then_some(awaited), progress, now);
+        }
+        let from_msmq = active.routes.entries().iter().map(|route| (&route.config.name, &route.counters.wait));
+        let to_msmq = active.return_routes.iter().map(|route| (&route.config.name, &route.counters.wait));
+        let mut stalls = Stalls::new();
+        for (name, wait) in from_msmq.chain(to_msmq) {
+            if is_explained(name) {
+                wait.begin(wait.read().awaited, now);
+            } else if let Some(awaited) = wait.overdue(now) {
+                let awaited = if let Awaited::Delivery(_) = awaited { Awaited::Delivery(0) } else { awaited };
+                stalls.entry(awaited).or_default().push(name.clone());
+            }
+        }
+        stalls
+    }
+}
+
+pub(super) fn problem((awaited, routes): (&Awaited, &Vec<String>)) -> Problem {
+    let (cause, remedy) = match awaited {
+        Awaited::Answer => ("the broker does not answer", "check the broker, and that the queue has a leader"),
+        Awaited::Confirm => ("the broker confirms nothing", "check its disk, and the leaders of its quorum queues"),
+        Awaited::Delivery(_) => (
+            "the broker delivers only to another consumer, which takes no more messages",
+            "rabbitmqctl list_consumers shows it; stop that program, or see the problems of that bridge",
+        ),
+        Awaited::Ledger => (
+            "the next message for the destination waits for a shared ledger",
+            "see the problems of the routes that send there, and check the ledger's stream",
+        ),
+        Awaited::Takeover => (
+            "the destination does not acknowledge the messages that another bridge has left in doubt",
+            "check that the machine can reach this bridge on TCP port 1801",
+        ),
+        Awaited::Preparation => (
+            "the bridge does not finish preparing the next message",
+            "check the directory, DNS and the disk of state_dir",
+        ),
+    };
+    let problem = Problem::new("route-stalled", cause, "no message has moved for over a minute", remedy);
+    let mut problem = problem.of_routes(routes.clone()).identified_by(&[cause]);
+    problem.facts.stops_messages = true;
+    problem
+}

@@ -1,0 +1,87 @@
+//! What the messages of a route wait for, and how long none of them has moved.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use crate::mqqb::Moment;
+
+/// Messages that wait this long without any of them moving are a problem, whatever the cause.
+pub(crate) const STALL_THRESHOLD: Duration = Duration::from_mins(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Awaited {
+    /// The broker's answer to a request, such as the start of a consumer.
+    Answer,
+    Confirm,
+    /// The broker has this many messages ready, and delivers none to this bridge.
+    Delivery(u32),
+    /// An entry of a shared ledger: the route's own, or that of another route with the same destination.
+    Ledger,
+    /// The order acknowledgment for the messages of another bridge.
+    Takeover,
+    /// Whatever the next message needs on the bridge itself, such as a key from the directory.
+    Preparation,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct RouteWait(Mutex<WaitReading>);
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct WaitReading {
+    pub(crate) awaited: Option<Awaited>,
+    /// Grows whenever a message of the route moves.
+    pub(crate) progress: u64,
+    since: Moment,
+}
+
+impl RouteWait {
+    /// Records the route's state. A wait continues, also for something else, until `progress` changes.
+    pub(crate) fn note(&self, awaited: Option<Awaited>, progress: u64, now: Moment) {
+        let mut state = self.state();
+        let continues = state.awaited.is_some() && state.progress == progress;
+        *state = WaitReading { awaited, progress, since: if continues { state.since } else { now } };
+    }
+
+    /// Begins a new wait.
+    pub(crate) fn begin(&self, awaited: Option<Awaited>, now: Moment) {
+        let mut state = self.state();
+        (state.awaited, state.since) = (awaited, now);
+    }
+
+    /// Leaves up to this much of the time so far out of the wait.
+    pub(crate) fn excuse(&self, time: Duration, now: Moment) {
+        let mut state = self.state();
+        state.since = now.min(state.since + time);
+    }
+
+    pub(crate) fn read(&self) -> WaitReading {
+        *self.state()
+    }
+
+    /// Returns what the route has been waiting for too long.
+    pub(crate) fn overdue(&self, now: Moment) -> Option<Awaited> {
+        let WaitReading { awaited, since, .. } = self.read();
+        awaited.filter(|_| now.saturating_since(since) >= STALL_THRESHOLD)
+    }
+
+    fn state(&self) -> MutexGuard<'_, WaitReading> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_progress_or_the_end_of_the_messages_ends_a_wait() {
+        let (wait, at) = (RouteWait::default(), |seconds| Moment::from_start(Duration::from_secs(seconds)));
+        wait.note(Some(Awaited::Answer), 0, at(100));
+        wait.note(Some(Awaited::Ledger), 0, at(150));
+        assert_eq!((wait.overdue(at(159)), wait.overdue(at(160))), (None, Some(Awaited::Ledger)));
+        wait.note(Some(Awaited::Ledger), 1, at(170));
+        assert_eq!((wait.overdue(at(229)), wait.overdue(at(230))), (None, Some(Awaited::Ledger)));
+        wait.note(None, 1, at(240));
+        assert_eq!(wait.overdue(at(900)), None);
+    }
+}

@@ -1,0 +1,179 @@
+//! A swarm test (Groce and others, 2012) of the real program against RabbitMQ. Each seed switches on a random subset of
+//! settings, workloads, faults and operators' actions; see `case.rs`. The test judges:
+//!
+//! * **Safety:** every message is delivered, kept, or discarded for a stated reason, with the promised duplicates and order.
+//! * **Progress:** once the faults have ended, the routes move again within 20 seconds.
+//! * **Truth:** a route that is stuck has a problem that names the right party, and a healthy one has none.
+//!
+//! Minutes pass in seconds, because `preload.c` lets the bridges' clocks skip while nobody has any work. A seed fixes the
+//! case, but not how the threads interleave. `cargo xtask chaos` selects seeds through the variables in `chaos.rs`.
+
+mod audit;
+mod backlogs;
+mod case;
+mod config;
+mod faults;
+mod host;
+mod known;
+mod message;
+mod preload;
+mod promise;
+mod rabbit;
+mod run;
+mod sender;
+pub(crate) mod stalls;
+mod world;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use testkit::{PrivateBroker, PrivateCluster, Release};
+
+use self::case::{ACKNOWLEDGE, Case, Direction, Scope};
+use self::rabbit::{Brokers, SHORT_CONSUMER_TIMEOUT};
+use self::world::World;
+use crate::chaos::{includes, number};
+
+/// A broken promise. The number is the index of the route.
+#[derive(Debug)]
+enum Violation {
+    Loss(usize, String),
+    Duplicates(usize, String),
+    Order(usize, String),
+    Progress(usize, String),
+    Truth(String),
+}
+
+impl Violation {
+    const fn route(&self) -> Option<usize> {
+        match self {
+            Self::Loss(route, _) | Self::Duplicates(route, _) | Self::Order(route, _) | Self::Progress(route, _) => {
+                Some(*route)
+            }
+            Self::Truth(_) => None,
+        }
+    }
+}
+
+impl std::fmt::Display for Violation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Loss(route, text) => write!(f, "safety of route {route}: {text}"),
+            Self::Duplicates(route, text) => write!(f, "safety of route {route}: repeated: {text}"),
+            Self::Order(route, text) => write!(f, "safety of route {route}: overtaken: {text}"),
+            Self::Progress(route, text) => write!(f, "progress of route {route}: {text}"),
+            Self::Truth(text) => write!(f, "truth: {text}"),
+        }
+    }
+}
+
+#[test]
+fn every_promise_holds_for_random_cases() {
+    let (seeds, failed) = (Mutex::new(seeds()), Mutex::new(Vec::new()));
+    let has_cluster = std::env::var_os("MQBRIDGE_CHAOS_CLUSTER").is_some();
+    let work = || {
+        let (mut broker, mut cluster) = (None, None);
+        while let Some(seed) = { seeds.lock().unwrap().next() } {
+            let brokers = if has_cluster {
+                Brokers::Cluster(cluster.get_or_insert_with(start_cluster))
+            } else {
+                Brokers::Private(broker.get_or_insert_with(start_broker))
+            };
+            match catch_unwind(AssertUnwindSafe(|| passes(seed, brokers))) {
+                Ok(true) => continue,
+                Ok(false) => {}
+                // The broker may still have a fault.
+                Err(_) => (broker, cluster) = (None, None),
+            }
+            failed.lock().unwrap().push(seed);
+        }
+    };
+    // Each worker has its own brokers, and waits more than it computes.
+    let workers = number("MQBRIDGE_CHAOS_WORKERS", 2);
+    std::thread::scope(|scope| (0..workers).for_each(|_| _ = scope.spawn(work)));
+    let failed = failed.into_inner().unwrap();
+    assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
+}
+
+fn start_broker() -> PrivateBroker {
+    let broker = PrivateBroker::running().unwrap();
+    Brokers::Private(&broker).prepare();
+    broker
+}
+
+fn start_cluster() -> PrivateCluster {
+    let cluster = PrivateCluster::running().unwrap();
+    Brokers::Cluster(&cluster).prepare();
+    cluster
+}
+
+/// Each version of RabbitMQ gets other seeds, unless the caller has chosen them.
+fn seeds() -> impl Iterator<Item = u64> {
+    const RUNS: u32 = 8;
+    let usual_first = if Release::of_this_run() == Release::Newest { RUNS } else { 0 };
+    let first = u64::from(number("MQBRIDGE_CHAOS_SEED", usual_first));
+    first..first + u64::from(number("MQBRIDGE_CHAOS_RUNS", RUNS))
+}
+
+fn scope(brokers: Brokers<'_>) -> Scope {
+    let is_cluster = matches!(brokers, Brokers::Cluster(_));
+    let direction = match (includes("to-amqp"), includes("to-msmq")) {
+        (true, true) => None,
+        (true, false) => Some(Direction::ToAmqp),
+        (false, _) => Some(Direction::ToMsmq),
+    };
+    let chosen = std::env::var("MQBRIDGE_CHAOS_ACKNOWLEDGE");
+    Scope {
+        has_amqp10: is_cluster || Release::of_this_run() == Release::Newest,
+        is_cluster,
+        direction,
+        acknowledge: ACKNOWLEDGE.into_iter().find(|setting| chosen.as_deref() == Ok(setting)),
+        messages: number("MQBRIDGE_CHAOS_BACKLOG", 2500),
+    }
+}
+
+/// Runs a seed, and prints its outcome.
+fn passes(seed: u64, brokers: Brokers<'_>) -> bool {
+    let (case, began) = (Case::draw(seed, scope(brokers)), Instant::now());
+    let outcome = run(&case, brokers, |world| world.run(&case));
+    let seconds = began.elapsed().as_secs();
+    match &outcome {
+        Ok(None) => eprintln!("seed {seed}: passed in {seconds} s"),
+        Ok(Some(known)) => eprintln!("seed {seed}: known fault in {seconds} s: {known}"),
+        Err(report) => eprintln!("seed {seed}: FAILED in {seconds} s: {report}\nend of seed {seed}"),
+    }
+    outcome.is_ok()
+}
+
+/// Runs `steps` in the world of a case, and audits the messages. Returns the known fault that it has met, or a report.
+fn run(
+    case: &Case,
+    brokers: Brokers<'_>,
+    steps: impl FnOnce(&mut World<'_>) -> Result<(), Violation>,
+) -> Result<Option<String>, String> {
+    if case.has_short_consumer_timeout {
+        brokers.set_consumer_timeout(SHORT_CONSUMER_TIMEOUT);
+    }
+    let mut world = World::new(case, brokers, scope(brokers));
+    let verdict = catch_unwind(AssertUnwindSafe(|| steps(&mut world).and_then(|()| world.audit())));
+    let outcome = match verdict {
+        Ok(Ok(())) => Ok(None),
+        Ok(Err(violation)) => match world.known_fault(&violation) {
+            Some(known) if std::env::var_os("MQBRIDGE_CHAOS_STRICT").is_none() => {
+                Ok(Some(format!("{known}: {violation}")))
+            }
+            _ => Err(format!("{violation}\n{case:?}\n{}", world.describe())),
+        },
+        Err(panic) => {
+            eprintln!("seed {}: FAILED with a panic\n{case:?}\n{}\nend of seed {0}", case.seed, world.describe());
+            std::panic::resume_unwind(panic)
+        }
+    };
+    world.hosts.clear();
+    world.client.delete_queues();
+    if case.has_short_consumer_timeout {
+        brokers.set_consumer_timeout(Duration::from_mins(30));
+    }
+    outcome
+}

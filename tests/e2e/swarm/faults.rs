@@ -1,0 +1,184 @@
+//! Begins and ends faults, and carries out the actions of crashes and operators.
+
+use rand::RngExt;
+use test_support::receiver::OrderAckMode;
+
+use super::case::{Action, Change, Direction, Fault};
+use super::preload::Disk;
+use super::rabbit::{Brokers, IdleConsumer};
+use super::world::World;
+use mqbridge::mqqb::wire::MessageClass;
+use testkit::Proxy;
+
+/// A fault that has begun.
+pub(super) struct ActiveFault {
+    pub(super) fault: Fault,
+    /// The bridge whose disk or node it has hit.
+    pub(super) host: usize,
+    order_acks: OrderAckMode,
+    consumers: Vec<IdleConsumer>,
+}
+
+impl World<'_> {
+    pub(super) fn begin(&mut self, fault: Fault) -> ActiveFault {
+        let host = match (fault, self.busy_host()) {
+            (Fault::NodeCutOff, host) => (host + 1) % self.hosts.len(),
+            (_, host) => host,
+        };
+        self.note(&format!("{fault:?} begins, bridge {host}"));
+        let mut active =
+            ActiveFault { fault, host, order_acks: self.windows.state().order_acks, consumers: Vec::new() };
+        self.routes.iter_mut().for_each(|route| route.promise.on_interruption(&route.case));
+        match fault {
+            Fault::WindowsOff => self.windows.switch_off(),
+            Fault::WindowsSilent | Fault::WindowsSlow => self.windows.state().allowance = Some(0),
+            Fault::OrderAcksWithheld => self.windows.state().order_acks = OrderAckMode::Withheld,
+            Fault::WindowsRefusesLate => {
+                let mut windows = self.windows.state();
+                (windows.order_acks, windows.refusal) = (OrderAckMode::Timer, Some(MessageClass::NACK_Q_PURGED));
+            }
+            Fault::DiskHung => self.hosts[host].preload.set_disk(Disk::Hung),
+            Fault::DiskFull => self.hosts[host].preload.set_disk(Disk::Full),
+            Fault::ConnectionsCut => self.proxies().for_each(Proxy::cut),
+            Fault::ConnectionsStalled => self.proxies().for_each(Proxy::stall),
+            Fault::BrokerFrozen => self.brokers.nodes().iter().for_each(|node| node.pause().unwrap()),
+            Fault::MemoryAlarm => self.set_memory_limit("1"),
+            Fault::OtherConsumer => {
+                // It becomes the active consumer when those before it are gone.
+                let routes = self.routes.iter().filter(|route| {
+                    route.case.settings.direction == Direction::ToMsmq && route.case.queue.has_single_active_consumer
+                });
+                let queues = routes.map(|route| route.names.queue(route.case.settings));
+                active.consumers = queues.map(|queue| self.client.consume_without_settling(&queue)).collect();
+                self.proxies().for_each(Proxy::drop_connections);
+            }
+            Fault::NodeCutOff => self.cluster().cut_off(host).unwrap(),
+        }
+        self.is_broker_usable = !matches!(fault, Fault::BrokerFrozen | Fault::MemoryAlarm | Fault::NodeCutOff);
+        active
+    }
+
+    pub(super) fn end(&mut self, ActiveFault { fault, host, order_acks, consumers }: ActiveFault) {
+        match fault {
+            Fault::WindowsOff => self.windows.switch_on(),
+            Fault::WindowsSilent | Fault::WindowsSlow | Fault::OrderAcksWithheld | Fault::WindowsRefusesLate => {
+                let mut windows = self.windows.state();
+                (windows.allowance, windows.order_acks, windows.refusal) = (None, order_acks, None);
+            }
+            Fault::DiskHung | Fault::DiskFull => self.hosts[host].preload.set_disk(Disk::Working),
+            Fault::ConnectionsCut | Fault::ConnectionsStalled => {
+                self.proxies().for_each(Proxy::drop_connections);
+                self.proxies().for_each(|proxy| proxy.heal().unwrap());
+            }
+            Fault::BrokerFrozen => self.brokers.nodes().iter().for_each(|node| node.resume().unwrap()),
+            Fault::MemoryAlarm => self.set_memory_limit("4GB"),
+            Fault::OtherConsumer => consumers.iter().for_each(|consumer| self.client.disconnect(consumer)),
+            Fault::NodeCutOff => self.cluster().rejoin(host).unwrap(),
+        }
+        self.is_broker_usable = true;
+        self.client.keep_pace();
+        self.note(&format!("{fault:?} ends"));
+    }
+
+    /// Returns whether an action is possible during a fault. A bridge neither stops nor starts without its disk, and the
+    /// test needs the broker to declare a changed route's queues.
+    pub(super) fn permits(&self, action: Action, fault: Option<Fault>) -> bool {
+        match action {
+            Action::DropConnections => true,
+            _ if matches!(fault, Some(Fault::DiskHung | Fault::DiskFull)) => false,
+            Action::KillBroker | Action::Reload(_) | Action::Restart(_) => self.is_broker_usable,
+            _ => true,
+        }
+    }
+
+    pub(super) fn act(&mut self, action: Action) {
+        let host = self.busy_host();
+        self.note(&format!("{action:?}, bridge {host}"));
+        self.routes.iter_mut().for_each(|route| route.promise.on_action(action, &route.case));
+        match action {
+            Action::Kill | Action::KillAndLoseDisk => {
+                self.hosts[host].process.as_ref().unwrap().signal("KILL");
+                self.hosts[host].reap();
+                if action == Action::KillAndLoseDisk {
+                    self.hosts[host].lose_disk();
+                }
+                self.hosts[host].start();
+            }
+            Action::Stop => self.restart(host),
+            Action::DropConnections => self.proxies().for_each(Proxy::drop_connections),
+            Action::KillBroker => {
+                let nodes = self.brokers.nodes();
+                nodes[self.random.random_range(0..nodes.len())].restart().unwrap();
+                self.client.keep_pace();
+            }
+            Action::Reload(change) => {
+                self.change(change);
+                (0..self.hosts.len()).for_each(|host| _ = self.command(host, &["reload"]).unwrap());
+            }
+            Action::Restart(change) => {
+                self.change(change);
+                (0..self.hosts.len()).for_each(|host| self.restart(host));
+            }
+            Action::Purge => {
+                for queue in self.occupied_queues(host, &["route", "outgoing"]) {
+                    let outcome = self.command(host, &["queue", "purge", &queue, "--yes"]);
+                    self.note(&format!("{queue}: {outcome:?}"));
+                }
+            }
+            Action::Replay => {
+                for queue in self.occupied_queues(host, &["dead-letter", "sub-queue"]) {
+                    // It fails if the messages are refused again.
+                    let outcome = self.command(host, &["queue", "replay", &queue]);
+                    self.note(&format!("{queue}: {outcome:?}"));
+                }
+            }
+        }
+    }
+
+    /// Returns the names of a bridge's queues of these kinds that have messages.
+    pub(super) fn occupied_queues(&self, host: usize, kinds: &[&str]) -> Vec<String> {
+        let status = self.hosts[host].status();
+        let queues = status["queues"].as_array().unwrap().iter();
+        let occupied = queues.filter(|queue| queue["messages"] != 0 && kinds.iter().any(|kind| queue["kind"] == *kind));
+        // The acknowledgments for senders are not the test's messages.
+        let names = occupied.map(|queue| queue["name"].as_str().unwrap().to_owned());
+        names.filter(|name| !name.contains("PRIVATE=")).collect()
+    }
+
+    fn restart(&mut self, host: usize) {
+        // A stop fails if it leaves messages unconfirmed.
+        if !self.stop(host) {
+            self.note("the stop has failed");
+        }
+        self.hosts[host].start();
+    }
+
+    fn change(&mut self, change: Change) {
+        let route = &mut self.routes[0];
+        let before = route.case.settings;
+        route.case.settings = before.changed(change, self.scope);
+        route.promise.on_change(change, before, &route.case);
+        let settings = route.case.settings;
+        self.note(&format!("{settings:?}"));
+        self.configure();
+    }
+
+    /// Returns the bridge that has last sent to Windows, or else the first.
+    pub(super) fn busy_host(&self) -> usize {
+        let sender = self.windows.state().last_sender;
+        self.hosts.iter().position(|host| Some(host.guid) == sender).unwrap_or(0)
+    }
+
+    fn proxies(&self) -> impl Iterator<Item = &Proxy> {
+        self.hosts.iter().flat_map(|host| &host.proxies)
+    }
+
+    fn set_memory_limit(&self, limit: &str) {
+        self.brokers.nodes()[0].rabbitmqctl(&["set_vm_memory_high_watermark", "absolute", limit]).unwrap();
+    }
+
+    fn cluster(&self) -> &testkit::PrivateCluster {
+        let Brokers::Cluster(cluster) = self.brokers else { panic!("this fault needs a cluster") };
+        cluster
+    }
+}

@@ -1,0 +1,140 @@
+//! One bridge of a run: its process, its folder, and its connections to the broker's nodes.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use mqbridge::mqqb::wire::Guid;
+use serde_json::Value;
+use test_support::process::{BridgeProcess, TIMEOUT};
+use test_support::setup::Setup;
+use testkit::{PortBlock, Proxy};
+
+use super::config;
+use super::preload::Preload;
+use super::rabbit::Brokers;
+use crate::chaos::program;
+
+pub(super) struct Host {
+    pub(super) process: Option<BridgeProcess>,
+    pub(super) guid: Guid,
+    pub(super) preload: Preload,
+    /// One for each node, beginning with the one that the bridge tries first.
+    pub(super) proxies: Vec<Proxy>,
+    name: String,
+    lost_disks: u32,
+    /// The logs of the processes that have ended.
+    former_log: Vec<Value>,
+    setup: Setup,
+    ports: PortBlock,
+}
+
+impl Host {
+    pub(super) fn new(index: usize, brokers: Brokers<'_>, has_amqp10: bool, machines: &str) -> Self {
+        let (name, ports, nodes) = (format!("bridge{index}"), PortBlock::claim().unwrap(), brokers.nodes());
+        let own_first = nodes.iter().cycle().skip(index).take(nodes.len());
+        let proxies: Vec<_> = own_first.map(|node| Proxy::to(node.port()).unwrap()).collect();
+        let uris: Vec<_> = proxies.iter().map(|proxy| proxy.uri() + "?heartbeat=65535").collect();
+        let setup = config::bridge(&name, [ports.port(0), ports.port(1)], &uris, has_amqp10, machines);
+        let preload = Preload::create(setup.path().join("preload"));
+        Self {
+            process: None,
+            guid: Guid::NULL,
+            preload,
+            proxies,
+            name,
+            lost_disks: 0,
+            former_log: Vec::new(),
+            setup,
+            ports,
+        }
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        ([127, 0, 0, 1], self.ports.port(0)).into()
+    }
+
+    pub(super) fn write_routes(&self, routes: &[(String, String)]) {
+        let folder = self.setup.path().join("routes");
+        fs::remove_dir_all(&folder).unwrap();
+        fs::create_dir(&folder).unwrap();
+        for (name, text) in routes {
+            self.setup.write(&format!("routes/{name}.toml"), text);
+        }
+    }
+
+    pub(super) fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.setup.path().join(file)).unwrap()
+    }
+
+    pub(super) fn write(&self, file: &str, text: &str) {
+        self.setup.write(file, text);
+    }
+
+    pub(super) fn start(&mut self) {
+        let mut command = self.command(&["run"]);
+        self.preload.load_into(&mut command);
+        let process = BridgeProcess::spawn(command);
+        let started = process.wait_for(|line| line["guid"].is_string() || line["not_json"].is_string());
+        self.guid = started["guid"].as_str().unwrap_or_else(|| panic!("{:?}", process.log())).parse().unwrap();
+        self.process = Some(process);
+        test_support::process::until("the bridge answers", || self.get("/livez").is_some());
+    }
+
+    /// Waits for the end of the process, and returns whether it has succeeded.
+    pub(super) fn reap(&mut self) -> bool {
+        let mut process = self.process.take().unwrap();
+        let status = process.wait();
+        self.former_log.extend(process.log());
+        status.success()
+    }
+
+    pub(super) fn lose_disk(&mut self) {
+        fs::remove_dir_all(self.setup.path().join("state")).unwrap();
+        self.lost_disks += 1;
+    }
+
+    /// Starts one of the operator's commands. It writes to the file `output`, so that it never blocks.
+    pub(super) fn ask(&self, arguments: &[&str]) -> Child {
+        let output = fs::File::create(self.setup.path().join("output")).unwrap();
+        self.command(arguments).stderr(output.try_clone().unwrap()).stdout(output).spawn().unwrap()
+    }
+
+    pub(super) fn status(&self) -> Value {
+        let text = test_support::process::eventually("the bridge shows its status", || self.get("/status.json"));
+        serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
+    }
+
+    pub(super) fn log(&self) -> Vec<Value> {
+        let mut lines = self.former_log.clone();
+        lines.extend(self.process.iter().flat_map(BridgeProcess::log));
+        lines
+    }
+
+    /// Waits until the bridge has had a turn. Returns its CPU time, and its traffic with the broker in bytes.
+    pub(super) fn activity(&self) -> (Duration, usize) {
+        let _ = self.get("/livez");
+        let threads = self.process.iter().flat_map(|it| fs::read_dir(format!("/proc/{}/task", it.pid()))).flatten();
+        let statistics = threads.flatten().flat_map(|thread| fs::read_to_string(thread.path().join("schedstat")));
+        let nanoseconds = statistics.filter_map(|line| line.split(' ').next()?.parse::<u64>().ok()).sum();
+        (Duration::from_nanos(nanoseconds), self.proxies.iter().map(Proxy::bytes_forwarded).sum())
+    }
+
+    fn get(&self, path: &str) -> Option<String> {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.ports.port(1))).ok()?;
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").as_bytes()).ok()?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).ok()?;
+        answer.split_once("\r\n\r\n").filter(|(head, _)| head.contains(" 200 ")).map(|(_, body)| body.to_owned())
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(program());
+        command.args(arguments).arg("--config").arg(self.setup.config()).stdin(Stdio::null());
+        command.env("STORE", format!("{}-{}", self.name, self.lost_disks));
+        command
+    }
+}

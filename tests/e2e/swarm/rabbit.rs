@@ -1,0 +1,248 @@
+//! The broker of a run, as its applications and its operator use it.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use lapin::message::Delivery;
+use lapin::options::{
+    BasicConsumeOptions, BasicGetOptions, BasicPublishOptions, BasicQosOptions, ConfirmSelectOptions,
+    ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions,
+};
+use lapin::types::{AMQPValue, FieldTable};
+use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, Consumer, ExchangeKind};
+use test_support::process::TIMEOUT;
+use testkit::{PrivateBroker, PrivateCluster};
+use tokio::runtime::Runtime;
+
+use super::case::{Direction, Ids, RouteCase};
+use super::config::Names;
+use super::message::{Kind, Message, TIME_LIMIT_SECONDS};
+use crate::broker::unique;
+
+/// In real time, like all of RabbitMQ's timers.
+pub(super) const SHORT_CONSUMER_TIMEOUT: Duration = Duration::from_secs(6);
+
+#[derive(Clone, Copy)]
+pub(super) enum Brokers<'a> {
+    Private(&'a PrivateBroker),
+    Cluster(&'a PrivateCluster),
+}
+
+impl<'a> Brokers<'a> {
+    pub(super) fn nodes(self) -> &'a [PrivateBroker] {
+        match self {
+            Self::Private(broker) => std::slice::from_ref(broker),
+            Self::Cluster(cluster) => cluster.nodes(),
+        }
+    }
+
+    /// Lets the nodes accept any heartbeat, also after a restart: their clocks skip nothing.
+    pub(super) fn prepare(self) {
+        for node in self.nodes() {
+            let file = node.directory().join("rabbitmq.conf");
+            std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + "heartbeat = 0\n").unwrap();
+            node.rabbitmqctl(&["eval", "application:set_env(rabbit, heartbeat, 0)."]).unwrap();
+        }
+    }
+
+    pub(super) fn set_consumer_timeout(self, timeout: Duration) {
+        let settings = format!("[{{consumer_timeout, {}}}, {{channel_tick_interval, 1000}}]", timeout.as_millis());
+        for node in self.nodes() {
+            node.rabbitmqctl(&["eval", &format!("application:set_env([{{rabbit, {settings}}}]).")]).unwrap();
+        }
+    }
+}
+
+pub(super) struct Client {
+    uri: String,
+    channel: Option<(Channel, Connection)>,
+    /// A quorum queue whose confirms show that the broker keeps up.
+    pace: String,
+    declared: Vec<String>,
+    // Dropped last, because the connections run on it.
+    runtime: Runtime,
+}
+
+/// A consumer that holds one message, and never settles it.
+pub(super) struct IdleConsumer(Connection, #[expect(dead_code, reason = "a drop would cancel it")] Consumer);
+
+impl Client {
+    pub(super) fn connect(brokers: Brokers<'_>) -> Self {
+        let uri = brokers.nodes()[0].uri();
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let mut client = Self { uri, channel: None, pace: unique("pace"), declared: Vec::new(), runtime };
+        client.declare(&client.pace.clone(), &[("x-queue-type", text("quorum")), ("x-max-length", 1.into())]);
+        client
+    }
+
+    /// Declares what the current settings of a route need.
+    pub(super) fn declare_route(&mut self, route: &RouteCase, names: &Names) {
+        let RouteCase { settings, queue, .. } = *route;
+        self.declare(&names.dead(), &[]);
+        let mut arguments = vec![("x-dead-letter-exchange", text(&names.dead()))];
+        arguments.push(("x-queue-type", text(if queue.is_quorum { "quorum" } else { "classic" })));
+        if settings.direction == Direction::ToMsmq {
+            arguments.push(("x-single-active-consumer", queue.has_single_active_consumer.into()));
+            let limit = queue.delivery_limit.filter(|_| queue.is_quorum);
+            arguments.extend(limit.map(|limit| ("x-delivery-limit", limit.cast_signed().into())));
+        }
+        self.declare(&names.queue(settings), &arguments);
+        if let Some(ledger) = names.ledger(settings) {
+            self.declare(&ledger, &[("x-queue-type", text("stream"))]);
+        }
+    }
+
+    /// Declares a queue, and a fanout exchange of the same name that leads to it.
+    fn declare(&mut self, name: &str, arguments: &[(&str, AMQPValue)]) {
+        if self.declared.iter().any(|declared| declared == name) {
+            return;
+        }
+        self.declared.push(name.to_owned());
+        self.retry(async |channel| {
+            let (mut table, none) = (FieldTable::default(), FieldTable::default);
+            arguments.iter().for_each(|(key, value)| _ = table.insert((*key).into(), value.clone()));
+            channel.queue_declare(name.into(), QueueDeclareOptions::durable(), table).await?;
+            let durable = ExchangeDeclareOptions { durable: true, ..Default::default() };
+            channel.exchange_declare(name.into(), ExchangeKind::Fanout, durable, none()).await?;
+            channel.queue_bind(name.into(), name.into(), "".into(), QueueBindOptions::default(), none()).await
+        });
+    }
+
+    /// Waits until the broker has written a message.
+    pub(super) fn keep_pace(&mut self) {
+        let (queue, began) = (self.pace.clone(), Instant::now());
+        while !self.retry(async |channel| publish(channel, &queue, [(BasicProperties::default(), [])]).await) {
+            assert!(began.elapsed() < TIMEOUT, "RabbitMQ rejects messages");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    /// Publishes each message exactly once, so no fault of the broker may happen meanwhile.
+    pub(super) fn publish(&mut self, queue: &str, messages: &[Message], ids: Ids) {
+        self.keep_pace();
+        // A quorum queue answers this once it has a leader.
+        self.ready(queue);
+        for batch in messages.chunks(if messages.iter().any(|message| message.size > 100_000) { 4 } else { 256 }) {
+            let batch = batch.iter().map(|message| (properties(*message, ids), message.body()));
+            let channel = &self.channel.as_ref().unwrap().0;
+            let published =
+                self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, publish(channel, queue, batch)).await });
+            assert!(published.expect("RabbitMQ answers").unwrap(), "RabbitMQ rejected a message");
+        }
+    }
+
+    /// Returns the number of messages that no consumer holds.
+    pub(super) fn ready(&mut self, queue: &str) -> u32 {
+        let passive = QueueDeclareOptions { passive: true, ..Default::default() };
+        self.retry(async |channel| channel.queue_declare(queue.into(), passive, FieldTable::default()).await)
+            .message_count()
+    }
+
+    /// Removes and returns all messages of a queue. A queue with a single active consumer refuses `basic.get`.
+    pub(super) fn drain(&mut self, queue: &str, is_single: bool) -> Vec<Delivery> {
+        if !is_single {
+            let get = async |channel: &Channel| channel.basic_get(queue.into(), BasicGetOptions { no_ack: true }).await;
+            return std::iter::from_fn(|| self.retry(get)).map(|message| message.delivery).collect();
+        }
+        let count = self.ready(queue) as usize;
+        self.retry(async |channel| {
+            use futures_util::StreamExt;
+            let options = BasicConsumeOptions { no_ack: true, ..Default::default() };
+            let consumer = channel.basic_consume(queue.into(), "".into(), options, FieldTable::default()).await?;
+            // A message may expire meanwhile.
+            let pause = tokio::time::sleep(Duration::from_secs(2 + count as u64 / 100));
+            consumer.take(count).take_until(pause).collect::<Vec<_>>().await.into_iter().collect()
+        })
+    }
+
+    pub(super) fn consume_without_settling(&self, queue: &str) -> IdleConsumer {
+        self.runtime.block_on(async {
+            let (channel, connection) = open(&self.uri).await.unwrap();
+            channel.basic_qos(1, BasicQosOptions::default()).await.unwrap();
+            let (options, none) = (BasicConsumeOptions::default(), FieldTable::default());
+            IdleConsumer(connection, channel.basic_consume(queue.into(), "other".into(), options, none).await.unwrap())
+        })
+    }
+
+    pub(super) fn disconnect(&self, consumer: &IdleConsumer) {
+        // It fails if the broker was killed meanwhile.
+        let _ = self.runtime.block_on(consumer.0.close(200, "OK".into()));
+    }
+
+    pub(super) fn delete_queues(&mut self) {
+        for name in std::mem::take(&mut self.declared) {
+            self.retry(async |channel| channel.queue_delete(name.as_str().into(), QueueDeleteOptions::default()).await);
+        }
+    }
+
+    /// Repeats a request on a new connection until it succeeds, because faults end connections and move leaders.
+    fn retry<T>(&mut self, request: impl AsyncFn(&Channel) -> lapin::Result<T>) -> T {
+        let (deadline, Self { uri, channel, runtime, .. }) = (Instant::now() + TIMEOUT, self);
+        loop {
+            let attempt = async {
+                let open = if let Some(open) = channel.take() { open } else { open(uri).await? };
+                let answer = request(&open.0).await?;
+                *channel = Some(open);
+                lapin::Result::Ok(answer)
+            };
+            match runtime.block_on(async { tokio::time::timeout(TIMEOUT / 4, attempt).await }) {
+                Ok(Ok(answer)) => return answer,
+                failure => assert!(Instant::now() < deadline, "RabbitMQ: {:?}", failure.map(Result::err)),
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+}
+
+async fn open(uri: &str) -> lapin::Result<(Channel, Connection)> {
+    let connection = Connection::connect(uri, ConnectionProperties::default()).await?;
+    let channel = connection.create_channel().await?;
+    channel.confirm_select(ConfirmSelectOptions::default()).await?;
+    Ok((channel, connection))
+}
+
+/// Returns whether all messages were confirmed.
+async fn publish(
+    channel: &Channel,
+    queue: &str,
+    messages: impl IntoIterator<Item = (BasicProperties, impl AsRef<[u8]>)>,
+) -> lapin::Result<bool> {
+    let (mandatory, mut confirms) = (BasicPublishOptions { mandatory: true, ..Default::default() }, Vec::new());
+    for (properties, body) in messages {
+        confirms.push(channel.basic_publish("".into(), queue.into(), mandatory, body.as_ref(), properties).await?);
+    }
+    let confirms: lapin::Result<Vec<_>> = join_all(confirms).await.into_iter().collect();
+    Ok(confirms?.iter().all(|confirm| matches!(confirm, Confirmation::Ack(None))))
+}
+
+fn properties(message: Message, ids: Ids) -> BasicProperties {
+    let (mut headers, width) = (FieldTable::default(), if message.kind == Kind::Misaddressed { 300 } else { 0 });
+    headers.insert("msmq-label".into(), text(&format!("{:width$}", message.label())));
+    let mut properties = BasicProperties::default().with_delivery_mode(2).with_headers(headers);
+    let id = match (ids, message.number % 16) {
+        (Ids::Unique, _) => Some(format!("order-{}", message.number)),
+        (Ids::Mixed, 5 | 6) => Some("order".to_owned()),
+        (Ids::Mixed, 7 | 8) => Some(format!(r"01010101-0101-4101-8101-010101010101\{}", 1 + message.number / 32)),
+        (Ids::Mixed, _) => None,
+    };
+    if let Some(id) = id {
+        properties = properties.with_message_id(id.into());
+    }
+    if message.kind == Kind::TimeLimited {
+        properties = properties.with_expiration((TIME_LIMIT_SECONDS * 1000).to_string().into());
+    }
+    properties
+}
+
+fn text(text: &str) -> AMQPValue {
+    AMQPValue::LongString(text.into())
+}
+
+/// Returns a header of a delivery as text.
+pub(super) fn header(delivery: &Delivery, name: &str) -> Option<String> {
+    match delivery.properties.headers().as_ref()?.inner().get(name)? {
+        AMQPValue::LongString(text) => Some(text.to_string()),
+        AMQPValue::Boolean(flag) => Some(flag.to_string()),
+        _ => None,
+    }
+}

@@ -1,0 +1,273 @@
+//! Runs the steps of a case, and judges progress and truth on the way.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use rand::RngExt;
+use serde_json::Value;
+
+use super::case::{Action, Case, Disturbance, Fault, Step};
+use super::faults::ActiveFault;
+use super::message::{Kind, place_of};
+use super::rabbit::SHORT_CONSUMER_TIMEOUT;
+use super::world::World;
+use super::{Violation, config};
+
+/// Without a fault, a route with messages moves within this many seconds.
+const PROGRESS_LIMIT: u32 = 20;
+/// A route that has not moved for this many seconds has a problem: a minute, and the time to notice the messages.
+const SILENCE_LIMIT: u32 = 80;
+/// A slow Windows machine reads a message this often.
+const SLOW_SECONDS: u32 = 6;
+
+/// The problems that are about messages which could not be delivered. They stay while the routes work.
+const ABOUT_KEPT_MESSAGES: [&str; 4] = ["refused", "refused-kept", "set-aside", "dead-letters"];
+
+/// The state of a route, as far as the test sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Progress {
+    /// Changes whenever a message moves.
+    moved: u64,
+    /// Whether an ordinary message is still on its way.
+    is_waiting: bool,
+}
+
+impl World<'_> {
+    pub(super) fn run(&mut self, case: &Case) -> Result<(), Violation> {
+        self.start();
+        if self.random.random_ratio(2, 3) {
+            self.recover()?;
+        }
+        case.steps.iter().try_for_each(|step| self.take(*step, case))?;
+        self.recover()
+    }
+
+    pub(super) fn take(&mut self, step: Step, case: &Case) -> Result<(), Violation> {
+        match step {
+            Step::Trickle => self.trickle(),
+            Step::Silence(seconds) => self.be_silent(seconds, case.has_short_consumer_timeout),
+            Step::Disturbance(disturbance) => self.disturb(disturbance),
+        }
+    }
+
+    fn trickle(&mut self) -> Result<(), Violation> {
+        self.recover()?;
+        self.note("a trickle");
+        self.expect_no_failure(|world| {
+            for _ in 0..8 {
+                world.send_one();
+                world.pass(10);
+            }
+        })
+    }
+
+    fn be_silent(&mut self, seconds: u32, has_short_consumer_timeout: bool) -> Result<(), Violation> {
+        self.recover()?;
+        self.note("silence");
+        let began = Instant::now();
+        self.expect_no_failure(|world| {
+            world.pass(seconds);
+            if has_short_consumer_timeout {
+                sleep((SHORT_CONSUMER_TIMEOUT + Duration::from_secs(3)).saturating_sub(began.elapsed()));
+            }
+        })
+    }
+
+    fn expect_no_failure(&mut self, work: impl FnOnce(&mut Self)) -> Result<(), Violation> {
+        let failures = |world: &Self| {
+            let mut lines = [world.events("route_failing"), world.events("problem_opened")].concat();
+            lines.retain(|line| !ABOUT_KEPT_MESSAGES.iter().any(|kind| line["kind"] == *kind));
+            lines
+        };
+        let before = failures(self);
+        work(self);
+        let new = failures(self).into_iter().find(|line| !before.contains(line));
+        new.map_or(Ok(()), |line| Err(Violation::Truth(format!("a healthy route has failed: {line}"))))
+    }
+
+    fn disturb(&mut self, Disturbance { fault, action, seconds, overlaps_next }: Disturbance) -> Result<(), Violation> {
+        // Otherwise a bridge that keeps up would be idle when the fault begins.
+        self.windows.state().allowance = self.random.random::<bool>().then_some(0);
+        if self.random.random_ratio(3, 4) {
+            self.send_burst();
+        }
+        self.windows.state().allowance = None;
+        sleep(Duration::from_millis(self.random.random_range(0..40)));
+        let active = fault.map(|fault| self.begin(fault));
+        if active.is_some() {
+            self.send_burst();
+            self.pass(seconds.min(2));
+        }
+        let action = action.filter(|action| self.permits(*action, fault));
+        action.into_iter().for_each(|action| self.act(action));
+        if let Some(active) = active {
+            let verdict = self.endure(&active, seconds, action);
+            if verdict.is_err() {
+                let state = self.describe();
+                self.history = vec![state, "\nafter the end of the fault:".to_owned()];
+            }
+            self.end(active);
+            verdict?;
+        }
+        if overlaps_next { Ok(()) } else { self.recover() }
+    }
+
+    /// Lets a fault last, and checks what the bridges say about it.
+    fn endure(&mut self, active: &ActiveFault, seconds: u32, action: Option<Action>) -> Result<(), Violation> {
+        let (fault, end, closed_before) = (active.fault, self.skipped + seconds, self.events("problem_closed"));
+        let mut last: Vec<_> = self.progress().into_iter().map(|progress| (progress, self.skipped)).collect();
+        while self.skipped + SLOW_SECONDS <= end {
+            if fault == Fault::WindowsSlow {
+                self.windows.state().allowance = Some(1);
+            }
+            self.pass(SLOW_SECONDS);
+            for (index, progress) in self.progress().into_iter().enumerate() {
+                if progress != last[index].0 {
+                    last[index] = (progress, self.skipped);
+                }
+                // After these actions, the test does not know which messages still wait.
+                let is_known = !matches!(action, Some(Action::Purge | Action::KillAndLoseDisk));
+                if is_known && progress.is_waiting && self.skipped - last[index].1 >= SILENCE_LIMIT {
+                    self.expect_problem(index, active)?;
+                }
+            }
+        }
+        let problems = self.problems();
+        let is_about_windows = |problem: &Value| problem["kind"].as_str().unwrap().starts_with("destination-");
+        if let Some(problem) = problems.iter().find(|it| is_about_windows(it) && party(fault) != WINDOWS)
+            && seconds >= SILENCE_LIMIT
+        {
+            return Err(Violation::Truth(format!("{fault:?} is blamed on Windows: {problem}")));
+        }
+        let closed = self.events("problem_closed").into_iter().filter(|line| !closed_before.contains(line));
+        match closed.filter(is_about_windows).find(|line| line["outcome"] == "resolved") {
+            Some(line) if fault == Fault::WindowsOff => Err(Violation::Truth(format!("Windows is still off: {line}"))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks a route that has not moved for more than a minute.
+    fn expect_problem(&mut self, index: usize, &ActiveFault { fault, .. }: &ActiveFault) -> Result<(), Violation> {
+        let route = &self.routes[index];
+        if route.sender.is_none() && party(fault) == DISK && self.hosts.len() > 1 && route.promise.is_always_confirmed {
+            return Err(Violation::Progress(index, format!("no bridge takes over from the one with {fault:?}")));
+        }
+        // Only the messages that no consumer holds are visible, and only over AMQP 0-9-1.
+        let (queue, is_amqp10) = (route.names.queue(route.case.settings), route.case.settings.is_amqp10);
+        if fault == Fault::OtherConsumer && (is_amqp10 || self.client.ready(&queue) == 0) {
+            return Ok(());
+        }
+        let problems = self.problems();
+        let words: Vec<_> =
+            problems.iter().map(|problem| format!("{} {}", problem["kind"], problem["cause"])).collect();
+        if party(fault).iter().any(|word| words.iter().any(|words| words.contains(word))) {
+            return Ok(());
+        }
+        Err(Violation::Truth(format!("route {index} is stuck by {fault:?}, but the problems are {words:?}")))
+    }
+
+    /// Waits until every route has delivered a further message and has nothing left, and until the problems are gone.
+    pub(super) fn recover(&mut self) -> Result<(), Violation> {
+        self.send_one();
+        self.note("waiting for the routes");
+        let mut last: Vec<_> = self.progress().into_iter().map(|progress| (progress, self.skipped)).collect();
+        let (mut stuck, mut is_at_rest) = (None, false);
+        while !is_at_rest && stuck.is_none() {
+            sleep(Duration::from_millis(60));
+            self.pass(1);
+            let statuses = self.statuses();
+            let is_empty = |status: &Value| status["balances"].as_array().unwrap().iter().all(|it| it["waiting"] == 0);
+            let progress = self.progress_in(&statuses);
+            is_at_rest = statuses.iter().all(is_empty) && progress.iter().all(|it| !it.is_waiting);
+            for (index, progress) in progress.iter().enumerate() {
+                if *progress != last[index].0 {
+                    last[index] = (*progress, self.skipped);
+                }
+            }
+            // A route may wait behind another one with the same destination.
+            let latest = last.iter().map(|(_, at)| *at).max().unwrap();
+            if !is_at_rest && self.skipped - latest > PROGRESS_LIMIT {
+                stuck = Some(progress.iter().position(|it| it.is_waiting).unwrap_or(0));
+            }
+        }
+        if let Some(index) = stuck {
+            return Err(Violation::Progress(
+                index,
+                format!("nothing has moved for {PROGRESS_LIMIT} s without a fault"),
+            ));
+        }
+        let deadline = self.skipped + PROGRESS_LIMIT;
+        while let Some(untruth) = self.untruth_at_rest() {
+            if self.skipped > deadline {
+                return Err(Violation::Truth(untruth));
+            }
+            sleep(Duration::from_millis(60));
+            self.pass(1);
+        }
+        Ok(())
+    }
+
+    fn untruth_at_rest(&self) -> Option<String> {
+        if let Some(problem) = self.problems().first() {
+            return Some(format!("all routes work, but: {problem}"));
+        }
+        let balances = self.statuses().into_iter().flat_map(|status| status["balances"].as_array().unwrap().clone());
+        let sum =
+            |balance: &Value, parts: &[&str]| parts.iter().map(|part| balance[part].as_u64().unwrap()).sum::<u64>();
+        let is_wrong =
+            |it: &Value| it["waiting"] != 0 || sum(it, &["accepted"]) != sum(it, &["delivered", "kept", "discarded"]);
+        balances.into_iter().find(is_wrong).map(|balance| format!("a balance does not add up: {balance}"))
+    }
+
+    /// Returns the problems of all bridges that are about something that does not work.
+    pub(super) fn problems(&self) -> Vec<Value> {
+        let problems = self.statuses().into_iter().flat_map(|status| status["problems"].as_array().unwrap().clone());
+        problems.filter(|problem| !ABOUT_KEPT_MESSAGES.iter().any(|kind| problem["kind"] == *kind)).collect()
+    }
+
+    fn progress(&self) -> Vec<Progress> {
+        self.progress_in(&self.statuses())
+    }
+
+    fn progress_in(&self, statuses: &[Value]) -> Vec<Progress> {
+        let windows = self.windows.state();
+        let of_route = |(index, route): (usize, &super::world::Route)| {
+            let name = config::route_name(index, route.case.settings);
+            let balances = statuses.iter().flat_map(|status| status["balances"].as_array().unwrap());
+            let balances = balances.filter(|balance| balance["route"] == name);
+            let sum = |part: &str| balances.clone().map(|balance| balance[part].as_u64().unwrap()).sum::<u64>();
+            let finished = sum("delivered") + sum("kept") + sum("discarded");
+            if let Some(sender) = &route.sender {
+                let sender = sender.state();
+                let is_waiting = !sender.unacknowledged.is_empty() || sum("waiting") > 0;
+                return Progress { moved: finished + sender.acknowledged as u64, is_waiting };
+            }
+            let arrived = windows.accepted.iter().filter(|number| place_of(**number).0 == index);
+            let last = route.messages.iter().rfind(|message| message.kind == Kind::Ordinary);
+            let is_waiting = last.is_some_and(|last| !arrived.clone().rev().any(|number| *number == last.number));
+            Progress { moved: finished + arrived.count() as u64, is_waiting }
+        };
+        self.routes.iter().enumerate().map(of_route).collect()
+    }
+}
+
+const WINDOWS: &[&str] = &["destination", "win01"];
+const DISK: &[&str] = &["store", "disk"];
+
+/// Returns the words of which the kind or cause of a problem must have one.
+const fn party(fault: Fault) -> &'static [&'static str] {
+    match fault {
+        Fault::WindowsOff
+        | Fault::WindowsSilent
+        | Fault::WindowsSlow
+        | Fault::OrderAcksWithheld
+        | Fault::WindowsRefusesLate => WINDOWS,
+        Fault::DiskHung | Fault::DiskFull => DISK,
+        Fault::ConnectionsCut
+        | Fault::ConnectionsStalled
+        | Fault::BrokerFrozen
+        | Fault::MemoryAlarm
+        | Fault::NodeCutOff => &["connector", "broker", "ledger"],
+        Fault::OtherConsumer => &["consumer"],
+    }
+}

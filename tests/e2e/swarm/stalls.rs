@@ -1,0 +1,286 @@
+//! One small case for each way in which a route has stalled, lost messages to a delivery limit, or told an untruth.
+
+use std::sync::{LazyLock, Mutex, PoisonError};
+
+use serde_json::Value;
+use testkit::{PrivateBroker, PrivateCluster};
+
+use super::case::{
+    Action, Case, Change, Disturbance, Fault, Ids, Queue, RouteCase, Security, Settings, Step, Workload,
+};
+use super::message::Kind;
+use super::rabbit::Brokers;
+use super::world::World;
+use super::{Violation, run, start_broker};
+
+const SAFE: Settings = Settings { acknowledge: "safe", ledger: None, ..Settings::SHARED };
+
+/// Returns a case of one route, without steps. Its queue permits only `delivery_limit` returns.
+pub(super) fn case(bridges: usize, settings: Settings, backlog: (u32, usize), delivery_limit: u32) -> Case {
+    let queue = Queue { is_quorum: true, has_single_active_consumer: true, delivery_limit: Some(delivery_limit) };
+    let workload = Workload {
+        backlog,
+        burst: 10,
+        sizes: &[4],
+        ids: Ids::Unique,
+        has_time_limits: false,
+        has_misaddressed: false,
+        asks_for_final_acks: false,
+    };
+    let routes = vec![RouteCase { settings, queue, workload }];
+    Case { seed: 0, bridges, has_short_consumer_timeout: false, routes, steps: Vec::new() }
+}
+
+/// Starts the bridges, runs `steps`, and then expects the routes to recover and every promise to hold.
+pub(super) fn check(case: &Case, steps: impl FnOnce(&mut World<'_>) -> Result<(), Violation>) {
+    static BROKER: LazyLock<Mutex<PrivateBroker>> = LazyLock::new(|| Mutex::new(start_broker()));
+    check_on(Brokers::Private(&BROKER.lock().unwrap_or_else(PoisonError::into_inner)), case, steps);
+}
+
+fn check_on(brokers: Brokers<'_>, case: &Case, steps: impl FnOnce(&mut World<'_>) -> Result<(), Violation>) {
+    let outcome = run(case, brokers, |world| {
+        world.start();
+        steps(world)?;
+        world.recover()
+    });
+    assert!(outcome == Ok(None), "{}", outcome.map_or_else(|report| report, Option::unwrap_or_default));
+}
+
+fn check_step(case: &Case, step: Step) {
+    check(case, |world| world.recover().and_then(|()| world.take(step, case)));
+}
+
+fn disturbance(fault: Fault, action: Option<Action>, seconds: u32) -> Step {
+    Step::Disturbance(Disturbance { fault: Some(fault), action, seconds, overlaps_next: false })
+}
+
+impl World<'_> {
+    fn arrived(&self) -> usize {
+        self.windows.state().accepted.len()
+    }
+
+    fn send_small(&mut self, count: usize) {
+        self.send(0, vec![(4, Kind::Ordinary); count]);
+    }
+
+    fn ready(&mut self) -> u32 {
+        self.client.ready(&self.routes[0].names.queue(self.routes[0].case.settings))
+    }
+
+    #[track_caller]
+    fn only_problem(&self) -> Value {
+        let problems = self.problems();
+        assert_eq!(problems.len(), 1, "{problems:#?}");
+        problems[0].clone()
+    }
+
+    /// Drops the connections each time that the route has taken the messages again.
+    fn make_the_route_return_its_messages(&mut self, times: usize) {
+        let connections =
+            |world: &Self| world.events("connector_up").iter().filter(|it| it["purpose"] == "consuming").count();
+        for _ in 0..times {
+            self.tick_until("the route has the messages", |world| world.ready() == 0);
+            self.pass(1);
+            let before = connections(self);
+            self.act(Action::DropConnections);
+            self.tick_until("it connects again", |world| connections(world) > before);
+            // Until then, the broker may still count the messages as delivered.
+            self.client.keep_pace();
+        }
+    }
+}
+
+#[test]
+fn messages_in_transit_do_not_block_a_route_that_has_another_queue_and_ledger() {
+    let step = disturbance(Fault::OrderAcksWithheld, Some(Action::Restart(Change::Source)), 2);
+    check_step(&case(1, Settings::SHARED, (0, 0), 20), step);
+}
+
+#[test]
+fn a_standby_takes_over_from_a_bridge_whose_disk_hangs() {
+    check(&case(2, Settings::SHARED, (0, 0), 2), |world| {
+        world.recover()?;
+        let fault = world.begin(Fault::DiskHung);
+        world.send_small(10);
+        world.pass(50);
+        assert_eq!(world.arrived(), 11);
+        let problem = world.only_problem();
+        assert!(problem["kind"] == "store-failing" && problem["cause"].to_string().contains("disk"), "{problem}");
+        world.end(fault);
+        Ok(())
+    });
+}
+
+#[test]
+fn an_active_consumer_that_takes_no_messages_is_a_problem() {
+    check(&case(1, Settings::SHARED, (0, 0), 2), |world| {
+        let fault = world.begin(Fault::OtherConsumer);
+        world.pass(3);
+        world.send_small(10);
+        world.pass(80);
+        let problem = world.only_problem();
+        assert!(problem["kind"] == "route-stalled" && problem["cause"].to_string().contains("another consumer"));
+        assert_eq!(world.hosts[0].status()["ready"], true);
+        world.end(fault);
+        world.recover()?;
+        world.pass(6);
+        assert_eq!(world.events("problem_closed").pop().unwrap()["outcome"], "resolved");
+        Ok(())
+    });
+}
+
+#[test]
+fn neither_a_slow_route_nor_its_standby_is_stalled() {
+    for ledger in [Some(0), None] {
+        check(&case(2, Settings { window: Some(1), ledger, ..Settings::SHARED }, (0, 0), 2), |world| {
+            world.recover()?;
+            let fault = world.begin(Fault::WindowsSlow);
+            world.send_small(10);
+            for _ in 0..6 {
+                world.windows.state().allowance = Some(1);
+                world.pass(20);
+            }
+            assert!((5..10).contains(&world.arrived()));
+            assert_eq!(world.events("problem_opened"), [] as [Value; 0]);
+            world.end(fault);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn missing_order_acknowledgments_are_a_problem_after_a_minute() {
+    check(&case(1, SAFE, (0, 0), 2), |world| {
+        let fault = world.begin(Fault::OrderAcksWithheld);
+        world.send_small(10);
+        world.pass(70);
+        assert_eq!(world.only_problem()["kind"], "destination-stalled");
+        world.end(fault);
+        Ok(())
+    });
+}
+
+/// The bridges of these tests have no use for heartbeats, so only the route can notice.
+#[test]
+fn a_broker_that_answers_nothing_is_a_problem() {
+    check_step(&case(1, SAFE, (0, 0), 2), disturbance(Fault::ConnectionsStalled, None, 90));
+}
+
+#[test]
+fn an_idle_ledger_outlasts_the_consumer_timeout() {
+    check_step(&Case { has_short_consumer_timeout: true, ..case(1, Settings::SHARED, (0, 0), 2) }, Step::Silence(0));
+}
+
+#[test]
+fn a_problem_whose_message_has_expired_is_not_resolved() {
+    check(&case(1, SAFE, (0, 0), 2), |world| {
+        let fault = world.begin(Fault::WindowsOff);
+        // The problem must open before the message expires, which a busy machine may not manage at once.
+        while world.events("problem_closed").is_empty() {
+            assert!(world.routes[0].messages.len() < 10, "no problem has closed");
+            world.send(0, vec![(4, Kind::TimeLimited)]);
+            world.pass(6);
+            std::thread::sleep(std::time::Duration::from_secs(3));
+            world.pass(15);
+        }
+        let closed = world.events("problem_closed").remove(0);
+        assert!(closed["kind"] == "destination-failing" && closed["outcome"] == "emptied", "{closed}");
+        assert!(!closed["message"].to_string().contains("resolved"), "{closed}");
+        world.end(fault);
+        Ok(())
+    });
+}
+
+#[test]
+fn after_three_returns_a_route_waits_until_windows_is_back() {
+    check(&case(1, SAFE, (0, 0), 3), |world| {
+        let fault = world.begin(Fault::WindowsOff);
+        world.send_small(10);
+        world.make_the_route_return_its_messages(3);
+        for _ in 0..3 {
+            world.pass(20);
+            assert_eq!(world.ready(), 10);
+            world.act(Action::DropConnections);
+        }
+        world.end(fault);
+        Ok(())
+    });
+}
+
+#[test]
+fn after_three_returns_without_a_visible_cause_a_route_waits_for_a_reload() {
+    // A delivery that waits for a key is in no outgoing queue, and the destination is reachable.
+    check(&case(1, Settings { security: Security::Encrypted, ..SAFE }, (0, 0), 3), |world| {
+        world.recover()?;
+        let directory = world.hosts[0].read("directory.toml");
+        world.hosts[0].write("directory.toml", &directory.replace("key_files", "# key_files"));
+        world.act(Action::Stop);
+        world.send_small(10);
+        world.make_the_route_return_its_messages(3);
+        world.pass(120);
+        assert_eq!(world.ready(), 10);
+        let problem = world.only_problem();
+        assert_eq!(problem["cause"], "the same messages went back to the broker 3 times");
+        assert_eq!(problem["remedy"], "remove the cause, then run mqbridge reload");
+        world.hosts[0].write("directory.toml", &directory);
+        world.command(0, &["reload"]).unwrap();
+        Ok(())
+    });
+}
+
+/// Windows acknowledges a few express messages only after ten seconds, so the deliveries behind them overflow.
+#[test]
+fn a_backlog_of_many_quotas_is_not_returned_once_for_each() {
+    let settings = Settings { delivery: "express", quota_mib: Some(1), ..SAFE };
+    check(&case(1, settings, (100, 500_000), 4), |_| Ok(()));
+}
+
+#[test]
+fn a_ledger_route_sends_its_first_messages_while_it_signs_a_backlog() {
+    const BACKLOG: u32 = 2000;
+    check(&case(1, Settings { security: Security::Signed, ..Settings::SHARED }, (0, 0), 2), |world| {
+        world.recover()?;
+        world.stop(0);
+        world.send_small(BACKLOG as usize);
+        world.hosts[0].start();
+        test_support::process::until("the first one arrives", || world.arrived() > 1);
+        assert!(world.hosts[0].status()["balances"][0]["accepted"].as_u64().unwrap() < BACKLOG.into());
+        Ok(())
+    });
+}
+
+#[test]
+fn a_full_disk_is_not_blamed_on_windows() {
+    check(&case(1, SAFE, (0, 0), 2), |world| {
+        let silence = world.begin(Fault::WindowsSilent);
+        world.send_small(10);
+        world.pass(3);
+        let fault = world.begin(Fault::DiskFull);
+        world.end(silence);
+        world.send_small(10);
+        world.pass(80);
+        assert_eq!(world.only_problem()["kind"], "store-failing");
+        world.end(fault);
+        Ok(())
+    });
+}
+
+/// Part of the test that starts a cluster.
+pub(crate) fn a_standby_whose_node_was_cut_off_takes_over_at_once(cluster: &PrivateCluster) {
+    Brokers::Cluster(cluster).prepare();
+    check_on(Brokers::Cluster(cluster), &case(2, Settings::SHARED, (0, 0), 2), |world| {
+        world.recover()?;
+        let active = world.busy_host();
+        let fault = world.begin(Fault::NodeCutOff);
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        world.end(fault);
+        // RabbitMQ repairs its stream in real time.
+        std::thread::sleep(std::time::Duration::from_secs(5));
+        world.pass(60);
+        world.recover()?;
+        world.stop(active);
+        world.recover()?;
+        world.hosts[active].start();
+        Ok(())
+    });
+}

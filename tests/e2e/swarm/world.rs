@@ -1,0 +1,265 @@
+//! The bridges, machines and queues of a run, and their common clock.
+
+use std::fmt::Write as _;
+use std::process::Child;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde_json::Value;
+use test_support::process::TIMEOUT;
+use test_support::receiver::{OrderAckMode, ReferenceReceiver};
+
+use super::case::{Case, Direction, RouteCase, Scope, pick};
+use super::config::{self, Names};
+use super::host::Host;
+use super::message::{Kind, Message};
+use super::promise::Promise;
+use super::rabbit::{Brokers, Client};
+use super::sender::Sender;
+use crate::broker::unique;
+
+/// The most seconds of one skip. A route's shorter timers would otherwise run out together.
+const MAX_SKIP: u32 = 3;
+/// The least real time that a skip takes.
+const TICK: Duration = Duration::from_millis(25);
+
+pub(super) struct World<'a> {
+    // Dropped first, so that no thread of a sender waits for a bridge.
+    pub(super) hosts: Vec<Host>,
+    pub(super) routes: Vec<Route>,
+    pub(super) windows: ReferenceReceiver,
+    pub(super) brokers: Brokers<'a>,
+    pub(super) client: Client,
+    /// Whether the broker takes messages from the test.
+    pub(super) is_broker_usable: bool,
+    pub(super) scope: Scope,
+    pub(super) random: StdRng,
+    /// The seconds that the clocks of bridges and machines have skipped.
+    pub(super) skipped: u32,
+    /// What has happened, for the report of a failure.
+    pub(super) history: Vec<String>,
+}
+
+pub(super) struct Route {
+    pub(super) case: RouteCase,
+    pub(super) names: Names,
+    pub(super) messages: Vec<Message>,
+    pub(super) promise: Promise,
+    /// The machine that sends the messages of a route from MSMQ.
+    pub(super) sender: Option<Sender>,
+}
+
+impl<'a> World<'a> {
+    /// Creates the queues and the backlogs. No bridge runs yet.
+    pub(super) fn new(case: &Case, brokers: Brokers<'a>, scope: Scope) -> Self {
+        let mut random = StdRng::seed_from_u64(!case.seed);
+        let windows = ReferenceReceiver::start(pick(&mut random, &[OrderAckMode::AtOnce, OrderAckMode::Timer]));
+        windows.state().messages = Some(Vec::new());
+        let new_route = |(index, route): (usize, &RouteCase)| Route {
+            case: route.clone(),
+            names: Names(unique("swarm")),
+            messages: Vec::new(),
+            promise: Promise::new(case, route),
+            sender: (route.settings.direction == Direction::ToAmqp).then(|| Sender::start(index, route)),
+        };
+        let routes: Vec<_> = case.routes.iter().enumerate().map(new_route).collect();
+        let mut machines = windows.directory() + "key_files = ['windows.pem']\n";
+        machines.extend(routes.iter().flat_map(|route| &route.sender).map(Sender::directory));
+        let hosts = (0..case.bridges).map(|index| Host::new(index, brokers, scope.has_amqp10, &machines)).collect();
+        let (client, history) = (Client::connect(brokers), Vec::new());
+        let mut world = Self {
+            hosts,
+            routes,
+            windows,
+            brokers,
+            client,
+            is_broker_usable: true,
+            scope,
+            random,
+            skipped: 0,
+            history,
+        };
+        world.configure();
+        for index in 0..world.routes.len() {
+            let (count, size) = world.routes[index].case.workload.backlog;
+            world.send(index, vec![(size, Kind::Ordinary); count as usize]);
+        }
+        world
+    }
+
+    /// Declares the queues of the routes, and writes their files. Senders change bridges only where the manual permits it.
+    pub(super) fn configure(&mut self) {
+        let mut files = Vec::new();
+        for (index, Route { case, names, sender, promise, .. }) in self.routes.iter().enumerate() {
+            self.client.declare_route(case, names);
+            files.push((config::route_name(index, case.settings), config::route(index, case.settings, names)));
+            if let Some(sender) = sender {
+                let count = if promise.is_always_confirmed { self.hosts.len() } else { 1 };
+                sender.state().addresses = self.hosts[..count].iter().map(Host::address).collect();
+            }
+        }
+        self.hosts.iter().for_each(|host| host.write_routes(&files));
+    }
+
+    pub(super) fn start(&mut self) {
+        self.hosts.iter_mut().for_each(Host::start);
+    }
+
+    pub(super) fn note(&mut self, what: &str) {
+        let (now, sent) = (jiff::Timestamp::now(), self.routes.iter().map(|route| route.messages.len()));
+        self.history.push(format!("{now:.3} skipped {} s, sent {:?}: {what}", self.skipped, sent.collect::<Vec<_>>()));
+        if std::env::var_os("MQBRIDGE_TEST_LOG").is_some() {
+            eprintln!("{}", self.history[self.history.len() - 1]);
+        }
+    }
+
+    /// Sends some messages of its workload on each route.
+    pub(super) fn send_burst(&mut self) {
+        for index in 0..self.routes.len() {
+            let RouteCase { workload, settings, .. } = self.routes[index].case;
+            // A transactional sender has a sequence for each queue.
+            let may_misaddress = settings.direction == Direction::ToMsmq || !settings.is_transactional();
+            let (random, count) = (&mut self.random, workload.burst.div_ceil(2)..=workload.burst);
+            let count = random.random_range(count);
+            let all_expire = workload.has_time_limits && random.random();
+            let draw = |_| {
+                let kind = match random.random_range(0..8) {
+                    _ if all_expire => Kind::TimeLimited,
+                    0 if workload.has_misaddressed && may_misaddress => Kind::Misaddressed,
+                    1 if workload.has_time_limits => Kind::TimeLimited,
+                    _ => Kind::Ordinary,
+                };
+                (pick(random, workload.sizes), kind)
+            };
+            let messages = (0..count).map(draw).collect();
+            self.send(index, messages);
+        }
+    }
+
+    /// Sends one small message on each route.
+    pub(super) fn send_one(&mut self) {
+        (0..self.routes.len()).for_each(|index| self.send(index, vec![(4, Kind::Ordinary)]));
+    }
+
+    /// Sends messages of these sizes and kinds, unless the broker can't take them.
+    pub(super) fn send(&mut self, index: usize, messages: Vec<(usize, Kind)>) {
+        let Route { case, names, messages: sent, sender, .. } = &mut self.routes[index];
+        if sender.is_none() && !self.is_broker_usable {
+            return;
+        }
+        let (first, quota) = (sent.len(), case.settings.quota_mib.map_or(usize::MAX, |size| (size as usize) << 20));
+        for (size, kind) in messages {
+            sent.push(Message::new(index, sent.len(), size, if size > quota { Kind::Oversized } else { kind }));
+        }
+        match sender {
+            Some(sender) => sent[first..].iter().for_each(|message| sender.send(case, *message)),
+            None => self.client.publish(&names.queue(case.settings), &sent[first..], case.workload.ids),
+        }
+    }
+
+    /// Waits briefly, and then skips some seconds if nobody had any work. So a timer expires only for lack of an answer, on a
+    /// machine of any speed.
+    pub(super) fn tick(&mut self, seconds: u32) {
+        let before: Vec<_> = self.hosts.iter().map(Host::activity).collect();
+        let received = self.windows.state().bytes_read;
+        sleep(TICK);
+        if self.is_broker_usable {
+            self.client.keep_pace();
+        }
+        let is_idle = |(host, (time, bytes)): (&Host, (Duration, usize))| {
+            let now = host.activity();
+            now.0.saturating_sub(time) < TICK / 3 && now.1 - bytes < 4096
+        };
+        if !self.hosts.iter().zip(before).all(is_idle) || self.windows.state().bytes_read > received + 4096 {
+            return;
+        }
+        self.skipped += seconds;
+        let skipped = Duration::from_secs(self.skipped.into());
+        self.windows.state().skipped = skipped;
+        self.routes.iter().flat_map(|route| &route.sender).for_each(|sender| sender.state().skipped = skipped);
+        for host in &mut self.hosts {
+            host.preload.set_skipped(self.skipped);
+            if host.process.is_some() {
+                self.windows.call_if_owing(host.guid, host.address());
+            }
+        }
+    }
+
+    /// Lets this many seconds pass.
+    pub(super) fn pass(&mut self, seconds: u32) {
+        let end = self.skipped + seconds;
+        self.advance("the bridges come to rest", |world| (end - world.skipped).min(MAX_SKIP));
+    }
+
+    /// Lets time pass, a second at a time, until the condition holds.
+    pub(super) fn tick_until(&mut self, what: &str, mut is_so: impl FnMut(&mut Self) -> bool) {
+        self.advance(what, |world| u32::from(!is_so(world)));
+    }
+
+    /// Skips as many seconds at a time as `step` returns, until that is 0.
+    fn advance(&mut self, what: &str, mut step: impl FnMut(&mut Self) -> u32) {
+        let (mut last, first) = ((Instant::now(), self.skipped), self.skipped);
+        while let seconds @ 1.. = step(self) {
+            self.tick(seconds);
+            if self.skipped > last.1 {
+                last = (Instant::now(), self.skipped);
+            }
+            assert!(last.0.elapsed() < TIMEOUT && self.skipped < first + 600, "not in time: {what}");
+        }
+    }
+
+    /// Runs an operator's command on a bridge, and returns its output.
+    pub(super) fn command(&mut self, host: usize, arguments: &[&str]) -> Result<String, String> {
+        let mut child: Child = self.hosts[host].ask(arguments);
+        self.tick_until(&arguments.join(" "), |_| {
+            // The command's own start is no time of the bridge.
+            sleep(TICK);
+            child.try_wait().unwrap().is_some()
+        });
+        let (status, output) = (child.wait().unwrap(), self.hosts[host].read("output"));
+        if status.success() { Ok(output) } else { Err(output) }
+    }
+
+    /// Stops a bridge as systemd does, and returns whether it has reported success.
+    pub(super) fn stop(&mut self, host: usize) -> bool {
+        self.hosts[host].process.as_ref().unwrap().signal("TERM");
+        self.tick_until("the bridge stops", |world| world.hosts[host].process.as_mut().unwrap().has_exited());
+        self.hosts[host].reap()
+    }
+
+    /// Returns the status of each running bridge.
+    pub(super) fn statuses(&self) -> Vec<Value> {
+        self.hosts.iter().filter(|host| host.process.is_some()).map(Host::status).collect()
+    }
+
+    /// Returns the lines of all bridges with this event.
+    pub(super) fn events(&self, event: &str) -> Vec<Value> {
+        self.hosts.iter().flat_map(Host::log).filter(|line| line["event"] == event).collect()
+    }
+
+    /// Describes what has happened, and the state of bridges and broker.
+    pub(super) fn describe(&mut self) -> String {
+        let mut text = self.history.join("\n");
+        for (index, host) in self.hosts.iter_mut().enumerate() {
+            let _ = writeln!(text, "\n\nbridge {index}:");
+            if host.process.as_mut().is_some_and(|process| !process.has_exited()) {
+                let status = host.status();
+                for part in ["problems", "balances", "outgoing"] {
+                    let _ = writeln!(text, "{part}: {}", status[part]);
+                }
+            }
+            let mut log = host.log();
+            log.retain(|line| line["event"].as_str().is_none_or(|event| !event.ends_with("summary")));
+            log.dedup_by(|line, before| line["event"] == before["event"] && line["reason"] == before["reason"]);
+            log.iter().skip(log.len().saturating_sub(80)).for_each(|line| _ = writeln!(text, "{line}"));
+        }
+        if let Some(node) = self.brokers.nodes().first().filter(|_| self.is_broker_usable) {
+            let queues =
+                node.rabbitmqctl(&["list_queues", "name", "messages_ready", "messages_unacknowledged", "consumers"]);
+            let _ = write!(text, "\nbroker:\n{}", queues.unwrap_or_else(|error| error.to_string()));
+        }
+        text
+    }
+}
