@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::mpsc;
 
 use redb::{ReadableDatabase as _, ReadableTable as _};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
 use super::request_queue::{CompletionCallback, Request};
@@ -60,7 +61,10 @@ impl Store {
         let (told, outcome) = mpsc::sync_channel(1);
         let done: CompletionCallback<QueueId> = Box::new(move |result| drop(told.send(result)));
         self.writer.shared.push(Request::OpenQueue { name: name.to_owned(), done });
-        outcome.recv().unwrap_or(Err(StoreError::Closed))
+        let wait = || outcome.recv().unwrap_or(Err(StoreError::Closed));
+        // A hung disk must not take the runtime's workers, which also report it.
+        let has_workers = Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
+        if has_workers { tokio::task::block_in_place(wait) } else { wait() }
     }
 
     /// Drops the queues atomically, and resolves to whether they were dropped. Nothing is dropped if a queue has

@@ -30,6 +30,9 @@ const PREFETCH: u16 = 256;
 const ACK_INTERVAL: u64 = 64;
 /// How long a reader trusts a subscription that delivers nothing.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
+/// A node refuses readers for a moment while its replica restarts, as it does when the stream gets a new leader.
+const RENEWAL_RETRIES: u32 = 5;
+const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 const OFFSET: &str = "x-stream-offset";
 
 /// The inner error is the broker's refusal; after the outer one, the caller may retry.
@@ -77,9 +80,15 @@ impl Stream {
     fn subscribe(&self, offset: Option<i64>, former: Option<Subscription>) -> BoxFuture<'static, Opened<Subscription>> {
         let (stream, mut lost) = (self.clone(), self.link.lost.subscribe());
         let subscribing = async move {
-            if let Some(former) = former {
-                // An error means that it is closed already.
-                let _ = former.channel.close(200, "OK".into()).await;
+            let Some(former) = former else { return stream.consume(offset).await };
+            // An error means that it is closed already.
+            let _ = former.channel.close(200, "OK".into()).await;
+            drop(former);
+            for _ in 0..RENEWAL_RETRIES {
+                match stream.consume(offset).await? {
+                    Ok(subscription) => return Ok(Ok(subscription)),
+                    Err(_) => sleep(RENEWAL_PAUSE).await,
+                }
             }
             stream.consume(offset).await
         };
@@ -92,13 +101,16 @@ impl Stream {
         task.map(|ended| ended.unwrap_or_else(|error| Err(OpenError::Other(error.to_string())))).boxed()
     }
 
-    async fn consume(self, repeated: Option<i64>) -> Opened<Subscription> {
+    async fn consume(&self, repeated: Option<i64>) -> Opened<Subscription> {
         let (channel, permit) = self.link.channel().await?;
         channel.basic_qos(PREFETCH, BasicQosOptions::default()).await?;
         // Other kinds of queue refuse this argument.
         let mut arguments = FieldTable::default();
         arguments.insert(OFFSET.into(), repeated.map_or(AMQPValue::LongString("first".into()), AMQPValue::LongLongInt));
-        match channel.basic_consume(self.name, self.tag, BasicConsumeOptions::default(), arguments).await {
+        match channel
+            .basic_consume(self.name.clone(), self.tag.clone(), BasicConsumeOptions::default(), arguments)
+            .await
+        {
             Ok(consumer) => Ok(Ok(Subscription {
                 consumer,
                 channel,

@@ -45,7 +45,8 @@ impl OutgoingSender {
                 let row = (self.queue.id, stored.position);
                 let is_sendable = || {
                     let clearance = context.deliveries.with(|ledger, _| ledger.clearance(row, message.id()));
-                    matches!(clearance, SendPermission::Send | SendPermission::LogFirst(_))
+                    // The message may be delivered, and only wait for its removal.
+                    matches!(clearance, SendPermission::Send | SendPermission::LogFirst(_)) && !self.queue.is_settling()
                 };
                 match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
                     Some(expired) => self.context.give_up(&self.queue, expired).await,

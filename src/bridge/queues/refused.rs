@@ -28,6 +28,11 @@ impl RefusedQueue {
         if self.quota == 0 { DiscardReason::KeepingOff } else { DiscardReason::QuotaFull }
     }
 
+    /// Creates the queue if it is to keep messages, so that the other methods do not block.
+    pub(crate) async fn create(&self) -> Result<(), StoreError> {
+        if self.quota == 0 { Ok(()) } else { self.store.queue_when_made(self.name).await.map(drop) }
+    }
+
     /// Returns the queue if it has room for this many bytes. The first call blocks for a store commit.
     pub(crate) fn with_room_for(&self, bytes: usize) -> Result<Option<QueueId>, StoreError> {
         if bytes as u64 > self.quota {

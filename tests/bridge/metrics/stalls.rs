@@ -234,7 +234,7 @@ async fn a_route_whose_broker_confirms_nothing_is_stalled() {
     setup.system.confirm_after(Duration::from_mins(5));
     let observed = MonitoredBridge::start(setup).await;
     assert!(send(observed.bridge.address, &[message("orders", 1)]).await);
-    until("it is published", || observed.bridge.report().routes[0].inflight_messages == 1).await;
+    until("it is stored", || observed.bridge.report().routes[0].queue_messages == 1).await;
     // The first request for the problems begins the wait at the latest.
     assert_eq!(observed.problems().await, json!([]));
     pass(Duration::from_secs(61)).await;

@@ -28,7 +28,7 @@ impl World<'_> {
         self.note(&format!("{fault:?} begins, bridge {host}"));
         let mut active =
             ActiveFault { fault, host, order_acks: self.windows.state().order_acks, consumers: Vec::new() };
-        self.routes.iter_mut().for_each(|route| route.promise.on_interruption(&route.case));
+        self.routes.iter_mut().for_each(|route| route.promise.on_fault(fault, &route.case));
         match fault {
             Fault::WindowsOff => self.windows.switch_off(),
             Fault::WindowsSilent | Fault::WindowsSlow => self.windows.state().allowance = Some(0),
@@ -73,7 +73,10 @@ impl World<'_> {
             Fault::BrokerFrozen => self.brokers.nodes().iter().for_each(|node| node.resume().unwrap()),
             Fault::MemoryAlarm => self.set_memory_limit("4GB"),
             Fault::OtherConsumer => consumers.iter().for_each(|consumer| self.client.disconnect(consumer)),
-            Fault::NodeCutOff => self.cluster().rejoin(host).unwrap(),
+            Fault::NodeCutOff => {
+                self.cluster().rejoin(host).unwrap();
+                self.client.wait_until_recovered(self.brokers);
+            }
         }
         self.is_broker_usable = true;
         self.client.keep_pace();
@@ -109,7 +112,7 @@ impl World<'_> {
             Action::KillBroker => {
                 let nodes = self.brokers.nodes();
                 nodes[self.random.random_range(0..nodes.len())].restart().unwrap();
-                self.client.keep_pace();
+                self.client.wait_until_recovered(self.brokers);
             }
             Action::Reload(change) => {
                 self.change(change);

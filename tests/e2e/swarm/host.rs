@@ -4,11 +4,11 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
-use test_support::process::{BridgeProcess, TIMEOUT};
+use test_support::process::BridgeProcess;
 use test_support::setup::Setup;
 use testkit::{PortBlock, Proxy};
 
@@ -16,6 +16,8 @@ use super::config;
 use super::preload::Preload;
 use super::rabbit::Brokers;
 use crate::chaos::program;
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Host {
     pub(super) process: Option<BridgeProcess>,
@@ -115,16 +117,18 @@ impl Host {
 
     /// Waits until the bridge has had a turn. Returns its CPU time, and its traffic with the broker in bytes.
     pub(super) fn activity(&self) -> (Duration, usize) {
+        let began = Instant::now();
         let _ = self.get("/livez");
+        assert!(began.elapsed() < ANSWER_TIMEOUT, "{} does not answer", self.name);
         let threads = self.process.iter().flat_map(|it| fs::read_dir(format!("/proc/{}/task", it.pid()))).flatten();
         let statistics = threads.flatten().flat_map(|thread| fs::read_to_string(thread.path().join("schedstat")));
         let nanoseconds = statistics.filter_map(|line| line.split(' ').next()?.parse::<u64>().ok()).sum();
         (Duration::from_nanos(nanoseconds), self.proxies.iter().map(Proxy::bytes_forwarded).sum())
     }
 
-    fn get(&self, path: &str) -> Option<String> {
+    pub(super) fn get(&self, path: &str) -> Option<String> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.ports.port(1))).ok()?;
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_read_timeout(Some(ANSWER_TIMEOUT)).unwrap();
         stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").as_bytes()).ok()?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).ok()?;

@@ -1,6 +1,6 @@
 //! What `docs/guarantees.md` promises for a route, given its settings and what has happened to it.
 
-use super::case::{Action, Case, Change, Direction, Ids, RouteCase, Settings};
+use super::case::{Action, Case, Change, Direction, Fault, Ids, RouteCase, Settings};
 
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -27,7 +27,7 @@ impl Promise {
     }
 
     /// Handles a failure after which one side may not know what the other has received.
-    pub(super) fn on_interruption(&mut self, route: &RouteCase) {
+    fn on_interruption(&mut self, route: &RouteCase) {
         self.was_interrupted = true;
         if route.settings.direction == Direction::ToAmqp {
             self.may_repeat = true;
@@ -37,6 +37,13 @@ impl Promise {
             // The broker may notice the end of a connection later than the bridge.
             self.may_reorder |= !route.queue.has_single_active_consumer;
         }
+    }
+
+    pub(super) fn on_fault(&mut self, fault: Fault, route: &RouteCase) {
+        self.on_interruption(route);
+        // A quorum queue reorders returned messages if a consumer with a smaller prefetch takes and returns some.
+        self.may_reorder |=
+            fault == Fault::OtherConsumer && route.queue.is_quorum && route.settings.direction == Direction::ToMsmq;
     }
 
     pub(super) fn on_action(&mut self, action: Action, route: &RouteCase) {

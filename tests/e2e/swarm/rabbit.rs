@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use futures_util::StreamExt;
 use futures_util::future::join_all;
 use lapin::message::Delivery;
 use lapin::options::{
@@ -110,25 +112,49 @@ impl Client {
 
     /// Waits until the broker has written a message.
     pub(super) fn keep_pace(&mut self) {
-        let (queue, began) = (self.pace.clone(), Instant::now());
-        while !self.retry(async |channel| publish(channel, &queue, [(BasicProperties::default(), [])]).await) {
+        self.publish_until_accepted(&self.pace.clone(), &Default::default());
+    }
+
+    /// Publishes each message exactly once, so no fault of the broker may happen meanwhile.
+    pub(super) fn publish(&mut self, queue: &str, messages: &[Message], ids: Ids) {
+        let Some((first, rest)) = messages.split_first() else { return };
+        let encode = |message: &Message| (properties(*message, ids), message.body());
+        self.publish_until_accepted(queue, &encode(first));
+        for batch in rest.chunks(if rest.iter().any(|message| message.size > 100_000) { 4 } else { 256 }) {
+            let publishing = publish(&self.channel.as_ref().unwrap().0, queue, batch.iter().map(encode));
+            let published = self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, publishing).await });
+            assert!(published.expect("RabbitMQ answers").unwrap(), "RabbitMQ rejected a message");
+        }
+    }
+
+    /// A quorum queue without a leader rejects the first message of a channel.
+    fn publish_until_accepted(&mut self, queue: &str, message: &(BasicProperties, Bytes)) {
+        let began = Instant::now();
+        while !self.retry(async |channel| publish(channel, queue, [message.clone()]).await) {
             assert!(began.elapsed() < TIMEOUT, "RabbitMQ rejects messages");
             std::thread::sleep(Duration::from_millis(100));
         }
     }
 
-    /// Publishes each message exactly once, so no fault of the broker may happen meanwhile.
-    pub(super) fn publish(&mut self, queue: &str, messages: &[Message], ids: Ids) {
-        self.keep_pace();
-        // A quorum queue answers this once it has a leader.
-        self.ready(queue);
-        for batch in messages.chunks(if messages.iter().any(|message| message.size > 100_000) { 4 } else { 256 }) {
-            let batch = batch.iter().map(|message| (properties(*message, ids), message.body()));
-            let channel = &self.channel.as_ref().unwrap().0;
-            let published =
-                self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, publish(channel, queue, batch)).await });
-            assert!(published.expect("RabbitMQ answers").unwrap(), "RabbitMQ rejected a message");
+    /// Waits until each node has its queues and streams again, because the broker's recovery is part of its fault.
+    pub(super) fn wait_until_recovered(&mut self, brokers: Brokers<'_>) {
+        for node in brokers.nodes().iter().rev() {
+            (self.uri, self.channel) = (node.uri(), None);
+            self.keep_pace();
+            for name in self.declared.clone() {
+                self.ready(&name);
+                if name.contains(".ledger") {
+                    self.retry(async |channel| {
+                        channel.basic_qos(1, BasicQosOptions::default()).await?;
+                        let (options, none) = (BasicConsumeOptions::default(), FieldTable::default());
+                        channel.basic_consume(name.as_str().into(), "".into(), options, none).await.map(drop)
+                    });
+                }
+            }
         }
+        self.channel = None;
+        // Nothing shows when a cluster has noticed which consumers are gone.
+        std::thread::sleep(Duration::from_secs(if brokers.nodes().len() > 1 { 8 } else { 0 }));
     }
 
     /// Returns the number of messages that no consumer holds.
@@ -146,7 +172,6 @@ impl Client {
         }
         let count = self.ready(queue) as usize;
         self.retry(async |channel| {
-            use futures_util::StreamExt;
             let options = BasicConsumeOptions { no_ack: true, ..Default::default() };
             let consumer = channel.basic_consume(queue.into(), "".into(), options, FieldTable::default()).await?;
             // A message may expire meanwhile.

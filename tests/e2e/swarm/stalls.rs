@@ -6,7 +6,7 @@ use serde_json::Value;
 use testkit::{PrivateBroker, PrivateCluster};
 
 use super::case::{
-    Action, Case, Change, Disturbance, Fault, Ids, Queue, RouteCase, Security, Settings, Step, Workload,
+    Action, Case, Change, Direction, Disturbance, Fault, Ids, Queue, RouteCase, Security, Settings, Step, Workload,
 };
 use super::message::Kind;
 use super::rabbit::Brokers;
@@ -92,8 +92,9 @@ impl World<'_> {
 
 #[test]
 fn messages_in_transit_do_not_block_a_route_that_has_another_queue_and_ledger() {
-    let step = disturbance(Fault::OrderAcksWithheld, Some(Action::Restart(Change::Source)), 2);
-    check_step(&case(1, Settings::SHARED, (0, 0), 20), step);
+    for action in [Action::Restart(Change::Source), Action::Reload(Change::Source)] {
+        check_step(&case(1, Settings::SHARED, (0, 0), 20), disturbance(Fault::OrderAcksWithheld, Some(action), 2));
+    }
 }
 
 #[test]
@@ -106,6 +107,27 @@ fn a_standby_takes_over_from_a_bridge_whose_disk_hangs() {
         assert_eq!(world.arrived(), 11);
         let problem = world.only_problem();
         assert!(problem["kind"] == "store-failing" && problem["cause"].to_string().contains("disk"), "{problem}");
+        world.end(fault);
+        Ok(())
+    });
+}
+
+/// Each first message needs a new queue in the store, and there are more of them than the bridge has threads.
+#[test]
+fn a_disk_that_hangs_before_the_first_message_does_not_freeze_the_bridge() {
+    let mut case = case(1, Settings::SHARED, (0, 0), 2);
+    for destination in 1..=std::thread::available_parallelism().unwrap().get().min(8) as u32 {
+        let to_amqp = Settings { direction: Direction::ToAmqp, ..SAFE };
+        let more = [Settings { destination, ..SAFE }, to_amqp]
+            .map(|settings| RouteCase { settings, ..case.routes[0].clone() });
+        case.routes.extend(more);
+    }
+    check(&case, |world| {
+        world.pass(10);
+        let fault = world.begin(Fault::DiskHung);
+        world.send_one();
+        world.pass(50);
+        assert_eq!((world.only_problem()["kind"].as_str(), world.ready()), (Some("store-failing"), 1));
         world.end(fault);
         Ok(())
     });
@@ -265,6 +287,30 @@ fn a_full_disk_is_not_blamed_on_windows() {
     });
 }
 
+#[test]
+fn a_delivered_message_does_not_expire_while_its_removal_waits_for_the_disk() {
+    check(&case(1, SAFE, (0, 0), 2), |world| {
+        world.recover()?;
+        let silence = world.begin(Fault::WindowsSilent);
+        world.send(0, vec![(4, Kind::TimeLimited), (4, Kind::Ordinary)]);
+        let unacknowledged =
+            |world: &World<'_>| world.hosts[0].status()["outgoing"][0]["unacknowledged_messages"].clone();
+        world.tick_until("they are sent", |world| unacknowledged(world) != 0);
+        world.pass(2);
+        let hung = world.begin(Fault::DiskHung);
+        world.windows.state().allowance = Some(1);
+        world.pass(3);
+        let off = world.begin(Fault::WindowsOff);
+        std::thread::sleep(std::time::Duration::from_secs(3));
+        world.pass(10);
+        [hung, off, silence].into_iter().for_each(|fault| world.end(fault));
+        world.recover()?;
+        // On a busy machine, the message may expire before it is sent.
+        assert_eq!(world.arrived() + world.events("message_not_sent").len(), 4);
+        Ok(())
+    });
+}
+
 /// Part of the test that starts a cluster.
 pub(crate) fn a_standby_whose_node_was_cut_off_takes_over_at_once(cluster: &PrivateCluster) {
     Brokers::Cluster(cluster).prepare();
@@ -274,8 +320,6 @@ pub(crate) fn a_standby_whose_node_was_cut_off_takes_over_at_once(cluster: &Priv
         let fault = world.begin(Fault::NodeCutOff);
         std::thread::sleep(std::time::Duration::from_secs(2));
         world.end(fault);
-        // RabbitMQ repairs its stream in real time.
-        std::thread::sleep(std::time::Duration::from_secs(5));
         world.pass(60);
         world.recover()?;
         world.stop(active);

@@ -240,12 +240,11 @@ impl<'a> World<'a> {
     }
 
     /// Describes what has happened, and the state of bridges and broker.
-    pub(super) fn describe(&mut self) -> String {
+    pub(super) fn describe(&self) -> String {
         let mut text = self.history.join("\n");
-        for (index, host) in self.hosts.iter_mut().enumerate() {
+        for (index, host) in self.hosts.iter().enumerate() {
             let _ = writeln!(text, "\n\nbridge {index}:");
-            if host.process.as_mut().is_some_and(|process| !process.has_exited()) {
-                let status = host.status();
+            if let Some(status) = host.get("/status.json").and_then(|text| serde_json::from_str::<Value>(&text).ok()) {
                 for part in ["problems", "balances", "outgoing"] {
                     let _ = writeln!(text, "{part}: {}", status[part]);
                 }

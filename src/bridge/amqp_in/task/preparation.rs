@@ -114,7 +114,7 @@ impl ConsumerTask {
         job: &TranslationJob,
     ) -> Result<(PreparedPacket, QueueId), ProtectError> {
         let prepared = self.translate(&job.message, Some(job.number)).await?;
-        let queue = self.queue_for(&prepared.destination, &prepared.message)?;
+        let queue = self.queue_for(&prepared.destination, &prepared.message).await?;
         Ok((prepared, queue))
     }
 
@@ -181,12 +181,13 @@ impl ConsumerTask {
     }
 
     /// Returns the outgoing queue for a message, and creates what it lacks.
-    pub(super) fn queue_for(&self, destination: &FormatName, message: &UserMessage) -> Result<QueueId, ProtectError> {
-        let queue = self.outgoing.queue(destination, QueuePurpose::Messages).map_err(no_queue)?;
-        if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
-            self.outgoing.keep_until_final(queue).map_err(no_queue)?;
-        }
-        Ok(queue)
+    pub(super) async fn queue_for(
+        &self,
+        destination: &FormatName,
+        message: &UserMessage,
+    ) -> Result<QueueId, ProtectError> {
+        let awaits_final = message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK));
+        self.outgoing.for_messages(destination, awaits_final).await.map_err(no_queue)
     }
 
     fn arrived(&self, incoming: &IncomingMessage, is_opened: bool) -> DeliveryEncryption {

@@ -9,11 +9,13 @@ use crate::bridge::amqp_in::consumer::{CloseReason, MAX_BACKLOG_BYTES, Returned}
 use crate::bridge::peers::reachability::unreachable;
 use crate::bridge::services::disk_watch::DISK_HUNG;
 use crate::config::Destination;
+use crate::mqqb::Moment;
 
 const MAX_RETURNS: u32 = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// What has failed must work for this long to count as repaired.
+/// What has failed must work for this long to count as repaired. The time doubles with each further return.
 const STEADY: Duration = Duration::from_secs(5);
+const MAX_STEADY: Duration = Duration::from_mins(10);
 
 pub(super) const NO_ACKNOWLEDGMENT: &str = "the destination does not acknowledge messages";
 
@@ -40,11 +42,37 @@ impl Returns {
         self.count >= MAX_RETURNS && self.last.is_some_and(|last| last.finished == finished)
     }
 
+    fn steady_time(&self) -> Duration {
+        STEADY.saturating_mul(2_u32.saturating_pow(self.count.saturating_sub(MAX_RETURNS))).min(MAX_STEADY)
+    }
+
     /// Returns a prefetch whose deliveries fit into memory and quota, if the usual one keeps overflowing them. Otherwise
     /// its last messages would go back once for every quota of messages before them.
     pub(super) fn prefetch_limit(&self, quota: u64) -> Option<u16> {
         let size = self.last.filter(|_| self.shortages >= MAX_RETURNS)?.mean_size.max(1);
         Some(u16::try_from(quota.min(MAX_BACKLOG_BYTES as u64) / 2 / size).unwrap_or(u16::MAX).max(1))
+    }
+}
+
+/// Follows something that may fail and then work again.
+#[derive(Clone, Copy, Debug, Default)]
+struct Recovery {
+    has_failed: bool,
+    well_since: Option<Moment>,
+}
+
+impl Recovery {
+    fn note(&mut self, is_failing: bool, is_well: bool, now: Moment) {
+        self.has_failed |= is_failing;
+        self.well_since = is_well.then(|| self.well_since.unwrap_or(now));
+    }
+
+    const fn is_well(self) -> bool {
+        self.well_since.is_some()
+    }
+
+    fn is_complete(self, steady_time: Duration, now: Moment) -> bool {
+        self.has_failed && self.well_since.is_some_and(|since| now >= since + steady_time)
     }
 }
 
@@ -56,32 +84,33 @@ impl ConsumerTask {
     /// Waits for evidence that the cause of the returns is gone: one of the route's messages is finished, or something
     /// that the route needs has failed and works again. A reload counts too. `has_failed` is whether the route has already
     /// seen such a failure.
-    pub(super) async fn wait_for_evidence(&self, returns: &mut Returns, cause: &str, mut has_failed: bool) {
+    pub(super) async fn wait_for_evidence(&self, returns: &mut Returns, cause: &str, has_failed: bool) {
         let (clock, reloads) = (self.services.clock, self.services.counters.reloads().0);
-        let (mut connection, mut was_up, mut well_since) = (self.connector.inlet_status(), false, clock.now());
+        let mut connection = self.connector.inlet_status();
+        let (mut broker, mut all) = (Recovery::default(), Recovery { has_failed, ..Recovery::default() });
         while returns.are_exhausted(self.finished()) {
-            clock.sleep(POLL_INTERVAL).await;
             if self.services.counters.reloads().0 != reloads {
                 return *returns = Returns::default();
             }
             // A connection that is lost only while the route consumes, and is back at once, shows no other cause.
-            let is_lost_again = was_up && connection.has_changed().is_ok_and(|has_changed| has_changed);
+            let is_lost_again = broker.is_well() && connection.has_changed().is_ok_and(|has_changed| has_changed);
             let status = connection.borrow_and_update().clone();
-            was_up = matches!(status, Status::Up { .. });
-            let obstacle = self.find_obstacle().await;
-            if obstacle.is_some() || is_lost_again || !was_up {
-                has_failed |=
-                    obstacle.is_some() || is_lost_again || !matches!(status, Status::Connecting { attempt: 0, .. });
-                well_since = clock.now();
-                obstacle.into_iter().for_each(|reason| self.fail(reason));
-            } else if !has_failed {
+            let (is_up, is_down) = (status.is_connected(), matches!(status, Status::Connecting { attempt: 1.., .. }));
+            let (obstacle, now) = (self.find_obstacle().await, clock.now());
+            let is_failing = is_lost_again || obstacle.is_some();
+            broker.note(is_down, is_up && !is_lost_again, now);
+            all.note(is_failing, is_up && !is_failing, now);
+            if [broker, all].iter().any(|it| it.is_complete(returns.steady_time(), now)) {
+                return;
+            } else if let Some(reason) = obstacle {
+                self.fail(reason);
+            } else if !broker.has_failed && !all.has_failed {
                 self.fail(format!(
                     "the same messages went back to the broker {MAX_RETURNS} times ({cause}), so the route has stopped \
                      consuming before they reach a delivery limit; remove the cause, then run mqbridge reload"
                 ));
-            } else if clock.now() >= well_since + STEADY {
-                return;
             }
+            clock.sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -127,6 +156,12 @@ mod tests {
             "another bridge has progressed"
         );
         assert!(!after(&CloseReason::Stalled, &[(1, 6), (1, 7), (1, 7)]).are_exhausted(7), "equal messages");
+    }
+
+    #[test]
+    fn what_keeps_failing_must_work_for_ever_longer() {
+        let seconds = [3, 4, 5, 100].map(|count| Returns { count, ..Returns::default() }.steady_time().as_secs());
+        assert_eq!(seconds, [5, 10, 20, 600]);
     }
 
     #[test]

@@ -56,6 +56,7 @@ impl ConsumerTask {
     async fn keep(&self, incoming: &IncomingMessage, reason: &str) -> Result<CopyOutcome, String> {
         let (config, now) = (&self.route.config, self.services.clock.unix_now());
         let no_room = CopyOutcome::NotStored(self.unsendable.discard_reason());
+        self.unsendable.create().await.map_err(|error| describe(&error))?;
         if self.unsendable.with_room_for(incoming.body.len()).map_err(|error| describe(&error))?.is_none() {
             return Ok(no_room);
         }
@@ -138,7 +139,7 @@ impl ConsumerTask {
         if is_dry_run {
             return Ok((destination, None));
         }
-        let (to, quota) = (self.queue_for(&destination, &message)?, self.route.config.to.quota);
+        let (to, quota) = (self.queue_for(&destination, &message).await?, self.route.config.to.quota);
         self.note_queue(to);
         if let Ok(Some(mut request)) = request {
             let written = self.services.store.note(vec![request.commit().note()]).await;

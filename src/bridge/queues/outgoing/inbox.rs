@@ -55,6 +55,11 @@ impl OutgoingQueue {
         inbox.take().filter(|batch| !batch.is_empty()).inspect(|_| *inbox = Some(Vec::new()))
     }
 
+    /// Whether acknowledgments have arrived whose messages may still be in the queue.
+    pub(crate) fn is_settling(&self) -> bool {
+        self.inbox().is_some()
+    }
+
     fn inbox(&self) -> MutexGuard<'_, PendingAcks> {
         self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
     }

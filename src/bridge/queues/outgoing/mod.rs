@@ -157,6 +157,29 @@ impl OutgoingQueues {
         Ok(id)
     }
 
+    /// Returns the outgoing queue of a route's destination, and creates what it lacks without blocking the caller's task.
+    /// `awaits_final` is whether sent messages are [kept](Self::keep_until_final).
+    pub(crate) async fn for_messages(
+        &self,
+        name: &FormatName,
+        awaits_final: bool,
+    ) -> Result<QueueId, OutgoingQueueError> {
+        if let Some(queue) = self.locked().by_name.get(&DestinationKey::of(name))
+            && (!awaits_final || queue.sent_queue.get().is_some())
+        {
+            queue.note_use(self.0.clock.now());
+            return Ok(queue.id);
+        }
+        let (this, name) = (self.clone(), name.clone());
+        let create = move || {
+            let queue = this.queue(&name, QueuePurpose::Messages)?;
+            if awaits_final { this.keep_until_final(queue).map(|()| queue) } else { Ok(queue) }
+        };
+        tokio::task::spawn_blocking(create)
+            .await
+            .unwrap_or_else(|error| Err(OutgoingQueueError::NotNow(error.to_string())))
+    }
+
     /// Checks that messages can be sent to a destination.
     pub(crate) fn check_destination(&self, name: &FormatName, purpose: QueuePurpose) -> Result<(), OutgoingQueueError> {
         // The order queue of a foreign computer has a suffix, which no other destination may have.
