@@ -297,14 +297,15 @@ pub(super) struct Queue {
     /// Notifies readers when messages arrive or the store closes.
     arrivals: watch::Sender<u64>,
     head: Mutex<MemoryHead>,
+    insertion: Mutex<()>,
     recent: Mutex<RecentRows>,
 }
 
 impl Queue {
     fn new(id: QueueId, name: String) -> Self {
         let limit = AtomicU64::new(u64::MAX);
-        let (messages, bytes, entered, head, recent) = Default::default();
-        Self { id, name, messages, bytes, entered, limit, arrivals: watch::Sender::new(0), head, recent }
+        let (messages, bytes, entered, head, insertion, recent) = Default::default();
+        Self { id, name, messages, bytes, entered, limit, arrivals: watch::Sender::new(0), head, insertion, recent }
     }
 
     pub(super) fn limit(&self) -> u64 {
@@ -335,10 +336,15 @@ impl Queue {
         self.messages.load(Ordering::Relaxed)
     }
 
-    /// Locks the in-memory head. A message leaves it only after its row is readable, so a caller that holds the lock
-    /// while it starts a disk read misses no message.
+    /// Locks the in-memory head. Never hold it during a disk operation: reports of a hung disk need it.
     pub(super) fn head(&self) -> MutexGuard<'_, MemoryHead> {
         self.head.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps other threads from inserting into the head. A message leaves the head only after its row is readable, so
+    /// a caller that holds this lock while it copies the head and then starts a disk read misses no message.
+    pub(super) fn lock_insertion(&self) -> MutexGuard<'_, ()> {
+        self.insertion.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn recent(&self) -> MutexGuard<'_, RecentRows> {

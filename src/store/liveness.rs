@@ -1,8 +1,15 @@
-//! Liveness check of the store's writer thread.
+//! Liveness check of the store's writer thread, and the means to stay responsive while the disk hangs.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{PoisonError, mpsc};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::Store;
+
+const REPORT_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Liveness sample of the writer thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +41,34 @@ impl Store {
         let WriterLiveness { turns, is_at_disk } = self.writer.shared.beat.read();
         is_at_disk.then_some(turns)
     }
+
+    /// Runs a read that only adds detail to a report, and returns `None` if the disk does not answer in time.
+    ///
+    /// Even a cached page is not safe to read: redb holds the readers' lock while it syncs a file that has grown.
+    pub(crate) fn read_for_report<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> Option<T> {
+        let overdue = || self.writer.shared.overdue_read.lock().unwrap_or_else(PoisonError::into_inner);
+        if !overdue().as_ref().is_none_or(JoinHandle::is_finished) {
+            return None;
+        }
+        let (store, (told, outcome)) = (self.clone(), mpsc::sync_channel(1));
+        let read = move || {
+            let result = read(&store);
+            // The caller's handle must stay the last one, as dropping that closes the store.
+            drop(store);
+            drop(told.send(result));
+        };
+        let reader = thread::Builder::new().name("store-report".to_owned()).spawn(read).ok()?;
+        wait_for_disk(|| outcome.recv_timeout(REPORT_READ_TIMEOUT)).inspect_err(|_| *overdue() = Some(reader)).ok()
+    }
+}
+
+/// Runs `wait` without occupying one of the runtime's workers, which must be free to report a hung disk.
+pub(super) fn wait_for_disk<T>(wait: impl FnOnce() -> T) -> T {
+    let has_workers = Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if has_workers { tokio::task::block_in_place(wait) } else { wait() }
 }
 
 /// Progress counters that the writer thread updates for the liveness check.

@@ -425,6 +425,7 @@ impl Store {
             closed: AtomicBool::new(false),
             record: WriteCounters::default(),
             beat: WriterHeartbeat::default(),
+            overdue_read: Mutex::new(None),
         });
         writer_state.ledger.publish_all(&shared.queues);
         let writer = Arc::clone(&shared);
@@ -689,6 +690,8 @@ struct Shared {
     closed: AtomicBool,
     record: WriteCounters,
     beat: WriterHeartbeat,
+    /// The last thread of [`Store::read_for_report`] that did not finish in time.
+    overdue_read: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Shared {
@@ -700,11 +703,13 @@ impl Shared {
 
     /// Runs `read` in a read transaction.
     fn read<T>(&self, read: impl FnOnce(&ReadTransaction) -> Result<T, DatabaseFailure>) -> Result<T, StoreError> {
-        let engine = self.engine.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(engine) = engine.as_ref() else { return Err(self.not_open()) };
-        catch_engine_panic(|| read(&engine.get()?.begin_read()?)).map_err(|fault| {
-            self.request_reopening(&fault);
-            self.failed(&fault)
+        liveness::wait_for_disk(|| {
+            let engine = self.engine.read().unwrap_or_else(PoisonError::into_inner);
+            let Some(engine) = engine.as_ref() else { return Err(self.not_open()) };
+            catch_engine_panic(|| read(&engine.get()?.begin_read()?)).map_err(|fault| {
+                self.request_reopening(&fault);
+                self.failed(&fault)
+            })
         })
     }
 

@@ -227,14 +227,14 @@ impl ReadState {
     fn read(&mut self, shared: &Shared, queue: &Queue) -> Result<Result<ReadEnd, DatabaseFailure>, StoreError> {
         let engine = shared.engine.read().unwrap_or_else(PoisonError::into_inner);
         let Some(engine) = engine.as_ref() else { return Err(shared.not_open()) };
-        let mut head = queue.head();
+        let (insertion, mut head) = (queue.lock_insertion(), queue.head());
         self.copy_head(&mut head);
         if head.writing().is_some() && queue.rows() == 0 {
             return Ok(Ok(self.read_head(None)));
         }
-        // Under the lock, so that a message that moves to the disk is in the copy or in the transaction.
-        let transaction = catch_engine_panic(|| Ok(engine.get()?.begin_read()?));
         drop(head);
+        let transaction = catch_engine_panic(|| Ok(engine.get()?.begin_read()?));
+        drop(insertion);
         Ok(transaction.and_then(|transaction| catch_engine_panic(move || self.read_rows(&transaction, queue.id))))
     }
 

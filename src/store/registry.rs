@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::mpsc;
 
 use redb::{ReadableDatabase as _, ReadableTable as _};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
+use super::liveness::wait_for_disk;
 use super::request_queue::{CompletionCallback, Request};
 use super::schema::{QUEUES, QueueRow};
 use super::{QueueId, Store, StoreError, answer};
@@ -61,10 +61,7 @@ impl Store {
         let (told, outcome) = mpsc::sync_channel(1);
         let done: CompletionCallback<QueueId> = Box::new(move |result| drop(told.send(result)));
         self.writer.shared.push(Request::OpenQueue { name: name.to_owned(), done });
-        let wait = || outcome.recv().unwrap_or(Err(StoreError::Closed));
-        // A hung disk must not take the runtime's workers, which also report it.
-        let has_workers = Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
-        if has_workers { tokio::task::block_in_place(wait) } else { wait() }
+        wait_for_disk(|| outcome.recv()).unwrap_or(Err(StoreError::Closed))
     }
 
     /// Drops the queues atomically, and resolves to whether they were dropped. Nothing is dropped if a queue has

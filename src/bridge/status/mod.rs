@@ -254,8 +254,11 @@ impl BridgeView {
     /// Returns the age of a queue's first message, in seconds.
     fn oldest_age(&self, queue: QueueId, now: u64) -> Option<u64> {
         // Read the disk only if the queue has a message whose age is needed.
-        let oldest = (self.store.depth(queue).messages > 0).then(|| self.store.oldest(queue).ok().flatten()).flatten();
-        oldest.map(|came| now.saturating_sub(came))
+        if self.store.depth(queue).messages == 0 {
+            return None;
+        }
+        let came = self.store.read_for_report(move |store| store.oldest(queue))?.ok()??;
+        Some(now.saturating_sub(came))
     }
 
     fn queue_status(&self, name: String, queue: QueueId, now: u64) -> QueueStatus {

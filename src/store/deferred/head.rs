@@ -128,13 +128,13 @@ impl MemoryHeads {
     /// Puts a message into a queue's head and wakes its readers.
     pub(super) fn insert(&self, queue: &Arc<Queue>, position: Position, offer: Box<Offer>) {
         queue.count_entered(1);
-        let mut head = queue.head();
+        let (insertion, mut head) = (queue.lock_insertion(), queue.head());
         head.bytes += offer.message.frame.len() as u64;
         head.writing = Some(offer.writing);
         head.messages.insert(position, offer);
         let has_woken_readers = std::mem::replace(&mut head.has_woken_readers, true);
         let was_listed = std::mem::replace(&mut head.is_listed, true);
-        drop(head);
+        drop((head, insertion));
         if !was_listed {
             self.locked().push(Arc::clone(queue));
             self.filled.notify_one();

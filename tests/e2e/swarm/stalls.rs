@@ -133,6 +133,23 @@ fn a_disk_that_hangs_before_the_first_message_does_not_freeze_the_bridge() {
     });
 }
 
+/// The database blocks its readers during the sync that follows the growth of its file.
+#[test]
+fn a_disk_that_hangs_while_the_store_grows_is_reported() {
+    check(&case(1, SAFE, (0, 0), 2), |world| {
+        let silence = world.begin(Fault::WindowsSilent);
+        world.send_small(1);
+        world.tick_until("it is stored", |world| world.hosts[0].status()["outgoing"][0]["queue_messages"] == 1);
+        world.pass(3);
+        let fault = world.begin(Fault::DiskHung);
+        world.send(0, vec![(4_000_000, Kind::Ordinary); 3]);
+        world.pass(50);
+        assert_eq!(world.only_problem()["kind"], "store-failing");
+        [fault, silence].into_iter().for_each(|fault| world.end(fault));
+        Ok(())
+    });
+}
+
 #[test]
 fn an_active_consumer_that_takes_no_messages_is_a_problem() {
     check(&case(1, Settings::SHARED, (0, 0), 2), |world| {

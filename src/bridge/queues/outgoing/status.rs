@@ -110,7 +110,10 @@ impl OutgoingQueues {
     }
 
     fn oldest(&self, queue: QueueId) -> Option<u64> {
-        match self.0.store.oldest(queue) {
+        if self.0.store.depth(queue).messages == 0 {
+            return None;
+        }
+        match self.0.store.read_for_report(move |store| store.oldest(queue))? {
             Ok(oldest) => oldest,
             Err(StoreError::Closed) => None,
             Err(error) => {

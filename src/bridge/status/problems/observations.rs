@@ -228,8 +228,9 @@ impl BridgeView {
         let fault = |queue: OutgoingStatus| {
             let mut routes = by_destination.get(&queue.destination.to_lowercase()).cloned().unwrap_or_default();
             // This only refines the report. A store that can't be read is a problem of its own.
-            let last = self.store.route_of(&format!("{PREFIX}{}", queue.destination)).ok().flatten();
-            let last = last.filter(|_| routes.is_empty());
+            let name = format!("{PREFIX}{}", queue.destination);
+            let read = || self.store.read_for_report(move |store| store.route_of(&name))?.ok()?;
+            let last = routes.is_empty().then(read).flatten();
             let is_former = last.as_ref().is_some_and(|last| by_destination.values().any(|names| names.contains(last)));
             // A `{reply_to}` route has no fixed destination.
             routes.extend(last.filter(|_| !is_former));
