@@ -134,13 +134,14 @@ impl Subscription {
             // The first poll hands the frame to lapin. A failure also ends the consumer.
             drop(self.channel.basic_ack(tag, BasicAckOptions { multiple: true }).now_or_never());
         }
-        let item = match ready {
-            Some(item) => item,
-            None => tokio::select! {
+        let item = if let Some(item) = ready {
+            item
+        } else {
+            tokio::select! {
                 biased;
                 item = self.consumer.next() => item,
                 () = self.silence.get_or_insert_with(|| Box::pin(sleep(MAX_SILENCE))) => return Ok(None),
-            },
+            }
         };
         let item =
             item.ok_or_else(|| InletError::new("the broker cancelled the reader; the stream may have been deleted"))?;

@@ -128,7 +128,9 @@ impl ConsumerTask {
             Some(CloseReason::Stalled) => (Some(NO_ACKNOWLEDGMENT), false),
             _ => (None, false),
         };
-        cause.into_iter().for_each(|cause| self.fail(cause.to_owned()));
+        if let Some(cause) = cause {
+            self.fail(cause.to_owned());
+        }
         match &last_end {
             None => self.services.states.set(&config.name, RouteState::Waiting),
             Some(CloseReason::Blocked(obstacle)) => has_waited = self.wait_until_cleared(obstacle).await,

@@ -102,7 +102,9 @@ impl Client {
         self.declared.push(name.to_owned());
         self.retry(async |channel| {
             let (mut table, none) = (FieldTable::default(), FieldTable::default);
-            arguments.iter().for_each(|(key, value)| _ = table.insert((*key).into(), value.clone()));
+            for (key, value) in arguments {
+                table.insert((*key).into(), value.clone());
+            }
             channel.queue_declare(name.into(), QueueDeclareOptions::durable(), table).await?;
             let durable = ExchangeDeclareOptions { durable: true, ..Default::default() };
             channel.exchange_declare(name.into(), ExchangeKind::Fanout, durable, none()).await?;
@@ -201,7 +203,7 @@ impl Client {
     }
 
     /// Repeats a request on a new connection until it succeeds, because faults end connections and move leaders.
-    fn retry<T>(&mut self, request: impl AsyncFn(&Channel) -> lapin::Result<T>) -> T {
+    fn retry<T>(&mut self, mut request: impl AsyncFnMut(&Channel) -> lapin::Result<T>) -> T {
         let (deadline, Self { uri, channel, runtime, .. }) = (Instant::now() + TIMEOUT, self);
         loop {
             let attempt = async {

@@ -99,7 +99,9 @@ impl World<'_> {
             self.pass(seconds.min(2));
         }
         let action = action.filter(|action| self.permits(*action, fault));
-        action.into_iter().for_each(|action| self.act(action));
+        if let Some(action) = action {
+            self.act(action);
+        }
         if let Some(active) = active {
             let verdict = self.endure(&active, seconds, action);
             if verdict.is_err() {

@@ -145,7 +145,9 @@ fn a_disk_that_hangs_while_the_store_grows_is_reported() {
         world.send(0, vec![(4_000_000, Kind::Ordinary); 3]);
         world.pass(50);
         assert_eq!(world.only_problem()["kind"], "store-failing");
-        [fault, silence].into_iter().for_each(|fault| world.end(fault));
+        for fault in [fault, silence] {
+            world.end(fault);
+        }
         Ok(())
     });
 }
@@ -320,7 +322,9 @@ fn a_delivered_message_does_not_expire_while_its_removal_waits_for_the_disk() {
         let off = world.begin(Fault::WindowsOff);
         std::thread::sleep(std::time::Duration::from_secs(3));
         world.pass(10);
-        [hung, off, silence].into_iter().for_each(|fault| world.end(fault));
+        for fault in [hung, off, silence] {
+            world.end(fault);
+        }
         world.recover()?;
         // On a busy machine, the message may expire before it is sent.
         assert_eq!(world.arrived() + world.events("message_not_sent").len(), 4);

@@ -73,7 +73,7 @@ impl ConsumerTask {
                         }
                     }
                     Ok(Action::Retry(messages)) => {
-                        channel.perform(pin!(burst.retry(messages)), Awaited::Preparation).await
+                        channel.perform(pin!(burst.retry(messages)), Awaited::Preparation).await;
                     }
                     Ok(Action::Resend(job, id, position)) => {
                         let Some(link) = &mut link else { continue };
@@ -113,7 +113,9 @@ impl ConsumerTask {
                             () = own_wakeups.notified() => None,
                             _ = wakeups.changed(), if consumer.waits_for_ledger() => None,
                             ready = watch.answer() => {
-                                ready.into_iter().for_each(|ready| watch.on_answer(ready, wait, clock.now()));
+                                if let Some(ready) = ready {
+                                    watch.on_answer(ready, wait, clock.now());
+                                }
                                 None
                             }
                             () = &mut hung, if is_open => {

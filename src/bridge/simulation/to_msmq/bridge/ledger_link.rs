@@ -84,7 +84,7 @@ impl LedgerLink {
     pub(super) fn act(&mut self, action: SharingAction, world: &mut World) {
         match action {
             SharingAction::Append(entry) | SharingAction::Verify(entry) => {
-                world.streams[self.queue].append(self.writer, entry)
+                world.streams[self.queue].append(self.writer, entry);
             }
             SharingAction::Repeat => self.takeover.iter_mut().for_each(|it| it.in_transit.push_back(it.last.clone())),
             SharingAction::SettleRefusals => {
