@@ -36,7 +36,8 @@ async fn reconnects_cause_no_duplicates_with_or_without_the_redelivered_flag() {
         setup.system.hide_redeliveries(is_hidden);
         let bridge = setup.start().await;
         put(&setup, 0..10);
-        for _ in 0..3 {
+        // After a third return without progress, the route would stop consuming.
+        for _ in 0..2 {
             until("they are stored", || setup.system.unsettled("out") == 10 && depth(&bridge, "outgoing:") >= 10).await;
             machine.wait_for(if is_on { 10 } else { 0 }).await;
             setup.system.drop_connections("cut");
