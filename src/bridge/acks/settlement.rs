@@ -63,6 +63,7 @@ impl AckReceiver {
     /// Empties a queue's inbox. Final acknowledgments go first: an order acknowledgment also covers refused messages.
     pub(super) async fn settle(self: Arc<Self>, queue: Arc<OutgoingQueue>) {
         while let Some(batch) = queue.next_batch() {
+            let _disposal = queue.disposal.lock().await;
             let (mut finals, mut orders) = (Vec::new(), Vec::new());
             for (acknowledgment, peer, verdict) in batch {
                 match acknowledgment {

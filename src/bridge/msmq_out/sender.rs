@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
 
 use super::SenderContext;
@@ -215,10 +214,7 @@ impl OutgoingSender {
                 (Some(Action::Read { from_start }), _) => self.read(from_start).await,
                 (Some(Action::Send(transmission)), Some(session)) => self.send(transmission, session).await,
                 (Some(Action::Connect | Action::Send(_)), _) => return true,
-                (Some(Action::GiveUp(rows)), _) => {
-                    let (context, queue) = (&self.context, &self.queue);
-                    join_all(rows.into_iter().map(|row| context.give_up(queue, row))).await;
-                }
+                (Some(Action::GiveUp(rows)), _) => self.context.give_up(&self.queue, rows).await,
                 (Some(Action::ReportResend(count)), _) => {
                     self.context.counters.outward.resent(count as u64);
                     tracing::warn!(
@@ -292,7 +288,7 @@ impl OutgoingSender {
             Err(malformed) => {
                 self.transmitter.cancel(token);
                 let invalid = Undeliverable::invalid(&stored, Some(message), malformed.to_string());
-                return self.context.give_up(&self.queue, invalid).await;
+                return self.context.give_up(&self.queue, vec![invalid]).await;
             }
         };
         if place.is_some() {

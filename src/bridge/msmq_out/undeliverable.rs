@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures_util::future::join_all;
+
 use super::SenderContext;
 use super::sender::{OutgoingSender, READ_BYTES};
 use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
@@ -49,7 +51,7 @@ impl OutgoingSender {
                     matches!(clearance, SendPermission::Send | SendPermission::LogFirst(_)) && !self.queue.is_settling()
                 };
                 match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
-                    Some(expired) => self.context.give_up(&self.queue, expired).await,
+                    Some(expired) => self.context.give_up(&self.queue, vec![expired]).await,
                     None => self.sweeps.saw(deadline(&message)),
                 }
             }
@@ -61,8 +63,15 @@ impl OutgoingSender {
 }
 
 impl SenderContext {
-    /// Dead-letters or drops an undeliverable message, and sends a negative acknowledgment if one was requested.
-    pub(super) async fn give_up(&self, queue: &OutgoingQueue, undeliverable: Undeliverable) {
+    /// Dead-letters or drops undeliverable messages, and sends the negative acknowledgments that were requested.
+    pub(super) async fn give_up(&self, queue: &OutgoingQueue, mut rows: Vec<Undeliverable>) {
+        let _disposal = queue.disposal.lock().await;
+        // An acknowledgment may have removed one meanwhile.
+        rows.retain(|row| !matches!(self.store.message(queue.id, row.position), Ok(None)));
+        join_all(rows.into_iter().map(|row| self.give_up_one(queue, row))).await;
+    }
+
+    async fn give_up_one(&self, queue: &OutgoingQueue, undeliverable: Undeliverable) {
         let Undeliverable { position, bytes, class, reason, message, keep, is_in_doubt } = undeliverable;
         // A message in doubt gets no negative acknowledgment, which would claim that it did not arrive.
         let acknowledger = (!is_in_doubt).then_some(&self.acknowledger);

@@ -160,8 +160,10 @@ impl World<'_> {
             return Ok(());
         }
         let problems = self.problems();
-        let words: Vec<_> =
-            problems.iter().map(|problem| format!("{} {}", problem["kind"], problem["cause"])).collect();
+        let words: Vec<_> = problems
+            .iter()
+            .map(|problem| format!("{} {} {}", problem["kind"], problem["cause"], problem["reason"]))
+            .collect();
         if party(fault).iter().any(|word| words.iter().any(|words| words.contains(word))) {
             return Ok(());
         }

@@ -332,6 +332,22 @@ fn a_delivered_message_does_not_expire_while_its_removal_waits_for_the_disk() {
     });
 }
 
+#[test]
+fn a_message_that_expires_while_its_acknowledgments_wait_for_the_disk_is_counted_once() {
+    check(&case(1, SAFE, (0, 0), 2), |world| {
+        world.recover()?;
+        let silence = world.begin(Fault::WindowsSilent);
+        world.send(0, vec![(4, Kind::TimeLimited); 5]);
+        world.pass(3);
+        let hung = world.begin(Fault::DiskHung);
+        world.end(silence);
+        std::thread::sleep(std::time::Duration::from_secs(3));
+        world.pass(70);
+        world.end(hung);
+        Ok(())
+    });
+}
+
 /// Part of the test that starts a cluster.
 pub(crate) fn a_standby_whose_node_was_cut_off_takes_over_at_once(cluster: &PrivateCluster) {
     Brokers::Cluster(cluster).prepare();

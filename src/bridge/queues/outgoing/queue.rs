@@ -35,6 +35,8 @@ pub(crate) struct OutgoingQueue {
     /// The session in use.
     current_session: Mutex<CurrentSession>,
     pub(super) inbox: Mutex<PendingAcks>,
+    /// Held while acknowledgments or expiry take messages out of the queue, so that only one of them counts a message.
+    pub(crate) disposal: tokio::sync::Mutex<()>,
     /// Wakes the sender task after an acknowledgment.
     pub(crate) progress: Notify,
     /// The queue that keeps sent messages until their final acknowledgment. Created on first use.
@@ -83,6 +85,7 @@ impl OutgoingQueue {
             recipient: Mutex::default(),
             current_session: Mutex::default(),
             inbox: Mutex::default(),
+            disposal: tokio::sync::Mutex::default(),
             progress: Notify::new(),
             sent_queue: sent_queue.map(OnceLock::from).unwrap_or_default(),
             reader_lock: ReaderLock::new(),
