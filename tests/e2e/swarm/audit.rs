@@ -9,7 +9,7 @@ use super::Violation;
 use super::case::{Security, Settings};
 use super::message::{Kind, Message, number_of, place_of};
 use super::promise::Promise;
-use super::rabbit::header;
+use super::rabbit::{has_msmq_id, header};
 use super::world::World;
 
 /// Where the messages of one route were found.
@@ -136,7 +136,8 @@ impl Findings {
             let copies = self.arrived.iter().filter(|it| *it == number).take(2);
             let is_delivered = seen.contains(number) && (!self.refused.contains(number) || copies.count() > 1);
             let may_be_kept = !is_ordinary(*number) && (promise.may_lose_kept || self.kept.contains(number));
-            !is_delivered && !may_be_kept && !self.accounted_for.contains(number)
+            let may_be_dropped = promise.may_lose_reused_ids && has_msmq_id(*number);
+            !is_delivered && !may_be_kept && !may_be_dropped && !self.accounted_for.contains(number)
         };
         let missing: Vec<_> = messages.iter().map(|message| message.number).filter(is_missing).collect();
         if !missing.is_empty() && !promise.may_lose {

@@ -10,6 +10,9 @@ use super::world::World;
 use mqbridge::mqqb::wire::MessageClass;
 use testkit::Proxy;
 
+/// The store's longest pause between attempts to reopen. It counts real time, which the test does not skip.
+const STORE_BACKOFF: std::time::Duration = std::time::Duration::from_millis(3200);
+
 /// A fault that has begun.
 pub(super) struct ActiveFault {
     pub(super) fault: Fault,
@@ -65,7 +68,11 @@ impl World<'_> {
                 let mut windows = self.windows.state();
                 (windows.allowance, windows.order_acks, windows.refusal) = (None, order_acks, None);
             }
-            Fault::DiskHung | Fault::DiskFull => self.hosts[host].preload.set_disk(Disk::Working),
+            Fault::DiskHung => self.hosts[host].preload.set_disk(Disk::Working),
+            Fault::DiskFull => {
+                self.hosts[host].preload.set_disk(Disk::Working);
+                std::thread::sleep(STORE_BACKOFF);
+            }
             Fault::ConnectionsCut | Fault::ConnectionsStalled => {
                 self.proxies().for_each(Proxy::drop_connections);
                 self.proxies().for_each(|proxy| proxy.heal().unwrap());

@@ -8,6 +8,8 @@ pub(super) struct Promise {
     pub(super) may_lose: bool,
     /// Whether a message that could not be delivered may be gone without a trace.
     pub(super) may_lose_kept: bool,
+    /// Whether Windows may drop a message because another store has sent one with the same MSMQ id.
+    pub(super) may_lose_reused_ids: bool,
     pub(super) may_repeat: bool,
     pub(super) may_reorder: bool,
     /// Whether the route has been `"confirmed"` all the time.
@@ -20,6 +22,7 @@ impl Promise {
     pub(super) fn new(case: &Case, route: &RouteCase) -> Self {
         let (is_always_confirmed, has_several_bridges) = (route.settings.is_confirmed(), case.bridges > 1);
         let mut promise = Self { is_always_confirmed, has_several_bridges, ..Self::default() };
+        promise.may_lose_reused_ids = has_several_bridges && route.workload.ids == Ids::Mixed;
         if case.has_short_consumer_timeout && route.settings.direction == Direction::ToMsmq {
             promise.on_interruption(route);
         }
@@ -54,6 +57,7 @@ impl Promise {
                 self.on_interruption(route);
                 self.may_lose |= !self.is_always_confirmed;
                 self.may_repeat |= settings.ledger.is_none();
+                self.may_lose_reused_ids = route.workload.ids == Ids::Mixed;
                 self.may_lose_kept = true;
             }
             Action::KillBroker => {
@@ -63,7 +67,11 @@ impl Promise {
                 self.may_lose |= is_express && !route.queue.is_quorum;
                 self.may_lose_kept = true;
             }
-            Action::Stop | Action::Reload(_) | Action::Restart(_) | Action::Purge | Action::Replay => {}
+            // The sender changes to another bridge, which does not know what this one has published.
+            Action::Stop | Action::Restart(_) => {
+                self.may_repeat |= self.has_several_bridges && settings.direction == Direction::ToAmqp;
+            }
+            Action::Reload(_) | Action::Purge | Action::Replay => {}
         }
     }
 
@@ -73,7 +81,7 @@ impl Promise {
         self.may_reorder |= self.is_always_confirmed && !after.is_confirmed() && self.has_several_bridges;
         self.is_always_confirmed &= after.is_confirmed();
         if after.direction == Direction::ToMsmq {
-            self.may_repeat |= before.ledger != after.ledger;
+            self.may_repeat |= before.ledger != after.ledger || before.is_amqp10 != after.is_amqp10;
             // Order holds within one queue and priority, and while the prefetch does not fall.
             self.may_reorder |=
                 matches!(change, Change::Source | Change::Destination | Change::Delivery | Change::Window);

@@ -242,6 +242,11 @@ async fn publish(
     Ok(confirms?.iter().all(|confirm| matches!(confirm, Confirmation::Ack(None))))
 }
 
+/// Whether [`Ids::Mixed`] gives a message an MSMQ id, which three others have too.
+pub(super) const fn has_msmq_id(number: u32) -> bool {
+    matches!(number % 16, 7 | 8)
+}
+
 fn properties(message: Message, ids: Ids) -> BasicProperties {
     let (mut headers, width) = (FieldTable::default(), if message.kind == Kind::Misaddressed { 300 } else { 0 });
     headers.insert("msmq-label".into(), text(&format!("{:width$}", message.label())));
@@ -249,7 +254,9 @@ fn properties(message: Message, ids: Ids) -> BasicProperties {
     let id = match (ids, message.number % 16) {
         (Ids::Unique, _) => Some(format!("order-{}", message.number)),
         (Ids::Mixed, 5 | 6) => Some("order".to_owned()),
-        (Ids::Mixed, 7 | 8) => Some(format!(r"01010101-0101-4101-8101-010101010101\{}", 1 + message.number / 32)),
+        (Ids::Mixed, _) if has_msmq_id(message.number) => {
+            Some(format!(r"01010101-0101-4101-8101-010101010101\{}", 1 + message.number / 32))
+        }
         (Ids::Mixed, _) => None,
     };
     if let Some(id) = id {
