@@ -9,6 +9,7 @@ use super::case::{
     Action, Case, Change, Direction, Disturbance, Fault, Ids, Queue, RouteCase, Security, Settings, Step, Workload,
 };
 use super::message::Kind;
+use super::preload::Disk;
 use super::rabbit::Brokers;
 use super::world::World;
 use super::{Violation, run, start_broker};
@@ -281,11 +282,17 @@ fn a_ledger_route_sends_its_first_messages_while_it_signs_a_backlog() {
     const BACKLOG: u32 = 2000;
     check(&case(1, Settings { security: Security::Signed, ..Settings::SHARED }, (0, 0), 2), |world| {
         world.recover()?;
-        world.stop(0);
+        // While the route is blocked, its deliveries gather in memory.
+        let fault = world.begin(Fault::DiskFull);
+        world.send_small(1);
+        world.pass(2);
         world.send_small(BACKLOG as usize);
-        world.hosts[0].start();
+        world.tick_until("the route has them", |world| world.ready() == 0);
+        world.pass(2);
+        world.hosts[0].preload.set_disk(Disk::Working);
         test_support::process::until("the first one arrives", || world.arrived() > 1);
         assert!(world.hosts[0].status()["balances"][0]["accepted"].as_u64().unwrap() < BACKLOG.into());
+        world.end(fault);
         Ok(())
     });
 }
