@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::peer::{
     BrokerClient, ExclusiveBroker, SHORT_HEARTBEAT, TIMEOUT, await_status, config, connector,
-    connector_with_confirm_timeout, connector_with_short_heartbeat, deliver, deliver_one, make, open, settle,
+    connector_with_confirm_timeout, connector_with_short_heartbeat, deliver, deliver_one, make, open, options, settle,
 };
 
 fn is_down(status: &Status) -> bool {
@@ -97,7 +97,8 @@ async fn a_broker_that_is_started_later_is_waited_for() {
     assert!(reason.contains(&endpoint) && reason.contains("refuses connections"), "{reason}");
 
     let waiting = tokio::spawn(async move {
-        let mut outlet = open(&connector, "later").await;
+        // The timeout begins only once the broker runs, because its start waits for other brokers to boot.
+        let mut outlet = connector.outlet(options("later")).await;
         (deliver_one(&mut *outlet, numbered(&BrokerClient::nowhere(), 0)).await, connector)
     });
     fragile.act(|broker| broker.start().unwrap()).await;
