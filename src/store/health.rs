@@ -56,7 +56,7 @@ impl WriteCounters {
         self.is_failing();
     }
 
-    /// Clears the failure flag after the database was reopened with no write pending.
+    /// Clears the failure flag once the database opens again after it had failed to.
     pub(super) fn reopened(&self) {
         self.is_failing.store(false, Ordering::Relaxed);
     }

@@ -220,7 +220,15 @@ fn read_reservations(
 pub(super) fn serve(shared: &Shared, options: StoreOptions, writer_state: Box<WriterState>, names: QueueNames) {
     shared.line.serve_on_this_thread();
     let shelf = || shared.writer_state.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut writer = Writer { shared, options, writer_state, names, scratch: Vec::new(), to_wake: Vec::new() };
+    let mut writer = Writer {
+        shared,
+        options,
+        writer_state,
+        names,
+        scratch: Vec::new(),
+        to_wake: Vec::new(),
+        has_failed_to_reopen: false,
+    };
     let mut failures = 0;
     loop {
         shared.beat.turn();
@@ -249,6 +257,7 @@ struct Writer<'a> {
     scratch: Vec<u8>,
     /// Queues whose readers are woken after the callbacks of the batch.
     to_wake: Vec<Arc<Queue>>,
+    has_failed_to_reopen: bool,
 }
 
 impl Writer<'_> {
@@ -257,13 +266,8 @@ impl Writer<'_> {
             && let Err(error) = self.reopen()
         {
             self.shared.record.failed();
-            let is_idle = batch.is_empty();
             refuse(batch, &error);
-            self.recover(failures, error);
-            if is_idle {
-                self.shared.record.reopened();
-            }
-            return;
+            return self.recover(failures, error);
         }
         let batch = self.refuse_without_file(batch);
         let batch = self.dispatch(batch);
@@ -427,6 +431,15 @@ impl Writer<'_> {
 
     /// Reopens the database and reloads the writer state from it.
     fn reopen(&mut self) -> Result<(), StoreError> {
+        let result = self.reload();
+        // Opening writes to the file. An idle store has no other evidence that its disk works again.
+        if std::mem::replace(&mut self.has_failed_to_reopen, result.is_err()) && result.is_ok() {
+            self.shared.record.reopened();
+        }
+        result
+    }
+
+    fn reload(&mut self) -> Result<(), StoreError> {
         let shared = self.shared;
         let _at_disk = shared.beat.at_disk();
         let _lent = shared.place.allow_spare_space();

@@ -101,6 +101,20 @@ fn while_the_disk_fails_submissions_are_refused_soon_and_the_depth_is_still_know
     assert_eq!(frames(&read_all(&store, queue)), [b"a", b"c"]);
 }
 
+/// A bridge that is not ready may get no further message, so the store must not wait for one.
+#[test]
+fn an_idle_store_is_writable_again_once_its_disk_works() {
+    let (disk, store, queue) = memory();
+    disk.die_in(0);
+    // The first request fails in its write, and the second one after the database has failed to reopen.
+    for _ in 0..2 {
+        submit(&store, message(queue, 3, "a")).unwrap_err();
+    }
+    assert!(!store.condition().is_writable);
+    disk.heal();
+    wait_until("it is writable", || store.condition().is_writable);
+}
+
 #[test]
 fn a_store_whose_disk_fails_closes_with_an_error_and_ends() {
     let (disk, store, queue) = memory();
