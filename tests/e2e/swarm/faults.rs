@@ -6,6 +6,7 @@ use test_support::receiver::OrderAckMode;
 use super::case::{Action, Change, Direction, Fault};
 use super::preload::Disk;
 use super::rabbit::{Brokers, IdleConsumer};
+use super::run::Deadline;
 use super::world::World;
 use mqbridge::mqqb::wire::MessageClass;
 use testkit::Proxy;
@@ -51,9 +52,13 @@ impl World<'_> {
                 let routes = self.routes.iter().filter(|route| {
                     route.case.settings.direction == Direction::ToMsmq && route.case.queue.has_single_active_consumer
                 });
-                let queues = routes.map(|route| route.names.queue(route.case.settings));
-                active.consumers = queues.map(|queue| self.client.consume_without_settling(&queue)).collect();
+                let queues: Vec<_> = routes.map(|route| route.names.queue(route.case.settings)).collect();
+                active.consumers = queues.iter().map(|queue| self.client.consume_without_settling(queue)).collect();
                 self.proxies().for_each(Proxy::drop_connections);
+                // The time to report the fault counts from when the bridges are back.
+                self.pass(1);
+                let (bridges, mut deadline) = (self.statuses().len(), Deadline::start(self));
+                while queues.iter().any(|queue| self.client.consumers(queue) <= bridges) && deadline.wait(self) {}
             }
             Fault::NodeCutOff => self.cluster().cut_off(host).unwrap(),
         }

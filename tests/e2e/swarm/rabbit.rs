@@ -161,9 +161,16 @@ impl Client {
 
     /// Returns the number of messages that no consumer holds.
     pub(super) fn ready(&mut self, queue: &str) -> u32 {
+        self.inspect(queue).message_count()
+    }
+
+    pub(super) fn consumers(&mut self, queue: &str) -> usize {
+        self.inspect(queue).consumer_count() as usize
+    }
+
+    fn inspect(&mut self, queue: &str) -> lapin::Queue {
         let passive = QueueDeclareOptions { passive: true, ..Default::default() };
         self.retry(async |channel| channel.queue_declare(queue.into(), passive, FieldTable::default()).await)
-            .message_count()
     }
 
     /// Removes and returns all messages of a queue. A queue with a single active consumer refuses `basic.get`.

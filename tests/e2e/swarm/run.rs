@@ -32,6 +32,33 @@ struct Progress {
     is_waiting: bool,
 }
 
+/// Allows [`PROGRESS_LIMIT`] seconds. Only the first half is skipped, because a bridge that waits for a slow broker looks
+/// idle.
+pub(super) struct Deadline {
+    skips_until: u32,
+    /// The real time since then. It counts a tenth while a bridge works, which takes long on a busy machine.
+    waited: Duration,
+}
+
+impl Deadline {
+    pub(super) const fn start(world: &World<'_>) -> Self {
+        Self { skips_until: world.skipped + PROGRESS_LIMIT / 2, waited: Duration::ZERO }
+    }
+
+    /// Lets some time pass, or returns false if none is left.
+    pub(super) fn wait(&mut self, world: &mut World<'_>) -> bool {
+        let began = Instant::now();
+        sleep(Duration::from_millis(60));
+        if world.skipped < self.skips_until {
+            world.pass(1);
+        } else {
+            let is_idle = world.tick(0);
+            self.waited += if is_idle { began.elapsed() } else { began.elapsed() / 10 };
+        }
+        self.waited.as_secs() < u64::from(PROGRESS_LIMIT / 2)
+    }
+}
+
 impl World<'_> {
     pub(super) fn run(&mut self, case: &Case) -> Result<(), Violation> {
         self.start();
@@ -174,39 +201,29 @@ impl World<'_> {
     pub(super) fn recover(&mut self) -> Result<(), Violation> {
         self.send_one();
         self.note("waiting for the routes");
-        let mut last: Vec<_> = self.progress().into_iter().map(|progress| (progress, self.skipped)).collect();
-        let (mut stuck, mut is_at_rest) = (None, false);
-        while !is_at_rest && stuck.is_none() {
-            sleep(Duration::from_millis(60));
-            self.pass(1);
+        let (mut last, mut deadline) = (self.progress(), Deadline::start(self));
+        loop {
+            let is_overdue = !deadline.wait(self);
             let statuses = self.statuses();
             let is_empty = |status: &Value| status["balances"].as_array().unwrap().iter().all(|it| it["waiting"] == 0);
             let progress = self.progress_in(&statuses);
-            is_at_rest = statuses.iter().all(is_empty) && progress.iter().all(|it| !it.is_waiting);
-            for (index, progress) in progress.iter().enumerate() {
-                if *progress != last[index].0 {
-                    last[index] = (*progress, self.skipped);
-                }
+            if statuses.iter().all(is_empty) && progress.iter().all(|it| !it.is_waiting) {
+                break;
             }
-            // A route may wait behind another one with the same destination.
-            let latest = last.iter().map(|(_, at)| *at).max().unwrap();
-            if !is_at_rest && self.skipped - latest > PROGRESS_LIMIT {
-                stuck = Some(progress.iter().position(|it| it.is_waiting).unwrap_or(0));
+            // Any route counts, because one may wait behind another with the same destination.
+            if progress != last {
+                (last, deadline) = (progress, Deadline::start(self));
+            } else if is_overdue {
+                let index = progress.iter().position(|it| it.is_waiting).unwrap_or(0);
+                let text = format!("nothing has moved for {PROGRESS_LIMIT} s without a fault");
+                return Err(Violation::Progress(index, text));
             }
         }
-        if let Some(index) = stuck {
-            return Err(Violation::Progress(
-                index,
-                format!("nothing has moved for {PROGRESS_LIMIT} s without a fault"),
-            ));
-        }
-        let deadline = self.skipped + PROGRESS_LIMIT;
+        let mut deadline = Deadline::start(self);
         while let Some(untruth) = self.untruth_at_rest() {
-            if self.skipped > deadline {
+            if !deadline.wait(self) {
                 return Err(Violation::Truth(untruth));
             }
-            sleep(Duration::from_millis(60));
-            self.pass(1);
         }
         Ok(())
     }

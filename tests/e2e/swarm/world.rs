@@ -160,8 +160,8 @@ impl<'a> World<'a> {
     }
 
     /// Waits briefly, and then skips some seconds if nobody had any work. So a timer expires only for lack of an answer, on a
-    /// machine of any speed.
-    pub(super) fn tick(&mut self, seconds: u32) {
+    /// machine of any speed. Returns whether it has skipped.
+    pub(super) fn tick(&mut self, seconds: u32) -> bool {
         let before: Vec<_> = self.hosts.iter().map(Host::activity).collect();
         let received = self.windows.state().bytes_read;
         sleep(TICK);
@@ -173,7 +173,7 @@ impl<'a> World<'a> {
             now.0.saturating_sub(time) < TICK / 3 && now.1 - bytes < 4096
         };
         if !self.hosts.iter().zip(before).all(is_idle) || self.windows.state().bytes_read > received + 4096 {
-            return;
+            return false;
         }
         self.skipped += seconds;
         let skipped = Duration::from_secs(self.skipped.into());
@@ -185,6 +185,7 @@ impl<'a> World<'a> {
                 self.windows.call_if_owing(host.guid, host.address());
             }
         }
+        true
     }
 
     /// Lets this many seconds pass.
