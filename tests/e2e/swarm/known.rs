@@ -33,7 +33,9 @@ impl World<'_> {
             Violation::Duplicates(..) if promise.was_interrupted && sharing.count() > 1 => {
                 Some("two ledgers for one queue on Windows")
             }
-            Violation::Duplicates(..) if self.events("takeover_failed").iter().any(is_unanswered) => {
+            Violation::Duplicates(..) | Violation::Progress(..)
+                if self.events("takeover_failed").iter().any(is_unanswered) =>
+            {
                 Some("a takeover was given up")
             }
             Violation::Loss(_, fate) if fate.starts_with(REFUSED) && are_several && settings.ledger.is_some() => {

@@ -186,6 +186,10 @@ impl World<'_> {
         if fault == Fault::OtherConsumer && (is_amqp10 || self.client.ready(&queue) == 0) {
             return Ok(());
         }
+        // An idle consumer over AMQP 1.0 notices silence only by heartbeats, which the skipping clocks rule out.
+        if is_amqp10 && route.sender.is_none() && matches!(fault, Fault::ConnectionsStalled | Fault::BrokerFrozen) {
+            return Ok(());
+        }
         let problems = self.problems();
         let words: Vec<_> = problems
             .iter()

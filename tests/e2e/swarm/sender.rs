@@ -128,6 +128,8 @@ fn dial(guid: Guid, state: &Mutex<SenderState>) {
         };
         if let Ok(stream) = TcpStream::connect(address) {
             serve(stream, Session::initiator(SessionSettings::new(guid), Guid::NULL, Moment::ZERO), true, state);
+            // Otherwise a bridge that closes every session would never be idle, and no time would pass.
+            thread::sleep(15 * POLL);
         }
         attempt += 1;
     }
