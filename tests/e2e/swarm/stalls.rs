@@ -209,6 +209,12 @@ fn a_broker_that_answers_nothing_is_a_problem() {
 }
 
 #[test]
+fn a_route_that_gets_no_channel_after_a_reload_names_the_broker() {
+    let step = disturbance(Fault::ConnectionsStalled, Some(Action::Reload(Change::Destination)), 130);
+    check_step(&case(1, Settings { direction: Direction::ToAmqp, ..SAFE }, (0, 0), 2), step);
+}
+
+#[test]
 fn an_idle_ledger_outlasts_the_consumer_timeout() {
     check_step(&Case { has_short_consumer_timeout: true, ..case(1, Settings::SHARED, (0, 0), 2) }, Step::Silence(0));
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Problem;
 use crate::bridge::routes::active_routes::ActiveRoutes;
+use crate::bridge::services::route_state::RouteState;
 use crate::bridge::status::BridgeView;
 use crate::mqqb::Moment;
 use crate::telemetry::wait::Awaited;
@@ -17,7 +18,12 @@ impl BridgeView {
     pub(super) fn stalls(&self, active: &ActiveRoutes, is_explained: impl Fn(&str) -> bool, now: Moment) -> Stalls {
         for route in active.routes.entries() {
             let counts = route.counters.read();
-            let awaited = if counts.in_flight > 0 { Awaited::Confirm } else { Awaited::Preparation };
+            let awaited = match self.internal.services.states.of(&route.config.name) {
+                _ if counts.in_flight > 0 => Awaited::Confirm,
+                RouteState::Forwarding => Awaited::Preparation,
+                // The route has no channel yet.
+                _ => Awaited::Answer,
+            };
             let progress = counts.confirmed + counts.returned + counts.set_aside + counts.dead_lettered;
             route.counters.wait.note((self.store.depth(route.queue).messages > 0).then_some(awaited), progress, now);
         }
