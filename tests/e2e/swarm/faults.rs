@@ -123,7 +123,11 @@ impl World<'_> {
             Action::DropConnections => self.proxies().for_each(Proxy::drop_connections),
             Action::KillBroker => {
                 let nodes = self.brokers.nodes();
-                nodes[self.random.random_range(0..nodes.len())].restart().unwrap();
+                let node = &nodes[self.random.random_range(0..nodes.len())];
+                // A crash can break a quorum queue that was declared seconds ago.
+                node.rabbitmqctl(&["eval", "[dets:sync(Table) || Table <- dets:all()], catch mnesia:sync_log()."])
+                    .unwrap();
+                node.restart().unwrap();
                 self.client.wait_until_recovered(self.brokers);
             }
             Action::Reload(change) => {

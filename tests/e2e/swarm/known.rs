@@ -38,6 +38,9 @@ impl World<'_> {
             {
                 Some("a takeover was given up")
             }
+            Violation::Duplicates(..) if are_several && promise.has_changed_destination => {
+                Some("bridges with different destinations")
+            }
             Violation::Loss(_, fate) if fate.starts_with(REFUSED) && are_several && settings.ledger.is_some() => {
                 Some("a refusal after a takeover")
             }

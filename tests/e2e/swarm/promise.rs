@@ -15,6 +15,7 @@ pub(super) struct Promise {
     /// Whether the route has been `"confirmed"` all the time.
     pub(super) is_always_confirmed: bool,
     pub(super) was_interrupted: bool,
+    pub(super) has_changed_destination: bool,
     has_several_bridges: bool,
 }
 
@@ -77,6 +78,7 @@ impl Promise {
 
     pub(super) fn on_change(&mut self, change: Change, before: Settings, route: &RouteCase) {
         let after = route.settings;
+        self.has_changed_destination |= before.destination != after.destination;
         // A sender that has moved to another bridge leaves its stored messages behind.
         self.may_reorder |= self.is_always_confirmed && !after.is_confirmed() && self.has_several_bridges;
         self.is_always_confirmed &= after.is_confirmed();

@@ -143,13 +143,15 @@ impl World<'_> {
 
     /// Lets a fault last, and checks what the bridges say about it.
     fn endure(&mut self, active: &ActiveFault, seconds: u32, action: Option<Action>) -> Result<(), Violation> {
-        let (fault, end, closed_before) = (active.fault, self.skipped + seconds, self.events("problem_closed"));
+        let (fault, end, mut closed_before) = (active.fault, self.skipped + seconds, None);
         let mut last: Vec<_> = self.progress().into_iter().map(|progress| (progress, self.skipped)).collect();
         while self.skipped + SLOW_SECONDS <= end {
             if fault == Fault::WindowsSlow {
                 self.windows.state().allowance = Some(1);
             }
             self.pass(SLOW_SECONDS);
+            // Until now, a problem may have closed on evidence from before the fault.
+            closed_before.get_or_insert_with(|| self.events("problem_closed"));
             for (index, progress) in self.progress().into_iter().enumerate() {
                 if progress != last[index].0 {
                     last[index] = (progress, self.skipped);
@@ -168,6 +170,7 @@ impl World<'_> {
         {
             return Err(Violation::Truth(format!("{fault:?} is blamed on Windows: {problem}")));
         }
+        let Some(closed_before) = closed_before else { return Ok(()) };
         let closed = self.events("problem_closed").into_iter().filter(|line| !closed_before.contains(line));
         match closed.filter(is_about_windows).find(|line| line["outcome"] == "resolved") {
             Some(line) if fault == Fault::WindowsOff => Err(Violation::Truth(format!("Windows is still off: {line}"))),
@@ -178,7 +181,11 @@ impl World<'_> {
     /// Checks a route that has not moved for more than a minute.
     fn expect_problem(&mut self, index: usize, &ActiveFault { fault, .. }: &ActiveFault) -> Result<(), Violation> {
         let route = &self.routes[index];
-        if route.sender.is_none() && party(fault) == DISK && self.hosts.len() > 1 && route.promise.is_always_confirmed {
+        if route.sender.is_none()
+            && fault == Fault::DiskHung
+            && self.hosts.len() > 1
+            && route.promise.is_always_confirmed
+        {
             return Err(Violation::Progress(index, format!("no bridge takes over from the one with {fault:?}")));
         }
         // Only the messages that no consumer holds are visible, and only over AMQP 0-9-1.
