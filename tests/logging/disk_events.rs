@@ -161,9 +161,17 @@ async fn a_queue_that_cannot_be_checked_for_expired_messages_is_logged() {
     disk.die_in(0);
     // The failed write closes the database, and with it the cache that would answer the reads.
     send_in_vain(&running, message(2)).await;
-    // A jump of the clock starts a new check.
-    setup.set_forward(60);
-    let line = pass_until(&log, "expiry_check_failed", Duration::from_secs(1)).await;
+    // A jump of the clock starts a new check. The first one may come before the database is closed.
+    let jumps = async {
+        for minutes in 1.. {
+            setup.set_forward(60 * minutes);
+            tokio::time::sleep(Duration::from_secs(5)).await;
+        }
+    };
+    let line = tokio::select! {
+        line = pass_until(&log, "expiry_check_failed", Duration::from_secs(1)) => line,
+        () = jumps => unreachable!(),
+    };
     assert_eq!(line["route"], "orders");
     assert_reason(&line, "the store failed");
 }
