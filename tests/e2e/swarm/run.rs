@@ -15,6 +15,9 @@ use super::{Violation, config};
 
 /// Without a fault, a route with messages moves within this many seconds.
 const PROGRESS_LIMIT: u32 = 20;
+/// Windows acknowledges a few express messages only after this many seconds. If the session times out just before that,
+/// the next session takes as long again, so one such delay is not the bridge's time.
+const EXPRESS_ACK_DELAY: u32 = 10;
 /// A route that has not moved for this many seconds has a problem: a minute, and the time to notice the messages.
 const SILENCE_LIMIT: u32 = 80;
 /// A slow Windows machine reads a message this often.
@@ -41,8 +44,10 @@ pub(super) struct Deadline {
 }
 
 impl Deadline {
-    pub(super) const fn start(world: &World<'_>) -> Self {
-        Self { skips_until: world.skipped + PROGRESS_LIMIT / 2, waited: Duration::ZERO }
+    pub(super) fn start(world: &World<'_>) -> Self {
+        let has_express = world.routes.iter().any(|it| it.sender.is_none() && it.case.settings.delivery == "express");
+        let delay = if has_express { EXPRESS_ACK_DELAY } else { 0 };
+        Self { skips_until: world.skipped + PROGRESS_LIMIT / 2 + delay, waited: Duration::ZERO }
     }
 
     /// Lets some time pass, or returns false if none is left.
