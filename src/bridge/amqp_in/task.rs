@@ -55,7 +55,7 @@ use crate::config::{Acknowledge, Destination};
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Stop;
 use crate::store::{QueueId, StoreError};
-use crate::telemetry::wait::Awaited;
+use crate::telemetry::wait::{Awaited, STALL_THRESHOLD};
 
 pub(crate) struct ConsumerTask {
     route: Arc<ReturnEntry>,
@@ -146,7 +146,7 @@ impl ConsumerTask {
         if last_end.is_some() && wanted.is_none() {
             self.services.clock.sleep(backoff.step((self.services.chance)())).await;
         }
-        let prefetch = self.next_prefetch(*last_prefetch, wanted).await;
+        let prefetch = self.ask_broker(last_end.as_ref(), Box::pin(self.next_prefetch(*last_prefetch, wanted))).await;
         *last_prefetch = Some(prefetch.count);
         let prefetch = self.limit_prefetch(prefetch, returns.prefetch_limit(config.to.quota));
         if let Some(destination) = self.required_destination() {
@@ -156,12 +156,33 @@ impl ConsumerTask {
             }
             self.connections.wait_until_reachable(destination, |reason| self.fail(reason)).await;
         }
-        let shared = match self.route.ledger() {
-            Some(name) => Some(Box::pin(self.open_ledger(name, backoff)).await),
-            None => None,
+        let opening = async {
+            let shared = match self.route.ledger() {
+                Some(name) => Some(Box::pin(self.open_ledger(name, backoff)).await),
+                None => None,
+            };
+            let (route, address) = (config.name.clone(), config.from.queue.clone());
+            (self.connector.inlet(InletOptions { route, address, prefetch: prefetch.count }).await, prefetch, shared)
         };
-        let (route, address) = (config.name.clone(), config.from.queue.clone());
-        (self.connector.inlet(InletOptions { route, address, prefetch: prefetch.count }).await, prefetch, shared)
+        self.ask_broker(last_end.as_ref(), Box::pin(opening)).await
+    }
+
+    /// Waits for the broker. After a minute of that, a failure of the destination or the disk no longer explains the wait,
+    /// and would hide the stall.
+    async fn ask_broker<T>(&self, last_end: Option<&CloseReason>, mut request: impl Future<Output = T> + Unpin) -> T {
+        let (Services { states, clock, .. }, name) = (&*self.services, &self.route.config.name);
+        let (state, asked) = (states.of(name), clock.now());
+        let has_broker_failed = matches!(last_end, Some(CloseReason::Lost(reason)) if reason != DISK_HUNG);
+        tokio::select! {
+            biased;
+            answer = &mut request => return answer,
+            () = clock.sleep(STALL_THRESHOLD), if state.reason().is_some() && !has_broker_failed => {}
+        }
+        if states.of(name) == state {
+            states.set(name, RouteState::Waiting);
+            self.route.counters.wait.begin(Some(Awaited::Answer), asked);
+        }
+        request.await
     }
 
     fn options(&self, prefetch: Prefetch, has_round_trips: bool) -> ConsumerOptions {

@@ -195,6 +195,7 @@ fn missing_order_acknowledgments_are_a_problem_after_a_minute() {
     check(&case(1, SAFE, (0, 0), 2), |world| {
         let fault = world.begin(Fault::OrderAcksWithheld);
         world.send_small(10);
+        world.tick_until("they arrive", |world| world.arrived() == 10);
         world.pass(70);
         assert_eq!(world.only_problem()["kind"], "destination-stalled");
         world.end(fault);
@@ -206,6 +207,47 @@ fn missing_order_acknowledgments_are_a_problem_after_a_minute() {
 #[test]
 fn a_broker_that_answers_nothing_is_a_problem() {
     check_step(&case(1, SAFE, (0, 0), 2), disturbance(Fault::ConnectionsStalled, None, 90));
+}
+
+#[test]
+fn a_route_that_gets_no_channel_no_longer_blames_windows() {
+    for ledger in [None, Some(0)] {
+        let case = case(1, Settings { ledger, ..Settings::SHARED }, (0, 0), 20);
+        check(&case, |world| {
+            world.recover()?;
+            let withheld = world.begin(Fault::OrderAcksWithheld);
+            world.send_small(10);
+            world.tick_until("the route gives them back", |world| !world.events("route_failing").is_empty());
+            world.pass(6);
+            let stalled = world.begin(Fault::ConnectionsStalled);
+            world.end(withheld);
+            world.tick_until("Windows acknowledges", |world| world.hosts[0].status()["balances"][0]["waiting"] == 0);
+            world.pass(75);
+            let problem = world.only_problem();
+            assert!(problem["cause"].to_string().contains("broker"), "{problem}");
+            world.end(stalled);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_route_that_gets_no_channel_no_longer_blames_its_disk() {
+    check(&case(1, SAFE, (0, 0), 20), |world| {
+        world.recover()?;
+        let hung = world.begin(Fault::DiskHung);
+        world.send_small(10);
+        world.tick_until("the route gives them back", |world| {
+            !world.events("route_failing").is_empty() && world.ready() == 10
+        });
+        let stalled = world.begin(Fault::ConnectionsStalled);
+        world.end(hung);
+        world.pass(90);
+        let problem = world.only_problem();
+        assert!(problem["cause"].to_string().contains("broker"), "{problem}");
+        world.end(stalled);
+        Ok(())
+    });
 }
 
 #[test]
