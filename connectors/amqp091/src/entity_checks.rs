@@ -77,6 +77,18 @@ pub(crate) async fn inspect(channel: &Channel, queue: &ShortString) -> lapin::Re
     channel.queue_declare(queue.clone(), passive, FieldTable::default()).await
 }
 
+/// Waits until the queue counts no consumer whose channel has just closed. RabbitMQ confirms a close before a quorum
+/// queue has taken back that channel's messages, so a new consumer would get later ones first.
+pub(crate) async fn wait_for_closed_consumers(channel: &Channel, queue: &ShortString) -> lapin::Result<()> {
+    for _ in 0..CONSUMER_POLLS {
+        if inspect(channel, queue).await?.consumer_count() == 0 {
+            break;
+        }
+        tokio::time::sleep(CONSUMER_POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
 /// Returns the number of messages if the queue has no consumer. A quorum queue does not count consumers that stand by,
 /// and still counts one whose channel has just closed, so this asks several times.
 pub(crate) async fn unconsumed(link: &BrokerConnection, queue: &str) -> Result<Option<u32>, OpenError> {

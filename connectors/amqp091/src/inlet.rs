@@ -96,8 +96,8 @@ async fn subscribe(link: &BrokerConnection, options: &InletOptions) -> Result<Ac
     })?;
     let _request = link.backlog().request();
     let (channel, place) = link.channel().await?;
-    let may_inspect = match entity_checks::inspect(&channel, &queue).await {
-        Ok(_) => true,
+    let may_inspect = match entity_checks::wait_for_closed_consumers(&channel, &queue).await {
+        Ok(()) => true,
         // Some RabbitMQ releases require the configure permission for this. The refusal has closed the channel.
         Err(error) if entity_checks::refuses_access(&error) => false,
         Err(error) => return Err(error.into()),

@@ -257,6 +257,49 @@ async fn an_inlet_that_ends_leaves_a_quorum_queue_in_order() {
     assert_eq!(numbers(&peer.drain(&address).await), (12..TOTAL).collect::<Vec<_>>());
 }
 
+/// Suspends the channel of the consumer of QUEUE for a moment after it has confirmed its close, as a busy node may.
+const DELAY_THE_END_OF_A_CHANNEL: &str = r#"
+    {ok, Queue} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"/">>, queue, <<"QUEUE">>)),
+    [Channel] = [element(1, Consumer) || Consumer <- rabbit_amqqueue:consumers(Queue)],
+    {dictionary, Dictionary} = process_info(Channel, dictionary),
+    {_, [Supervisor | _]} = lists:keyfind('$ancestors', 1, Dictionary),
+    {_, Writer, _, _} = lists:keyfind(writer, 1, gen_server:call(Supervisor, which_children)),
+    Wait = fun Wait(Left) when Left > 0 ->
+        case string:find(io_lib:format("~w", [process_info(Writer, messages)]), "channel.close_ok") of
+            nomatch -> timer:sleep(5), Wait(Left - 1);
+            _ -> ok
+        end
+    end,
+    Caller = self(),
+    spawn(fun() ->
+        erlang:suspend_process(Writer), Caller ! suspended, Wait(10000),
+        erlang:suspend_process(Channel), erlang:resume_process(Writer), timer:sleep(150)
+    end),
+    receive suspended -> ok end."#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_inlet_does_not_overtake_a_channel_that_ends_after_confirming_its_close() {
+    let fragile = ExclusiveBroker::turn().await;
+    let peer = BrokerClient::at(fragile.broker.uri());
+    let address = peer.queue(&[("x-queue-type", AMQPValue::LongString("quorum".into()))]).await;
+    let (queue, connector) = (address.routing_key.as_str(), connector(&[peer.uri()]));
+    let burst = (0..30).map(|number| numbered(&address, number)).collect();
+    assert!(deliver(&mut *open(&connector, "outward").await, burst).await.iter().all(Result::is_ok));
+    let (mut inlet, mut deliveries) = (open_inlet(&connector, queue).await, Vec::new());
+    for _ in 0..10 {
+        deliveries.push(receive(&mut *inlet).await);
+    }
+
+    let code = DELAY_THE_END_OF_A_CHANNEL.replace("QUEUE", queue);
+    fragile.act(move |broker| drop(broker.rabbitmqctl(&["eval", &code]).unwrap())).await;
+    drop(deliveries);
+    timeout(TIMEOUT, inlet.close()).await.unwrap();
+
+    let first = receive(&mut *open_inlet(&connector, queue).await).await;
+    assert_eq!(numbers(&[ArrivedMessage::from(&first.message)]), [0]);
+    connector.close().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_exclusive_to_another_connection_is_reported_with_the_broker_reason() {
     let peer = BrokerClient::shared().await;
