@@ -2,7 +2,7 @@
 //! settings, workloads, faults and operators' actions; see `case.rs`. The test judges:
 //!
 //! * **Safety:** every message is delivered, kept, or discarded for a stated reason, with the promised duplicates and order.
-//! * **Progress:** once the faults have ended, the routes move again within 20 seconds.
+//! * **Progress:** once the faults have ended, the routes move again within 20 seconds, or 30 with express messages to MSMQ.
 //! * **Truth:** a route that is stuck has a problem that names the right party, and a healthy one has none.
 //!
 //! Minutes pass in seconds, because `preload.c` lets the bridges' clocks skip while nobody has any work. A seed fixes the
