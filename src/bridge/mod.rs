@@ -33,7 +33,7 @@ pub use crate::config::own_names::{OwnName, OwnNames};
 pub use acks::Acknowledger;
 pub(crate) use acks::consumed::ConsumedAcks;
 #[cfg(any(test, fuzzing))]
-pub use deliveries::shared::oracle::check_ledger;
+pub use deliveries::ledger::oracle::check_ledger;
 pub use encryption::decryptor::{BodyDecryptor, DecryptionStats};
 pub use encryption::protector::{Credentials, MessageProtector};
 pub use encryption::reencryptor::Reencryptor;

@@ -41,7 +41,7 @@ const RULES: &[Rule] = &[
     ban("src/bridge/amqp_out/machine", IO, &[]),
     ban("src/bridge/amqp_in/consumer", IO, &[]),
     ban("src/bridge/msmq_out/transmitter", IO, &[]),
-    ban("src/bridge/deliveries/ledger", IO, &[]),
+    ban("src/bridge/deliveries/tracker", IO, &[]),
     // Only through `crate::mqqb` and `crate::net`, so that the rules below see every use.
     ban("src", &["msmq::net", "msmq::session"], &["src/lib.rs"]),
     ban("src/store", &["crate::net", "crate::mqqb::session"], &[]),

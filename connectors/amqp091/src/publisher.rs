@@ -80,7 +80,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
             flight: InFlight::new(channel),
             held_back: VecDeque::new(),
             attribution: ReturnMatcher::new(),
-            ledger: ConfirmHandler {
+            handler: ConfirmHandler {
                 route,
                 routes,
                 answered: false,
@@ -178,11 +178,11 @@ struct PublisherState<W> {
     flight: InFlight<Channel, W, ConfirmFuture, PendingPublish>,
     /// Messages held back until the channel's first message is answered. If the broker closes the channel over that
     /// one, for example because the exchange is missing, lapin would keep writing to the closed channel, and the broker
-    /// would then close the connection and fail all routes. While `ledger.cautious` is above zero, every message is
+    /// would then close the connection and fail all routes. While `handler.cautious` is above zero, every message is
     /// published alone like this.
     held_back: VecDeque<(Publish, PendingPublish)>,
     attribution: ReturnMatcher<PendingPublish>,
-    ledger: ConfirmHandler,
+    handler: ConfirmHandler,
     last_address: Option<Arc<Address>>,
     outlet_lives: bool,
     /// A progress counter for the confirm timeout. Incremented when a message is written, confirmed, or started while
@@ -207,9 +207,9 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
         if self.is_idle() {
             self.moves = self.moves.wrapping_add(1);
         }
-        if let Some(close_reason) = &self.ledger.close_reason {
+        if let Some(close_reason) = &self.handler.close_reason {
             ticket.settle(Err(DeliveryError::retry(close_reason)));
-        } else if self.held_back.is_empty() && (self.ledger.may_pipeline() || self.flight.is_empty()) {
+        } else if self.held_back.is_empty() && (self.handler.may_pipeline() || self.flight.is_empty()) {
             self.start(publish, ticket);
         } else {
             self.held_back.push_back((publish, ticket));
@@ -217,31 +217,31 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
     }
 
     fn start(&mut self, publish: Publish, ticket: PendingPublish) {
-        let Self { write, flight, attribution, ledger, .. } = self;
+        let Self { write, flight, attribution, handler, .. } = self;
         if let Some((ticket, answer)) = flight.start(|channel| write(channel, publish), ticket) {
             // The channel was already closed.
-            ledger.observe(attribution, ticket, answer, usize::MAX);
+            handler.observe(attribution, ticket, answer, usize::MAX);
             // Force a round: the failed message may be waiting for the close reason.
             flight.wake();
         }
     }
 
     fn round(&mut self) -> usize {
-        let Self { flight, attribution, ledger, .. } = self;
-        let in_flight = flight.len() + ledger.unexplained.len();
-        let moved = flight.round(|ticket, answer| ledger.observe(attribution, ticket, answer, in_flight));
+        let Self { flight, attribution, handler, .. } = self;
+        let in_flight = flight.len() + handler.unexplained.len();
+        let moved = flight.round(|ticket, answer| handler.observe(attribution, ticket, answer, in_flight));
         self.moves = self.moves.wrapping_add(moved);
-        attribution.close_round(flight.len(), &mut |ticket, verdict| ledger.settle(ticket, verdict));
-        while self.ledger.answered
-            && self.ledger.close_reason.is_none()
-            && (self.ledger.may_pipeline() || self.flight.is_empty())
+        attribution.close_round(flight.len(), &mut |ticket, verdict| handler.settle(ticket, verdict));
+        while self.handler.answered
+            && self.handler.close_reason.is_none()
+            && (self.handler.may_pipeline() || self.flight.is_empty())
             && let Some((publish, ticket)) = self.held_back.pop_front()
         {
             self.start(publish, ticket);
         }
         // With nothing in flight, no more specific close reason will arrive.
-        if self.ledger.close_reason.is_some() || self.flight.is_empty() {
-            self.ledger.explain(self.held_back.drain(..).map(|(_, ticket)| ticket));
+        if self.handler.close_reason.is_some() || self.flight.is_empty() {
+            self.handler.explain(self.held_back.drain(..).map(|(_, ticket)| ticket));
         }
         moved
     }
@@ -256,9 +256,9 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
             "the broker has neither confirmed nor refused anything for {} s; a quorum queue may have no leader",
             limit.as_secs()
         );
-        if self.ledger.close_reason.is_none() {
-            let route = self.ledger.route.as_str();
-            self.ledger.routes.failed(route);
+        if self.handler.close_reason.is_none() {
+            let route = self.handler.route.as_str();
+            self.handler.routes.failed(route);
             tracing::warn!(event = "outlet_failed", route, reason, "confirm timeout; abandoning the channel");
         }
         self.give_up(reason);
@@ -267,12 +267,12 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
     fn give_up(&mut self, reason: String) {
         // The broker may have closed the channel over a message before it closed the connection; prefer that reason.
         self.round();
-        self.ledger.close_reason.get_or_insert(reason);
+        self.handler.close_reason.get_or_insert(reason);
         // Process the confirms that have already arrived.
         self.round();
         self.round();
-        let Self { flight, attribution, ledger, .. } = self;
-        ledger.explain(attribution.abandon().chain(flight.abandon()));
+        let Self { flight, attribution, handler, .. } = self;
+        handler.explain(attribution.abandon().chain(flight.abandon()));
     }
 }
 

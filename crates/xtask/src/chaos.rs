@@ -141,6 +141,15 @@ fn on_single_nodes(options: &Options) -> Result<Steps, TaskError> {
             steps.push((format!("large backlogs on the {} RabbitMQ", release.word()), backlogs));
         }
     }
+    if options.runs.is_none() && options.includes(TO_MSMQ) {
+        if released::is_in_history(released::FIRST_LEDGER) {
+            let mut upgrade = options.tests("swarm::sharing::a_rolling_upgrade", 1);
+            upgrade.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build(released::FIRST_LEDGER)?);
+            steps.push(("old and new bridges with one ledger".to_owned(), upgrade));
+        } else {
+            println!("skipped: the rolling upgrade: this clone lacks the released commit");
+        }
+    }
     Ok(steps)
 }
 
@@ -159,9 +168,9 @@ fn on_cluster(options: &Options) -> Result<Steps, TaskError> {
     let directions = [TO_AMQP, TO_MSMQ].into_iter().filter(|direction| options.includes(direction));
     steps.extend(directions.map(|direction| (format!("three bridges and three nodes, {direction}"), test(direction))));
     if options.includes(TO_AMQP) {
-        if released::is_in_history() {
+        if released::is_in_history(released::BEFORE_LEDGER) {
             let mut command = test(TO_AMQP);
-            command.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build()?);
+            command.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build(released::BEFORE_LEDGER)?);
             steps.push(("a rolling upgrade from the released version".to_owned(), command));
         } else {
             println!("skipped: the rolling upgrade: this clone lacks the released commit");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use super::received::AckReceiver;
-use crate::bridge::deliveries::ledger::SendOutcome;
+use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::balance::Account;

@@ -25,7 +25,7 @@ pub(crate) use self::sharing::{LEDGER_TIMEOUT, Sharing, SharingAction, SharingEv
 use self::window::Window;
 pub(crate) use self::window::WindowLimits;
 use crate::bridge::deliveries::DeliveryIdentity;
-use crate::bridge::deliveries::ledger::{ChannelId, ChannelOptions, DeliveryLedger, EntryNumber};
+use crate::bridge::deliveries::tracker::{ChannelId, ChannelOptions, DeliveryTracker, EntryNumber};
 use crate::bridge::services::backoff::Backoff;
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
@@ -179,29 +179,46 @@ impl OverflowedDeliveries {
     }
 }
 
+/// The deliveries that wait to be admitted.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+struct Backlog {
+    deliveries: VecDeque<(Delivery, DeliveryIdentity, Moment)>,
+    bytes: usize,
+    inflow: Inflow,
+    lookahead: Lookahead,
+    /// Whether the first one can only be judged by a further delivery.
+    waits_for_delivery: bool,
+}
+
+/// The messages that could not be translated or stored, and the timer for retrying them.
+#[derive(Debug)]
+struct Blockage<P> {
+    deferred: Option<Box<TranslationJob>>,
+    failed: BTreeMap<EntryNumber, PreparedMessage<P>>,
+    backoff: Backoff,
+    retry_at: Option<Moment>,
+    since: Option<Moment>,
+}
+
+impl<P> Blockage<P> {
+    fn exists(&self) -> bool {
+        self.deferred.is_some() || !self.failed.is_empty()
+    }
+}
+
+#[derive(Debug)]
 pub(crate) struct Consumer<P> {
     options: ConsumerOptions,
     channel: ChannelId,
-    backlog: VecDeque<(Delivery, DeliveryIdentity, Moment)>,
-    backlog_bytes: usize,
-    inflow: Inflow,
-    lookahead: Lookahead,
+    backlog: Backlog,
+    blockage: Blockage<P>,
     window: Option<Window>,
-    /// Whether the first of the backlog waits for a further delivery.
-    waits_for_delivery: bool,
     sharing: Option<Sharing>,
     is_in_round_trip: bool,
     overflow: Option<OverflowedDeliveries>,
     prepared: Option<PreparedMessage<P>>,
-    deferred: Option<Box<TranslationJob>>,
-    failed: BTreeMap<EntryNumber, PreparedMessage<P>>,
     storing: usize,
     storing_bytes: usize,
-    backoff: Backoff,
-    retry_at: Option<Moment>,
-    blocked_since: Option<Moment>,
     /// When to report the route as healthy; `None` once reported.
     healthy_at: Option<Moment>,
     was_full: bool,
@@ -216,39 +233,43 @@ impl<P> Consumer<P> {
     /// `sharing` must have caught up with the stream.
     pub(crate) fn new(
         options: ConsumerOptions,
-        sharing: Option<Sharing>,
-        ledger: &mut DeliveryLedger,
+        mut sharing: Option<Sharing>,
+        tracker: &mut DeliveryTracker,
         now: Moment,
     ) -> Self {
-        let channel = ledger.open_channel(options.channel, now);
-        if let Some(sharing) = &sharing {
-            sharing.reconcile(channel, ledger);
+        let channel = tracker.open_channel(options.channel, now);
+        if let Some(sharing) = &mut sharing {
+            sharing.attach(channel, tracker);
         }
         Self {
             options,
             channel,
-            backlog: VecDeque::new(),
-            backlog_bytes: 0,
-            inflow: Inflow::Since(now),
-            lookahead: Lookahead::default(),
+            backlog: Backlog {
+                deliveries: VecDeque::new(),
+                bytes: 0,
+                inflow: Inflow::Since(now),
+                lookahead: Lookahead::default(),
+                waits_for_delivery: false,
+            },
+            blockage: Blockage {
+                deferred: None,
+                failed: BTreeMap::new(),
+                backoff: Backoff::new(),
+                retry_at: None,
+                since: None,
+            },
             window: options.window.map(|limits| Window::new(limits, options.channel.prefetch, now)),
-            waits_for_delivery: false,
             sharing,
             is_in_round_trip: false,
             overflow: None,
             prepared: None,
-            deferred: None,
-            failed: BTreeMap::new(),
             storing: 0,
             storing_bytes: 0,
-            backoff: Backoff::new(),
-            retry_at: None,
-            blocked_since: None,
             healthy_at: Some(now + PROBATION),
             was_full: false,
             end: None,
             has_discarded: false,
-            tally: Tally::new(ledger.finished(options.channel.source)),
+            tally: Tally::new(tracker.finished(options.channel.source)),
         }
     }
 
@@ -265,9 +286,9 @@ impl<P> Consumer<P> {
         matches!(self.end, Some((CloseReason::Lost(_), _)))
     }
 
-    /// Whether it waits for the ledger's `Wake`.
-    pub(crate) fn waits_for_ledger(&self) -> bool {
-        self.end.is_some() || self.overflow.is_some() || self.window.as_ref().is_some_and(Window::waits_for_ledger)
+    /// Whether it waits for the tracker's `Wake`.
+    pub(crate) fn waits_for_tracker(&self) -> bool {
+        self.end.is_some() || self.overflow.is_some() || self.window.as_ref().is_some_and(Window::waits_for_tracker)
     }
 
     /// Whether to receive another delivery. A blocked or draining consumer keeps receiving, to notice a lost channel
@@ -276,52 +297,52 @@ impl<P> Consumer<P> {
         if self.is_draining() {
             return !self.is_lost();
         }
-        let is_waiting = self.is_blocked()
-            || self.waits_for_delivery
+        let is_waiting = self.blockage.exists()
+            || self.backlog.waits_for_delivery
             || self.sharing.as_ref().is_some_and(|sharing| !sharing.is_active() || sharing.is_taking_over());
-        self.backlog.is_empty() || is_waiting && self.backlog_bytes < MAX_BACKLOG_BYTES
+        self.backlog.deliveries.is_empty() || is_waiting && self.backlog.bytes < MAX_BACKLOG_BYTES
     }
 
     /// Returns the latest time at which to poll again.
-    pub(crate) fn deadline(&self, ledger: &DeliveryLedger) -> Option<Moment> {
+    pub(crate) fn deadline(&self, tracker: &DeliveryTracker) -> Option<Moment> {
         if let Some((_, deadline)) = &self.end {
             return (self.storing == 0).then_some(*deadline);
         }
-        let is_flowing = !self.is_blocked() && self.blocked_since.is_none() && self.overflow.is_none();
+        let is_flowing = !self.blockage.exists() && self.blockage.since.is_none() && self.overflow.is_none();
         let healthy_at = self.healthy_at.filter(|_| is_flowing);
         let sharing = self.sharing.as_ref().and_then(Sharing::deadline);
         let window = self.window.as_ref().filter(|_| is_flowing).and_then(Window::deadline);
-        [self.retry_at, self.pause_begins(), healthy_at, sharing, window, self.stalled_at(ledger)]
+        [self.blockage.retry_at, self.pause_begins(), healthy_at, sharing, window, self.stalled_at(tracker)]
             .into_iter()
             .flatten()
             .min()
     }
 
-    pub(crate) fn handle(&mut self, event: Event<P>, ledger: &mut DeliveryLedger, now: Moment) {
+    pub(crate) fn handle(&mut self, event: Event<P>, tracker: &mut DeliveryTracker, now: Moment) {
         match event {
             Event::Delivered(delivery, identity) => {
-                self.inflow = Inflow::Since(now);
+                self.backlog.inflow = Inflow::Since(now);
                 self.tally.on_delivery(size(&delivery.message));
                 if let Some(window) = &mut self.window {
-                    window.on_delivery(size(&delivery.message), ledger.open_deliveries(self.channel), now);
+                    window.on_delivery(size(&delivery.message), tracker.open_deliveries(self.channel), now);
                 }
                 if let Some(overflow) = &mut self.overflow {
                     overflow.push(delivery, identity);
                 } else {
-                    self.backlog_bytes += size(&delivery.message);
-                    self.backlog.push_back((delivery, identity, now));
+                    self.backlog.bytes += size(&delivery.message);
+                    self.backlog.deliveries.push_back((delivery, identity, now));
                 }
             }
             Event::Prepared(prepared_message) => {
-                self.blocked_since = None;
+                self.blockage.since = None;
                 self.prepared = Some(prepared_message);
             }
             Event::Invalid(number, reason) => {
-                ledger.reject(number, &reason);
+                tracker.reject(number, &reason);
                 self.on_progress(now);
             }
             Event::Deferred(job) => {
-                self.deferred = Some(job);
+                self.blockage.deferred = Some(job);
                 self.healthy_at = Some(now + PROBATION);
             }
             Event::Stored { count, bytes } => {
@@ -330,201 +351,198 @@ impl<P> Consumer<P> {
             }
             Event::StoreFailed(prepared_message) => {
                 self.end_storing(1, prepared_message.bytes);
-                self.failed.insert(prepared_message.number, prepared_message);
+                self.blockage.failed.insert(prepared_message.number, prepared_message);
                 (self.was_full, self.healthy_at) = (true, Some(now + PROBATION_AFTER_FULL));
             }
-            Event::ChannelLost(reason) => self.drain(CloseReason::Lost(reason), ledger, now),
-            Event::Unreachable(reason) => self.drain(CloseReason::Unreachable(reason), ledger, now),
+            Event::ChannelLost(reason) => self.drain(CloseReason::Lost(reason), tracker, now),
+            Event::Unreachable(reason) => self.drain(CloseReason::Unreachable(reason), tracker, now),
             Event::RoundTrip => {
                 self.is_in_round_trip = false;
-                if self.inflow == Inflow::Paused {
-                    self.inflow = Inflow::Ended;
+                if self.backlog.inflow == Inflow::Paused {
+                    self.backlog.inflow = Inflow::Ended;
                 }
-                ledger.on_round_trip(self.channel, now);
-                self.on_verified(ledger, now);
+                tracker.on_round_trip(self.channel, now);
+                self.on_verified(tracker, now);
             }
             Event::Sharing(SharingEvent::Read(entry))
                 if self.sharing.as_ref().is_some_and(|it| it.is_proof(&entry)) =>
             {
-                self.on_verified(ledger, now);
+                self.on_verified(tracker, now);
             }
             Event::Sharing(event) => {
-                if let Some(Err(reason)) = self.sharing.as_mut().map(|it| it.handle(event, (ledger, self.channel), now))
-                {
-                    self.drain(CloseReason::Lost(reason), ledger, now);
+                if let Some(Err(reason)) = self.sharing.as_mut().map(|it| it.handle(event, tracker, now)) {
+                    self.drain(CloseReason::Lost(reason), tracker, now);
                 }
             }
-            Event::ResendDeferred(job) => self.drain(CloseReason::Blocked(BlockReason::Deferred(job)), ledger, now),
-            Event::Stop => self.drain(CloseReason::Stopped, ledger, now),
+            Event::ResendDeferred(job) => self.drain(CloseReason::Blocked(BlockReason::Deferred(job)), tracker, now),
+            Event::Stop => self.drain(CloseReason::Stopped, tracker, now),
         }
     }
 
     /// Requeues all deliveries at once, even while messages are being stored. The channel then counts as lost.
-    pub(crate) fn abandon(&mut self, reason: String, ledger: &mut DeliveryLedger, now: Moment) {
-        self.drain(CloseReason::Lost(reason), ledger, now);
-        self.admit_rest(ledger, now);
-        ledger.abandon_channel(self.channel);
+    pub(crate) fn abandon(&mut self, reason: String, tracker: &mut DeliveryTracker, now: Moment) {
+        self.drain(CloseReason::Lost(reason), tracker, now);
+        self.admit_rest(tracker, now);
+        tracker.abandon_channel(self.channel);
     }
 
     /// Handles a proof that the channel is still open.
-    fn on_verified(&mut self, ledger: &mut DeliveryLedger, now: Moment) {
+    fn on_verified(&mut self, tracker: &mut DeliveryTracker, now: Moment) {
         if let Some(sharing) = self.sharing.as_mut().filter(|_| self.end.is_none()) {
-            sharing.on_round_trip((ledger, self.channel), now);
+            sharing.on_round_trip(tracker, now);
         }
     }
 
-    pub(crate) fn poll(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<Action<P>> {
+    pub(crate) fn poll(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<Action<P>> {
         if let Some(prepared_message) = self.prepared.take() {
             self.begin_storing(&prepared_message);
             return Some(Action::Store(prepared_message));
         }
-        self.waits_for_delivery = false;
-        if let Some(action) = self.poll_broker(ledger, now) {
+        self.backlog.waits_for_delivery = false;
+        if let Some(action) = self.poll_broker(tracker, now) {
             return Some(action);
         }
         if self.end.is_none()
-            && let Some(end) = self.reason_to_end(ledger, now)
+            && let Some(end) = self.reason_to_end(tracker, now)
         {
-            self.drain(end, ledger, now);
+            self.drain(end, tracker, now);
         }
         if self.end.is_some() {
-            return self.poll_draining(ledger, now);
+            return self.poll_draining(tracker, now);
         }
-        if self.is_blocked() {
+        if self.blockage.exists() {
             return self.poll_retry(now);
         }
         if self.overflow.is_some() {
             return None;
         }
-        if self.blocked_since.is_none() && self.healthy_at.take_if(|at| *at <= now).is_some() {
+        if self.blockage.since.is_none() && self.healthy_at.take_if(|at| *at <= now).is_some() {
             self.was_full = false;
             return Some(Action::ReportHealthy);
         }
-        let is_retrying = self.blocked_since.is_some();
+        let is_retrying = self.blockage.since.is_some();
         if is_retrying || self.storing_bytes >= MAX_STORING_BYTES {
             return None;
         }
-        self.admit_next(ledger, now)
+        self.admit_next(tracker, now)
     }
 
     /// Returns what has to be asked of the broker or told to it, also while the channel drains.
-    fn poll_broker(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<Action<P>> {
+    fn poll_broker(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<Action<P>> {
         if self.is_lost() {
             return None;
         }
         if !self.is_in_round_trip
             && (self.sharing.as_mut().is_some_and(|it| it.begin_round_trip(now))
-                || ledger.begin_round_trip(self.channel))
+                || tracker.begin_round_trip(self.channel))
         {
             self.is_in_round_trip = true;
             return Some(Action::RoundTrip);
         }
-        let has_delivery = self.end.is_none() && !self.backlog.is_empty();
-        match self.sharing.as_mut()?.poll(has_delivery, (ledger, self.channel), now) {
+        let has_delivery = self.end.is_none() && !self.backlog.deliveries.is_empty();
+        match self.sharing.as_mut()?.poll(has_delivery, tracker, now) {
             Ok(action) => action.map(Action::Sharing),
             Err(reason) => {
-                self.drain(CloseReason::Lost(reason), ledger, now);
+                self.drain(CloseReason::Lost(reason), tracker, now);
                 None
             }
         }
     }
 
-    fn reason_to_end(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<CloseReason> {
-        if self.stalled_at(ledger).is_some_and(|at| at <= now) {
+    fn reason_to_end(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<CloseReason> {
+        if self.stalled_at(tracker).is_some_and(|at| at <= now) {
             return Some(CloseReason::Stalled);
         }
-        if !self.is_blocked() && self.overflow.is_none() {
-            let is_idle = self.backlog.is_empty();
-            return self.window.as_mut()?.poll((ledger, self.channel), is_idle, now).map(CloseReason::Resized);
+        if !self.blockage.exists() && self.overflow.is_none() {
+            let is_idle = self.backlog.deliveries.is_empty();
+            return self.window.as_mut()?.poll(tracker, self.channel, is_idle, now).map(CloseReason::Resized);
         }
-        if !self.is_blocked() {
+        if !self.blockage.exists() {
             // Closing earlier would discard what is stored, and the route would fetch the same messages again and again.
             let OverflowedDeliveries { queue, deliveries, bytes } =
                 self.overflow.as_ref().filter(|_| self.storing == 0)?;
             let shortfall = DroppedDeliveries { queue: *queue, count: deliveries.len(), bytes: *bytes };
-            return ledger.is_settled(self.channel).then_some(CloseReason::Overflow(shortfall));
+            return tracker.is_settled(self.channel).then_some(CloseReason::Overflow(shortfall));
         }
-        let has_just_failed = self.storing == 0 && self.retry_at.is_none();
+        let has_just_failed = self.storing == 0 && self.blockage.retry_at.is_none();
         if !has_just_failed {
             return None;
         }
-        let blocked_for = now.saturating_since(*self.blocked_since.get_or_insert(now));
-        let queue = self.failed.values().next().map(|first| first.queue);
+        let blocked_for = now.saturating_since(*self.blockage.since.get_or_insert(now));
+        let queue = self.blockage.failed.values().next().map(|first| first.queue);
         if blocked_for < self.options.blocked_timeout {
-            if blocked_for >= OVERFLOW_TIMEOUT && self.backlog_bytes >= MAX_BACKLOG_BYTES {
+            if blocked_for >= OVERFLOW_TIMEOUT && self.backlog.bytes >= MAX_BACKLOG_BYTES {
                 self.begin_overflow(queue);
             }
             return None;
         }
         // Settle the stored messages, which are due by now. Discarding them would only free space to fetch them again.
-        ledger.on_tick(now);
-        let bytes = self.failed.values().map(|prepared_message| prepared_message.bytes as u64).sum();
+        tracker.on_tick(now);
+        let bytes = self.blockage.failed.values().map(|prepared_message| prepared_message.bytes as u64).sum();
         let no_space = queue.map(|queue| BlockReason::NoSpace(queue, bytes));
-        no_space.or_else(|| self.deferred.take().map(BlockReason::Deferred)).map(CloseReason::Blocked)
+        no_space.or_else(|| self.blockage.deferred.take().map(BlockReason::Deferred)).map(CloseReason::Blocked)
     }
 
     fn begin_overflow(&mut self, queue: Option<QueueId>) {
         let overflow = self.overflow.insert(OverflowedDeliveries { queue, deliveries: Vec::new(), bytes: 0 });
-        for (delivery, identity, _) in self.backlog.drain(..) {
+        for (delivery, identity, _) in self.backlog.deliveries.drain(..) {
             overflow.push(delivery, identity);
         }
-        (self.backlog_bytes, self.lookahead) = (0, Lookahead::default());
+        (self.backlog.bytes, self.backlog.lookahead) = (0, Lookahead::default());
     }
 
     fn poll_retry(&mut self, now: Moment) -> Option<Action<P>> {
-        if self.storing > 0 || now < *self.retry_at.get_or_insert_with(|| now + self.backoff.step(self.options.jitter))
+        if self.storing > 0
+            || now
+                < *self.blockage.retry_at.get_or_insert_with(|| now + self.blockage.backoff.step(self.options.jitter))
         {
             return None;
         }
-        self.retry_at = None;
-        if self.failed.is_empty() {
-            return self.deferred.take().map(|job| Action::Prepare(deduct_waiting(job, now)));
+        self.blockage.retry_at = None;
+        if self.blockage.failed.is_empty() {
+            return self.blockage.deferred.take().map(|job| Action::Prepare(deduct_waiting(job, now)));
         }
-        let parcels: Vec<_> = std::mem::take(&mut self.failed).into_values().collect();
+        let parcels: Vec<_> = std::mem::take(&mut self.blockage.failed).into_values().collect();
         for prepared_message in &parcels {
             self.begin_storing(prepared_message);
         }
         Some(Action::Retry(parcels))
     }
 
-    fn drain(&mut self, end: CloseReason, ledger: &mut DeliveryLedger, now: Moment) {
-        self.note_first_open(ledger);
+    fn drain(&mut self, end: CloseReason, tracker: &mut DeliveryTracker, now: Moment) {
+        self.note_first_open(tracker);
         let can_complete = matches!(end, CloseReason::Stopped | CloseReason::Blocked(_) | CloseReason::Resized(_));
         self.end = Some((end, if can_complete { now + self.options.drain_timeout } else { now }));
-        ledger.drain_channel(self.channel);
+        tracker.drain_channel(self.channel);
     }
 
-    fn poll_draining(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<Action<P>> {
+    fn poll_draining(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<Action<P>> {
         // Discarding looks at every open delivery, and a further one adds nothing to discard.
-        let may_skip = self.has_discarded && !self.backlog.is_empty();
-        self.admit_rest(ledger, now);
+        let may_skip = self.has_discarded && !self.backlog.deliveries.is_empty();
+        self.admit_rest(tracker, now);
         if self.storing > 0 {
             return None;
         }
         if !may_skip {
-            ledger.discard_unsent(self.channel);
+            tracker.discard_unsent(self.channel);
             self.has_discarded = true;
         }
-        let (end, _) = self.end.take_if(|(_, deadline)| *deadline <= now || ledger.is_drained(self.channel))?;
-        ledger.close_channel(self.channel, now);
+        let (end, _) = self.end.take_if(|(_, deadline)| *deadline <= now || tracker.is_drained(self.channel))?;
+        tracker.close_channel(self.channel, now);
         Some(Action::Close(end))
     }
 
     fn on_progress(&mut self, now: Moment) {
-        self.blocked_since = None;
-        self.backoff.reset();
+        self.blockage.since = None;
+        self.blockage.backoff.reset();
         if !self.was_full {
             self.healthy_at = self.healthy_at.map(|_| now);
         }
     }
 
-    fn stalled_at(&self, ledger: &DeliveryLedger) -> Option<Moment> {
+    fn stalled_at(&self, tracker: &DeliveryTracker) -> Option<Moment> {
         let is_confirmed = self.options.channel.settle_after.is_none();
-        ledger.waiting_since(self.channel).filter(|_| is_confirmed).map(|since| since + STALL_TIMEOUT)
-    }
-
-    fn is_blocked(&self) -> bool {
-        self.deferred.is_some() || !self.failed.is_empty()
+        tracker.waiting_since(self.channel).filter(|_| is_confirmed).map(|since| since + STALL_TIMEOUT)
     }
 
     const fn begin_storing(&mut self, prepared_message: &PreparedMessage<P>) {

@@ -31,7 +31,7 @@ use self::shared_ledger::LedgerLink;
 use self::unblocking::describe;
 use super::consumer::{CloseReason, ConsumerOptions, Event, Sharing};
 use crate::bridge::acks::takeovers::Takeovers;
-use crate::bridge::deliveries::ledger::ChannelOptions;
+use crate::bridge::deliveries::tracker::ChannelOptions;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
@@ -91,7 +91,7 @@ impl ConsumerTask {
     /// Runs until `stop`, and then until the messages that were sent are settled.
     pub(crate) async fn run(self, mut stop: Stop) {
         let (config, source) = (&self.route.config, self.fingerprinter.source());
-        self.deliveries.with(|ledger, now| ledger.on_route_started(source, now));
+        self.deliveries.with(|tracker, now| tracker.on_route_started(source, now));
         if let Destination::Fixed(name) = &config.to.queue
             && let Some(queue) = self.services.store.find(&format!("{PREFIX}{name}"))
         {
@@ -108,7 +108,7 @@ impl ConsumerTask {
             returns.on_close(&end, returned);
             last_end = Some(end);
         }
-        self.deliveries.with(|ledger, now| ledger.on_route_stopped(source, now));
+        self.deliveries.with(|tracker, now| tracker.on_route_stopped(source, now));
         self.services.states.set(&config.name, RouteState::Stopped);
     }
 

@@ -8,7 +8,7 @@ use crate::config::{Destination, ReturnRoute};
 /// The header that a bridge sets on a message it may have published before.
 const REPUBLISHED: &str = "msmq-redelivered";
 
-/// The properties of a delivery that the ledger uses to detect duplicates.
+/// The properties of a delivery that the tracker uses to detect duplicates.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DeliveryIdentity {
     pub(crate) fingerprint: [u8; 16],
@@ -42,7 +42,7 @@ impl Attempt {
     }
 }
 
-/// Identifies a route in the ledger, whatever its name. It joins hashes of the connector, the destination and the shared
+/// Identifies a route in the tracker, whatever its name. It joins hashes of the connector, the destination and the shared
 /// ledger, so that a route finds its records after one of them has changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Source(pub(crate) u64);
@@ -116,7 +116,7 @@ impl Fingerprinter {
         fingerprint(self.former_source.0, message)
     }
 
-    /// `has_former_records` is whether the ledger has records of [`Self::former_source`].
+    /// `has_former_records` is whether the tracker has records of [`Self::former_source`].
     pub(crate) fn identify(
         &self,
         message: &IncomingMessage,

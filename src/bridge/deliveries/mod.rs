@@ -1,8 +1,8 @@
-//! Deliveries from brokers whose messages go to MSMQ. [`DeliveryLedger`] decides; [`Deliveries`] shares it and does its I/O.
+//! Deliveries from brokers whose messages go to MSMQ. [`DeliveryTracker`] decides; [`Deliveries`] shares it and does its I/O.
 
 mod fingerprint;
 pub(super) mod ledger;
-pub(super) mod shared;
+pub(super) mod tracker;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, mpsc, watch};
 
 pub(super) use self::fingerprint::{Attempt, DeliveryIdentity, Fingerprinter, Source};
-use self::ledger::{Action, ChannelId, DeliveryLedger, SendOutcome};
+use self::tracker::{Action, ChannelId, DeliveryTracker, SendOutcome};
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::{Account, Balances};
 use crate::bridge::services::stored::until_written;
@@ -23,13 +23,13 @@ use crate::store::{DeliveryUpdate, Position, QueueId, Store, StoreError};
 
 const TICK: Duration = Duration::from_secs(1);
 
-/// The ledger of a running bridge. Cheap to clone.
+/// The tracker of a running bridge. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Deliveries(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    ledger: Mutex<DeliveryLedger>,
+    tracker: Mutex<DeliveryTracker>,
     store: Store,
     clock: Clock,
     balances: Balances,
@@ -42,7 +42,7 @@ struct Shared {
 type Commit = (DeliveryUpdate, BoxFuture<'static, Result<(), StoreError>>);
 
 impl Deliveries {
-    /// Loads the ledger. The future runs its timer and completes its commits until `stop`.
+    /// Loads the tracker. The future runs its timer and completes its commits until `stop`.
     pub(crate) async fn load(
         services: &Services,
         mut stop: Stop,
@@ -52,9 +52,9 @@ impl Deliveries {
         let records =
             tokio::task::spawn_blocking(move || reader.deliveries()).await.map_err(|_| StoreError::Closed)??;
         let (commits, started) = mpsc::unbounded_channel();
-        let ledger = Mutex::new(DeliveryLedger::recover(records, clock.now()));
+        let tracker = Mutex::new(DeliveryTracker::recover(records, clock.now()));
         let this = Self(Arc::new(Shared {
-            ledger,
+            tracker,
             store: store.clone(),
             clock,
             balances,
@@ -71,12 +71,12 @@ impl Deliveries {
         }))
     }
 
-    /// Calls the ledger and carries out the resulting actions. Never waits for I/O.
-    pub(crate) fn with<T>(&self, call: impl FnOnce(&mut DeliveryLedger, Moment) -> T) -> T {
-        let mut ledger = self.0.ledger.lock().unwrap_or_else(PoisonError::into_inner);
-        let result = call(&mut ledger, self.0.clock.now());
+    /// Calls the tracker and carries out the resulting actions. Never waits for I/O.
+    pub(crate) fn with<T>(&self, call: impl FnOnce(&mut DeliveryTracker, Moment) -> T) -> T {
+        let mut tracker = self.0.tracker.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = call(&mut tracker, self.0.clock.now());
         // Under the lock, so that a channel can't close before a settlement that was decided earlier.
-        while let Some(action) = ledger.poll() {
+        while let Some(action) = tracker.poll() {
             match action {
                 Action::Accept(receipt) => receipt.accept(),
                 Action::Reject(receipt, reason) => receipt.refuse_because(&reason),
@@ -124,11 +124,11 @@ impl Deliveries {
         signal
     }
 
-    /// See [`DeliveryLedger::on_removed`].
+    /// See [`DeliveryTracker::on_removed`].
     pub(crate) fn removed(&self, queue: QueueId, positions: &[Position], outcome: SendOutcome) {
-        let withdrawn = self.with(|ledger, now| {
-            ledger.on_removed(queue, positions, outcome, now);
-            positions.iter().filter(|position| ledger.take_withdrawn((queue, **position))).count()
+        let withdrawn = self.with(|tracker, now| {
+            tracker.on_removed(queue, positions, outcome, now);
+            positions.iter().filter(|position| tracker.take_withdrawn((queue, **position))).count()
         });
         // The caller has counted what became of these messages, so they must not count as withdrawn as well.
         for _ in 0..withdrawn {
@@ -139,7 +139,7 @@ impl Deliveries {
     async fn tick(&self) {
         loop {
             self.0.clock.sleep(TICK).await;
-            self.with(DeliveryLedger::on_tick);
+            self.with(DeliveryTracker::on_tick);
         }
     }
 
@@ -157,7 +157,7 @@ impl Deliveries {
                 for (queue, _) in &update.remove_rows {
                     self.0.balances.withdrawn(Account::Queue(*queue), 1);
                 }
-                self.with(|ledger, now| ledger.on_committed(&update, now));
+                self.with(|tracker, now| tracker.on_committed(&update, now));
             }
         }
     }

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, watch};
 use super::SenderContext;
 use super::expiry::ExpiryScanSchedule;
 use super::transmitter::{Action, AfterAck, MAX_IN_FLIGHT, PollContext, Transmission, Transmitter, Undeliverable};
-use crate::bridge::deliveries::ledger::SendOutcome;
+use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::addressing::addressed;
 use crate::bridge::peers::locator::{AddressTable, known_machine};
@@ -111,7 +111,7 @@ impl OutgoingSender {
                 continue;
             }
             self.queue.state.waits();
-            self.queue.waits_for_ledger.store(false, Ordering::Relaxed);
+            self.queue.waits_for_tracker.store(false, Ordering::Relaxed);
             self.follow_address();
             let last_ip = context.connections.locator.last_ip(&self.queue.name);
             let opened = tokio::select! {
@@ -133,7 +133,7 @@ impl OutgoingSender {
 
     /// Reads on without a session, and returns whether a message waits for one.
     async fn needs_session(&mut self) -> bool {
-        // Reading makes the ledger forget removed rows, which an operator's command may still have to look up.
+        // Reading makes the tracker forget removed rows, which an operator's command may still have to look up.
         let _lock = self.queue.reader_lock.enter().await;
         self.act(None).await
     }
@@ -232,14 +232,14 @@ impl OutgoingSender {
         if !self.epochs.update(sequence) {
             return None;
         }
-        let poll = |ledger: &mut _, now| self.transmitter.poll(&mut PollContext { ledger, sequence, now, unix_now });
+        let poll = |tracker: &mut _, now| self.transmitter.poll(&mut PollContext { tracker, sequence, now, unix_now });
         self.context.deliveries.with(poll)
     }
 
     /// Waits for a reason to poll, other than the session. Cancel safe.
     async fn wait_for_work(&mut self, can_send: bool) {
-        let is_held = self.transmitter.waits_for_ledger() && !self.has_sent_messages();
-        self.queue.waits_for_ledger.store(is_held, Ordering::Relaxed);
+        let is_held = self.transmitter.waits_for_tracker() && !self.has_sent_messages();
+        self.queue.waits_for_tracker.store(is_held, Ordering::Relaxed);
         let deadline =
             self.transmitter.deadline(&self.queue.sequence()).filter(|_| can_send && self.epochs.is_current());
         let deadline = deadline.into_iter().chain(self.is_idle().then(|| self.queue.idle_from())).min();
@@ -247,7 +247,7 @@ impl OutgoingSender {
             biased;
             positions = self.removals.next() => self.on_removed(&positions),
             () = self.reader.wait(), if self.transmitter.waits_for_arrival() => self.transmitter.on_arrival(),
-            _ = self.wakeups.changed(), if self.transmitter.waits_for_ledger() => {}
+            _ = self.wakeups.changed(), if self.transmitter.waits_for_tracker() => {}
             () = self.epochs.committed() => {}
             () = self.queue.progress.notified() => {}
             () = self.context.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
@@ -269,7 +269,7 @@ impl OutgoingSender {
                         "skipping an unreadable message; it stays in the store"
                     );
                     self.reader.skip(position);
-                    self.context.deliveries.with(|ledger, _| ledger.on_unreadable((self.queue.id, position)));
+                    self.context.deliveries.with(|tracker, _| tracker.on_unreadable((self.queue.id, position)));
                 }
                 Err(error) => {
                     if error != StoreError::Closed {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use foldhash::HashMap;
 
 use crate::bridge::deliveries::Source;
-use crate::bridge::deliveries::ledger::{DeliveryLedger, SendPermission};
+use crate::bridge::deliveries::tracker::{DeliveryTracker, SendPermission};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::services::stored::{deadline, read_packet};
 use crate::mqqb::Moment;
@@ -37,7 +37,7 @@ pub(crate) const IN_DOUBT: &str =
 
 /// The state that a transmitter shares with others, borrowed for one poll.
 pub(crate) struct PollContext<'a> {
-    pub(crate) ledger: &'a mut DeliveryLedger,
+    pub(crate) tracker: &'a mut DeliveryTracker,
     pub(crate) sequence: &'a mut OutgoingSequence,
     pub(crate) now: Moment,
     /// The wall clock, in Unix seconds.
@@ -127,8 +127,8 @@ pub(crate) struct Transmitter {
     removing: usize,
     /// Non-transactional rows that were in flight when the queue was read again.
     skip: HashSet<Position>,
-    /// Whether the first pending row waits for the ledger.
-    waits_for_ledger: bool,
+    /// Whether the first pending row waits for the tracker.
+    waits_for_tracker: bool,
     /// Set while the first pending row waits for a timer of its sequence.
     resume_at: Option<Moment>,
     /// The last time stamp that was waited for, and when the wait ends at the latest.
@@ -208,7 +208,7 @@ impl Transmitter {
             next_token: 0,
             removing: 0,
             skip: HashSet::new(),
-            waits_for_ledger: false,
+            waits_for_tracker: false,
             resume_at: None,
             stamp_due: Default::default(),
             restored_below,
@@ -221,7 +221,7 @@ impl Transmitter {
 
     /// Returns the next action. To pause sending, stop polling.
     pub(crate) fn poll(&mut self, context: &mut PollContext<'_>) -> Option<Action> {
-        (self.waits_for_ledger, self.resume_at) = (false, None);
+        (self.waits_for_tracker, self.resume_at) = (false, None);
         if self.has_sent
             && context.sequence.first_unacknowledged().is_some_and(|first| context.sequence.is_in_doubt(first))
         {
@@ -269,8 +269,8 @@ impl Transmitter {
         self.resume_at.into_iter().chain(sequence.due()).min()
     }
 
-    pub(crate) const fn waits_for_ledger(&self) -> bool {
-        self.waits_for_ledger
+    pub(crate) const fn waits_for_tracker(&self) -> bool {
+        self.waits_for_tracker
     }
 
     pub(crate) fn waits_for_arrival(&self) -> bool {
@@ -312,7 +312,7 @@ impl Transmitter {
     /// Returns whether the session failed with work left. After an `orderly` end, messages that lack only their order
     /// acknowledgment wait for the resend timer.
     pub(crate) fn on_session_closed(&mut self, orderly: bool, sequence: &mut OutgoingSequence) -> bool {
-        let has_work = sequence.unacknowledged() > 0 || !self.pending.is_empty() && !self.waits_for_ledger();
+        let has_work = sequence.unacknowledged() > 0 || !self.pending.is_empty() && !self.waits_for_tracker();
         let has_failed = !self.in_flight.is_empty() || has_work && !orderly;
         self.in_flight.clear();
         (self.has_session, self.bytes_in_flight) = (false, 0);
@@ -358,20 +358,20 @@ impl Transmitter {
             let plain = self.in_flight.values().filter(|ticket| ticket.disposal != AfterAck::AwaitOrderAck);
             self.skip = plain.map(|ticket| ticket.position).collect();
         }
-        context.ledger.on_read(self.queue);
+        context.tracker.on_read(self.queue);
         Some(Action::Read { from_start })
     }
 
     fn decide(&mut self, stored: &StoredMessage, message: &UserMessage, context: &mut PollContext<'_>) -> SendDecision {
-        let clearance = context.ledger.clearance((self.queue, stored.position), message.id());
+        let clearance = context.tracker.clearance((self.queue, stored.position), message.id());
         match clearance {
             SendPermission::Discarded => return SendDecision::Skip,
             SendPermission::Pending => {
-                self.waits_for_ledger = true;
+                self.waits_for_tracker = true;
                 return SendDecision::Wait;
             }
-            SendPermission::Send | SendPermission::LogFirst(_) if !self.has_session => return SendDecision::Connect,
-            SendPermission::Send | SendPermission::LogFirst(_) => {}
+            SendPermission::Send | SendPermission::ListFirst(_) if !self.has_session => return SendDecision::Connect,
+            SendPermission::Send | SendPermission::ListFirst(_) => {}
         }
         let arrival = stored.position.arrival();
         let place = match message.transaction().map(|_| context.sequence.step(arrival)) {
@@ -387,9 +387,9 @@ impl Transmitter {
         };
         match (Undeliverable::if_expired(stored, message, context.unix_now), clearance) {
             (Some(expired), _) => SendDecision::GiveUp(expired),
-            (None, SendPermission::LogFirst(source)) => {
-                self.log_rows(stored.position, source, context);
-                self.waits_for_ledger = true;
+            (None, SendPermission::ListFirst(source)) => {
+                self.list_rows(stored.position, source, context);
+                self.waits_for_tracker = true;
                 SendDecision::Wait
             }
             (None, _) => SendDecision::Send(place),
@@ -397,7 +397,7 @@ impl Transmitter {
     }
 
     /// Has the first pending row recorded in the shared ledger, with those that follow it from the same route.
-    fn log_rows(&self, first: Position, source: Source, context: &mut PollContext<'_>) {
+    fn list_rows(&self, first: Position, source: Source, context: &mut PollContext<'_>) {
         // A bridge that takes over skips what the ledger does not list, so all such rows must have arrived.
         let unacknowledged = context.sequence.first_unacknowledged();
         if unacknowledged.is_some() && unacknowledged <= self.run.last_other_than(Some(source)) {
@@ -406,7 +406,7 @@ impl Transmitter {
         let (sequence, _) = context.sequence.position(first.arrival());
         for row in std::iter::once(first).chain(self.pending.iter().map(|stored| stored.position)) {
             let position = context.sequence.position(row.arrival());
-            if position.0 != sequence || !context.ledger.log_row((self.queue, row), source, position) {
+            if position.0 != sequence || !context.tracker.list_row((self.queue, row), source, position) {
                 return;
             }
         }
@@ -463,7 +463,7 @@ impl Transmitter {
             && let Ok(message) = read_packet(&next.frame)
             && message.transaction().is_some()
             && context.sequence.is_in_doubt(next.position.arrival())
-            && context.ledger.clearance((self.queue, next.position), message.id()) == SendPermission::Send
+            && context.tracker.clearance((self.queue, next.position), message.id()) == SendPermission::Send
         {
             rows.push(Undeliverable::in_doubt(next, message));
             self.pending.pop_front();
@@ -480,7 +480,7 @@ impl Transmitter {
     ) -> Action {
         let (position, bytes) = (stored.position, stored.frame.len());
         let is_journaled = message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL);
-        let source = context.ledger.on_sent((self.queue, position), context.now);
+        let source = context.tracker.on_sent((self.queue, position), context.now);
         let disposal = match place {
             Some(_) => {
                 let awaits_final = is_journaled || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL);

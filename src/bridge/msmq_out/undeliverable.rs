@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use super::SenderContext;
 use super::sender::{OutgoingSender, READ_BYTES};
 use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
-use crate::bridge::deliveries::ledger::{SendOutcome, SendPermission};
+use crate::bridge::deliveries::tracker::{SendOutcome, SendPermission};
 use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::balance::Account;
@@ -46,9 +46,10 @@ impl OutgoingSender {
                 let Ok(message) = read_packet(&stored.frame) else { continue };
                 let row = (self.queue.id, stored.position);
                 let is_sendable = || {
-                    let clearance = context.deliveries.with(|ledger, _| ledger.clearance(row, message.id()));
+                    let clearance = context.deliveries.with(|tracker, _| tracker.clearance(row, message.id()));
                     // The message may be delivered, and only wait for its removal.
-                    matches!(clearance, SendPermission::Send | SendPermission::LogFirst(_)) && !self.queue.is_settling()
+                    matches!(clearance, SendPermission::Send | SendPermission::ListFirst(_))
+                        && !self.queue.is_settling()
                 };
                 match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
                     Some(expired) => self.context.give_up(&self.queue, vec![expired]).await,
@@ -139,7 +140,7 @@ impl SenderContext {
             }
             // `dead_letter` has logged it.
             Err(StoreError::QueueFull { .. }) => {
-                self.deliveries.with(|ledger, now| ledger.on_dead_in_place((queue.id, position), now));
+                self.deliveries.with(|tracker, now| tracker.on_dead_in_place((queue.id, position), now));
             }
             Err(error) => tracing::warn!(
                 event = "dead_letter_failed", queue = %origin, message_id = %id, reason = %error,

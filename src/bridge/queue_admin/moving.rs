@@ -7,7 +7,7 @@ use super::naming::{QueueKind, ResolvedQueue};
 use super::{
     Condition, OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode, decode_beginning, step_size,
 };
-use crate::bridge::deliveries::ledger::SendOutcome;
+use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::services::stored_packet::{SessionMessage, StoredPacket};

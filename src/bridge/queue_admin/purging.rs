@@ -2,7 +2,7 @@
 
 use super::naming::{QueueKind, ResolvedQueue};
 use super::{OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode};
-use crate::bridge::deliveries::ledger::SendOutcome;
+use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::mqqb::wire::MessageClass;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use self::planning::Plan;
 use super::naming::{QueueKind, ResolvedQueue};
 use super::{Condition, QueueAdmin, QueueError, QueueSnapshot, STEP, decode_beginning, step_size};
-use crate::bridge::deliveries::ledger::SendOutcome;
+use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::security_checks::diagnosis::shortened;
 use crate::store::{Reason, StoreError, StoredMessage};
 

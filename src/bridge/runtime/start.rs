@@ -242,11 +242,11 @@ impl QueueLayer {
         let (rollback, rollback_task) = RollbackGuard::start(own, store, clock, switches.hang_up.1.clone()).await?;
         let dead_letters = DeadLetters::open(store, config.store.dead_letter_quota)?;
         let system_queues = SystemQueues::open(services, dead_letters, config.store.journal_quota)?;
-        let (deliveries, ledger_task) = Deliveries::load(services, switches.drain.1.clone()).await?;
+        let (deliveries, tracker_task) = Deliveries::load(services, switches.drain.1.clone()).await?;
         let (requests, requests_task) = Requests::load(store, clock, switches.drain.1.clone()).await?;
         background.spawn(requests_task);
         background.spawn(rollback_task);
-        background.spawn(ledger_task);
+        background.spawn(tracker_task);
         let (outgoing, opened) = OutgoingQueues::open(services, Arc::clone(&routing.admission), rollback.epochs());
         let acknowledger = Acknowledger {
             admission: Arc::clone(&routing.admission),

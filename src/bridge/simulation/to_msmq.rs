@@ -1,4 +1,4 @@
-//! From a broker to Windows: the real consumer, ledger, transmitter and sequence between models of broker, disk and receiver.
+//! From a broker to Windows: the real consumer, tracker, transmitter and sequence between models of broker, disk and receiver.
 
 mod audit;
 mod bridge;
@@ -184,7 +184,7 @@ fn simulate(scenario: Scenario) -> usize {
                 let burst = world.rng.random_range(6..30);
                 unpublished.by_ref().take(burst).for_each(|number| world.publish(number, ids));
             }
-            // The ledger can't know of equal messages before it has seen two. Until then it trusts an id, and it takes an
+            // The tracker can't know of equal messages before it has seen two. Until then it trusts an id, and it takes an
             // equal message for the redelivery of one that has expired.
             let needs_twins = scenario.distinct_bodies < MESSAGES
                 && (ids != Ids::Missing || scenario.faults.contains(&Fault::Expiry));
@@ -307,7 +307,7 @@ fn identical_messages_are_not_lost() {
     let identical = Scenario { distinct_bodies: 2, ids: &[Ids::Missing, Ids::Reused], ..ONE_BRIDGE };
     simulate(identical);
     simulate(Scenario { faults: &[BrokerCut, Stall, Crash, Expiry], ..identical });
-    // Each body comes twice, so that a repetition can be in transit before the ledger has seen any.
+    // Each body comes twice, so that a repetition can be in transit before the tracker has seen any.
     simulate(Scenario { faults: &[BrokerCut, Stall, Crash], distinct_bodies: 60, ids: &[Ids::Missing], ..identical });
     simulate(Scenario { distinct_bodies: 2, ids: &[Ids::Missing], ..SHARED_LEDGER });
 }

@@ -7,8 +7,8 @@ use connector_api::Delivery;
 
 use super::sharing::Resend;
 use super::{Action, Consumer, Lookahead, MAX_BACKLOG_BYTES, Sharing, TranslationJob, deduct_waiting, size};
-use crate::bridge::deliveries::ledger::{Admission, DeliveryLedger, Evidence};
-use crate::bridge::deliveries::shared::SentMessage;
+use crate::bridge::deliveries::ledger::SentMessage;
+use crate::bridge::deliveries::tracker::{Admission, DeliveryTracker, Evidence};
 use crate::mqqb::Moment;
 
 /// A broker sends its redeliveries together, so a pause ends them.
@@ -26,34 +26,34 @@ pub(super) enum Inflow {
 }
 
 impl<P> Consumer<P> {
-    pub(super) fn admit_next(&mut self, ledger: &mut DeliveryLedger, now: Moment) -> Option<Action<P>> {
-        if self.backlog.is_empty() || self.sharing.as_ref().is_some_and(|sharing| !sharing.is_active()) {
+    pub(super) fn admit_next(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<Action<P>> {
+        if self.backlog.deliveries.is_empty() || self.sharing.as_ref().is_some_and(|sharing| !sharing.is_active()) {
             return None;
         }
-        let is_complete = self.inflow == Inflow::Ended || self.backlog_bytes >= MAX_BACKLOG_BYTES;
+        let is_complete = self.backlog.inflow == Inflow::Ended || self.backlog.bytes >= MAX_BACKLOG_BYTES;
         let is_taking_over = self.sharing.as_ref().is_some_and(Sharing::is_taking_over);
-        let first = self.backlog.front().map(|(_, identity, _)| identity);
-        if is_taking_over && !matches!(ledger.evidence(self.channel, first?), Evidence::Elsewhere(..)) {
+        let first = self.backlog.deliveries.front().map(|(_, identity, _)| identity);
+        if is_taking_over && !matches!(tracker.evidence(self.channel, first?), Evidence::Elsewhere(..)) {
             return None;
         }
-        let identities = self.backlog.iter().map(|(_, identity, _)| identity);
-        let Some(evidence) = self.lookahead.next((ledger, self.channel), identities, is_complete) else {
+        let identities = self.backlog.deliveries.iter().map(|(_, identity, _)| identity);
+        let Some(evidence) = self.backlog.lookahead.next(tracker, self.channel, identities, is_complete) else {
             return self.wait_for_delivery(now);
         };
         let mut resend = None;
         if let (Evidence::Elsewhere(number, id), Some(sharing)) = (evidence, &mut self.sharing) {
-            match sharing.resend((id, self.options.channel.source), (ledger, self.channel), now) {
+            match sharing.resend((id, self.options.channel.source), tracker, now) {
                 Resend::At(position) => resend = Some((number, id, position)),
-                Resend::After(earlier) => return self.admit_earlier(&earlier, is_complete, ledger, now),
+                Resend::After(earlier) => return self.admit_earlier(&earlier, is_complete, tracker, now),
                 Resend::Wait => return None,
             }
         }
-        let (Delivery { message, receipt }, identity, since) = self.backlog.pop_front()?;
-        self.backlog_bytes -= size(&message);
+        let (Delivery { message, receipt }, identity, since) = self.backlog.deliveries.pop_front()?;
+        self.backlog.bytes -= size(&message);
         let is_unknown = evidence == Evidence::New
             && identity.attempt.redelivered == Some(true)
             && self.sharing.as_ref().is_some_and(Sharing::is_first);
-        let admission = ledger.admit(self.channel, (identity, evidence), receipt, now);
+        let admission = tracker.admit(self.channel, (identity, evidence), receipt, now);
         let job = |message, number, may_be_duplicate| {
             deduct_waiting(Box::new(TranslationJob { number, message, may_be_duplicate, since }), now)
         };
@@ -69,18 +69,18 @@ impl<P> Consumer<P> {
     }
 
     fn wait_for_delivery(&mut self, now: Moment) -> Option<Action<P>> {
-        self.waits_for_delivery = true;
+        self.backlog.waits_for_delivery = true;
         if self.pause_begins().is_none_or(|at| now < at) {
             return None;
         }
-        (self.inflow, self.is_in_round_trip) = (Inflow::Paused, true);
+        (self.backlog.inflow, self.is_in_round_trip) = (Inflow::Paused, true);
         Some(Action::RoundTrip)
     }
 
     /// Returns when a consumer that waits for a delivery begins to check for a pause.
     pub(super) fn pause_begins(&self) -> Option<Moment> {
-        let Inflow::Since(since) = self.inflow else { return None };
-        (self.waits_for_delivery && !self.is_in_round_trip).then_some(since + REDELIVERY_PAUSE)
+        let Inflow::Since(since) = self.backlog.inflow else { return None };
+        (self.backlog.waits_for_delivery && !self.is_in_round_trip).then_some(since + REDELIVERY_PAUSE)
     }
 
     /// Restores the recorded order, which a queue with priorities does not keep. Messages that do not come have left the
@@ -89,44 +89,45 @@ impl<P> Consumer<P> {
         &mut self,
         earlier: &[SentMessage],
         is_complete: bool,
-        ledger: &mut DeliveryLedger,
+        tracker: &mut DeliveryTracker,
         now: Moment,
     ) -> Option<Action<P>> {
-        let delivered_id = |identity| match ledger.evidence(self.channel, identity) {
+        let delivered_id = |identity| match tracker.evidence(self.channel, identity) {
             Evidence::Elsewhere(_, id) => Some(id),
             _ => None,
         };
         let first = earlier.first()?;
-        let mut identities = self.backlog.iter().map(|(_, identity, _)| identity);
+        let mut identities = self.backlog.deliveries.iter().map(|(_, identity, _)| identity);
         if let Some(index) =
             identities.position(|it| it.fingerprint == first.fingerprint && delivered_id(it) == Some(first.id))
         {
-            let delivery = self.backlog.remove(index)?;
-            self.backlog.push_front(delivery);
-            return self.admit_next(ledger, now);
+            let delivery = self.backlog.deliveries.remove(index)?;
+            self.backlog.deliveries.push_front(delivery);
+            return self.admit_next(tracker, now);
         }
         if !is_complete {
             return self.wait_for_delivery(now);
         }
-        let delivered: HashSet<_> = self.backlog.iter().filter_map(|(_, identity, _)| delivered_id(identity)).collect();
+        let delivered: HashSet<_> =
+            self.backlog.deliveries.iter().filter_map(|(_, identity, _)| delivered_id(identity)).collect();
         let missing = earlier.iter().map(|sent| sent.id).take_while(|id| !delivered.contains(id));
-        self.sharing.as_mut()?.make_void(missing, (ledger, self.channel));
+        self.sharing.as_mut()?.make_void(missing, tracker);
         None
     }
 
-    /// Passes the deliveries of a draining channel to the ledger, which acknowledges the repeats and requeues the others.
-    pub(super) fn admit_rest(&mut self, ledger: &mut DeliveryLedger, now: Moment) {
+    /// Passes the deliveries of a draining channel to the tracker, which acknowledges the repeats and requeues the others.
+    pub(super) fn admit_rest(&mut self, tracker: &mut DeliveryTracker, now: Moment) {
         let overflow = self.overflow.take().into_iter().flat_map(|overflow| overflow.deliveries);
-        let backlog = self.backlog.drain(..).map(|(delivery, identity, _)| (delivery.receipt, identity));
+        let backlog = self.backlog.deliveries.drain(..).map(|(delivery, identity, _)| (delivery.receipt, identity));
         let (receipts, identities): (Vec<_>, Vec<_>) = overflow.chain(backlog).unzip();
         let is_active = self.sharing.as_ref().is_none_or(Sharing::is_active);
         let mut lookahead = Lookahead::default();
         for (index, (receipt, identity)) in receipts.into_iter().zip(&identities).enumerate() {
-            match lookahead.next((ledger, self.channel), identities.iter().skip(index), true) {
+            match lookahead.next(tracker, self.channel, identities.iter().skip(index), true) {
                 Some(evidence @ (Evidence::New | Evidence::Requeued | Evidence::Repeat(_))) if is_active => {
-                    ledger.admit(self.channel, (*identity, evidence), receipt, now);
+                    tracker.admit(self.channel, (*identity, evidence), receipt, now);
                 }
-                _ => ledger.requeue(self.channel, receipt),
+                _ => tracker.requeue(self.channel, receipt),
             }
         }
     }

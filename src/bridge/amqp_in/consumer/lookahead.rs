@@ -1,7 +1,7 @@
 //! Decides about deliveries without an id that equal settled ones, by looking at what follows them.
 
 use crate::bridge::deliveries::DeliveryIdentity;
-use crate::bridge::deliveries::ledger::{ChannelId, DeliveryLedger, Evidence};
+use crate::bridge::deliveries::tracker::{ChannelId, DeliveryTracker, Evidence};
 
 /// The candidates at the front of a consumer's backlog.
 #[derive(Debug, Default)]
@@ -16,22 +16,23 @@ impl Lookahead {
     /// another delivery, unless `is_complete`.
     pub(super) fn next<'a>(
         &mut self,
-        (ledger, channel): (&DeliveryLedger, ChannelId),
+        tracker: &DeliveryTracker,
+        channel: ChannelId,
         mut backlog: impl Iterator<Item = &'a DeliveryIdentity>,
         is_complete: bool,
     ) -> Option<Evidence> {
         let first = backlog.next()?;
-        let evidence = ledger.evidence(channel, first);
+        let evidence = tracker.evidence(channel, first);
         if self.length == 0 {
             let Evidence::Candidate(_) = evidence else { return Some(evidence) };
             *self = Self { length: 1, are_proven: None };
         }
         if self.are_proven.is_none() {
             for delivery in backlog.skip(self.length - 1) {
-                match ledger.evidence(channel, delivery) {
+                match tracker.evidence(channel, delivery) {
                     _ if delivery.priority != first.priority => self.are_proven = Some(false),
                     Evidence::Candidate(_) => self.length += 1,
-                    evidence => self.are_proven = Some(ledger.is_proof(evidence)),
+                    evidence => self.are_proven = Some(tracker.is_proof(evidence)),
                 }
                 if self.are_proven.is_some() {
                     break;

@@ -1,4 +1,4 @@
-//! A consumer's part in the [shared ledger](crate::bridge::deliveries::shared) of its route, for the life of one channel.
+//! A consumer's part in the [shared ledger](crate::bridge::deliveries::ledger) of its route, for the life of one channel.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::takeover::Takeover;
 use crate::bridge::deliveries::Source;
-use crate::bridge::deliveries::ledger::{ChannelId, DeliveryLedger, SendOutcome};
-use crate::bridge::deliveries::shared::{Change, Entry, EntryKind, InvalidEntry, SentMessage, SharedLog};
+use crate::bridge::deliveries::ledger::{Change, Entry, EntryKind, InvalidEntry, Ledger, SentMessage};
+use crate::bridge::deliveries::tracker::{ChannelId, DeliveryTracker, SendOutcome};
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
@@ -72,7 +72,8 @@ enum Phase {
 pub(crate) struct Sharing {
     /// The entry that began this writer's part.
     hello: Entry,
-    log: SharedLog,
+    channel: ChannelId,
+    ledger: Ledger,
     phase: Phase,
     /// Set while an entry or round trip is outstanding.
     timeout_at: Option<Moment>,
@@ -100,7 +101,8 @@ impl Sharing {
             proof: Entry { kind: EntryKind::Update, writer: !writer, ..hello.clone() }.encode(),
             foreign_changes: 0,
             hello,
-            log: SharedLog::default(),
+            channel: ChannelId::default(),
+            ledger: Ledger::default(),
             phase: Phase::Standby,
             timeout_at: None,
             is_first: false,
@@ -115,21 +117,27 @@ impl Sharing {
     /// Applies an entry from before the channel. Returns whether it was the last one.
     pub(crate) fn catch_up(&mut self, bytes: &[u8]) -> Result<bool, InvalidEntry> {
         let entry = self.decode(bytes)?;
-        self.log.apply(&entry);
+        self.ledger.apply(&entry);
         Ok(entry == self.hello)
     }
 
-    pub(crate) const fn log(&self) -> &SharedLog {
-        &self.log
+    pub(crate) const fn ledger(&self) -> &Ledger {
+        &self.ledger
     }
 
     /// Whether the bridge has to begin new sequences before it opens a channel.
     pub(crate) fn is_stamp_taken(&self) -> bool {
-        self.log.is_stamp_taken(self.hello.stamp, self.hello.bridge)
+        self.ledger.is_stamp_taken(self.hello.stamp, self.hello.bridge)
     }
 
-    pub(super) fn reconcile(&self, channel: ChannelId, ledger: &mut DeliveryLedger) {
-        ledger.reconcile(channel, &self.log, self.hello.bridge);
+    /// Begins the work for a channel.
+    pub(super) fn attach(&mut self, channel: ChannelId, tracker: &mut DeliveryTracker) {
+        self.channel = channel;
+        self.reconcile(tracker);
+    }
+
+    fn reconcile(&self, tracker: &mut DeliveryTracker) {
+        tracker.reconcile(self.channel, &self.ledger, self.hello.bridge);
     }
 
     pub(super) fn is_active(&self) -> bool {
@@ -157,23 +165,23 @@ impl Sharing {
     pub(super) fn handle(
         &mut self,
         event: SharingEvent,
-        (ledger, channel): (&mut DeliveryLedger, ChannelId),
+        tracker: &mut DeliveryTracker,
         now: Moment,
     ) -> Result<(), String> {
         match event {
-            SharingEvent::Read(bytes) => return self.on_entry(&bytes, (ledger, channel), now),
+            SharingEvent::Read(bytes) => return self.on_entry(&bytes, tracker, now),
             SharingEvent::OrderAck(sequence, number) => {
                 for id in self.takeover.iter_mut().flat_map(|takeover| takeover.on_order_ack(sequence, number, now)) {
-                    ledger.on_finished_elsewhere(id, SendOutcome::Delivered, now);
+                    tracker.on_finished_elsewhere(id, SendOutcome::Delivered, now);
                 }
             }
             // Sent as a new message, it is refused again, and then there is a copy to keep as a dead letter.
             SharingEvent::Refused(id) => {
                 self.takeover.iter_mut().for_each(|takeover| takeover.has_refusals = true);
-                let is_elsewhere = !ledger.is_sent_from_here(id);
-                self.make_void(is_elsewhere.then_some(id), (ledger, channel));
+                let is_elsewhere = !tracker.is_sent_from_here(id);
+                self.make_void(is_elsewhere.then_some(id), tracker);
             }
-            SharingEvent::TakeoverFailed(bridge, reason) => self.give_up(bridge, reason, (ledger, channel)),
+            SharingEvent::TakeoverFailed(bridge, reason) => self.give_up(bridge, reason, tracker),
         }
         Ok(())
     }
@@ -192,11 +200,11 @@ impl Sharing {
         *entry == self.proof
     }
 
-    pub(super) fn on_round_trip(&mut self, (ledger, channel): (&mut DeliveryLedger, ChannelId), now: Moment) {
+    pub(super) fn on_round_trip(&mut self, tracker: &mut DeliveryTracker, now: Moment) {
         if self.phase == Phase::Verifying {
             (self.phase, self.timeout_at, self.report) = (Phase::Active, None, Some(SharingAction::ReportActive));
-            self.reconcile(channel, ledger);
-            ledger.import(channel, &self.log, now);
+            self.reconcile(tracker);
+            tracker.import(self.channel, &self.ledger, now);
         }
     }
 
@@ -204,7 +212,7 @@ impl Sharing {
     pub(super) fn poll(
         &mut self,
         has_delivery: bool,
-        (ledger, channel): (&mut DeliveryLedger, ChannelId),
+        tracker: &mut DeliveryTracker,
         now: Moment,
     ) -> Result<Option<SharingAction>, String> {
         if self.timeout_at.is_some_and(|at| at <= now) {
@@ -227,13 +235,13 @@ impl Sharing {
             }
             let (bridge, reason) =
                 (takeover.bridge, "the destination sends no order acknowledgment for them".to_owned());
-            self.give_up(bridge, reason, (ledger, channel));
+            self.give_up(bridge, reason, tracker);
         }
         if self.report.is_some() || self.timeout_at.is_some() {
             return Ok(self.report.take());
         }
         let mut entry = Entry { kind: EntryKind::Update, ..self.hello.clone() };
-        match ledger.log_queue(channel).filter(|queue| !queue.is_empty()) {
+        match tracker.ledger_queue(self.channel).filter(|queue| !queue.is_empty()) {
             Some(queue) => {
                 entry.sent.extend(queue.sent.drain(..));
                 entry.changes.extend(queue.changes.drain(..queue.changes.len().min(MAX_CHANGES)));
@@ -242,7 +250,7 @@ impl Sharing {
                 return Err("messages that could not be taken over from another bridge are fetched again".to_owned());
             }
             None if self.phase == Phase::Standby && has_delivery => {
-                (self.phase, self.is_first, entry.kind) = (Phase::Joining, !self.log.is_used(), EntryKind::Join);
+                (self.phase, self.is_first, entry.kind) = (Phase::Joining, !self.ledger.is_used(), EntryKind::Join);
             }
             None => return Ok(None),
         }
@@ -254,67 +262,58 @@ impl Sharing {
     pub(super) fn resend(
         &mut self,
         (id, source): (MessageId, Source),
-        (ledger, channel): (&mut DeliveryLedger, ChannelId),
+        tracker: &mut DeliveryTracker,
         now: Moment,
     ) -> Resend {
-        let Some(sent) = self.log.get(id).map(|record| record.sent) else { return Resend::Wait };
+        let Some(sent) = self.ledger.get(id).map(|record| record.sent) else { return Resend::Wait };
         let last = self.takeover.as_ref().map(|takeover| takeover.last_before(&sent));
         if self.is_voiding || last == Some(None) {
             return Resend::Wait;
         }
         if sent.destination != source.destination() {
             // The destination keeps a position for each name of a queue.
-            self.give_up(id.source, "that bridge has sent them to another to.queue".to_owned(), (ledger, channel));
+            self.give_up(id.source, "that bridge has sent them to another to.queue".to_owned(), tracker);
             return Resend::Wait;
         }
-        let earlier: Vec<_> = self.log.open_before(&sent, last.flatten()).collect();
+        let earlier: Vec<_> = self.ledger.open_before(&sent, last.flatten()).collect();
         if earlier.is_empty() {
             Resend::At(self.takeover.get_or_insert_with(|| Takeover::new(&sent, now)).send(&sent, now))
-        } else if earlier.iter().any(|id| ledger.is_sent_from_here(*id)) {
+        } else if earlier.iter().any(|id| tracker.is_sent_from_here(*id)) {
             Resend::Wait
         } else {
-            Resend::After(earlier.into_iter().filter_map(|id| self.log.get(id)).map(|record| record.sent).collect())
+            Resend::After(earlier.into_iter().filter_map(|id| self.ledger.get(id)).map(|record| record.sent).collect())
         }
     }
 
-    pub(super) fn make_void(
-        &mut self,
-        ids: impl IntoIterator<Item = MessageId>,
-        (ledger, channel): (&mut DeliveryLedger, ChannelId),
-    ) {
+    pub(super) fn make_void(&mut self, ids: impl IntoIterator<Item = MessageId>, tracker: &mut DeliveryTracker) {
         for id in ids {
             self.takeover.iter_mut().for_each(|takeover| takeover.remove(id));
-            ledger.log_changes(channel, [(id, Change::Void)]);
+            tracker.append_changes(self.channel, [(id, Change::Void)]);
             self.is_voiding = true;
         }
     }
 
-    fn give_up(&mut self, bridge: Guid, reason: String, (ledger, channel): (&mut DeliveryLedger, ChannelId)) {
-        let open = self.log.records().filter(|record| record.is_open()).map(|record| record.sent.id);
-        let open: Vec<_> = open.filter(|id| id.source == bridge && !ledger.is_sent_from_here(*id)).collect();
+    fn give_up(&mut self, bridge: Guid, reason: String, tracker: &mut DeliveryTracker) {
+        let open = self.ledger.records().filter(|record| record.is_open()).map(|record| record.sent.id);
+        let open: Vec<_> = open.filter(|id| id.source == bridge && !tracker.is_sent_from_here(*id)).collect();
         (self.takeover, self.report) = (None, Some(SharingAction::ReportFailure(bridge, open.len(), reason)));
-        self.make_void(open, (ledger, channel));
+        self.make_void(open, tracker);
     }
 
-    fn on_entry(
-        &mut self,
-        bytes: &[u8],
-        (ledger, channel): (&mut DeliveryLedger, ChannelId),
-        now: Moment,
-    ) -> Result<(), String> {
+    fn on_entry(&mut self, bytes: &[u8], tracker: &mut DeliveryTracker, now: Moment) -> Result<(), String> {
         let entry = self.decode(bytes).map_err(|error| format!("the shared ledger is unreadable: {error}"))?;
-        let changes = self.log.apply(&entry);
+        let changes = self.ledger.apply(&entry);
         let own = (self.hello.bridge, self.hello.writer);
         let is_own = (entry.bridge, entry.writer) == own;
         if is_own {
             self.timeout_at = None;
-            self.is_voiding &= ledger.log_queue(channel).is_some_and(|queue| !queue.is_empty());
+            self.is_voiding &= tracker.ledger_queue(self.channel).is_some_and(|queue| !queue.is_empty());
         } else {
             self.foreign_changes += entry.changes.len() as u64;
         }
         match self.phase {
             Phase::Joining if is_own => self.phase = Phase::Joined,
-            Phase::Joined | Phase::Verifying | Phase::Active if self.log.active() != Some(own) => {
+            Phase::Joined | Phase::Verifying | Phase::Active if self.ledger.active() != Some(own) => {
                 self.phase = Phase::Standby;
                 return Err(format!(
                     "bridge {} has taken over the route; if that happens again and again, give the queue a single \
@@ -324,13 +323,13 @@ impl Sharing {
             }
             Phase::Active => {
                 if is_own {
-                    ledger.on_logged(&entry.sent);
+                    tracker.on_listed(&entry.sent);
                 }
                 for (id, change) in changes {
                     if !is_own {
                         self.takeover.iter_mut().for_each(|takeover| takeover.remove(id));
                     }
-                    self.must_requeue |= ledger.on_log_changed(id, change, now);
+                    self.must_requeue |= tracker.on_ledger_changed(id, change, now);
                 }
             }
             Phase::Standby | Phase::Joining | Phase::Joined | Phase::Verifying => {}

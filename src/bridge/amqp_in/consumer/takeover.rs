@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::bridge::deliveries::shared::SentMessage;
+use crate::bridge::deliveries::ledger::SentMessage;
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};

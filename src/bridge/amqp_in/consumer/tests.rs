@@ -2,15 +2,15 @@ use bytes::Bytes;
 use connector_api::{Address, Receipt};
 
 use super::*;
-use crate::bridge::deliveries::ledger::{SendOutcome, SendPermission};
-use crate::bridge::deliveries::{Attempt, ledger};
+use crate::bridge::deliveries::tracker::{SendOutcome, SendPermission};
+use crate::bridge::deliveries::{Attempt, tracker};
 use crate::mqqb::wire::{Guid, MessageId};
 use crate::store::Position;
 
 const QUEUE: QueueId = QueueId(1);
 
 struct Rig {
-    ledger: DeliveryLedger,
+    tracker: DeliveryTracker,
     consumer: Consumer<()>,
     now: Moment,
 }
@@ -21,20 +21,20 @@ impl Rig {
     }
 
     fn with(prefetch: u16, window: Option<WindowLimits>) -> Self {
-        let (mut ledger, now, minute) = (DeliveryLedger::default(), Moment::default(), Duration::from_mins(1));
+        let (mut tracker, now, minute) = (DeliveryTracker::default(), Moment::default(), Duration::from_mins(1));
         let channel = ChannelOptions { settle_after: Some(minute), prefetch, ..ChannelOptions::default() };
         let options = ConsumerOptions { channel, blocked_timeout: minute, drain_timeout: minute, window, jitter: 1.0 };
-        Self { consumer: Consumer::new(options, None, &mut ledger, now), ledger, now }
+        Self { consumer: Consumer::new(options, None, &mut tracker, now), tracker, now }
     }
 
     fn after(&mut self, event: Event<()>) -> Option<Action<()>> {
-        self.consumer.handle(event, &mut self.ledger, self.now);
-        self.consumer.poll(&mut self.ledger, self.now)
+        self.consumer.handle(event, &mut self.tracker, self.now);
+        self.consumer.poll(&mut self.tracker, self.now)
     }
 
     fn at_deadline(&mut self) -> Option<Action<()>> {
-        self.now = self.consumer.deadline(&self.ledger).unwrap();
-        self.consumer.poll(&mut self.ledger, self.now)
+        self.now = self.consumer.deadline(&self.tracker).unwrap();
+        self.consumer.poll(&mut self.tracker, self.now)
     }
 
     fn deliver(&mut self, bytes: usize) -> Option<Action<()>> {
@@ -54,18 +54,18 @@ impl Rig {
     fn send(&mut self) -> Position {
         let PreparedMessage { number, .. } = self.submit(100);
         let position = Position::of_lowest_priority(number);
-        self.ledger.on_stored(number, (QUEUE, position), self.now);
+        self.tracker.on_stored(number, (QUEUE, position), self.now);
         self.after(Event::Stored { count: 1, bytes: 100 });
-        self.ledger.on_sent((QUEUE, position), self.now);
+        self.tracker.on_sent((QUEUE, position), self.now);
         position
     }
 
     /// Returns the prefetch that the consumer changes to after an acknowledgment that takes `delay`.
     fn acknowledge(&mut self, positions: &[Position], delay: Duration) -> Option<u16> {
         self.now = self.now + delay;
-        assert!(self.consumer.poll(&mut self.ledger, self.now).is_none());
-        self.ledger.on_removed(QUEUE, positions, SendOutcome::Delivered, self.now);
-        match self.consumer.poll(&mut self.ledger, self.now)? {
+        assert!(self.consumer.poll(&mut self.tracker, self.now).is_none());
+        self.tracker.on_removed(QUEUE, positions, SendOutcome::Delivered, self.now);
+        match self.consumer.poll(&mut self.tracker, self.now)? {
             Action::Close(CloseReason::Resized(prefetch)) => Some(prefetch),
             action => panic!("{action:?}"),
         }
@@ -87,7 +87,7 @@ fn a_slow_disk_stops_receiving() {
     let bytes = rig.submit(MAX_STORING_BYTES).bytes;
     assert!(rig.deliver(1).is_none() && !rig.consumer.wants_delivery());
     assert!(matches!(rig.after(Event::Stored { count: 1, bytes }), Some(Action::ReportHealthy)));
-    assert!(matches!(rig.consumer.poll(&mut rig.ledger, rig.now), Some(Action::Prepare(_))));
+    assert!(matches!(rig.consumer.poll(&mut rig.tracker, rig.now), Some(Action::Prepare(_))));
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn failed_messages_are_retried_together_and_nothing_overtakes_them() {
     }
     let Some(Action::Retry(parcels)) = rig.at_deadline() else { panic!("not retried") };
     assert_eq!(parcels.iter().map(|prepared_message| prepared_message.bytes).collect::<Vec<_>>(), [1, 2]);
-    assert!(rig.consumer.poll(&mut rig.ledger, rig.now).is_none(), "the backlog waits for the result");
+    assert!(rig.consumer.poll(&mut rig.tracker, rig.now).is_none(), "the backlog waits for the result");
 }
 
 #[test]
@@ -132,12 +132,12 @@ fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_se
         assert!(rig.after(Event::StoreFailed(prepared_message)).is_none());
     }
     let position = Position::of_lowest_priority(0);
-    rig.ledger.on_stored(prepared_message.number, (QUEUE, position), rig.now);
+    rig.tracker.on_stored(prepared_message.number, (QUEUE, position), rig.now);
     assert!(rig.after(Event::Stored { count: 1, bytes: 1 }).is_none(), "the stored message is still open");
     assert!(rig.deliver(1 << 20).is_none(), "it would overtake the dropped ones");
-    assert_eq!((rig.consumer.backlog_bytes, rig.consumer.deadline(&rig.ledger)), (0, None));
-    rig.ledger.on_removed(QUEUE, &[position], SendOutcome::Delivered, rig.now);
-    let Some(Action::Close(CloseReason::Overflow(shortfall))) = rig.consumer.poll(&mut rig.ledger, rig.now) else {
+    assert_eq!((rig.consumer.backlog.bytes, rig.consumer.deadline(&rig.tracker)), (0, None));
+    rig.tracker.on_removed(QUEUE, &[position], SendOutcome::Delivered, rig.now);
+    let Some(Action::Close(CloseReason::Overflow(shortfall))) = rig.consumer.poll(&mut rig.tracker, rig.now) else {
         panic!("not closed")
     };
     assert_eq!((shortfall.queue, shortfall.count, shortfall.bytes >> 20), (Some(QUEUE), 33, 33));
@@ -148,7 +148,7 @@ fn a_lost_channel_closes_after_pending_writes_complete() {
     let mut rig = Rig::new();
     rig.submit(1);
     assert!(rig.after(Event::ChannelLost("cut".to_owned())).is_none() && !rig.consumer.wants_delivery());
-    assert_eq!(rig.consumer.deadline(&rig.ledger), None);
+    assert_eq!(rig.consumer.deadline(&rig.tracker), None);
     assert!(matches!(rig.after(Event::Stored { count: 1, bytes: 1 }), Some(Action::Close(CloseReason::Lost(_)))));
 }
 
@@ -157,18 +157,18 @@ fn unsent_rows_are_discarded_in_one_commit_once_all_are_stored() {
     let mut rig = Rig::new();
     let rows = [0, 1].map(|arrival| (QUEUE, Position::of_lowest_priority(arrival)));
     let [first, second] = [rig.submit(1), rig.submit(1)];
-    rig.ledger.on_stored(first.number, rows[0], rig.now);
-    rig.consumer.handle(Event::Stop, &mut rig.ledger, rig.now);
-    let removals = |ledger: &mut DeliveryLedger| match ledger.poll() {
-        Some(ledger::Action::Commit(update)) => update.remove_rows,
+    rig.tracker.on_stored(first.number, rows[0], rig.now);
+    rig.consumer.handle(Event::Stop, &mut rig.tracker, rig.now);
+    let removals = |tracker: &mut DeliveryTracker| match tracker.poll() {
+        Some(tracker::Action::Commit(update)) => update.remove_rows,
         _ => Vec::new(),
     };
     assert!(rig.after(Event::Stored { count: 1, bytes: 1 }).is_none());
-    assert_eq!(removals(&mut rig.ledger), []);
-    assert_eq!(rig.ledger.clearance(rows[0], MessageId { source: Guid::NULL, ordinal: 1 }), SendPermission::Pending);
-    rig.ledger.on_stored(second.number, rows[1], rig.now);
+    assert_eq!(removals(&mut rig.tracker), []);
+    assert_eq!(rig.tracker.clearance(rows[0], MessageId { source: Guid::NULL, ordinal: 1 }), SendPermission::Pending);
+    rig.tracker.on_stored(second.number, rows[1], rig.now);
     assert!(matches!(rig.after(Event::Stored { count: 1, bytes: 1 }), Some(Action::Close(CloseReason::Stopped))));
-    assert_eq!(removals(&mut rig.ledger), rows);
+    assert_eq!(removals(&mut rig.tracker), rows);
 }
 
 const LIMITS: WindowLimits = WindowLimits { base: 4, quota: 1 << 20 };
@@ -191,6 +191,6 @@ fn an_unused_prefetch_is_given_up_once_nothing_is_open() {
     let positions: Vec<_> = (0..5).map(|_| rig.send()).collect();
     assert_eq!(rig.acknowledge(&positions, Duration::from_mins(4)), None, "it was needed four minutes ago");
     let position = rig.send();
-    assert!(rig.at_deadline().is_none() && rig.consumer.waits_for_ledger());
+    assert!(rig.at_deadline().is_none() && rig.consumer.waits_for_tracker());
     assert_eq!(rig.acknowledge(&[position], Duration::ZERO), Some(4));
 }

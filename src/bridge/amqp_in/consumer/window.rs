@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::MAX_BACKLOG_BYTES;
-use crate::bridge::deliveries::ledger::{ChannelId, DeliveryLedger, Stall};
+use crate::bridge::deliveries::tracker::{ChannelId, DeliveryTracker, Stall};
 use crate::mqqb::Moment;
 
 /// The window is sized to take this many times as long to send as its acknowledgment takes.
@@ -63,22 +63,23 @@ impl Window {
     /// Returns the prefetch to change to, if any. `is_idle` means that no delivery waits to be admitted.
     pub(super) fn poll(
         &mut self,
-        (ledger, channel): (&mut DeliveryLedger, ChannelId),
+        tracker: &mut DeliveryTracker,
+        channel: ChannelId,
         is_idle: bool,
         now: Moment,
     ) -> Option<u16> {
         self.is_shrinking |= self.deadline().is_some_and(|at| at <= now);
-        if let Some(stall) = ledger.take_stall(channel) {
+        if let Some(stall) = tracker.take_stall(channel) {
             return self.widened(stall);
         }
-        (self.is_shrinking && is_idle && ledger.is_settled(channel)).then_some(self.limits.base)
+        (self.is_shrinking && is_idle && tracker.is_settled(channel)).then_some(self.limits.base)
     }
 
     pub(super) fn deadline(&self) -> Option<Moment> {
         (self.prefetch > self.limits.base && !self.is_shrinking).then(|| self.needed_at + UNUSED)
     }
 
-    pub(super) const fn waits_for_ledger(&self) -> bool {
+    pub(super) const fn waits_for_tracker(&self) -> bool {
         self.is_shrinking
     }
 

@@ -12,7 +12,7 @@ use tokio::time::Sleep;
 use super::ConsumerTask;
 use super::preparation::Packet;
 use crate::bridge::amqp_in::consumer::PreparedMessage;
-use crate::bridge::deliveries::ledger::ChannelId;
+use crate::bridge::deliveries::tracker::ChannelId;
 use crate::bridge::requests::PendingRequest;
 use crate::store::{NewDelivery, NewMessage, Position, StoreError, Stream};
 
@@ -104,7 +104,7 @@ impl<'a> Burst<'a> {
     }
 
     fn limit(&self, gathered: usize) -> Limit {
-        let open = self.task.deliveries.with(|ledger, _| ledger.open_deliveries(self.channel));
+        let open = self.task.deliveries.with(|tracker, _| tracker.open_deliveries(self.channel));
         [BACKLOG, BUSY].into_iter().find(|limit| open >= limit.open + gathered).unwrap_or(IDLE)
     }
 
@@ -112,10 +112,10 @@ impl<'a> Burst<'a> {
         let (task, messages) = (self.task, std::mem::take(&mut gathered.messages));
         (gathered.bytes, gathered.linger) = (0, None);
         // Taken last, because a record that is not on disk yet would miss a change of its flags.
-        let records: Vec<_> = task.deliveries.with(|ledger, _| {
+        let records: Vec<_> = task.deliveries.with(|tracker, _| {
             messages
                 .iter()
-                .map(|message| ledger.on_storing(message.number, message.queue, message.content.id))
+                .map(|message| tracker.on_storing(message.number, message.queue, message.content.id))
                 .collect()
         });
         let marks = task.marks();
@@ -149,7 +149,7 @@ impl<'a> Burst<'a> {
         }
     }
 
-    /// The callback runs on the store's thread, so that the ledger learns of a row before it can learn of its removal.
+    /// The callback runs on the store's thread, so that the tracker learns of a row before it can learn of its removal.
     fn on_committed(
         &self,
         messages: Vec<PreparedMessage<Packet>>,
@@ -158,11 +158,11 @@ impl<'a> Burst<'a> {
             (Arc::clone(&self.task.route), self.task.deliveries.clone(), self.complete.clone());
         move |outcomes| {
             let (mut count, mut bytes) = (0, 0);
-            deliveries.with(|ledger, now| {
+            deliveries.with(|tracker, now| {
                 for (message, outcome) in messages.iter().zip(&outcomes) {
                     let Ok(position) = outcome else { continue };
                     route.counters.received(message.content.kind, message.bytes);
-                    ledger.on_stored(message.number, (message.queue, *position), now);
+                    tracker.on_stored(message.number, (message.queue, *position), now);
                     (count, bytes) = (count + 1, bytes + message.bytes);
                 }
             });

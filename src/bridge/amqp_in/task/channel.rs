@@ -50,8 +50,8 @@ impl ConsumerTask {
         connection.mark_unchanged();
         wait.begin(None, clock.now());
         let (options, (sharing, mut link)) = (self.options(prefetch, inlet.round_trip().is_some()), shared.unzip());
-        let (consumer, has_former_records) = self.deliveries.with(|ledger, now| {
-            (Consumer::new(options, sharing, ledger, now), ledger.has_records_of(options.channel.former_source))
+        let (consumer, has_former_records) = self.deliveries.with(|tracker, now| {
+            (Consumer::new(options, sharing, tracker, now), tracker.has_records_of(options.channel.former_source))
         });
         let (burst, mut completions) = Burst::new(self, consumer.channel());
         let (mut wakeups, own_wakeups) = (self.deliveries.wakeups(), self.deliveries.wakeups_of(consumer.channel()));
@@ -111,7 +111,7 @@ impl ConsumerTask {
                                 Some(self.on_received(received, marks_redeliveries, has_former_records).await)
                             }
                             () = own_wakeups.notified() => None,
-                            _ = wakeups.changed(), if consumer.waits_for_ledger() => None,
+                            _ = wakeups.changed(), if consumer.waits_for_tracker() => None,
                             ready = watch.answer() => {
                                 if let Some(ready) = ready {
                                     watch.on_answer(ready, wait, clock.now());
@@ -131,11 +131,11 @@ impl ConsumerTask {
         let end = burst.around(Box::pin(consuming)).await;
         drop((link, round_trip));
         let is_closed = channel.close().await && !matches!(end, CloseReason::Lost(_));
-        self.deliveries.with(|ledger, _| {
+        self.deliveries.with(|tracker, _| {
             if is_closed && connection.has_changed().is_ok_and(|changed| !changed) {
-                ledger.on_close_confirmed(channel.consumer.channel(), self.fingerprinter.source());
+                tracker.on_close_confirmed(channel.consumer.channel(), self.fingerprinter.source());
             }
-            (end, channel.consumer.returned(ledger))
+            (end, channel.consumer.returned(tracker))
         })
     }
 
@@ -162,19 +162,19 @@ impl Channel<'_> {
     /// Returns the next action, or else notes what the route waits for and returns when to poll again.
     fn poll(&mut self, event: Option<Event<Packet>>) -> Result<Action<Packet>, Option<Moment>> {
         let Self { task, consumer, inlet, watch, progress: (before, last) } = self;
-        task.deliveries.with(|ledger, now| {
+        task.deliveries.with(|tracker, now| {
             if let Some(event) = event {
-                consumer.handle(event, ledger, now);
+                consumer.handle(event, tracker, now);
             }
-            consumer.poll(ledger, now).ok_or_else(|| {
-                let progress = consumer.progress(ledger);
-                let idle_inlet = inlet.as_deref().filter(|_| consumer.is_idle(ledger));
+            consumer.poll(tracker, now).ok_or_else(|| {
+                let progress = consumer.progress(tracker);
+                let idle_inlet = inlet.as_deref().filter(|_| consumer.is_idle(tracker));
                 if std::mem::replace(last, progress) != progress || idle_inlet.is_none() {
                     watch.restart(now);
                 }
-                let awaited = idle_inlet.map_or_else(|| consumer.awaited(ledger), |inlet| watch.poll(inlet, now));
+                let awaited = idle_inlet.map_or_else(|| consumer.awaited(tracker), |inlet| watch.poll(inlet, now));
                 task.route.counters.wait.note(awaited, *before + progress, now);
-                consumer.deadline(ledger).into_iter().chain(watch.deadline()).min()
+                consumer.deadline(tracker).into_iter().chain(watch.deadline()).min()
             })
         })
     }
@@ -196,7 +196,7 @@ impl Channel<'_> {
 
     /// Ends the channel without waiting for the hung disk, so that another bridge can take over.
     async fn give_back(&mut self) {
-        self.task.deliveries.with(|ledger, now| self.consumer.abandon(DISK_HUNG.to_owned(), ledger, now));
+        self.task.deliveries.with(|tracker, now| self.consumer.abandon(DISK_HUNG.to_owned(), tracker, now));
         self.task.fail(DISK_HUNG.to_owned());
         self.close().await;
     }

@@ -44,11 +44,11 @@ pub(crate) struct ConsumerFactory {
 }
 
 impl ConsumerFactory {
-    /// Tells the ledger of deliveries which routes are configured from now on.
+    /// Tells the tracker of deliveries which routes are configured from now on.
     pub(crate) fn set_routes(&self, routes: &[Arc<ReturnEntry>]) {
         let shared = routes.iter().filter(|route| route.ledger().is_some());
         let sources = shared.map(|route| Fingerprinter::new(&route.config, route.ledger()).source()).collect();
-        self.deliveries.with(|ledger, _| ledger.set_shared_routes(sources));
+        self.deliveries.with(|tracker, _| tracker.set_shared_routes(sources));
     }
 
     pub(crate) fn task(&self, route: &Arc<ReturnEntry>, connector: Arc<dyn Connector>) -> ConsumerTask {

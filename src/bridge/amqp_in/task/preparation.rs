@@ -6,7 +6,7 @@ use connector_api::IncomingMessage;
 use super::request::ReplyError;
 use super::{ConsumerTask, jose};
 use crate::bridge::amqp_in::consumer::{Event, PreparedMessage, TranslationJob};
-use crate::bridge::deliveries::ledger::EntryNumber;
+use crate::bridge::deliveries::tracker::EntryNumber;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::queues::outgoing::queue::OutgoingQueueGuard;
 use crate::bridge::queues::outgoing::{OutgoingQueueError, QueuePurpose};
@@ -119,7 +119,7 @@ impl ConsumerTask {
     }
 
     /// Builds the final packet before it is stored, so that a body to be encrypted never reaches the disk as plaintext.
-    /// `number` is the ledger's entry; a replayed delivery has none.
+    /// `number` is the tracker's entry; a replayed delivery has none.
     pub(super) async fn translate(
         &self,
         incoming: &IncomingMessage,
@@ -225,7 +225,7 @@ impl ConsumerTask {
         if !self.route.keeps_message_id() {
             return false;
         }
-        // Without the ledger, a new id is the safe choice, unless it would invalidate a signature.
+        // Without the tracker, a new id is the safe choice, unless it would invalidate a signature.
         let Some(number) = number else { return message.is_signed() };
         let machine = match (self.outgoing.machine_of(destination), &self.route.config.to.queue) {
             (None, Destination::Fixed(_)) => {
@@ -239,7 +239,7 @@ impl ConsumerTask {
         {
             return false;
         }
-        self.deliveries.with(|ledger, _| ledger.keep_id(number, message.id(), machine.unwrap_or_default()))
+        self.deliveries.with(|tracker, _| tracker.keep_id(number, message.id(), machine.unwrap_or_default()))
     }
 
     /// Returns whether `machine` may already have received a message that was pulled from `origin`, and so would drop it.

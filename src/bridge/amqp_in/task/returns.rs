@@ -78,7 +78,7 @@ impl Recovery {
 
 impl ConsumerTask {
     pub(super) fn finished(&self) -> u64 {
-        self.deliveries.with(|ledger, _| ledger.finished(self.fingerprinter.source()))
+        self.deliveries.with(|tracker, _| tracker.finished(self.fingerprinter.source()))
     }
 
     /// Waits for evidence that the cause of the returns is gone: one of the route's messages is finished, or something

@@ -112,7 +112,7 @@ impl ConsumerTask {
                 break;
             }
         }
-        if !self.deliveries.with(|ledger, _| ledger.check_log(self.fingerprinter.source(), sharing.log())) {
+        if !self.deliveries.with(|tracker, _| tracker.check_ledger(self.fingerprinter.source(), sharing.ledger())) {
             return Err(format!("the shared ledger {name:?} has lost its entries, so it was deleted; {NEW_LEDGER}"));
         }
         Ok((sharing, link))

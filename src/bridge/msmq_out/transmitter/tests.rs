@@ -20,9 +20,9 @@ impl Rig {
 
     /// Polls to the end, and returns the numbers of the rows that are sent.
     fn sent(&mut self) -> Vec<u32> {
-        let (ledger, now, mut sent) = (&mut DeliveryLedger::default(), self.now, Vec::new());
+        let (tracker, now, mut sent) = (&mut DeliveryTracker::default(), self.now, Vec::new());
         loop {
-            match self.transmitter.poll(&mut PollContext { ledger, sequence: &mut self.sequence, now, unix_now: 1 }) {
+            match self.transmitter.poll(&mut PollContext { tracker, sequence: &mut self.sequence, now, unix_now: 1 }) {
                 Some(Action::Read { from_start }) => {
                     let rows = if from_start { self.rows.clone() } else { Vec::new() };
                     self.transmitter.on_read(rows, &mut self.sequence, now);

@@ -26,8 +26,8 @@ pub(crate) struct OutgoingQueue {
     pub(crate) state: State,
     pub(crate) sent: AtomicU64,
     pub(crate) expired: AtomicU64,
-    /// Whether the ledger holds back the first message.
-    pub(crate) waits_for_ledger: AtomicBool,
+    /// Whether the tracker holds back the first message.
+    pub(crate) waits_for_tracker: AtomicBool,
     pub(super) stall: Mutex<StallTimer>,
     sequence: Mutex<OutgoingSequence>,
     /// The peer that transactional messages were last sent to since startup.
@@ -79,7 +79,7 @@ impl OutgoingQueue {
             id,
             sent: AtomicU64::new(0),
             expired: AtomicU64::new(0),
-            waits_for_ledger: AtomicBool::new(false),
+            waits_for_tracker: AtomicBool::new(false),
             stall: Mutex::default(),
             sequence: Mutex::new(OutgoingSequence::new(numbering)),
             recipient: Mutex::default(),

@@ -91,7 +91,7 @@ impl OutgoingQueues {
             waiting: self.0.store.depth(queue.id).messages,
             acknowledged: queue.sent.load(Ordering::Relaxed),
             expired: queue.expired.load(Ordering::Relaxed),
-            is_held: queue.waits_for_ledger.load(Ordering::Relaxed) || !self.0.disk.works(),
+            is_held: queue.waits_for_tracker.load(Ordering::Relaxed) || !self.0.disk.works(),
         };
         timer.sample(counts, self.0.clock.now(), self.0.clock.unix_now())
     }

@@ -17,7 +17,7 @@ use self::ledger_link::LedgerLink;
 use self::refusal::Refusal;
 use super::disk::{Disk, body};
 use super::{Fault, QUEUES, Scenario, World};
-use crate::bridge::deliveries::ledger::{Action, DeliveryLedger, SendOutcome};
+use crate::bridge::deliveries::tracker::{Action, DeliveryTracker, SendOutcome};
 use crate::bridge::ids::ordinals::ids_to_skip;
 use crate::config::{ReturnOptions, ReturnRoute, Settings};
 use crate::mqqb::Moment;
@@ -62,7 +62,7 @@ pub(super) struct Bridge {
 }
 
 struct Process {
-    ledger: DeliveryLedger,
+    tracker: DeliveryTracker,
     consumers: Vec<Intake>,
     couriers: Vec<Courier>,
     writes: VecDeque<Write>,
@@ -83,14 +83,14 @@ struct Io<'a> {
     address: usize,
     world: &'a mut World,
     disk: &'a mut Disk,
-    ledger: &'a mut DeliveryLedger,
+    tracker: &'a mut DeliveryTracker,
     writes: &'a mut VecDeque<Write>,
     unix_now: u64,
 }
 
 impl Io<'_> {
-    fn run_ledger(&mut self) {
-        while let Some(action) = self.ledger.poll() {
+    fn run_tracker(&mut self) {
+        while let Some(action) = self.tracker.poll() {
             match action {
                 Action::Accept(receipt) => receipt.accept(),
                 Action::Reject(receipt, reason) => receipt.refuse_because(&reason),
@@ -189,7 +189,7 @@ impl Bridge {
             }
             Fault::Restart => process.is_stopping = true,
             Fault::Reload => {
-                process.consumers.iter_mut().for_each(|intake| intake.stop(&mut process.ledger, world.now));
+                process.consumers.iter_mut().for_each(|intake| intake.stop(&mut process.tracker, world.now));
             }
             Fault::BrokerCut => process.consumers.iter_mut().for_each(|intake| intake.cut(world)),
             Fault::SessionCut => process.couriers.iter_mut().for_each(Courier::cut),
@@ -213,19 +213,19 @@ impl Bridge {
         if self.process.is_none() && now >= self.start_at {
             self.start(now, unix_now);
         }
-        let Some(Process { ledger, consumers, couriers, writes, committed, is_stopping }) = &mut self.process else {
+        let Some(Process { tracker, consumers, couriers, writes, committed, is_stopping }) = &mut self.process else {
             return;
         };
-        let io = &mut Io { address: self.address, world, disk: &mut self.disk, ledger, writes, unix_now };
+        let io = &mut Io { address: self.address, world, disk: &mut self.disk, tracker, writes, unix_now };
         for write in committed.drain(..) {
             match write {
                 Write::Store(submission) => {
                     consumers[submission.prepared_message.queue.0 as usize].on_committed(submission, io);
                 }
                 Write::Keep(refusal) => consumers[refusal.queue].on_kept(refusal, io),
-                Write::Update(update) => io.ledger.on_committed(&update, now),
+                Write::Update(update) => io.tracker.on_committed(&update, now),
                 Write::Remove((queue, position), outcome, cause) => {
-                    io.ledger.on_removed(queue, &[position], outcome, now);
+                    io.tracker.on_removed(queue, &[position], outcome, now);
                     couriers[queue.0 as usize].on_removed(position, cause, io);
                 }
             }
@@ -237,12 +237,12 @@ impl Bridge {
             }
         }
         if now.since_start().subsec_millis() == 0 {
-            io.ledger.on_tick(now);
+            io.tracker.on_tick(now);
         }
         for (intake, courier) in consumers.iter_mut().zip(couriers) {
             intake.step(*is_stopping, io);
             courier.step(intake, io);
-            io.run_ledger();
+            io.run_tracker();
         }
         if *is_stopping && consumers.iter().all(Intake::is_closed) && writes.is_empty() {
             self.exit(world);
@@ -255,15 +255,15 @@ impl Bridge {
         self.disk.last_ordinal = self.disk.watermark.0.wrapping_add(ids_to_skip(time - self.disk.watermark.1));
         self.disk.watermark = (self.disk.last_ordinal, time);
         let epochs = Epochs::new(self.disk.epochs.clone());
-        let mut ledger = DeliveryLedger::recover(self.disk.deliveries(), now);
+        let mut tracker = DeliveryTracker::recover(self.disk.deliveries(), now);
         let queues = || (0..QUEUES as u32).map(QueueId);
         self.process = Some(Process {
             consumers: queues()
                 .zip(&self.routes)
-                .map(|(queue, route)| Intake::new(queue, route.clone(), &mut ledger, now))
+                .map(|(queue, route)| Intake::new(queue, route.clone(), &mut tracker, now))
                 .collect(),
             couriers: queues().map(|queue| Courier::new(queue, epochs.clone(), restored_below)).collect(),
-            ledger,
+            tracker,
             writes: VecDeque::new(),
             committed: Vec::new(),
             is_stopping: false,

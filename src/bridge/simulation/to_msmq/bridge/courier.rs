@@ -6,7 +6,7 @@ use rand::RngExt;
 
 use super::{Intake, Io, Write};
 use crate::bridge::acks::settlement::FinalAckAction;
-use crate::bridge::deliveries::ledger::SendOutcome;
+use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::msmq_out::transmitter::{Action, AfterAck, PollContext, Transmission, Transmitter};
 use crate::bridge::services::stored::read_packet;
 use crate::bridge::simulation::to_msmq::number;
@@ -91,7 +91,7 @@ impl Courier {
             && self.session.as_ref().is_none_or(|it| it.messages.len() + it.acknowledgments.len() < WINDOW)
         {
             match self.transmitter.poll(&mut PollContext {
-                ledger: io.ledger,
+                tracker: io.tracker,
                 sequence: &mut self.sequence,
                 now,
                 unix_now,

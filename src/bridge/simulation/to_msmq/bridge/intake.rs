@@ -9,7 +9,7 @@ use crate::bridge::amqp_in::consumer::{
     Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage, SharingAction, TranslationJob, WindowLimits,
 };
 use crate::bridge::deliveries::Fingerprinter;
-use crate::bridge::deliveries::ledger::{ChannelOptions, DeliveryLedger};
+use crate::bridge::deliveries::tracker::{ChannelOptions, DeliveryTracker};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::simulation::to_msmq::broker::place;
@@ -67,11 +67,11 @@ impl Intake {
     pub(super) fn new(
         queue: QueueId,
         (route, options): (ReturnRoute, ReturnOptions),
-        ledger: &mut DeliveryLedger,
+        tracker: &mut DeliveryTracker,
         now: Moment,
     ) -> Self {
         let fingerprinter = Fingerprinter::new(&route, options.ledger.as_deref());
-        ledger.on_route_started(fingerprinter.source(), now);
+        tracker.on_route_started(fingerprinter.source(), now);
         Self {
             queue,
             route,
@@ -118,30 +118,30 @@ impl Intake {
         self.link.as_mut().is_some_and(|link| link.offer(sequence, number, own))
     }
 
-    pub(super) fn stop(&mut self, ledger: &mut DeliveryLedger, now: Moment) {
+    pub(super) fn stop(&mut self, tracker: &mut DeliveryTracker, now: Moment) {
         if self.is_keeping {
             self.wants_stop = true;
         } else if let Some(consumer) = self.consumer.as_mut().filter(|consumer| !consumer.is_draining()) {
-            consumer.handle(Event::Stop, ledger, now);
+            consumer.handle(Event::Stop, tracker, now);
         }
     }
 
     pub(super) fn on_kept(&mut self, refusal: Refusal, io: &mut Io<'_>) {
         self.is_keeping = false;
-        self.consumer.as_mut().unwrap().handle(refusal.into_event(), io.ledger, io.world.now);
+        self.consumer.as_mut().unwrap().handle(refusal.into_event(), io.tracker, io.world.now);
         if std::mem::take(&mut self.wants_stop) {
-            self.stop(io.ledger, io.world.now);
+            self.stop(io.tracker, io.world.now);
         }
     }
 
     pub(super) fn on_committed(&mut self, Submission { prepared_message, row, .. }: Submission, io: &mut Io<'_>) {
         let event = if let Some(row) = row {
-            io.ledger.on_stored(prepared_message.number, row, io.world.now);
+            io.tracker.on_stored(prepared_message.number, row, io.world.now);
             Event::Stored { count: 1, bytes: prepared_message.bytes }
         } else {
             Event::StoreFailed(prepared_message)
         };
-        self.consumer.as_mut().unwrap().handle(event, io.ledger, io.world.now);
+        self.consumer.as_mut().unwrap().handle(event, io.tracker, io.world.now);
     }
 
     pub(super) fn step(&mut self, is_stopping: bool, io: &mut Io<'_>) {
@@ -151,20 +151,20 @@ impl Intake {
         let now = io.world.now;
         let is_unreachable = io.world.scenario.settle_after.is_none() && now < io.world.windows.off_until;
         if is_stopping {
-            self.stop(io.ledger, now);
+            self.stop(io.tracker, now);
         } else if self.consumer.is_none() && !is_unreachable && io.world.turn() {
             self.open(io);
         }
         let Some(mut consumer) = self.consumer.take() else { return };
         if !io.world.broker.seems_open(self.channel) {
-            consumer.handle(Event::ChannelLost("cut".to_owned()), io.ledger, now);
+            consumer.handle(Event::ChannelLost("cut".to_owned()), io.tracker, now);
         } else if is_unreachable && !consumer.is_draining() {
-            consumer.handle(Event::Unreachable("off".to_owned()), io.ledger, now);
+            consumer.handle(Event::Unreachable("off".to_owned()), io.tracker, now);
         }
         io.world.broker.serve(self.channel, io.world.rng.random_range(0..4), &mut io.world.audit);
         loop {
-            let action = consumer.poll(io.ledger, now);
-            io.run_ledger();
+            let action = consumer.poll(io.tracker, now);
+            io.run_tracker();
             if let Some(Action::Prepare(job)) = &action {
                 io.world.audit.taken_as_new[self.queue.0 as usize].insert(place(&job.message));
                 io.world.audit.reported[self.queue.0 as usize]
@@ -177,7 +177,7 @@ impl Intake {
                     break;
                 }
                 Some(Action::Prepare(job)) => {
-                    consumer.handle(Event::Prepared(self.translate(&job, io)), io.ledger, now);
+                    consumer.handle(Event::Prepared(self.translate(&job, io)), io.tracker, now);
                 }
                 Some(Action::Store(prepared_message)) => self.store(prepared_message, io),
                 Some(Action::Retry(parcels)) => {
@@ -201,19 +201,19 @@ impl Intake {
                     }
                     if io.world.broker.works(self.channel) {
                         io.world.broker.serve(self.channel, usize::MAX, &mut io.world.audit);
-                        io.ledger.on_close_confirmed(consumer.channel(), self.fingerprinter.source());
+                        io.tracker.on_close_confirmed(consumer.channel(), self.fingerprinter.source());
                     }
                     return self.close(io.world);
                 }
-                None if io.world.broker.take_answer(self.channel) => consumer.handle(Event::RoundTrip, io.ledger, now),
+                None if io.world.broker.take_answer(self.channel) => consumer.handle(Event::RoundTrip, io.tracker, now),
                 None if let Some(event) = self.link.as_mut().and_then(|link| link.event(io)) => {
-                    consumer.handle(Event::Sharing(event), io.ledger, now);
+                    consumer.handle(Event::Sharing(event), io.tracker, now);
                 }
                 None if consumer.wants_delivery() && io.world.turn() => {
                     let Some(delivery) = io.world.broker.receive(self.channel) else { break };
                     let identity =
                         self.fingerprinter.identify(&delivery.message, io.world.scenario.marks_redeliveries, false);
-                    consumer.handle(Event::Delivered(delivery, identity), io.ledger, now);
+                    consumer.handle(Event::Delivered(delivery, identity), io.tracker, now);
                 }
                 None => break,
             }
@@ -226,7 +226,7 @@ impl Intake {
         if self.options.ledger.is_some() {
             let link = self.link.get_or_insert_with(|| LedgerLink::open(self.queue.0 as usize, self.fingerprinter, io));
             let Some(state) = link.catch_up(io.world) else { return };
-            assert!(io.ledger.check_log(source, state.log()));
+            assert!(io.tracker.check_ledger(source, state.ledger()));
             if state.is_stamp_taken() {
                 self.link = None;
                 return io.disk.begin_epoch(io.unix_now);
@@ -251,7 +251,7 @@ impl Intake {
             jitter: io.world.rng.random(),
         };
         self.channel = io.world.broker.open(self.queue.0 as usize, prefetch);
-        self.consumer = Some(Consumer::new(options, sharing, io.ledger, io.world.now));
+        self.consumer = Some(Consumer::new(options, sharing, io.tracker, io.world.now));
         self.stream = Stream::new();
     }
 
@@ -260,7 +260,7 @@ impl Intake {
         let fresh = MessageId { source: io.disk.guid, ordinal: io.disk.last_ordinal };
         let mut message = self.message(job, fresh, io);
         if message.id() != fresh
-            && !(self.options.keep_message_id && io.ledger.keep_id(job.number, message.id(), Guid::NULL))
+            && !(self.options.keep_message_id && io.tracker.keep_id(job.number, message.id(), Guid::NULL))
         {
             (message.user.source_queue_manager, message.user.message_id) = (fresh.source, fresh.ordinal);
         }
@@ -283,7 +283,7 @@ impl Intake {
     }
 
     fn store(&self, prepared_message: PreparedMessage<Box<UserMessage>>, io: &mut Io<'_>) {
-        let record = io.ledger.on_storing(prepared_message.number, self.queue, prepared_message.content.id()).unwrap();
+        let record = io.tracker.on_storing(prepared_message.number, self.queue, prepared_message.content.id()).unwrap();
         let marks = if self.options.keep_expired { AuthenticationFlags::KEEP_EXPIRED } else { 0 };
         let stream = self.stream.clone();
         io.writes.push_back(Write::Store(Submission { prepared_message, marks, record, stream, row: None }));

@@ -1,6 +1,6 @@
 //! The checks of the fuzz target `ledger`. They are here because the entries are not public.
 
-use super::{Entry, LoggedMessage, SharedLog};
+use super::{Entry, Ledger, ListedMessage};
 
 /// Reads `input` as the entries of a stream. Each has a byte with its length, and gets a correct checksum so that the
 /// input reaches the fields.
@@ -9,19 +9,21 @@ use super::{Entry, LoggedMessage, SharedLog};
 ///
 /// If an entry does not encode to its bytes, or a record that is not open would be resent.
 pub fn check_ledger(mut input: &[u8]) {
-    let mut log = SharedLog::default();
+    let mut ledger = Ledger::default();
     while let Some((content, rest)) = input.split_first().and_then(|(n, rest)| rest.split_at_checked((*n).into())) {
         input = rest;
         let bytes = [content, &crc32fast::hash(content).to_be_bytes()].concat();
         if let Ok(entry) = Entry::decode(&bytes) {
             assert_eq!(entry.encode(), bytes);
-            log.apply(&entry);
+            ledger.apply(&entry);
         }
     }
-    for record in log.records() {
+    for record in ledger.records() {
         assert!(record.outcome.is_some() || !record.is_settled);
         for after in [None, Some(record.sent.number), record.sent.number.checked_sub(1)] {
-            assert!(log.open_before(&record.sent, after).all(|id| log.get(id).is_some_and(LoggedMessage::is_open)));
+            assert!(
+                ledger.open_before(&record.sent, after).all(|id| ledger.get(id).is_some_and(ListedMessage::is_open))
+            );
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The shared ledger: a stream in the broker, in which the bridges of one route record what they send (`from.ledger`).
 //!
-//! Every bridge reads the whole stream and derives the same [`SharedLog`] from it. The rules:
+//! Every bridge reads the whole stream and derives the same [`Ledger`] from it. The rules:
 //!
 //! 1. A bridge that gets a delivery appends a `Join`. Its term lasts until the next `Join`, and only what it appends
 //!    during its term counts. So the stream itself decides which bridge is active, in an order that all of them see.
@@ -12,9 +12,9 @@
 //!    must not pass for their arrival.
 
 mod entry;
-mod log;
 #[cfg(any(test, fuzzing))]
 pub(in crate::bridge) mod oracle;
+mod state;
 
 pub(crate) use self::entry::{Change, Entry, EntryKind, InvalidEntry, SentMessage};
-pub(crate) use self::log::{LoggedMessage, SharedLog};
+pub(crate) use self::state::{Ledger, ListedMessage};

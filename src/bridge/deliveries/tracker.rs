@@ -9,7 +9,7 @@
 //! 4. A row that may have been sent, which is every row after a restart, is sent again with its id and sequence number, so
 //!    that the destination drops the duplicate. Its record waits for the redelivery, however late that comes.
 //!
-//! With a [shared ledger](super::shared), a row is also sent only while that lists it.
+//! With a [shared ledger](super::ledger), a row is also sent only while that lists it.
 
 mod matching;
 mod retention;
@@ -28,7 +28,7 @@ use connector_api::Receipt;
 pub(crate) use self::matching::{Admission, Evidence};
 pub(crate) use self::sending::{SendOutcome, SendPermission};
 use self::settling::RoundTrip;
-pub(crate) use self::sharing::LogQueue;
+pub(crate) use self::sharing::LedgerQueue;
 pub(crate) use self::stall::Stall;
 use self::stall::StallMeter;
 use super::{Attempt, Source};
@@ -44,7 +44,7 @@ type FingerprintKey = (u64, u64);
 type FingerprintIndex = BTreeSet<(FingerprintKey, EntryNumber)>;
 
 /// One consumer on one queue of a broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ChannelId(u64);
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,9 +67,9 @@ pub(crate) enum Action {
     /// With the reason for the dead letter.
     Reject(Receipt, String),
     Requeue(Receipt),
-    /// Commit the update, then call [`DeliveryLedger::on_committed`].
+    /// Commit the update, then call [`DeliveryTracker::on_committed`].
     Commit(DeliveryUpdate),
-    /// Wake the senders and consumers that are waiting for the ledger.
+    /// Wake the senders and consumers that are waiting for the tracker.
     Wake,
     /// Wake a channel's consumer, which has to make a round trip, append to the shared ledger or examine a stall.
     WakeConsumer(ChannelId),
@@ -80,9 +80,9 @@ pub(crate) enum Action {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct DeliveryLedger {
+pub(crate) struct DeliveryTracker {
     /// Boxed, because a map that only grows at its end leaves half of each node empty.
-    entries: BTreeMap<EntryNumber, Box<LedgerEntry>>,
+    entries: BTreeMap<EntryNumber, Box<TrackerEntry>>,
     by_fingerprint: FingerprintIndex,
     /// Entries whose channel ended before they were settled: the broker will deliver them again.
     returned: FingerprintIndex,
@@ -91,12 +91,12 @@ pub(crate) struct DeliveryLedger {
     by_kept_id: BTreeSet<([u8; MessageId::SIZE], EntryNumber)>,
     by_row: foldhash::HashMap<RowKey, EntryNumber>,
     /// Entries that the shared ledger lists as unsettled, or may list so.
-    by_logged_id: HashMap<MessageId, EntryNumber>,
+    by_listed_id: HashMap<MessageId, EntryNumber>,
     /// Messages that are being stored. A sender can read a row before its commit is reported.
     storing: foldhash::HashMap<(QueueId, MessageId), EntryNumber>,
     /// Discarded rows that a sender may already have read, and whether their removal is committed.
     discarded: BTreeMap<RowKey, bool>,
-    /// Those of `discarded` that the ledger itself removes, because the broker still has their messages.
+    /// Those of `discarded` that the tracker itself removes, because the broker still has their messages.
     withdrawn: BTreeSet<RowKey>,
     channels: BTreeMap<ChannelId, Channel>,
     sources: BTreeMap<Source, RouteRecord>,
@@ -112,7 +112,7 @@ pub(crate) struct DeliveryLedger {
 }
 
 #[derive(Debug)]
-struct LedgerEntry {
+struct TrackerEntry {
     record: DeliveryRecord,
     row: RowState,
     /// Unsettled deliveries of the message. More than one if a duplicate arrived before settlement.
@@ -128,8 +128,8 @@ struct LedgerEntry {
     /// How its latest delivery came.
     attempt: Attempt,
     outcome: SendOutcome,
-    /// Its key in `by_logged_id`.
-    logged_id: Option<MessageId>,
+    /// Its key in `by_listed_id`.
+    listed_id: Option<MessageId>,
 }
 
 /// The state of a delivery's message.
@@ -139,7 +139,7 @@ enum RowState {
     Storing(QueueId, MessageId),
     Unsent(RowKey),
     /// The shared ledger may or may not list it, so it can be neither sent nor discarded yet.
-    Logging(RowKey),
+    Listing(RowKey),
     /// It may have been sent.
     Sent(RowKey),
     /// The shared ledger lists it as open, and this bridge has no row for it.
@@ -150,7 +150,7 @@ enum RowState {
 #[derive(Debug)]
 struct Channel {
     options: ChannelOptions,
-    /// The entries with unsettled deliveries, by their `LedgerEntry::order`.
+    /// The entries with unsettled deliveries, by their `TrackerEntry::order`.
     open: BTreeMap<u64, EntryNumber>,
     /// Open entries that are settled once the disk or the shared ledger shows that they may be.
     settling: BTreeSet<EntryNumber>,
@@ -159,7 +159,7 @@ struct Channel {
     round_trip: RoundTrip,
     /// Deliveries of discarded messages. They are requeued together when the channel ends, to preserve their order.
     to_requeue: Vec<Receipt>,
-    to_log: LogQueue,
+    to_append: LedgerQueue,
     is_draining: bool,
     progress_at: Moment,
     stall: StallMeter,
@@ -179,7 +179,7 @@ struct RouteRecord {
     /// When a route or channel last began or ended.
     changed_at: Moment,
     /// Whether its shared ledger is known to have been in use.
-    has_used_log: bool,
+    has_used_ledger: bool,
     /// Grows whenever one of its messages leaves its outgoing queue, or is settled for the first time.
     finished: u64,
 }
@@ -196,13 +196,13 @@ impl RowState {
 
     const fn key(self) -> Option<RowKey> {
         match self {
-            Self::Unsent(key) | Self::Logging(key) | Self::Sent(key) => Some(key),
+            Self::Unsent(key) | Self::Listing(key) | Self::Sent(key) => Some(key),
             Self::Preparing | Self::Storing(..) | Self::Elsewhere | Self::Gone => None,
         }
     }
 }
 
-impl LedgerEntry {
+impl TrackerEntry {
     fn new(record: DeliveryRecord, row: RowState, now: Moment) -> Self {
         Self {
             record,
@@ -214,7 +214,7 @@ impl LedgerEntry {
             is_settled: false,
             attempt: Attempt::default(),
             outcome: SendOutcome::Delivered,
-            logged_id: None,
+            listed_id: None,
         }
     }
 
@@ -243,35 +243,35 @@ impl LedgerEntry {
     }
 }
 
-impl DeliveryLedger {
-    /// Rebuilds the ledger from the records on disk.
+impl DeliveryTracker {
+    /// Rebuilds the tracker from the records on disk.
     pub(crate) fn recover(records: Vec<(DeliveryRecord, Option<RowKey>)>, now: Moment) -> Self {
-        let mut ledger = Self::default();
+        let mut tracker = Self::default();
         for (record, row) in records {
             let is_shared = record.has(DeliveryRecord::SHARED);
-            let state = row.map_or(RowState::Gone, if is_shared { RowState::Logging } else { RowState::Sent });
-            let mut entry = LedgerEntry::new(record, state, now);
+            let state = row.map_or(RowState::Gone, if is_shared { RowState::Listing } else { RowState::Sent });
+            let mut entry = TrackerEntry::new(record, state, now);
             entry.is_settled = entry.is_owned() || row.is_none() && !record.has(DeliveryRecord::OPEN_UNTIL_OWNED);
             if record.has(DeliveryRecord::UNDELIVERED) {
                 entry.outcome = SendOutcome::Removed;
             }
-            let source = ledger.touch(entry.source(), now);
-            source.has_used_log |= is_shared;
+            let source = tracker.touch(entry.source(), now);
+            source.has_used_ledger |= is_shared;
             if record.has(DeliveryRecord::CONFIRMED) {
                 source.unconfirmed.clear();
             } else if entry.is_settled {
                 source.unconfirmed.push_back(record.number);
             }
             if !entry.is_settled {
-                ledger.returned.insert(entry.key());
+                tracker.returned.insert(entry.key());
             } else if record.has(DeliveryRecord::AWAITED) {
-                ledger.awaited.insert(entry.key());
+                tracker.awaited.insert(entry.key());
             }
-            ledger.by_row.extend(row.map(|row| (row, record.number)));
-            ledger.by_kept_id.extend(record.kept_id.map(|(id, _)| (id.to_wire(), record.number)));
-            ledger.insert(entry);
+            tracker.by_row.extend(row.map(|row| (row, record.number)));
+            tracker.by_kept_id.extend(record.kept_id.map(|(id, _)| (id.to_wire(), record.number)));
+            tracker.insert(entry);
         }
-        ledger
+        tracker
     }
 
     pub(crate) fn poll(&mut self) -> Option<Action> {
@@ -324,7 +324,7 @@ impl DeliveryLedger {
             withheld: None,
             round_trip: RoundTrip::NotNeeded,
             to_requeue: Vec::new(),
-            to_log: LogQueue::default(),
+            to_append: LedgerQueue::default(),
             is_draining: false,
             progress_at: now,
             stall: StallMeter::default(),
@@ -345,7 +345,7 @@ impl DeliveryLedger {
         // The withheld delivery is about to be settled, and precedes the others.
         let open = channel.open.values().copied().filter(|number| channel.withheld != Some(*number));
         let unsent: Vec<_> =
-            open.filter(|number| self.entry(*number).is_some_and(LedgerEntry::is_discardable)).collect();
+            open.filter(|number| self.entry(*number).is_some_and(TrackerEntry::is_discardable)).collect();
         for number in unsent {
             self.remove_requeued(number);
         }
@@ -354,7 +354,7 @@ impl DeliveryLedger {
     /// Whether every delivery that was sent is settled. If not, [`Action::Wake`] follows.
     pub(crate) fn is_drained(&mut self, id: ChannelId) -> bool {
         let Some(channel) = self.channels.get(&id) else { return true };
-        let is_sent = |entry: &LedgerEntry| matches!(entry.row, RowState::Logging(_) | RowState::Sent(_));
+        let is_sent = |entry: &TrackerEntry| matches!(entry.row, RowState::Listing(_) | RowState::Sent(_));
         let is_drained = channel.settling.is_empty()
             && channel.withheld.is_none()
             && !channel.open.values().any(|number| self.entry(*number).is_some_and(is_sent));
@@ -433,8 +433,8 @@ impl DeliveryLedger {
         if let RowState::Storing(_, id) = before
             && entry.record.has(DeliveryRecord::SHARED)
         {
-            entry.logged_id = Some(id);
-            self.by_logged_id.insert(id, number);
+            entry.listed_id = Some(id);
+            self.by_listed_id.insert(id, number);
         }
         self.end_storing(number, before);
         self.by_row.insert(row, number);
@@ -458,7 +458,7 @@ impl DeliveryLedger {
         let mut due = Vec::new();
         for channel in self.channels.values() {
             let Some(settle_after) = channel.options.settle_after else { continue };
-            let is_due = |entry: &LedgerEntry| entry.row.key().is_some() && entry.changed_at + settle_after <= now;
+            let is_due = |entry: &TrackerEntry| entry.row.key().is_some() && entry.changed_at + settle_after <= now;
             due.extend(channel.open.values().filter(|number| self.entry(**number).is_some_and(is_due)));
         }
         for number in due {
@@ -467,7 +467,7 @@ impl DeliveryLedger {
         self.expire(now);
     }
 
-    fn entry(&self, number: EntryNumber) -> Option<&LedgerEntry> {
+    fn entry(&self, number: EntryNumber) -> Option<&TrackerEntry> {
         self.entries.get(&number).map(Box::as_ref)
     }
 
@@ -478,7 +478,7 @@ impl DeliveryLedger {
         }
     }
 
-    fn insert(&mut self, entry: LedgerEntry) {
+    fn insert(&mut self, entry: TrackerEntry) {
         let number = entry.record.number;
         self.next_number = number.saturating_add(1);
         self.by_fingerprint.insert(entry.key());
@@ -504,7 +504,7 @@ impl DeliveryLedger {
     }
 
     /// Forgets an entry. Its row stays in the outgoing queue.
-    fn forget(&mut self, number: EntryNumber) -> Option<Box<LedgerEntry>> {
+    fn forget(&mut self, number: EntryNumber) -> Option<Box<TrackerEntry>> {
         let mut entry = self.entries.remove(&number)?;
         for index in [&mut self.by_fingerprint, &mut self.returned, &mut self.awaited] {
             index.remove(&entry.key());
@@ -512,8 +512,8 @@ impl DeliveryLedger {
         if let Some((id, _)) = entry.record.kept_id {
             self.by_kept_id.remove(&(id.to_wire(), number));
         }
-        if let Some(id) = entry.logged_id {
-            self.by_logged_id.remove(&id);
+        if let Some(id) = entry.listed_id {
+            self.by_listed_id.remove(&id);
         }
         if let Some(source) = self.sources.get_mut(&entry.source()) {
             source.entries.remove(&number);

@@ -1,65 +1,65 @@
-//! Keeps the entries of a route in agreement with its [shared ledger](crate::bridge::deliveries::shared).
+//! Keeps the entries of a route in agreement with its [shared ledger](crate::bridge::deliveries::ledger).
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use super::{Action, ChannelId, DeliveryLedger, EntryNumber, LedgerEntry, RowState, SendOutcome, SendPermission};
+use super::{Action, ChannelId, DeliveryTracker, EntryNumber, RowState, SendOutcome, SendPermission, TrackerEntry};
 use crate::bridge::deliveries::Source;
-use crate::bridge::deliveries::shared::{Change, LoggedMessage, SentMessage, SharedLog};
+use crate::bridge::deliveries::ledger::{Change, Ledger, ListedMessage, SentMessage};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 use crate::store::{DeliveryRecord, QueueId, RowKey};
 
 /// The flags of a delivery record that other bridges need.
-const LOGGED_FLAGS: u8 = DeliveryRecord::HAS_ID | DeliveryRecord::NOT_UNIQUE;
+const LISTED_FLAGS: u8 = DeliveryRecord::HAS_ID | DeliveryRecord::NOT_UNIQUE;
 
 /// What a channel's consumer has to append to the shared ledger.
 #[derive(Debug, Default)]
-pub(crate) struct LogQueue {
+pub(crate) struct LedgerQueue {
     pub(crate) changes: VecDeque<(MessageId, Change)>,
     pub(crate) sent: VecDeque<SentMessage>,
 }
 
-impl LogQueue {
+impl LedgerQueue {
     pub(crate) fn is_empty(&self) -> bool {
         self.changes.is_empty() && self.sent.is_empty()
     }
 }
 
-impl DeliveryLedger {
+impl DeliveryTracker {
     /// Notes whether the route's shared ledger has been in use. Returns `false` if it has lost its entries.
-    pub(crate) fn check_log(&mut self, source: Source, log: &SharedLog) -> bool {
+    pub(crate) fn check_ledger(&mut self, source: Source, ledger: &Ledger) -> bool {
         let route = self.sources.entry(source).or_default();
-        route.has_used_log |= log.is_used();
-        route.has_used_log == log.is_used()
+        route.has_used_ledger |= ledger.is_used();
+        route.has_used_ledger == ledger.is_used()
     }
 
-    pub(crate) fn log_queue(&mut self, id: ChannelId) -> Option<&mut LogQueue> {
-        self.channels.get_mut(&id).map(|channel| &mut channel.to_log)
+    pub(crate) fn ledger_queue(&mut self, id: ChannelId) -> Option<&mut LedgerQueue> {
+        self.channels.get_mut(&id).map(|channel| &mut channel.to_append)
     }
 
     /// Has a row of `source` recorded with its sequence position. Returns `false` if it is not one that waits for this.
-    pub(crate) fn log_row(&mut self, row: RowKey, source: Source, (sequence, number): (TxSequenceId, u32)) -> bool {
+    pub(crate) fn list_row(&mut self, row: RowKey, source: Source, (sequence, number): (TxSequenceId, u32)) -> bool {
         let Some(entry) = self.by_row.get(&row).and_then(|number| self.entry(*number)) else { return false };
-        let (Some(id), Some(channel), record) = (entry.logged_id, entry.channel, entry.record) else { return false };
-        if self.clearance(row, id) != SendPermission::LogFirst(source) {
+        let (Some(id), Some(channel), record) = (entry.listed_id, entry.channel, entry.record) else { return false };
+        if self.clearance(row, id) != SendPermission::ListFirst(source) {
             return false;
         }
-        self.entries.entry(record.number).and_modify(|entry| entry.row = RowState::Logging(row));
-        let (destination, fingerprint, flags) = (source.destination(), record.fingerprint, record.flags & LOGGED_FLAGS);
+        self.entries.entry(record.number).and_modify(|entry| entry.row = RowState::Listing(row));
+        let (destination, fingerprint, flags) = (source.destination(), record.fingerprint, record.flags & LISTED_FLAGS);
         let sent = SentMessage { id, sequence, number, destination, fingerprint, flags, record: record.number };
-        self.queue_for_log(channel, |queue| queue.sent.push_back(sent));
+        self.queue_for_ledger(channel, |queue| queue.sent.push_back(sent));
         true
     }
 
-    pub(crate) fn log_changes(&mut self, id: ChannelId, changes: impl IntoIterator<Item = (MessageId, Change)>) {
-        self.queue_for_log(id, |queue| queue.changes.extend(changes));
+    pub(crate) fn append_changes(&mut self, id: ChannelId, changes: impl IntoIterator<Item = (MessageId, Change)>) {
+        self.queue_for_ledger(id, |queue| queue.changes.extend(changes));
     }
 
     /// Lets the rows be sent whose records were read back.
-    pub(crate) fn on_logged(&mut self, sent: &[SentMessage]) {
-        for number in sent.iter().filter_map(|sent| self.by_logged_id.get(&sent.id)) {
+    pub(crate) fn on_listed(&mut self, sent: &[SentMessage]) {
+        for number in sent.iter().filter_map(|sent| self.by_listed_id.get(&sent.id)) {
             if let Some(entry) = self.entries.get_mut(number)
-                && let RowState::Logging(row) = entry.row
+                && let RowState::Listing(row) = entry.row
             {
                 entry.row = RowState::Sent(row);
             }
@@ -69,8 +69,8 @@ impl DeliveryLedger {
 
     /// Applies a change that was read from the shared ledger. Returns whether a delivery has lost its entry, and can only
     /// be requeued.
-    pub(crate) fn on_log_changed(&mut self, id: MessageId, change: Change, now: Moment) -> bool {
-        let Some(entry) = self.by_logged_id.get(&id).and_then(|number| self.entry(*number)) else { return false };
+    pub(crate) fn on_ledger_changed(&mut self, id: MessageId, change: Change, now: Moment) -> bool {
+        let Some(entry) = self.by_listed_id.get(&id).and_then(|number| self.entry(*number)) else { return false };
         let (record, is_open) = (entry.record, !entry.receipts.is_empty());
         match change {
             Change::Finished(outcome) => self.on_finished_elsewhere(id, outcome, now),
@@ -85,7 +85,7 @@ impl DeliveryLedger {
 
     /// Settles the delivery of a message that another bridge has recorded, and that needs no more sending.
     pub(crate) fn on_finished_elsewhere(&mut self, id: MessageId, outcome: SendOutcome, now: Moment) {
-        let Some(&number) = self.by_logged_id.get(&id) else { return };
+        let Some(&number) = self.by_listed_id.get(&id) else { return };
         if let Some(entry) = self.entries.get_mut(&number).filter(|entry| entry.row == RowState::Elsewhere) {
             (entry.row, entry.outcome) = (RowState::Gone, outcome);
             self.settle(number, now);
@@ -94,33 +94,33 @@ impl DeliveryLedger {
 
     /// Whether this bridge sends a recorded message from its own outgoing queue, or has finished doing so.
     pub(crate) fn is_sent_from_here(&self, id: MessageId) -> bool {
-        let entry = self.by_logged_id.get(&id).and_then(|number| self.entry(*number));
+        let entry = self.by_listed_id.get(&id).and_then(|number| self.entry(*number));
         entry.is_some_and(|entry| entry.row != RowState::Elsewhere)
     }
 
     /// Compares the entries from earlier channels with the shared ledger. Rows that it lists as open are sent. The others
     /// are discarded: either they were never sent and the broker has their messages, or another bridge has finished them.
-    pub(crate) fn reconcile(&mut self, id: ChannelId, log: &SharedLog, own: Guid) {
+    pub(crate) fn reconcile(&mut self, id: ChannelId, ledger: &Ledger, own: Guid) {
         let Some(source) = self.channels.get(&id).map(|channel| channel.options.source) else { return };
-        let open = log.records().filter(|record| record.is_open() && record.sent.id.source == own);
+        let open = ledger.records().filter(|record| record.is_open() && record.sent.id.source == own);
         let open: HashMap<_, _> =
-            open.map(|LoggedMessage { sent, .. }| ((sent.fingerprint, sent.record), sent.id)).collect();
+            open.map(|ListedMessage { sent, .. }| ((sent.fingerprint, sent.record), sent.id)).collect();
         let mut discarded = BTreeMap::<QueueId, usize>::new();
         for number in self.shared_entries(source, true) {
             let Some(entry) = self.entries.get_mut(&number) else { continue };
             match (open.get(&(entry.record.fingerprint, number)), entry.row) {
-                (Some(&logged_id), RowState::Logging(row) | RowState::Sent(row)) => {
-                    (entry.row, entry.logged_id) = (RowState::Sent(row), Some(logged_id));
-                    self.by_logged_id.insert(logged_id, number);
+                (Some(&listed_id), RowState::Listing(row) | RowState::Sent(row)) => {
+                    (entry.row, entry.listed_id) = (RowState::Sent(row), Some(listed_id));
+                    self.by_listed_id.insert(listed_id, number);
                 }
-                (Some(&logged_id), RowState::Gone) => {
+                (Some(&listed_id), RowState::Gone) => {
                     let change = Change::Finished(entry.outcome);
-                    (entry.logged_id, entry.is_settled) = (Some(logged_id), false);
+                    (entry.listed_id, entry.is_settled) = (Some(listed_id), false);
                     self.returned.insert(entry.key());
-                    self.by_logged_id.insert(logged_id, number);
-                    self.log_changes(id, [(logged_id, change)]);
+                    self.by_listed_id.insert(listed_id, number);
+                    self.append_changes(id, [(listed_id, change)]);
                 }
-                (None, RowState::Logging((queue, _))) if !entry.is_owned() => {
+                (None, RowState::Listing((queue, _))) if !entry.is_owned() => {
                     *discarded.entry(queue).or_default() += 1;
                     self.remove(number);
                 }
@@ -134,37 +134,37 @@ impl DeliveryLedger {
     }
 
     /// Adds an entry for each record of the shared ledger that has none. Called after [`Self::reconcile`], when a term begins.
-    pub(crate) fn import(&mut self, id: ChannelId, log: &SharedLog, now: Moment) {
+    pub(crate) fn import(&mut self, id: ChannelId, ledger: &Ledger, now: Moment) {
         let Some(options) = self.channels.get(&id).map(|channel| channel.options) else { return };
         let mut settled = VecDeque::new();
-        for logged in log.records() {
-            let SentMessage { id, fingerprint, flags, .. } = logged.sent;
-            if self.by_logged_id.contains_key(&id) {
+        for listed in ledger.records() {
+            let SentMessage { id, fingerprint, flags, .. } = listed.sent;
+            if self.by_listed_id.contains_key(&id) {
                 continue;
             }
-            let (number, mut flags) = (self.next_number, flags & LOGGED_FLAGS | DeliveryRecord::SHARED);
-            if logged.outcome.is_some_and(|outcome| outcome != SendOutcome::Delivered) {
+            let (number, mut flags) = (self.next_number, flags & LISTED_FLAGS | DeliveryRecord::SHARED);
+            if listed.outcome.is_some_and(|outcome| outcome != SendOutcome::Delivered) {
                 flags |= DeliveryRecord::UNDELIVERED;
             }
             let record = DeliveryRecord { number, source: options.source.0, fingerprint, flags, kept_id: None };
-            if logged.is_void {
+            if listed.is_void {
                 self.insert_void(record, now);
                 continue;
             }
             let mut entry =
-                LedgerEntry::new(record, if logged.is_open() { RowState::Elsewhere } else { RowState::Gone }, now);
-            (entry.outcome, entry.is_settled) = (logged.outcome.unwrap_or(SendOutcome::Delivered), logged.is_settled);
-            if logged.is_settled {
+                TrackerEntry::new(record, if listed.is_open() { RowState::Elsewhere } else { RowState::Gone }, now);
+            (entry.outcome, entry.is_settled) = (listed.outcome.unwrap_or(SendOutcome::Delivered), listed.is_settled);
+            if listed.is_settled {
                 settled.push_back(number);
             } else {
-                entry.logged_id = Some(id);
-                self.by_logged_id.insert(id, number);
+                entry.listed_id = Some(id);
+                self.by_listed_id.insert(id, number);
                 self.returned.insert(entry.key());
             }
             self.insert(entry);
         }
         let source = self.sources.entry(options.source).or_default();
-        (source.unconfirmed, source.has_used_log) = (settled, true);
+        (source.unconfirmed, source.has_used_ledger) = (settled, true);
         self.await_unconfirmed(options.source, options.prefetch);
     }
 
@@ -191,11 +191,11 @@ impl DeliveryLedger {
     fn resume_rows(&mut self, numbers: Vec<EntryNumber>) {
         for number in numbers {
             let Some(entry) = self.entries.get_mut(&number) else { continue };
-            if let RowState::Logging(row) = entry.row {
+            if let RowState::Listing(row) = entry.row {
                 entry.row = RowState::Sent(row);
             }
-            if let Some(id) = entry.logged_id.take() {
-                self.by_logged_id.remove(&id);
+            if let Some(id) = entry.listed_id.take() {
+                self.by_listed_id.remove(&id);
             }
             if entry.row == RowState::Elsewhere {
                 let (record, now) = (entry.record, entry.changed_at);
@@ -207,13 +207,13 @@ impl DeliveryLedger {
     }
 
     /// Appends a change of an entry through its route's channel. Without one, the next [`Self::reconcile`] does.
-    pub(super) fn log_change_of(&mut self, number: EntryNumber, change: Change) {
-        let Some((id, source)) = self.entry(number).and_then(|it| Some((it.logged_id?, it.source()))) else {
+    pub(super) fn append_change_of(&mut self, number: EntryNumber, change: Change) {
+        let Some((id, source)) = self.entry(number).and_then(|it| Some((it.listed_id?, it.source()))) else {
             return;
         };
         let is_its = |options: super::ChannelOptions| options.is_shared && self.is_predecessor(source, options.source);
         if let Some((&channel, _)) = self.channels.iter().find(|(_, channel)| is_its(channel.options)) {
-            self.log_changes(channel, [(id, change)]);
+            self.append_changes(channel, [(id, change)]);
         }
     }
 
@@ -221,7 +221,7 @@ impl DeliveryLedger {
     fn insert_void(&mut self, record: DeliveryRecord, now: Moment) {
         let flags = record.flags | DeliveryRecord::NOT_UNIQUE | DeliveryRecord::UNDELIVERED;
         let record = DeliveryRecord { number: self.next_number, flags, ..record };
-        let entry = LedgerEntry { is_settled: true, ..LedgerEntry::new(record, RowState::Gone, now) };
+        let entry = TrackerEntry { is_settled: true, ..TrackerEntry::new(record, RowState::Gone, now) };
         self.awaited.insert(entry.key());
         self.insert(entry);
     }
@@ -233,11 +233,11 @@ impl DeliveryLedger {
         numbers.filter(|number| self.entry(*number).is_some_and(|it| it.record.has(DeliveryRecord::SHARED))).collect()
     }
 
-    fn queue_for_log(&mut self, id: ChannelId, add: impl FnOnce(&mut LogQueue)) {
+    fn queue_for_ledger(&mut self, id: ChannelId, add: impl FnOnce(&mut LedgerQueue)) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
-        if channel.to_log.is_empty() {
+        if channel.to_append.is_empty() {
             self.actions.push_back(Action::WakeConsumer(id));
         }
-        add(&mut channel.to_log);
+        add(&mut channel.to_append);
     }
 }

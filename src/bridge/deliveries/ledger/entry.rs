@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::bridge::deliveries::ledger::{EntryNumber, SendOutcome};
+use crate::bridge::deliveries::tracker::{EntryNumber, SendOutcome};
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 
 const MAGIC: [u8; 4] = *b"mqbl";

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{Action, ChannelId, DeliveryLedger, EntryNumber, LedgerEntry, RowState};
+use super::{Action, ChannelId, DeliveryTracker, EntryNumber, RowState, TrackerEntry};
 use crate::bridge::deliveries::Source;
 use crate::mqqb::Moment;
 use crate::store::DeliveryRecord;
@@ -19,7 +19,7 @@ const SETTLEMENT_HORIZON: Duration = Duration::from_mins(5);
 const MIN_SHARE: usize = 4096;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
 
-impl DeliveryLedger {
+impl DeliveryTracker {
     /// Handles the broker's confirmation that a channel is closed, which means that its settlements have taken effect.
     pub(crate) fn on_close_confirmed(&mut self, id: ChannelId, source: Source) {
         let Some(source) = self.sources.get_mut(&source) else { return };
@@ -99,7 +99,7 @@ impl DeliveryLedger {
     }
 
     /// A busy route must not evict the last entries of another one, whose channel may just be failing.
-    fn is_evictable(&self, entry: &LedgerEntry, now: Moment) -> bool {
+    fn is_evictable(&self, entry: &TrackerEntry, now: Moment) -> bool {
         let is_needed = self.sources.get(&entry.source()).is_some_and(|source| {
             let horizon = if source.channels > 0 { SETTLEMENT_HORIZON } else { MAX_WAIT };
             source.entries.len() <= MIN_SHARE.max(2 * usize::from(source.prefetch))
@@ -113,6 +113,6 @@ impl DeliveryLedger {
 }
 
 /// Whether an entry is kept only to detect duplicates.
-fn is_finished(entry: &LedgerEntry) -> bool {
+fn is_finished(entry: &TrackerEntry) -> bool {
     entry.receipts.is_empty() && (matches!(entry.row, RowState::Gone | RowState::Elsewhere) || entry.is_owned())
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use connector_api::Receipt;
 
-use super::{ChannelId, DeliveryLedger, EntryNumber, FingerprintIndex, LedgerEntry, RowState, fingerprint_key};
+use super::{ChannelId, DeliveryTracker, EntryNumber, FingerprintIndex, RowState, TrackerEntry, fingerprint_key};
 use crate::bridge::deliveries::{DeliveryIdentity, Source};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId};
@@ -40,7 +40,7 @@ pub(crate) enum Admission {
     Repeat,
 }
 
-impl DeliveryLedger {
+impl DeliveryTracker {
     pub(crate) fn evidence(&self, id: ChannelId, delivery: &DeliveryIdentity) -> Evidence {
         let Some(source) = self.channels.get(&id).map(|channel| channel.options.source) else { return Evidence::New };
         let is_republished = delivery.has_id && delivery.republished;
@@ -48,7 +48,7 @@ impl DeliveryLedger {
         if redelivered == Some(false) && !is_republished {
             return Evidence::New;
         }
-        let repeat = |entry: &LedgerEntry| match (entry.row, entry.logged_id) {
+        let repeat = |entry: &TrackerEntry| match (entry.row, entry.listed_id) {
             (RowState::Elsewhere, Some(id)) if entry.receipts.is_empty() => {
                 Evidence::Elsewhere(entry.record.number, id)
             }
@@ -92,7 +92,7 @@ impl DeliveryLedger {
         match evidence {
             Evidence::Requeued => true,
             Evidence::Repeat(number) | Evidence::Elsewhere(number, _) => {
-                self.entry(number).is_some_and(LedgerEntry::is_unique)
+                self.entry(number).is_some_and(TrackerEntry::is_unique)
             }
             Evidence::New | Evidence::Candidate(_) | Evidence::Doubt(_) => false,
         }
@@ -144,7 +144,7 @@ impl DeliveryLedger {
         let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum();
         let (number, source, fingerprint) = (self.next_number, options.source.0, delivery.fingerprint);
         let record = DeliveryRecord { number, source, fingerprint, flags, kept_id: None };
-        self.insert(LedgerEntry::new(record, RowState::Preparing, now));
+        self.insert(TrackerEntry::new(record, RowState::Preparing, now));
         self.attach(number, id, &delivery, receipt, now);
         Admission::New { number, may_be_duplicate }
     }
@@ -175,7 +175,7 @@ impl DeliveryLedger {
         index: &'a FingerprintIndex,
         source: Source,
         delivery: &DeliveryIdentity,
-    ) -> impl DoubleEndedIterator<Item = &'a LedgerEntry> + use<'a> {
+    ) -> impl DoubleEndedIterator<Item = &'a TrackerEntry> + use<'a> {
         let entries =
             move |fingerprint| numbers(index, fingerprint_key(fingerprint)).filter_map(|number| self.entry(number));
         let current = entries(delivery.fingerprint).filter(move |entry| self.is_predecessor(entry.source(), source));
@@ -188,7 +188,7 @@ impl DeliveryLedger {
 
     /// Notes that an entry has had the delivery that it was waiting for.
     fn end_waiting(&mut self, number: EntryNumber) {
-        if let Some(key) = self.entry(number).map(LedgerEntry::key) {
+        if let Some(key) = self.entry(number).map(TrackerEntry::key) {
             self.returned.remove(&key);
             self.awaited.remove(&key);
         }

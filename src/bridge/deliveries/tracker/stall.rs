@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Action, ChannelId, DeliveryLedger, SendOutcome};
+use super::{Action, ChannelId, DeliveryTracker, SendOutcome};
 use crate::mqqb::Moment;
 
 /// A time in which every delivery of a full window was sent, and none acknowledged.
@@ -20,7 +20,7 @@ pub(super) struct StallMeter {
     ended: Option<Stall>,
 }
 
-impl DeliveryLedger {
+impl DeliveryTracker {
     /// Returns a channel's last stall, once.
     pub(crate) fn take_stall(&mut self, id: ChannelId) -> Option<Stall> {
         self.channels.get_mut(&id)?.stall.ended.take()

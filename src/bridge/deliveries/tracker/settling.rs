@@ -1,12 +1,12 @@
-//! Settles deliveries in a way that lets the ledger recognise them if the settlement is lost.
+//! Settles deliveries in a way that lets the tracker recognise them if the settlement is lost.
 //!
 //! A redelivery without an id looks like an equal message that was in transit. But messages in transit come behind all that
 //! were received, so one certain redelivery proves that those before it are redeliveries too. The last open delivery is
 //! therefore withheld until a round trip shows that the earlier settlements have reached the broker. That leaves one
 //! message in doubt when a connection fails, instead of a whole prefetch window.
 
-use super::{Action, Channel, ChannelId, DeliveryLedger, EntryNumber, SendOutcome};
-use crate::bridge::deliveries::shared::Change;
+use super::{Action, Channel, ChannelId, DeliveryTracker, EntryNumber, SendOutcome};
+use crate::bridge::deliveries::ledger::Change;
 use crate::mqqb::Moment;
 use crate::store::DeliveryRecord;
 
@@ -29,7 +29,7 @@ impl Channel {
     }
 }
 
-impl DeliveryLedger {
+impl DeliveryTracker {
     /// Whether the consumer has to make a round trip now, and then call [`Self::on_round_trip`].
     pub(crate) fn begin_round_trip(&mut self, id: ChannelId) -> bool {
         let channel = self.channels.get_mut(&id).filter(|channel| channel.is_round_trip_due());
@@ -74,9 +74,9 @@ impl DeliveryLedger {
         }
         channel.withheld.take_if(|withheld| *withheld == number);
         channel.settling.insert(number);
-        if let Some(logged_id) = entry.logged_id.filter(|_| channel.options.is_shared) {
-            let changes = [Change::Finished(entry.outcome), Change::Settled].map(|change| (logged_id, change));
-            self.log_changes(id, changes);
+        if let Some(listed_id) = entry.listed_id.filter(|_| channel.options.is_shared) {
+            let changes = [Change::Finished(entry.outcome), Change::Settled].map(|change| (listed_id, change));
+            self.append_changes(id, changes);
         } else if !entry.is_owned() && (has_row || entry.record.has(DeliveryRecord::OPEN_UNTIL_OWNED)) {
             self.set_flag(number, DeliveryRecord::OWNED);
         } else {
@@ -95,8 +95,8 @@ impl DeliveryLedger {
         channel.progress_at = now;
         let is_first = !entry.is_settled;
         (entry.is_settled, entry.changed_at) = (true, now);
-        if let Some(logged_id) = entry.logged_id.take() {
-            self.by_logged_id.remove(&logged_id);
+        if let Some(listed_id) = entry.listed_id.take() {
+            self.by_listed_id.remove(&listed_id);
         }
         // With "confirmed" the disk may be lost, so a local dead letter is not enough.
         let rejects = entry.outcome == SendOutcome::DeadLetter && channel.options.settle_after.is_none();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::Bound;
 
 use super::{Change, Entry, EntryKind, SentMessage};
-use crate::bridge::deliveries::ledger::SendOutcome;
+use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 
 /// The number of records in memory. It exceeds the largest `from.prefetch`.
@@ -13,14 +13,14 @@ const MAX_RECORDS: usize = 70_000;
 const MAX_STAMPS: usize = 4096;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LoggedMessage {
+pub(crate) struct ListedMessage {
     pub(crate) sent: SentMessage,
     pub(crate) outcome: Option<SendOutcome>,
     pub(crate) is_settled: bool,
     pub(crate) is_void: bool,
 }
 
-impl LoggedMessage {
+impl ListedMessage {
     /// Whether it may or may not have arrived, and can still be sent at its position.
     pub(crate) const fn is_open(&self) -> bool {
         self.outcome.is_none() && !self.is_void
@@ -40,16 +40,16 @@ enum Term {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct SharedLog {
+pub(crate) struct Ledger {
     term: Term,
-    records: HashMap<MessageId, LoggedMessage>,
+    records: HashMap<MessageId, ListedMessage>,
     by_age: VecDeque<MessageId>,
     open: BTreeMap<(Guid, TxSequenceId, u32), MessageId>,
     /// The bridge that has first used each time stamp.
     stamps: BTreeMap<u32, Guid>,
 }
 
-impl SharedLog {
+impl Ledger {
     /// Applies the next entry. Returns those of its changes that count.
     pub(crate) fn apply(&mut self, entry: &Entry) -> Vec<(MessageId, Change)> {
         for stamp in entry.sent.first().map(|sent| sent.sequence.timestamp).into_iter().chain([entry.stamp]) {
@@ -96,12 +96,12 @@ impl SharedLog {
         self.stamps.get(&stamp).is_some_and(|bridge| *bridge != own)
     }
 
-    pub(crate) fn get(&self, id: MessageId) -> Option<&LoggedMessage> {
+    pub(crate) fn get(&self, id: MessageId) -> Option<&ListedMessage> {
         self.records.get(&id)
     }
 
     /// Returns the records, oldest first.
-    pub(crate) fn records(&self) -> impl Iterator<Item = &LoggedMessage> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = &ListedMessage> {
         self.by_age.iter().filter_map(|id| self.records.get(id))
     }
 
@@ -131,7 +131,7 @@ impl SharedLog {
         if self.records.contains_key(&sent.id) {
             return;
         }
-        self.records.insert(sent.id, LoggedMessage { sent, outcome: None, is_settled: false, is_void: false });
+        self.records.insert(sent.id, ListedMessage { sent, outcome: None, is_settled: false, is_void: false });
         self.open.insert(position(&sent), sent.id);
         self.by_age.push_back(sent.id);
         if self.by_age.len() > MAX_RECORDS
@@ -165,43 +165,46 @@ mod tests {
         Entry { sent: vec![sent], ..entry(EntryKind::Update, bridge) }
     }
 
-    fn after(entries: impl IntoIterator<Item = Entry>) -> SharedLog {
-        let mut log = SharedLog::default();
-        entries.into_iter().for_each(|entry| drop(log.apply(&entry)));
-        log
+    fn after(entries: impl IntoIterator<Item = Entry>) -> Ledger {
+        let mut ledger = Ledger::default();
+        entries.into_iter().for_each(|entry| drop(ledger.apply(&entry)));
+        ledger
     }
 
-    fn numbers(log: &SharedLog) -> Vec<u32> {
-        log.records().map(|record| record.sent.number).collect()
+    fn numbers(ledger: &Ledger) -> Vec<u32> {
+        ledger.records().map(|record| record.sent.number).collect()
     }
 
     #[test]
     fn only_records_from_within_a_term_count() {
         let [join, hello] = [EntryKind::Join, EntryKind::Hello].map(|kind| move |bridge| entry(kind, bridge));
-        let log = after([join(1), sends(1, 1), join(2), sends(1, 2), hello(1), sends(2, 3), hello(2), sends(2, 4)]);
-        assert_eq!((numbers(&log), log.active()), (vec![1, 3], None));
+        let ledger = after([join(1), sends(1, 1), join(2), sends(1, 2), hello(1), sends(2, 3), hello(2), sends(2, 4)]);
+        assert_eq!((numbers(&ledger), ledger.active()), (vec![1, 3], None));
     }
 
     #[test]
     fn the_term_is_found_after_the_broker_has_deleted_its_beginning() {
-        let log = after([sends(1, 1), sends(2, 2), sends(2, 3), sends(1, 4), sends(2, 5)]);
-        assert_eq!(numbers(&log), [3, 5]);
+        let ledger = after([sends(1, 1), sends(2, 2), sends(2, 3), sends(1, 4), sends(2, 5)]);
+        assert_eq!(numbers(&ledger), [3, 5]);
     }
 
     #[test]
     fn a_former_active_bridge_reports_arrivals_but_neither_settles_nor_revives() {
         let delivered = Change::Finished(SendOutcome::Delivered);
         let changes = |bridge, changes| Entry { changes, ..entry(EntryKind::Update, bridge) };
-        let mut log = after([entry(EntryKind::Join, 1), sends(1, 1), sends(1, 2), entry(EntryKind::Join, 2)]);
-        log.apply(&changes(2, vec![(id(1, 1), Change::Void)]));
+        let mut ledger = after([entry(EntryKind::Join, 1), sends(1, 1), sends(1, 2), entry(EntryKind::Join, 2)]);
+        ledger.apply(&changes(2, vec![(id(1, 1), Change::Void)]));
         let late = changes(1, vec![(id(1, 1), delivered), (id(1, 2), delivered), (id(1, 2), Change::Settled)]);
-        assert_eq!(log.apply(&late), [(id(1, 2), delivered)]);
+        assert_eq!(ledger.apply(&late), [(id(1, 2), delivered)]);
     }
 
     #[test]
     fn memory_is_bounded() {
         let many = (0..MAX_RECORDS as u32 + 10).map(|number| Entry { stamp: number, ..sends(1, number) });
-        let log = after(std::iter::once(entry(EntryKind::Join, 1)).chain(many));
-        assert_eq!((log.records.len(), log.open.len(), log.stamps.len()), (MAX_RECORDS, MAX_RECORDS, MAX_STAMPS));
+        let ledger = after(std::iter::once(entry(EntryKind::Join, 1)).chain(many));
+        assert_eq!(
+            (ledger.records.len(), ledger.open.len(), ledger.stamps.len()),
+            (MAX_RECORDS, MAX_RECORDS, MAX_STAMPS)
+        );
     }
 }

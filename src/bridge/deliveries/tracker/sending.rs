@@ -1,13 +1,13 @@
-//! The ledger's interface for the senders of outgoing queues: which rows may be sent, and how each one ended.
+//! The tracker's interface for the senders of outgoing queues: which rows may be sent, and how each one ended.
 
-use super::{Action, DeliveryLedger, LedgerEntry, RowState};
+use super::{Action, DeliveryTracker, RowState, TrackerEntry};
 use crate::bridge::deliveries::Source;
-use crate::bridge::deliveries::shared::Change;
+use crate::bridge::deliveries::ledger::Change;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageId;
 use crate::store::{DeliveryRecord, Position, QueueId, RowKey};
 
-/// Whether a row may be sent. After `Pending` and `LogFirst`, [`Action::Wake`] signals when to ask again.
+/// Whether a row may be sent. After `Pending` and `ListFirst`, [`Action::Wake`] signals when to ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SendPermission {
     Send,
@@ -15,8 +15,8 @@ pub(crate) enum SendPermission {
     /// The row waits for its commit or for the shared ledger, or is about to be discarded. Later rows wait too: a sequence
     /// can't go back to a skipped number.
     Pending,
-    /// The row must be passed to [`DeliveryLedger::log_row`] first.
-    LogFirst(Source),
+    /// The row must be passed to [`DeliveryTracker::list_row`] first.
+    ListFirst(Source),
 }
 
 /// Why a message left its outgoing queue.
@@ -28,19 +28,19 @@ pub(crate) enum SendOutcome {
     Removed,
 }
 
-impl DeliveryLedger {
+impl DeliveryTracker {
     pub(crate) fn clearance(&mut self, row: RowKey, id: MessageId) -> SendPermission {
         let clearance = match self.entry_at(row) {
-            Some(LedgerEntry { row: RowState::Logging(_), .. }) => SendPermission::Pending,
+            Some(TrackerEntry { row: RowState::Listing(_), .. }) => SendPermission::Pending,
             Some(entry) if entry.is_discardable() && !self.is_consuming(entry.channel) => SendPermission::Pending,
-            Some(entry) if entry.is_discardable() && entry.logged_id.is_some() => {
-                SendPermission::LogFirst(entry.source())
+            Some(entry) if entry.is_discardable() && entry.listed_id.is_some() => {
+                SendPermission::ListFirst(entry.source())
             }
             None if self.discarded.contains_key(&row) => SendPermission::Discarded,
             None if self.storing.contains_key(&(row.0, id)) => SendPermission::Pending,
             _ => SendPermission::Send,
         };
-        self.has_waiters |= matches!(clearance, SendPermission::Pending | SendPermission::LogFirst(_));
+        self.has_waiters |= matches!(clearance, SendPermission::Pending | SendPermission::ListFirst(_));
         clearance
     }
 
@@ -48,7 +48,7 @@ impl DeliveryLedger {
     pub(crate) fn on_sent(&mut self, row: RowKey, now: Moment) -> Option<Source> {
         let entry = self.entries.get_mut(self.by_row.get(&row)?)?;
         entry.row = RowState::Sent(row);
-        let source = entry.logged_id.map(|_| entry.source());
+        let source = entry.listed_id.map(|_| entry.source());
         if let (Some(channel), Some(false)) = (entry.channel, entry.attempt.redelivered) {
             let order = entry.order;
             self.begin_stall(channel, order, now);
@@ -62,7 +62,7 @@ impl DeliveryLedger {
         self.withdrawn.retain(|row| self.discarded.contains_key(row));
     }
 
-    /// Returns whether the ledger has withdrawn a row that something else has removed too. True only once.
+    /// Returns whether the tracker has withdrawn a row that something else has removed too. True only once.
     pub(crate) fn take_withdrawn(&mut self, row: RowKey) -> bool {
         self.withdrawn.remove(&row)
     }
@@ -77,9 +77,9 @@ impl DeliveryLedger {
                 self.discarded.insert((queue, *position), true);
             }
             if matches!(entry.row, RowState::Unsent(_))
-                && let Some(id) = entry.logged_id.take()
+                && let Some(id) = entry.listed_id.take()
             {
-                self.by_logged_id.remove(&id);
+                self.by_listed_id.remove(&id);
             }
             (entry.row, entry.outcome) = (RowState::Gone, outcome);
             let is_returned = !entry.is_settled && entry.receipts.is_empty();
@@ -93,7 +93,7 @@ impl DeliveryLedger {
             if is_returned {
                 // After a crash, a record with an id and no row looks settled.
                 self.set_flag(number, DeliveryRecord::AWAITED);
-                self.log_change_of(number, Change::Finished(outcome));
+                self.append_change_of(number, Change::Finished(outcome));
             }
             self.settle(number, now);
         }
@@ -109,11 +109,11 @@ impl DeliveryLedger {
             return self.set_flag(number, DeliveryRecord::UNDELIVERED);
         }
         // The shared ledger would let the delivery be settled without showing on disk that the row stays.
-        if let Some(id) = entry.logged_id {
-            self.log_change_of(number, Change::Finished(SendOutcome::DeadLetter));
-            self.log_change_of(number, Change::Settled);
-            self.by_logged_id.remove(&id);
-            self.entries.entry(number).and_modify(|entry| entry.logged_id = None);
+        if let Some(id) = entry.listed_id {
+            self.append_change_of(number, Change::Finished(SendOutcome::DeadLetter));
+            self.append_change_of(number, Change::Settled);
+            self.by_listed_id.remove(&id);
+            self.entries.entry(number).and_modify(|entry| entry.listed_id = None);
         }
         self.set_flag(number, DeliveryRecord::UNDELIVERED);
         self.settle(number, now);
@@ -124,12 +124,12 @@ impl DeliveryLedger {
         let Some(&number) = self.by_row.get(&row) else { return };
         if let Some(entry) = self.entries.get_mut(&number).filter(|entry| !entry.is_owned()) {
             self.actions.extend(entry.receipts.drain(..).map(Action::Requeue));
-            self.log_change_of(number, Change::Void);
+            self.append_change_of(number, Change::Void);
             self.remove(number);
         }
     }
 
-    fn entry_at(&self, row: RowKey) -> Option<&LedgerEntry> {
+    fn entry_at(&self, row: RowKey) -> Option<&TrackerEntry> {
         self.entry(*self.by_row.get(&row)?)
     }
 }
