@@ -51,15 +51,19 @@ pub(super) async fn settings(queue: &Queue<'_>, messages: usize, table: &mut Tab
     let (bare, program) = (relay_row(queue, messages, TRANSACTIONAL_PREFETCH, table).await, Program::under_test());
     for (timing, order_acks) in ORDER_ACKS {
         let ledger = format!("acknowledge = 'confirmed'\nledger = '{}.{}'", queue.name, rand::random::<u32>());
+        let wide = format!("{}\nprefetch = 20000", ledger.replace('.', ".wide."));
         let cases = [
             ("dead_letter = false", "prefetch = 2048", "dead_letter = false"),
             ("confirmed", "acknowledge = 'confirmed'", ""),
             ("shared ledger", &ledger, ""),
+            ("shared ledger, prefetch 20000", &wide, ""),
         ];
         for (name, from, setting) in cases {
             let to = format!("delivery = 'transactional'\n{setting}");
             let case = Case { from, to: &to, order_acks, has_final_acks: setting.is_empty() };
-            table.add(format!("{name}, acks {timing}"), bridge(&program, queue, messages / 2, case, bare).await);
+            // The last acknowledgment comes late too, which must not dominate a large window.
+            let count = if from == wide { 2 * messages } else { messages / 2 };
+            table.add(format!("{name}, acks {timing}"), bridge(&program, queue, count, case, bare).await);
         }
     }
 }

@@ -8,6 +8,7 @@ pub mod queues;
 mod read_gate;
 pub mod reload;
 pub(crate) mod replay;
+pub(crate) mod resend;
 pub mod socket;
 pub(crate) mod stored_names;
 pub(crate) mod tap;

@@ -24,6 +24,7 @@ use super::queues;
 use super::read_gate::BlockingReadGate;
 use super::reload::ReloadReply;
 use super::replay::{self, ReplayOrder};
+use super::resend::{self, ResendRequest};
 use super::stored_names::{self, NamesRequest};
 use super::tap::{self, TapRequest};
 use crate::bridge::{BridgeView, StatusReport, Stopping};
@@ -218,6 +219,9 @@ pub(crate) trait RequestHandler {
 
     /// Returns the response to a [`NamesRequest`].
     async fn stored_names(&self) -> Value;
+
+    /// Returns the response to a [`ResendRequest`].
+    fn resend(&self, request: ResendRequest) -> Value;
 }
 
 /// The control socket's request handler for a running bridge. Cheap to clone.
@@ -258,6 +262,10 @@ impl RequestHandler for ControlHandler {
 
     async fn replay(&self, order: ReplayOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
         replay::answer(&self.view, order, lines).await
+    }
+
+    fn resend(&self, request: ResendRequest) -> Value {
+        resend::answer(&self.view, request)
     }
 
     async fn stored_names(&self) -> Value {
@@ -385,6 +393,7 @@ async fn converse(stream: UnixStream, answers: impl RequestHandler) -> io::Resul
                 lines.send(&answers.stored_names().await).await?;
             }
             Err(_) if let Ok(order) = serde_json::from_slice(&line) => answers.replay(order, &mut lines).await?,
+            Err(_) if let Ok(request) = serde_json::from_slice(&line) => lines.send(&answers.resend(request)).await?,
             Err(error) => match serde_json::from_slice(&line) {
                 Ok(request) => return answers.tap(request, &mut lines).await,
                 Err(_) => lines.send(&json!({ "error": format!("not a request: {error}") })).await?,
@@ -409,7 +418,7 @@ pub(crate) async fn ask_process(path: &Path) -> Result<(StatusReport, Option<i32
 }
 
 /// Sends a request and returns the final result.
-pub(crate) async fn ask(path: &Path, request: Request) -> Result<Value, ControlError> {
+pub(crate) async fn ask(path: &Path, request: impl Serialize) -> Result<Value, ControlError> {
     ControlClient::begin(path, &request).await?.end().await
 }
 
@@ -514,6 +523,10 @@ mod tests {
 
         async fn replay(&self, _: ReplayOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
             self.answer(Request::Status, lines).await
+        }
+
+        fn resend(&self, _: ResendRequest) -> Value {
+            json!({ "ok": self.0 })
         }
 
         async fn stored_names(&self) -> Value {

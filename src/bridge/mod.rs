@@ -79,6 +79,7 @@ pub use status::report::{
     ConnectorStatus, DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueManagerStatus, QueueStatus, RefusalStatus,
     ReturnRouteStatus, RouteStatus, SessionStatus, StatusReport,
 };
+pub(crate) use status::sharing::SharedRoutes;
 pub use status::snapshot::{BridgeSnapshot, ConnectorStats, DirectoryStats, QueueStats, RouteStats, SessionStats};
 pub use status::{BridgeView, Readiness};
 

@@ -15,7 +15,7 @@ use super::new::{self, NewArgs};
 use super::queue::remote::RemotePeekArgs;
 use super::queue::replay::ReplayArgs;
 use super::receive::{self, ReceiveArgs};
-use super::route::{PullImportArgs, RehearseArgs};
+use super::route::{PullImportArgs, RehearseArgs, ResendArgs};
 use super::store::{self, StoreArgs};
 use super::tap::{self, TapArgs};
 use super::version::VERSION;
@@ -51,6 +51,8 @@ pub(super) enum Action {
     Replay(ReplayArgs),
     #[command(skip)]
     Rehearse(RehearseArgs),
+    #[command(skip)]
+    Resend(ResendArgs),
     #[command(skip)]
     ReportingCheck(ReportingCheckArgs),
 }
@@ -94,6 +96,11 @@ const EXTENSIONS: &[Extension] = &[
         command: "route",
         augment: RehearseArgs::augment,
         parse: |route| RehearseArgs::of(route).map(Action::Rehearse),
+    },
+    Extension {
+        command: "route",
+        augment: ResendArgs::augment,
+        parse: |route| ResendArgs::of(route).map(Action::Resend),
     },
 ];
 
@@ -141,6 +148,7 @@ impl Action {
             Self::RemotePeek(args) => wait_for(async |world| args.run(world).await, context),
             Self::Replay(args) => wait_for(async |world| args.run(world).await, context),
             Self::Rehearse(args) => wait_for(async |world| args.run(world).await, context),
+            Self::Resend(args) => wait_for(async |world| args.run(world).await, context),
             Self::ReportingCheck(args) => {
                 wait_for(async |world| args.run(built_in.make_connector, world).await, context)
             }

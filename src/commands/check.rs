@@ -83,7 +83,8 @@ pub(crate) fn check(
     of_state.extend(usable.and_then(inspect_store));
     let problems = problems.and(Problems::sorted(of_state, &[]));
     show(&problems, context.err);
-    let found = as_json(&args.config.config, config.as_deref(), &problems);
+    let mut found = as_json(&args.config.config, config.as_deref(), &problems);
+    found.insert("promises".to_owned(), json!(config.iter().flat_map(Settings::promises).collect::<BTreeMap<_, _>>()));
     let Some(config) = config.filter(|_| problems.is_fine()) else { return (Err(Exit::Configuration), found) };
     if args.json {
         return (Ok(config), found);
@@ -165,7 +166,7 @@ async fn run_with(
             Exit::Configuration
         }
         Ok(config) if args.online => {
-            let (exit, problems) = check_online(config, report, make_connector, context).await;
+            let (exit, problems) = check_online(config, report, make_connector, context, found).await;
             add_problems(found, &problems);
             exit
         }
@@ -193,6 +194,7 @@ async fn check_online(
     report: &ReportArgs,
     make_connector: MakeConnector,
     context: &mut CommandContext<'_>,
+    found: &mut Map<String, Value>,
 ) -> (Exit, Problems) {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let (mut exit, mut findings) = (Exit::Done, Vec::new());
@@ -219,7 +221,7 @@ async fn check_online(
         for why in broker_problems {
             exit = report_failure(context, &format!("connector {name}: {why}"));
         }
-        let (of_api, more) = management::check(config, name, context).await;
+        let (of_api, more) = management::check(config, name, context, found).await;
         exit = if of_api == Exit::Done { exit } else { of_api };
         findings.extend(more);
     }

@@ -2,6 +2,7 @@
 
 mod import;
 mod rehearse;
+mod resend;
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -22,6 +23,7 @@ use crate::bridge::{
     Example, ExampleDelivery, ExampleOutcome, ExplainedProperty, Explainer, ExplanationRow, NameExplanation,
     QueueStatus, RefusalCode, RouteDescription, StatusReport, StoredNames, Verdict,
 };
+use crate::config::promise::Promise;
 use crate::config::{Config, DirectoryConfig, Secret, Settings, TargetForm};
 use crate::daemon::STORE_FILE;
 use crate::daemon::configuration::read_for;
@@ -35,6 +37,7 @@ use crate::net::Clock;
 pub use self::import::ImportArgs;
 pub(super) use self::import::PullImportArgs;
 pub(super) use self::rehearse::RehearseArgs;
+pub(super) use self::resend::ResendArgs;
 
 /// Arguments of `route`.
 #[derive(Args, Clone, Debug)]
@@ -145,15 +148,22 @@ pub async fn run(args: RouteArgs, context: &mut CommandContext<'_>) -> Exit {
     let (config, snapshot, problems) = read_for(&args.config.config, context.environment, &[Secret::Directory]);
     show(&problems, context.err);
     let Some(config) = config.filter(|_| problems.is_fine()) else { return Exit::Configuration };
+    let mut promises: BTreeMap<_, _> = config.promises().map(|(route, promise)| (route.to_owned(), promise)).collect();
     match explain(config, snapshot, &args).await {
         Ok((elements, notes)) => {
             let is_refused = elements.iter().any(is_refused);
-            let shown = json!({ "names": elements, "notes": notes });
-            CommandOutput::new(in_words(&elements, &notes), shown).print(args.json, context.out);
+            promises.retain(|route, _| elements.iter().any(|element| has_route(element, route)));
+            let shown = json!({ "names": elements, "promises": promises, "notes": notes });
+            CommandOutput::new(in_words(&elements, &promises, &notes), shown).print(args.json, context.out);
             if is_refused { Exit::Failed } else { Exit::Done }
         }
         Err(why) => report_failure(context, &why),
     }
+}
+
+fn has_route(element: &NameExplanation, name: &str) -> bool {
+    let mut to_msmq = element.way.iter().flat_map(|way| &way.routes);
+    element.route.as_ref().is_some_and(|route| route.name == name) || to_msmq.any(|route| route.name == name)
 }
 
 fn is_refused(element: &NameExplanation) -> bool {
@@ -291,10 +301,13 @@ fn difference(config: &Config, report: &StatusReport) -> Option<String> {
     ))
 }
 
-fn in_words(elements: &[NameExplanation], notes: &[String]) -> String {
+fn in_words(elements: &[NameExplanation], promises: &BTreeMap<String, Promise>, notes: &[String]) -> String {
     let mut text = String::new();
     for element in elements {
         text.push_str(&element_in_words(element));
+    }
+    for (route, promise) in promises {
+        let _ = write_escaped!(text, "promise of route {route}: {promise}");
     }
     for note in notes {
         let _ = write_escaped!(text, "note: {note}");

@@ -11,7 +11,7 @@ use super::output::{print_json, write_escaped};
 use crate::admin::socket::{ControlError, Request, ask};
 use crate::bridge::{
     DirectoryStatus, FullStatus, KeyCacheStatus, PrivateKeyStatus, Problem, PullStatus, QueueStatus, RouteBalance,
-    StatusReport,
+    SharedRoutes, StatusReport,
 };
 use crate::config::problem::Escaped;
 use crate::directory::cached::CacheCounts;
@@ -58,12 +58,12 @@ async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
     serde_json::from_value(answer).map_err(|_| ControlError::Unknown { socket: socket.display().to_string() })
 }
 
-fn render_full(FullStatus { mut report, problems, pulls, balances }: FullStatus) -> String {
+fn render_full(FullStatus { mut report, problems, pulls, balances, bridges }: FullStatus) -> String {
     // The report has a reason for each route, where the problems have one for each cause.
     if !report.not_ready.is_empty() && !problems.is_empty() {
         report.not_ready = vec!["see the problems above".to_owned()];
     }
-    render_problems(&problems) + &render_with(&report, &pulls, &balances)
+    render_problems(&problems) + &render_with(&report, &pulls, &balances, &bridges)
 }
 
 /// Formats the problems. Empty if there are none, so that the output for a healthy bridge begins with its name.
@@ -89,13 +89,18 @@ fn write_problems(problems: &[Problem], out: &mut String) -> std::fmt::Result {
 
 /// Formats the status report for a terminal.
 pub fn render(report: &StatusReport) -> String {
-    render_with(report, &[], &[])
+    render_with(report, &[], &[], &SharedRoutes::new())
 }
 
-fn render_with(report: &StatusReport, pulls: &[PullStatus], balances: &[RouteBalance]) -> String {
+fn render_with(
+    report: &StatusReport,
+    pulls: &[PullStatus],
+    balances: &[RouteBalance],
+    bridges: &SharedRoutes,
+) -> String {
     let mut out = String::new();
     // Writing to a string can't fail.
-    let _ = write(report, pulls, balances, &mut out);
+    let _ = write(report, pulls, balances, bridges, &mut out);
     out
 }
 
@@ -148,7 +153,13 @@ fn write_directory(status: &DirectoryStatus, out: &mut String) -> std::fmt::Resu
     Ok(())
 }
 
-fn write(report: &StatusReport, pulls: &[PullStatus], balances: &[RouteBalance], out: &mut String) -> std::fmt::Result {
+fn write(
+    report: &StatusReport,
+    pulls: &[PullStatus],
+    balances: &[RouteBalance],
+    bridges: &SharedRoutes,
+    out: &mut String,
+) -> std::fmt::Result {
     let manager = &report.queue_manager;
     write_escaped!(
         out,
@@ -172,6 +183,7 @@ fn write(report: &StatusReport, pulls: &[PullStatus], balances: &[RouteBalance],
     write_routes(report, out)?;
     write_balances(balances, out)?;
     write_pulls(pulls, out)?;
+    write_bridges(bridges, out)?;
     writeln!(out, "\nconnectors")?;
     for connector in &report.connectors {
         let detail = match (&connector.peer, &connector.reason) {
@@ -281,6 +293,19 @@ fn write_balances(balances: &[RouteBalance], out: &mut String) -> std::fmt::Resu
             "  {route:<20} {accepted} accepted = {delivered} delivered + {waiting} waiting + {kept} kept + {discarded} \
              discarded"
         )?;
+    }
+    Ok(())
+}
+
+fn write_bridges(routes: &SharedRoutes, out: &mut String) -> std::fmt::Result {
+    if !routes.is_empty() {
+        writeln!(out, "\nbridges")?;
+    }
+    for (route, bridges) in routes {
+        let bridges: Vec<_> = bridges.iter().map(|bridge| format!("{} {}", bridge.name, bridge.role)).collect();
+        let text =
+            if bridges.is_empty() { "unknown while the route does not run".to_owned() } else { bridges.join(", ") };
+        write_escaped!(out, "  {route:<20} {text}")?;
     }
     Ok(())
 }

@@ -14,9 +14,9 @@ use super::{Acknowledge, Delivery, ReturnRoute};
 /// which take about 100 bytes each and a share of the entry that they are in.
 const STREAM_BYTES: u32 = 20_000_000;
 
-/// Checks that a route can have the ledger. Returns its name.
+/// Checks that a route can have the ledger that a key names or implies. Returns its name.
 pub(super) fn check(
-    from: &Section<'_>,
+    (section, key): (&Section<'_>, &str),
     ledger: Located<String>,
     (route, acknowledge): (&ReturnRoute, Acknowledge),
     connectors: Option<&Connectors>,
@@ -30,7 +30,8 @@ pub(super) fn check(
             kind.name
         )
     } else if ledger.value.is_empty() || ledger.value.len() > 255 || ledger.value.starts_with("amq.") {
-        "the name of a stream has 1 to 255 bytes, and does not begin with \"amq.\"".to_owned()
+        "the name of a stream has 1 to 255 bytes, and does not begin with \"amq.\"; write another in from.ledger"
+            .to_owned()
     } else if ledger.value == route.from.queue {
         format!(
             "the ledger is a stream of its own; write another name, such as {:?}",
@@ -45,7 +46,7 @@ pub(super) fn check(
     } else {
         return ledger.value;
     };
-    from.error("ledger", ledger.line, error);
+    section.error(key, ledger.line, error);
     ledger.value
 }
 
@@ -72,8 +73,8 @@ pub(super) fn declaration(name: &str) -> QueueDeclaration {
 
 /// Describes why a ledger can't be opened, with the remedy.
 pub(crate) fn unopened_ledger(name: &str, error: &InletError) -> String {
-    format!(
-        "cannot open the shared ledger {name:?}: {error}; it must be a queue of the type stream that the bridge's user may \
-         read, so give it a name that no other queue has, and let declare = true create it"
-    )
+    let remedy = "; it must be a queue of the type stream that the bridge's user may read, so give it a name that no other \
+                  queue has, and let declare = true create it";
+    let has_remedy = error.reason.contains("; ");
+    format!("cannot open the shared ledger {name:?}: {error}{}", if has_remedy { "" } else { remedy })
 }

@@ -11,6 +11,7 @@ use super::raw::Section;
 use super::replies::ReplyOptions;
 use super::route::{Acknowledge, RouteContext, SecurityMode, check_connector};
 use super::settings::ReturnOptions;
+use super::shared::Shared;
 use crate::security::{Cipher, SignatureForm};
 
 /// A route from a broker queue to queues of other MSMQ machines.
@@ -150,14 +151,15 @@ pub(super) fn read(
     security: &Section<'_>,
     mode: SecurityMode,
     surroundings: RouteContext<'_>,
-    required: bool,
+    required: Option<bool>,
+    shared: Shared,
 ) -> Option<(ReturnRoute, ReturnOptions)> {
     let (from, to) = (root.section("from"), root.section("to"));
     for section in [&from, &to] {
         section.refuse("transactional", "is for routes from MSMQ; write delivery = \"transactional\" in [to]");
     }
     let acknowledge = from.choice("acknowledge", &[("safe", Acknowledge::Safe), ("confirmed", Acknowledge::Confirmed)]);
-    let acknowledge = acknowledge.map_or(Acknowledge::Safe, |choice| choice.value);
+    let acknowledge = shared.acknowledge(&from, acknowledge);
     let is_confirmed = acknowledge == Acknowledge::Confirmed;
     // Bridges share no history of used ids. A transparent route passes messages on unchanged.
     let keep = to.choice("message_id", &[("keep", true), ("new", false)]);
@@ -195,14 +197,22 @@ pub(super) fn read(
     let ledger = from.text("ledger");
     let source = read_from_amqp(&from, surroundings.connectors, prefetch);
     if is_confirmed && target.as_ref().is_some_and(|target| target.queue == Destination::ReplyTo) {
-        let text = "\"confirmed\" consumes only while the destination is reachable, and \"{reply_to}\" has many \
-                    destinations; name one in to.queue, or write \"safe\"";
-        from.key_error("acknowledge", text.to_owned());
+        let why = "consumes only while the destination is reachable, and \"{reply_to}\" has many destinations; name one in \
+                   to.queue";
+        if shared.is_set() {
+            root.key_error("shared", format!("a shared route {why}, or remove this line"));
+        } else {
+            from.key_error("acknowledge", format!("\"confirmed\" {why}, or write \"safe\""));
+        }
     }
     let protection = read_protection(security, mode, surroundings);
+    // A load balancer must not drop all bridges while one Windows machine is off.
+    let required = required.unwrap_or(!shared.is_set());
     let route = ReturnRoute { name, from: source?, to: target?, protection, required };
+    let implied = shared.ledger(&route.from.queue).filter(|_| is_transactional);
+    let ledger = ledger.map(|it| ((&from, "ledger"), it)).or(implied.map(|it| ((root, "shared"), it)));
     let ledger =
-        ledger.map(|ledger| super::ledger::check(&from, ledger, (&route, acknowledge), surroundings.connectors));
+        ledger.map(|(key, ledger)| super::ledger::check(key, ledger, (&route, acknowledge), surroundings.connectors));
     let keep_expired = route.to.dead_letter || !to.has("dead_letter");
     Some((
         route,
@@ -215,6 +225,7 @@ pub(super) fn read(
             replies,
             body,
             ledger,
+            is_shared: shared.is_set(),
             label,
             priority,
             ..ReturnOptions::default()

@@ -23,6 +23,7 @@ use super::return_route::{self, ReturnRoute};
 use super::routing_key::RoutingKeyTemplate;
 use super::senders::{self, Senders};
 use super::settings::{ReturnOptions, RouteOptions};
+use super::shared::Shared;
 use super::strength::{CipherChoice, Hash, Signature, read_key_forms};
 use super::target::{Place, TargetForm};
 use super::topology;
@@ -342,7 +343,8 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
     }
     let (from, to) = (root.section("from"), root.section("to"));
     let security = root.section("security");
-    let required = root.flag("required").is_none_or(|required| required.value);
+    let required = root.flag("required").map(|required| required.value);
+    let shared = Shared::read(root);
     let mode = security
         .choice(
             "mode",
@@ -363,7 +365,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
     };
     // If `from.connector` is missing, `[to]` shows the route's direction.
     if from.has("connector") || (to.has("queue") && !to.has("connector")) {
-        let route = return_route::read(name, root, &security, mode, surroundings, required);
+        let route = return_route::read(name, root, &security, mode, surroundings, required, shared);
         draft.route = route.map(|(route, options)| AnyRoute::ToMsmq(Box::new(route), Box::new(options)));
     } else {
         draft.pull = PullDraft::read(&from, surroundings.machines);
@@ -375,7 +377,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         draft.guid = read_guid(&from, draft.queue.as_ref());
         let (mut pull, states_kind) = (draft.pull_source().cloned(), from.has("transactional"));
         let key_forms = read_key_forms(&from);
-        let from = read_from_msmq(&from, &draft, surroundings);
+        let from = read_from_msmq(&from, &draft, surroundings, shared);
         if let (Some(pull), Some(from)) = (&mut pull, &from) {
             let is_known = states_kind && from.accepts != Accepts::Both;
             pull.is_transactional = is_known.then_some(from.accepts == Accepts::Transactional);
@@ -390,7 +392,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);
         let is_for_replies = to.as_ref().is_some_and(|to| to.routing_key.is_reply_to());
         let (refused, unroutable, drop_unroutable) =
-            read_on_failure(&root.section("on_failure"), is_confirmed, is_for_replies);
+            read_on_failure(&root.section("on_failure"), is_confirmed, is_for_replies, shared);
         let options = RouteOptions {
             drop_unroutable,
             transactional_order,
@@ -403,6 +405,7 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
             declare: false,
         };
         let reseal = read_reseal(&security, mode, surroundings);
+        let required = required.unwrap_or(true);
         let mut route =
             from.zip(to).map(|(from, to)| Route { name, from, to, mode, reseal, refused, unroutable, required });
         if let (Some(route), Some(_)) = (&mut route, &draft.pull) {
@@ -503,7 +506,12 @@ fn read_guid(from: &Section<'_>, queue: Option<&Located<QueuePath>>) -> Option<L
     Some(guid)
 }
 
-fn read_from_msmq(from: &Section<'_>, draft: &RouteDraft, surroundings: RouteContext<'_>) -> Option<MsmqSource> {
+fn read_from_msmq(
+    from: &Section<'_>,
+    draft: &RouteDraft,
+    surroundings: RouteContext<'_>,
+    shared: Shared,
+) -> Option<MsmqSource> {
     let accepts = from.choice(
         "transactional",
         &[("true", Accepts::Transactional), ("false", Accepts::NonTransactional), ("both", Accepts::Both)],
@@ -512,6 +520,7 @@ fn read_from_msmq(from: &Section<'_>, draft: &RouteDraft, surroundings: RouteCon
         "acknowledge",
         &[("stored", Acknowledge::Stored), ("safe", Acknowledge::Safe), ("confirmed", Acknowledge::Confirmed)],
     );
+    let acknowledge = shared.acknowledge(from, acknowledge);
     let authenticate =
         from.choice("authenticate", &[("required", Authenticate::Required), ("optional", Authenticate::Optional)]);
     let privacy = from.choice(
@@ -550,7 +559,7 @@ fn read_from_msmq(from: &Section<'_>, draft: &RouteDraft, surroundings: RouteCon
     let on_quota = from.choice("on_quota", &[("hold", OnQuota::Hold), ("refuse", OnQuota::Refuse)]);
     let ignore_expiry = from.flag("ignore_expiry").is_some_and(|flag| flag.value);
     let journal = read_journal(from);
-    if journal.is_some() && acknowledge.as_ref().is_some_and(|it| it.value == Acknowledge::Confirmed) {
+    if journal.is_some() && acknowledge == Acknowledge::Confirmed {
         let text = "acknowledge = \"confirmed\" keeps no messages on this disk; remove the journal and bind a second queue \
                     in the broker, or write acknowledge = \"safe\"";
         from.key_error("journal", text.to_owned());
@@ -568,7 +577,7 @@ fn read_from_msmq(from: &Section<'_>, draft: &RouteDraft, surroundings: RouteCon
         private_id: draft.private_id.as_ref().map(|id| id.value),
         guid: draft.guid.as_ref().map(|guid| guid.value),
         accepts: accepts.map_or(Accepts::NonTransactional, |accepts| accepts.value),
-        acknowledge: acknowledge.map(|acknowledge| acknowledge.value).unwrap_or_default(),
+        acknowledge,
         authenticate: authenticate.map_or(Authenticate::Optional, |authenticate| authenticate.value),
         privacy: privacy.map_or(Privacy::Optional, |privacy| privacy.value),
         senders,
@@ -678,6 +687,7 @@ fn read_on_failure(
     section: &Section<'_>,
     is_confirmed: bool,
     is_for_replies: bool,
+    shared: Shared,
 ) -> (FailureDestination, Unroutable, bool) {
     let refused = section.text("refused");
     let refused = refused.and_then(|text| section.parsed("refused", &text, |text| aside(text, "")));
@@ -697,7 +707,7 @@ fn read_on_failure(
     if is_confirmed {
         const REMEDY: &str =
             "acknowledge = \"confirmed\" needs a place in the broker for such messages; write \"exchange:NAME\"";
-        if !section.has("refused") {
+        if !section.has("refused") && !shared.is_set() {
             section.missing("refused", REMEDY);
         }
         if refused.as_ref().is_some_and(|it| !matches!(it.value, FailureDestination::Exchange(_))) {
@@ -714,8 +724,8 @@ fn read_on_failure(
         }
     }
     section.finish();
-    let refused = refused
-        .map_or_else(|| FailureDestination::SubQueue(FailureDestination::FAILED.to_owned()), |refused| refused.value);
+    let refused = refused.map(|refused| refused.value).or_else(|| shared.refused());
+    let refused = refused.unwrap_or_else(|| FailureDestination::SubQueue(FailureDestination::FAILED.to_owned()));
     let default =
         if is_confirmed || is_for_replies { Unroutable::SetAside(refused.clone()) } else { Unroutable::Retry };
     (refused, unroutable.map_or(default, |unroutable| unroutable.value), drops)

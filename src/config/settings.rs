@@ -81,6 +81,8 @@ pub(crate) struct ReturnOptions {
     pub(crate) body: BodyWriting,
     /// `from.ledger`: the name of the stream that the bridges of this route share.
     pub(crate) ledger: Option<String>,
+    /// `shared = true`. Read it through [`Self::expects_other_bridges`].
+    pub(super) is_shared: bool,
     /// `to.label`.
     pub(crate) label: Option<String>,
     pub(crate) priority: Option<PriorityRule>,
@@ -284,6 +286,7 @@ impl Default for ReturnOptions {
             replies: ReplyOptions::default(),
             body: BodyWriting::default(),
             ledger: None,
+            is_shared: false,
             label: None,
             priority: None,
         }
@@ -291,6 +294,11 @@ impl Default for ReturnOptions {
 }
 
 impl ReturnOptions {
+    /// Returns whether the route's file says that other bridges may consume its queue.
+    pub(crate) const fn expects_other_bridges(&self) -> bool {
+        self.is_shared || self.ledger.is_some()
+    }
+
     /// Returns the keys that differ from the default.
     fn changed_keys(&self) -> Vec<&'static str> {
         // `keep_expired` and `adapts_prefetch` follow from absent keys, and such files have always loaded.
@@ -304,13 +312,15 @@ impl ReturnOptions {
             ref replies,
             ref body,
             ref ledger,
+            is_shared,
             ref label,
             ref priority,
         } = *self;
         let is_safe = acknowledge == Acknowledge::Safe;
         let own = [
-            ("from.acknowledge", !is_safe),
-            ("from.ledger", ledger.is_some()),
+            ("shared", is_shared),
+            ("from.acknowledge", !is_safe && !is_shared),
+            ("from.ledger", ledger.is_some() && !is_shared),
             ("to.label", label.is_some()),
             ("to.priority", priority.is_some()),
             ("to.message_id", is_safe && !keep_message_id),

@@ -8,6 +8,7 @@ use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 use super::files::meant_as;
 use super::problem::Escaped;
 use super::process::{HttpConfig, KeysConfig};
+use super::promise::BrokerFacts;
 use super::resolved::UnroutablePolicy;
 use super::return_route::{Delivery, Destination, Protection, ReturnRoute};
 use super::route::{
@@ -111,11 +112,13 @@ impl Summary<'_> {
             let options = options.route(&route.name);
             write_route(f, route, &options, machine)?;
             write_declarations(f, route.declarations(&options))?;
+            writeln!(f, "  promise: {}", route.promise(&options, BrokerFacts::default()))?;
         }
         for route in return_routes {
             let options = options.return_route(&route.name);
             write_return_route(f, route, &options)?;
             write_declarations(f, route.declarations(&options))?;
+            writeln!(f, "  promise: {}", route.promise(&options, BrokerFacts::default()))?;
         }
         // Repeat these at the end, because the warnings above the summary are easily missed.
         for warning in warnings {
@@ -234,9 +237,6 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
     writeln!(f, "  holds at most {}, {full}; {in_flight} in flight", Size(from.quota))?;
     let effect = if options.pull.is_some() { "lets Windows delete" } else { "acknowledges" };
     writeln!(f, "  {effect} a message {}", from.acknowledge.when())?;
-    if !options.transactional_order && !to.strict_order && from.accepts != Accepts::NonTransactional {
-        writeln!(f, "  transactional messages may be overtaken after a negative confirm")?;
-    }
     let unroutable = match route.unroutable_policy(options) {
         UnroutablePolicy::Drop => "dropped".to_owned(),
         UnroutablePolicy::Retry => "tried again".to_owned(),
@@ -299,7 +299,7 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
     let delivery = match to.delivery {
         Some(Delivery::Express) => "express",
         Some(Delivery::Recoverable) => "recoverable",
-        Some(Delivery::Transactional) => "transactional, once and in order",
+        Some(Delivery::Transactional) => "transactional",
         None => "express or recoverable, as each message specifies",
     };
     write!(f, "  sends {delivery}")?;

@@ -102,15 +102,14 @@ impl Route {
 impl ReturnRoute {
     /// Returns what the route creates in its broker; `None` without `declare = true`.
     pub(crate) fn declarations(&self, options: &ReturnOptions) -> Option<Vec<QueueDeclaration>> {
-        options.declare.then(|| self.topology(options.ledger.as_deref()))
+        options.declare.then(|| self.topology(options))
     }
 
     /// Returns the queue that the route creates with `declare = true`, and the stream of its shared ledger.
-    fn topology(&self, ledger: Option<&str>) -> Vec<QueueDeclaration> {
-        match ledger {
-            Some(name) => vec![queue(&self.from.queue).with_single_active_consumer(), super::ledger::declaration(name)],
-            None => vec![queue(&self.from.queue)],
-        }
+    fn topology(&self, options: &ReturnOptions) -> Vec<QueueDeclaration> {
+        let source = queue(&self.from.queue);
+        let source = if options.expects_other_bridges() { source.with_single_active_consumer() } else { source };
+        std::iter::once(source).chain(options.ledger.as_deref().map(super::ledger::declaration)).collect()
     }
 }
 
@@ -187,7 +186,7 @@ fn first_word(pattern: &str) -> Option<&str> {
 pub(super) fn obstacle(route: &AnyRoute, connectors: Option<&Connectors>) -> Option<String> {
     let (connector, queues) = match route {
         AnyRoute::ToAmqp(route, _) => (&route.to.connector, route.topology()),
-        AnyRoute::ToMsmq(route, _) => (&route.from.connector, route.topology(None)),
+        AnyRoute::ToMsmq(route, options) => (&route.from.connector, route.topology(options)),
     };
     let kind = connectors?.kind_of(connector)?;
     if let Some(why) = kind.why_no_declare {

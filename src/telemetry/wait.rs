@@ -19,6 +19,8 @@ pub(crate) enum Awaited {
     Ledger,
     /// The order acknowledgment for the messages of another bridge.
     Takeover,
+    /// The former bridge or an operator, because this bridge can't resend those messages.
+    Resend,
     /// Whatever the next message needs on the bridge itself, such as a key from the directory.
     Preparation,
 }

@@ -34,6 +34,39 @@ fn check_says_what_a_ledger_needs() {
 }
 
 #[test]
+fn one_line_makes_a_route_shared() {
+    let check = |route: &str, arguments: &[&str]| {
+        let setup = Setup::with_broker(NO_BROKER, "[addresses]\nwin01 = '127.0.0.1:1'", &[("it", route)]);
+        let (code, said) = finish(mqbridge(arguments).arg("--config").arg(setup.config()));
+        (code, said.replace(setup.path().to_str().unwrap(), ""))
+    };
+    let (plain, long) = (return_route("q", DESTINATION, "", TRANSACTIONAL), shared("q", "q.ledger"));
+    let short = format!("shared = true\n{plain}");
+    assert_eq!(check(&short, &["check"]), check(&format!("required = false\n{long}"), &["check"]));
+    let promise = "Messages are never lost; they are repeated only if they have no unique message-id";
+    for command in [&["check"][..], &["route", "explain", DESTINATION]] {
+        assert!(check(&short, command).1.contains(promise), "{command:?}");
+        assert!(check(&plain, command).1.contains("With shared = true"), "{command:?}");
+        let json: serde_json::Value = serde_json::from_str(&check(&short, &[command, &["--json"]].concat()).1).unwrap();
+        assert_eq!(json["promises"]["it"]["reordering"], serde_json::json!(["other-consumer", "route-changed"]));
+    }
+
+    let inbound = "shared = true\n[from]\nqueue = 'private$\\q'\n[to]\nconnector = 'rabbit'\nexchange = 'e'";
+    let written_out = inbound.replace("shared = true\n[from]", "[from]\nacknowledge = 'confirmed'");
+    assert_eq!(
+        check(inbound, &["check"]),
+        check(&format!("{written_out}\n[on_failure]\nrefused = 'exchange:refused'"), &["check"])
+    );
+    for (route, expected) in [
+        (short.replace("[to]", "acknowledge = 'safe'\n[to]"), "from.acknowledge: a shared route leaves each message"),
+        (short.replace(DESTINATION, "{reply_to}"), "shared: a shared route consumes only while"),
+    ] {
+        let (code, said) = check(&route, &["check"]);
+        assert!(code == 78 && said.contains(expected), "{said}");
+    }
+}
+
+#[test]
 fn a_copied_route_file_needs_a_ledger_of_its_own() {
     let check = |ledger| {
         let setup =

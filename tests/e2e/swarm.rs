@@ -1,7 +1,8 @@
 //! A swarm test (Groce and others, 2012) of the real program against RabbitMQ. Each seed switches on a random subset of
 //! settings, workloads, faults and operators' actions; see `case.rs`. The test judges:
 //!
-//! * **Safety:** every message is delivered, kept, or discarded for a stated reason, with the promised duplicates and order.
+//! * **Safety:** every message is delivered, kept, or discarded for a stated reason, with the duplicates and order
+//!   that `mqbridge check` promises.
 //! * **Progress:** once the faults have ended, the routes move again within 20 seconds, or 30 with express messages to MSMQ.
 //! * **Truth:** a route that is stuck has a problem that names the right party, and a healthy one has none.
 //!
@@ -14,13 +15,13 @@ mod case;
 mod config;
 mod faults;
 mod host;
-mod known;
 mod message;
 mod preload;
 mod promise;
 mod rabbit;
 mod run;
 mod sender;
+pub(crate) mod sharing;
 pub(crate) mod stalls;
 mod world;
 
@@ -43,17 +44,6 @@ enum Violation {
     Order(usize, String),
     Progress(usize, String),
     Truth(String),
-}
-
-impl Violation {
-    const fn route(&self) -> Option<usize> {
-        match self {
-            Self::Loss(route, _) | Self::Duplicates(route, _) | Self::Order(route, _) | Self::Progress(route, _) => {
-                Some(*route)
-            }
-            Self::Truth(_) => None,
-        }
-    }
 }
 
 impl std::fmt::Display for Violation {
@@ -139,32 +129,25 @@ fn passes(seed: u64, brokers: Brokers<'_>) -> bool {
     let outcome = run(&case, brokers, |world| world.run(&case));
     let seconds = began.elapsed().as_secs();
     match &outcome {
-        Ok(None) => eprintln!("seed {seed}: passed in {seconds} s"),
-        Ok(Some(known)) => eprintln!("seed {seed}: known fault in {seconds} s: {known}"),
+        Ok(()) => eprintln!("seed {seed}: passed in {seconds} s"),
         Err(report) => eprintln!("seed {seed}: FAILED in {seconds} s: {report}\nend of seed {seed}"),
     }
     outcome.is_ok()
 }
 
-/// Runs `steps` in the world of a case, and audits the messages. Returns the known fault that it has met, or a report.
+/// Runs `steps` in the world of a case, and audits the messages. The error is a report.
 fn run(
     case: &Case,
     brokers: Brokers<'_>,
     steps: impl FnOnce(&mut World<'_>) -> Result<(), Violation>,
-) -> Result<Option<String>, String> {
+) -> Result<(), String> {
     if case.has_short_consumer_timeout {
         brokers.set_consumer_timeout(SHORT_CONSUMER_TIMEOUT);
     }
     let mut world = World::new(case, brokers, scope(brokers));
     let verdict = catch_unwind(AssertUnwindSafe(|| steps(&mut world).and_then(|()| world.audit())));
     let outcome = match verdict {
-        Ok(Ok(())) => Ok(None),
-        Ok(Err(violation)) => match world.known_fault(&violation) {
-            Some(known) if std::env::var_os("MQBRIDGE_CHAOS_STRICT").is_none() => {
-                Ok(Some(format!("{known}: {violation}")))
-            }
-            _ => Err(format!("{violation}\n{case:?}\n{}", world.describe())),
-        },
+        Ok(verdict) => verdict.map_err(|violation| format!("{violation}\n{case:?}\n{}", world.describe())),
         Err(panic) => {
             eprintln!("seed {}: FAILED with a panic\n{case:?}\n{}\nend of seed {0}", case.seed, world.describe());
             std::panic::resume_unwind(panic)

@@ -48,6 +48,7 @@ pub(crate) struct BrokerConnection {
     pub(crate) channels: ChannelLimiter,
     pub(crate) cork: WriteCork,
     inlets: Mutex<Vec<Weak<ChannelDeliveries>>>,
+    spare_channels: Mutex<Vec<(Channel, ChannelPermit)>>,
     line: SocketGuard,
 }
 
@@ -98,6 +99,7 @@ impl BrokerConnection {
             channels: ChannelLimiter::default(),
             cork,
             inlets: Mutex::default(),
+            spare_channels: Mutex::default(),
             line,
         })
     }
@@ -127,6 +129,11 @@ impl BrokerConnection {
         }
         let channel = self.connection.create_channel().await?;
         Ok((channel, place.opened()))
+    }
+
+    /// Returns the open channels that repeated queries use.
+    pub(crate) fn spare_channels(&self) -> MutexGuard<'_, Vec<(Channel, ChannelPermit)>> {
+        self.spare_channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn backlog(&self) -> &Backlog {
@@ -179,7 +186,7 @@ async fn connect(
     let broker = &settings.broker;
     let name = match purpose {
         ConnectionPurpose::Publishing => broker.connection_name.clone(),
-        ConnectionPurpose::Consuming | ConnectionPurpose::Probing => {
+        ConnectionPurpose::Consuming | ConnectionPurpose::Reading(_) | ConnectionPurpose::Probing => {
             format!("{} ({})", broker.connection_name, purpose.word())
         }
     };

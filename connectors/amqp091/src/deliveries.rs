@@ -22,6 +22,8 @@ pub(crate) struct ConsumedQueue {
     pub(crate) prefetch: u16,
     /// Whether the broker allows a passive declaration.
     pub(crate) may_inspect: bool,
+    /// Whether it had a consumer before this one.
+    pub(crate) had_consumer: bool,
 }
 
 /// Settles the deliveries of a channel.

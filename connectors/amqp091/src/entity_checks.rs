@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::BrokerEntity;
+use connector_api::{BrokerEntity, QueueCounts};
 use lapin::options::{BasicConsumeOptions, BasicQosOptions, ExchangeDeclareOptions, QueueDeclareOptions};
 use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
@@ -77,16 +77,38 @@ pub(crate) async fn inspect(channel: &Channel, queue: &ShortString) -> lapin::Re
     channel.queue_declare(queue.clone(), passive, FieldTable::default()).await
 }
 
-/// Waits until the queue counts no consumer whose channel has just closed. RabbitMQ confirms a close before a quorum
-/// queue has taken back that channel's messages, so a new consumer would get later ones first.
-pub(crate) async fn wait_for_closed_consumers(channel: &Channel, queue: &ShortString) -> lapin::Result<()> {
+pub(crate) async fn counts(channel: &Channel, queue: &ShortString) -> lapin::Result<QueueCounts> {
+    let queue = inspect(channel, queue).await?;
+    Ok(QueueCounts { ready: queue.message_count(), consumers: queue.consumer_count() })
+}
+
+/// Like [`counts`], on a channel that stays open for the next call. Returns `None` if the broker refuses.
+pub(crate) async fn poll_counts(link: &BrokerConnection, queue: &str) -> Result<Option<QueueCounts>, OpenError> {
+    let Ok(queue) = ShortString::try_new(queue) else { return Ok(None) };
+    let _request = link.backlog().request();
+    let spare = link.spare_channels().pop();
+    let channel = if let Some(channel) = spare { channel } else { link.channel().await? };
+    match counts(&channel.0, &queue).await {
+        Ok(counts) => {
+            link.spare_channels().push(channel);
+            Ok(Some(counts))
+        }
+        Err(error) if error.is_amqp_soft_error() => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Waits until the queue counts no consumer whose channel has just closed, and returns whether one remains. RabbitMQ
+/// confirms a close before a quorum queue has taken back that channel's messages, so a new consumer would get later ones
+/// first.
+pub(crate) async fn wait_for_closed_consumers(channel: &Channel, queue: &ShortString) -> lapin::Result<bool> {
     for _ in 0..CONSUMER_POLLS {
         if inspect(channel, queue).await?.consumer_count() == 0 {
-            break;
+            return Ok(false);
         }
         tokio::time::sleep(CONSUMER_POLL_INTERVAL).await;
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Returns the number of messages if the queue has no consumer. A quorum queue does not count consumers that stand by,

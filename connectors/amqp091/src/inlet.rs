@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::{Delivery, Inlet, InletError, InletOptions, reconnect};
+use connector_api::{Delivery, Inlet, InletError, InletOptions, QueueCounts, reconnect};
 use futures_util::future::BoxFuture;
 use futures_util::stream::Peekable;
 use futures_util::{FutureExt, StreamExt};
@@ -96,14 +96,14 @@ async fn subscribe(link: &BrokerConnection, options: &InletOptions) -> Result<Ac
     })?;
     let _request = link.backlog().request();
     let (channel, place) = link.channel().await?;
-    let may_inspect = match entity_checks::wait_for_closed_consumers(&channel, &queue).await {
-        Ok(()) => true,
+    let (may_inspect, had_consumer) = match entity_checks::wait_for_closed_consumers(&channel, &queue).await {
+        Ok(had_consumer) => (true, had_consumer),
         // Some RabbitMQ releases require the configure permission for this. The refusal has closed the channel.
-        Err(error) if entity_checks::refuses_access(&error) => false,
+        Err(error) if entity_checks::refuses_access(&error) => (false, false),
         Err(error) => return Err(error.into()),
     };
     // A prefetch of 0 would mean unlimited.
-    let source = ConsumedQueue { queue, prefetch: (*prefetch).max(1), may_inspect };
+    let source = ConsumedQueue { queue, prefetch: (*prefetch).max(1), may_inspect, had_consumer };
     if may_inspect {
         let (deliveries, mut consumer) = consume(link, (channel, place), &source, route).await?;
         if !may_be_stream(&deliveries, &mut consumer).await? {
@@ -234,15 +234,19 @@ impl Inlet for AmqpInlet {
         });
     }
 
-    fn ready_messages(&self) -> BoxFuture<'static, Option<u32>> {
+    fn queue_counts(&self) -> BoxFuture<'static, Option<QueueCounts>> {
         let InletState::Open(subscription) = &self.state else { return std::future::ready(None).boxed() };
         let (channel, source) = (subscription.deliveries.channel.clone(), subscription.deliveries.source.clone());
         let answer = async move {
             let queue = source.may_inspect.then_some(&source.queue)?;
             // A failure closes the channel, which `receive` reports.
-            Some(entity_checks::inspect(&channel, queue).await.ok()?.message_count())
+            entity_checks::counts(&channel, queue).await.ok()
         };
         answer.boxed()
+    }
+
+    fn found_consumer(&self) -> bool {
+        matches!(&self.state, InletState::Open(subscription) if subscription.deliveries.source.had_consumer)
     }
 
     fn close(mut self: Box<Self>) -> BoxFuture<'static, ()> {

@@ -1,7 +1,7 @@
 //! The connector for RabbitMQ over AMQP 0-9-1. This is the only crate that uses lapin.
 //!
 //! One connection publishes for all routes. A second one consumes, opened with the first inlet, so that a broker that
-//! blocks publishers does not block incoming messages. More connections are opened when channels run out. Each has a
+//! blocks publishers does not block incoming messages. Streams are read on a third. More connections are opened when channels run out. Each has a
 //! supervisor task that connects, monitors, reports and reconnects. lapin's own recovery is not used, because the
 //! caller must republish in-flight messages itself.
 //!
@@ -46,6 +46,7 @@ mod outlet;
 mod pool;
 mod pool_status;
 mod publisher;
+mod replicas;
 mod route_failures;
 mod runtime;
 mod sanitize;
@@ -63,10 +64,10 @@ use std::time::Duration;
 
 use connector_api::{
     BrokerConfig, BrokerEntity, Connector, CredentialSource, Inlet, InletError, InletOptions, Outlet, OutletOptions,
-    QueueDeclaration, Status, StreamReader,
+    QueueCounts, QueueDeclaration, Status, StreamReader,
 };
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join3};
+use futures_util::future::{BoxFuture, join4};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
@@ -81,7 +82,9 @@ use crate::direct_reply::DirectReplies;
 use crate::on_demand::OnDemandOutlet;
 use crate::outlet::OutletOpener;
 use crate::pool::ConnectionPool;
+use crate::replicas::ReadingPools;
 use crate::settings::{CONNECT_TIMEOUT, Settings};
+use crate::stream::Start;
 use crate::supervised::ConnectionPurpose;
 
 /// Log targets to silence: lapin duplicates this crate's events, and logs returned messages with their bodies.
@@ -105,6 +108,7 @@ pub struct Amqp091Connector {
     /// Counts the outlets that keep their channel while they are idle.
     standing_outlets: Arc<Semaphore>,
     consuming: ConnectionPool,
+    reading: ReadingPools,
     departures: Arc<ClosingInlets>,
     declarations: Declarations,
 }
@@ -132,6 +136,7 @@ impl Amqp091Connector {
         let outlets = Arc::new(OutletOpener { pool: Arc::clone(&publishing), confirm_timeout, direct_replies });
         let standing_outlets = Arc::new(Semaphore::new(STANDING_OUTLETS));
         Ok(Self {
+            reading: ReadingPools::new(Arc::clone(&settings)),
             settings,
             publishing,
             outlets,
@@ -281,14 +286,22 @@ impl Connector for Amqp091Connector {
         self.departures.finish(queue).then(move |()| self.consuming.open(route, count)).boxed()
     }
 
-    /// Reads on the publishing connection, because the consuming one pauses while a route leaves its deliveries unread.
+    fn queue_counts<'a>(&'a self, route: &'a str, queue: &'a str) -> BoxFuture<'a, Option<QueueCounts>> {
+        self.consuming.start();
+        let count = move |link: Arc<BrokerConnection>, _| async move { entity_checks::poll_counts(&link, queue).await };
+        self.departures.finish(queue).then(move |()| self.consuming.open(route, count)).boxed()
+    }
+
     fn stream<'a>(&'a self, route: &'a str, name: &'a str) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {
-        self.publishing.start();
-        let open = move |link: Arc<BrokerConnection>, _| async move {
-            self.declarations.declare(route, &link).await?;
-            stream::open(link, route, name).await
-        };
-        self.publishing.open(route, open).boxed()
+        self.reading.open(route, name, Start::First, &self.declarations).boxed()
+    }
+
+    fn stream_tail<'a>(
+        &'a self,
+        route: &'a str,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {
+        self.reading.open(route, name, Start::Last, &self.declarations).boxed()
     }
 
     fn unfit<'a>(&'a self, sources: &'a [String], limit: Duration) -> BoxFuture<'a, Result<Vec<String>, String>> {
@@ -315,9 +328,8 @@ impl Connector for Amqp091Connector {
     fn close(&self) -> BoxFuture<'_, ()> {
         self.publishing.stop();
         self.consuming.stop();
-        join3(self.publishing.closed(), self.consuming.closed(), self.outlets.direct_replies.close(PROBE_CLOSE_LIMIT))
-            .map(drop)
-            .boxed()
+        let direct_replies = self.outlets.direct_replies.close(PROBE_CLOSE_LIMIT);
+        join4(self.publishing.closed(), self.consuming.closed(), self.reading.close(), direct_replies).map(drop).boxed()
     }
 }
 

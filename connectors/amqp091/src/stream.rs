@@ -1,4 +1,4 @@
-//! Reads a RabbitMQ stream from its oldest entry, on a channel of its own.
+//! Reads a RabbitMQ stream on a channel of its own.
 //!
 //! A node that was cut off from its cluster forgets its readers, and tells them nothing. So a reader that gets no entry
 //! subscribes again, at the last one that it has read.
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::{InletError, StreamReader, Value};
+use connector_api::{IncomingMessage, InletError, StreamReader, Value};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use lapin::message::Delivery;
@@ -24,6 +24,7 @@ use crate::decode::incoming;
 use crate::error::describe;
 use crate::inlet::consumer_tag;
 use crate::pool::OpenError;
+use crate::replicas::lacks_replica;
 
 /// A stream removes nothing on an acknowledgment. It only sends more entries.
 const PREFETCH: u16 = 256;
@@ -38,13 +39,34 @@ const OFFSET: &str = "x-stream-offset";
 /// The inner error is the broker's refusal; after the outer one, the caller may retry.
 type Opened<T> = Result<Result<T, InletError>, OpenError>;
 
-pub(crate) async fn open(link: Arc<BrokerConnection>, route: &str, name: &str) -> Opened<Box<dyn StreamReader>> {
+/// Where a subscription begins.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Start {
+    First,
+    /// The last group of entries that the broker has written together.
+    Last,
+    /// This offset, or the oldest entry if that is later.
+    At(i64),
+}
+
+pub(crate) async fn open(
+    link: Arc<BrokerConnection>,
+    route: &str,
+    name: &str,
+    start: Start,
+) -> Opened<Box<dyn StreamReader>> {
     let Ok(name) = ShortString::try_new(name) else {
         return Ok(Err(InletError::new("the name is longer than the 255 bytes that AMQP allows")));
     };
     let stream = Stream { link, name, tag: consumer_tag(route) };
-    let subscribed = stream.subscribe(None, None).await?;
-    Ok(subscribed.map(|it| Box::new(Reader { stream, subscription: Some(it), renewal: None, last: None }) as _))
+    let subscribed = stream.subscribe(start, None).await?;
+    let reader =
+        |subscription| Reader { stream, subscription: Some(subscription), renewal: None, oldest: None, last: None };
+    Ok(subscribed.map(|subscription| Box::new(reader(subscription)) as _))
+}
+
+fn offset_of(entry: &IncomingMessage) -> Option<i64> {
+    if let Some(Value::Int(offset)) = entry.headers.get(OFFSET) { Some(*offset) } else { None }
 }
 
 #[derive(Clone)]
@@ -70,27 +92,28 @@ struct Reader {
     /// `None` during a renewal, and after one has failed.
     subscription: Option<Subscription>,
     renewal: Option<BoxFuture<'static, Opened<Subscription>>>,
-    /// The offset of the last entry.
+    /// The offsets of the oldest entry that was read, and of the last one.
+    oldest: Option<i64>,
     last: Option<i64>,
 }
 
 impl Stream {
     /// Closes `former` first, because the broker may limit channels. It runs in a task, because lapin's `basic_consume`
     /// is not cancel safe.
-    fn subscribe(&self, offset: Option<i64>, former: Option<Subscription>) -> BoxFuture<'static, Opened<Subscription>> {
+    fn subscribe(&self, start: Start, former: Option<Subscription>) -> BoxFuture<'static, Opened<Subscription>> {
         let (stream, mut lost) = (self.clone(), self.link.lost.subscribe());
         let subscribing = async move {
-            let Some(former) = former else { return stream.consume(offset).await };
+            let Some(former) = former else { return stream.consume(start).await };
             // An error means that it is closed already.
             let _ = former.channel.close(200, "OK".into()).await;
             drop(former);
             for _ in 0..RENEWAL_RETRIES {
-                match stream.consume(offset).await? {
+                match stream.consume(start).await? {
                     Ok(subscription) => return Ok(Ok(subscription)),
                     Err(_) => sleep(RENEWAL_PAUSE).await,
                 }
             }
-            stream.consume(offset).await
+            stream.consume(start).await
         };
         let task = tokio::spawn(async move {
             tokio::select! {
@@ -101,12 +124,17 @@ impl Stream {
         task.map(|ended| ended.unwrap_or_else(|error| Err(OpenError::Other(error.to_string())))).boxed()
     }
 
-    async fn consume(&self, repeated: Option<i64>) -> Opened<Subscription> {
+    async fn consume(&self, start: Start) -> Opened<Subscription> {
         let (channel, permit) = self.link.channel().await?;
         channel.basic_qos(PREFETCH, BasicQosOptions::default()).await?;
         // Other kinds of queue refuse this argument.
         let mut arguments = FieldTable::default();
-        arguments.insert(OFFSET.into(), repeated.map_or(AMQPValue::LongString("first".into()), AMQPValue::LongLongInt));
+        let (offset, repeated) = match start {
+            Start::First => (AMQPValue::LongString("first".into()), None),
+            Start::Last => (AMQPValue::LongString("last".into()), None),
+            Start::At(offset) => (AMQPValue::LongLongInt(offset), Some(offset)),
+        };
+        arguments.insert(OFFSET.into(), offset);
         match channel
             .basic_consume(self.name.clone(), self.tag.clone(), BasicConsumeOptions::default(), arguments)
             .await
@@ -119,7 +147,9 @@ impl Stream {
                 silence: None,
                 _permit: permit,
             })),
-            Err(error) if error.is_amqp_soft_error() => Ok(Err(InletError::new(describe(&error)))),
+            Err(error) if error.is_amqp_soft_error() || lacks_replica(&describe(&error)) => {
+                Ok(Err(InletError::new(describe(&error))))
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -143,9 +173,7 @@ impl Subscription {
                 () = self.silence.get_or_insert_with(|| Box::pin(sleep(MAX_SILENCE))) => return Ok(None),
             }
         };
-        let item =
-            item.ok_or_else(|| InletError::new("the broker cancelled the reader; the stream may have been deleted"))?;
-        let delivery = item.map_err(|error| InletError::new(describe(&error)))?;
+        let delivery = delivered(item)?;
         (self.unacknowledged, self.silence) = (Some(delivery.delivery_tag), None);
         Ok(Some(delivery))
     }
@@ -169,10 +197,13 @@ impl StreamReader for Reader {
                     delivery = subscription.next() => delivery?,
                 };
                 let Some(entry) = delivery.map(incoming) else {
-                    self.renewal = Some(self.stream.subscribe(self.last, self.subscription.take()));
+                    // Without any entry so far, the stream was empty or the reader was forgotten. It must miss nothing.
+                    let start = self.last.map_or(Start::First, Start::At);
+                    self.renewal = Some(self.stream.subscribe(start, self.subscription.take()));
                     continue;
                 };
-                self.last = if let Some(Value::Int(offset)) = entry.headers.get(OFFSET) { Some(*offset) } else { None };
+                self.last = offset_of(&entry);
+                self.oldest = self.oldest.or(self.last);
                 match subscription.repeated.take() {
                     None => return Ok(entry.body),
                     repeated if repeated == self.last => {}
@@ -185,4 +216,30 @@ impl StreamReader for Reader {
         }
         .boxed()
     }
+
+    /// Reads one prefetch of entries on another channel. It acknowledges none, so the broker sends no more than those.
+    fn earlier(&mut self) -> BoxFuture<'_, Result<Vec<Bytes>, InletError>> {
+        async move {
+            let mut entries = Vec::new();
+            let Some(end) = self.oldest.filter(|oldest| *oldest > 0) else { return Ok(entries) };
+            let subscribed = self.stream.subscribe(Start::At((end - i64::from(PREFETCH)).max(0)), None).await;
+            let mut subscription = subscribed.map_err(|error| InletError::new(error.to_string()))??;
+            loop {
+                let entry = incoming(delivered(subscription.consumer.next().await)?);
+                let Some(offset) = offset_of(&entry).filter(|offset| *offset < end) else { return Ok(entries) };
+                self.oldest = self.oldest.min(Some(offset));
+                entries.push(entry.body);
+                if offset + 1 == end {
+                    return Ok(entries);
+                }
+            }
+        }
+        .boxed()
+    }
+}
+
+fn delivered(item: Option<lapin::Result<Delivery>>) -> Result<Delivery, InletError> {
+    let item =
+        item.ok_or_else(|| InletError::new("the broker cancelled the reader; the stream may have been deleted"))?;
+    item.map_err(|error| InletError::new(describe(&error)))
 }

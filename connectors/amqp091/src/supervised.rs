@@ -25,6 +25,8 @@ const PREFERRED_OUTLETS: usize = 128;
 pub(crate) enum ConnectionPurpose {
     Publishing,
     Consuming,
+    /// Reading streams. It tries the URI with this index first.
+    Reading(usize),
     Probing,
 }
 
@@ -34,6 +36,7 @@ impl ConnectionPurpose {
         match self {
             Self::Publishing => "publishing",
             Self::Consuming => "consuming",
+            Self::Reading(_) => "reading",
             Self::Probing => "probing",
         }
     }

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use connector_api::Status;
 use connector_api::reconnect::{self, FailedAttempt};
+use connector_api::{Credentials, Status};
 use futures_util::{Stream, StreamExt};
 use lapin::Event;
 use tokio::sync::watch;
@@ -110,8 +110,11 @@ impl Supervisor {
             self.log_retry(&failed);
             self.board.set_status(Status::Connecting { attempt: failed.number, reason: Some(failed.reason) });
         };
-        let open = |uri, _| async move {
-            BrokerConnection::open(&uri, settings, self.purpose, settings.connect_timeout).await
+        let first = if let ConnectionPurpose::Reading(first) = self.purpose { first } else { 0 };
+        let open = |uri, credentials: Arc<Credentials>| async move {
+            let index = credentials.uris.iter().position(|listed| *listed == uri).unwrap_or(0);
+            let uri = credentials.uris.iter().cycle().nth(first + index).unwrap_or(&uri);
+            BrokerConnection::open(uri, settings, self.purpose, settings.connect_timeout).await
         };
         tokio::select! {
             link = settings.broker.uris.connect(failures, open, tell) => Some(link),

@@ -116,12 +116,29 @@ pub trait Connector: Send + Sync + fmt::Debug {
         Box::pin(std::future::ready(None))
     }
 
+    /// Counts the ready messages and the consumers of a queue, without consuming from it. Returns `None`, the default, if
+    /// the broker does not tell. Waits like [`inlet`](Self::inlet). Cancel safe.
+    fn queue_counts<'a>(&'a self, route: &'a str, queue: &'a str) -> BoxFuture<'a, Option<QueueCounts>> {
+        let _ = (route, queue);
+        Box::pin(std::future::ready(None))
+    }
+
     /// Opens a reader at the oldest entry of a stream: a queue that keeps its messages, and gives all readers the same
     /// ones in the same order. An [`Outlet`] appends to it through the default exchange. Waits while the broker is
     /// unreachable, and fails if the stream is missing or is another kind of queue. By default it always fails.
     fn stream<'a>(&'a self, route: &'a str, name: &'a str) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {
         let _ = (route, name);
         Box::pin(std::future::ready(Err(InletError::new("this connector cannot read streams"))))
+    }
+
+    /// Like [`stream`](Self::stream), but the reader may begin at any entry that exists now, and leaves those before it to
+    /// [`StreamReader::earlier`]. By default it begins at the oldest.
+    fn stream_tail<'a>(
+        &'a self,
+        route: &'a str,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {
+        self.stream(route, name)
     }
 
     /// Makes one attempt to connect and log in, then disconnects; used by `check --online`. Does not affect the
@@ -282,9 +299,14 @@ pub trait Inlet: Send {
         let _ = (stream, entry);
     }
 
-    /// Asks how many messages of the queue no consumer holds. Resolves to `None`, the default, if the broker does not tell.
-    fn ready_messages(&self) -> BoxFuture<'static, Option<u32>> {
+    /// Like [`Connector::queue_counts`], for the inlet's own queue and on its own channel.
+    fn queue_counts(&self) -> BoxFuture<'static, Option<QueueCounts>> {
         Box::pin(std::future::ready(None))
+    }
+
+    /// Returns whether the queue had another consumer when the inlet opened; `false` if that is unknown.
+    fn found_consumer(&self) -> bool {
+        false
     }
 
     /// Closes the inlet like dropping it, and resolves when its prefetched and requeued messages are back at the front
@@ -304,6 +326,21 @@ pub trait Inlet: Send {
 pub trait StreamReader: Send {
     /// Waits for the body of the next entry, which the broker has replicated by then. An error is permanent. Cancel safe.
     fn next(&mut self) -> BoxFuture<'_, Result<Bytes, InletError>>;
+
+    /// Returns some of the entries that directly precede all that were read so far, oldest first. Returns none, the
+    /// default, if the stream has no more. Call it after the first [`next`](Self::next).
+    fn earlier(&mut self) -> BoxFuture<'_, Result<Vec<Bytes>, InletError>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+}
+
+/// What a broker counts for a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueueCounts {
+    /// The messages that no consumer holds.
+    pub ready: u32,
+    /// The consumers. A quorum queue does not count those that wait behind its single active consumer.
+    pub consumers: u32,
 }
 
 /// The permanent failure of an inlet: connection lost, queue missing or deleted, or access refused.

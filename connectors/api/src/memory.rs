@@ -16,7 +16,7 @@ use self::queues::{MemoryInlet, Queues};
 use self::streams::{MemoryStreamReader, Streams};
 use crate::{
     Address, BrokerEntity, Connector, DeliveryError, Inlet, InletError, InletOptions, Message, Outlet, OutletOptions,
-    Settlement, Status, StreamReader,
+    QueueCounts, Settlement, Status, StreamReader,
 };
 
 #[doc(hidden)]
@@ -172,6 +172,10 @@ impl Connector for MemoryConnector {
             Box::new(inlet) as Box<dyn Inlet>
         }
         .boxed()
+    }
+
+    fn queue_counts<'a>(&'a self, _: &'a str, queue: &'a str) -> BoxFuture<'a, Option<QueueCounts>> {
+        std::future::ready(self.system.0.state().queues.counts(queue)).boxed()
     }
 
     fn stream<'a>(&'a self, _: &'a str, name: &'a str) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {

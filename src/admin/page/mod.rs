@@ -28,8 +28,8 @@ pub use self::history::{EVERY, History, HistoryExcerpt, KEPT, MAX_SERIES, Sample
 pub use self::host::Hosts;
 use super::read_gate::BlockingReadGate;
 use crate::bridge::{
-    BridgeView, Disclosure, FullStatus, Problem, PullStatus, RecentRefusal, RouteBalance, SetAsideQueue, StatusReport,
-    explain_refusal,
+    BridgeView, Disclosure, FullStatus, Problem, PullStatus, RecentRefusal, RouteBalance, SetAsideQueue, SharedRoutes,
+    StatusReport, explain_refusal,
 };
 use crate::config::{HttpConfig, QueueManagerConfig};
 use crate::mqqb::Moment;
@@ -103,6 +103,7 @@ struct StatusJson {
     problems: Vec<Problem>,
     pulls: Vec<PullStatus>,
     balances: Vec<RouteBalance>,
+    bridges: SharedRoutes,
     /// The refusals of the last hour.
     refused_lately: Vec<RecentRefusal>,
     /// The cause of each outcome in `refusals`, for their table.
@@ -168,13 +169,21 @@ impl Page {
     }
 
     fn status(&self) -> StatusJson {
-        let FullStatus { report, problems, pulls, balances } = self.view.concealed_status();
+        let FullStatus { report, problems, pulls, balances, bridges } = self.view.concealed_status();
         let outcomes = report.refusals.iter().map(|refusal| &refusal.outcome);
         let refusal_causes =
             outcomes.filter_map(|outcome| Some((outcome.clone(), explain_refusal(outcome)?.0))).collect();
         let uptime_ms = millis(self.clock.now().since_start());
         let status = PageStatus { at: timestamp(self.clock.unix_now()), uptime_ms, report };
-        StatusJson { status, problems, pulls, balances, refused_lately: self.view.recent_refusals(), refusal_causes }
+        StatusJson {
+            status,
+            problems,
+            pulls,
+            balances,
+            bridges,
+            refused_lately: self.view.recent_refusals(),
+            refusal_causes,
+        }
     }
 
     fn history(&self, since: u64) -> HistoryExcerpt {

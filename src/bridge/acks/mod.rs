@@ -4,6 +4,7 @@ pub(super) mod consumed;
 pub(super) mod delayed_acks;
 pub(super) mod delivery_wait;
 mod direct;
+mod former_term;
 pub(super) mod order_acks;
 pub(super) mod received;
 pub(super) mod settlement;

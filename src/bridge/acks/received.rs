@@ -12,7 +12,7 @@ use crate::bridge::deliveries::Deliveries;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::queues::outgoing::OutgoingQueues;
-use crate::bridge::queues::outgoing::inbox::Acknowledgment;
+use crate::bridge::queues::outgoing::inbox::{Acknowledgment, Verdict};
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::queues::system::SystemQueues;
 use crate::bridge::services::balance::Balances;
@@ -73,7 +73,7 @@ impl AckReceiver {
     ) {
         let acknowledgment = Acknowledgment::read(message);
         let verdict = match acknowledgment {
-            Some(acknowledgment) => self.takeovers.offer(acknowledgment, peer.queue_manager, verdict),
+            Some(acknowledgment) => self.takeovers.offer(acknowledgment, peer, verdict),
             None => Some(verdict),
         };
         let Some(verdict) = verdict else { return };
@@ -103,7 +103,7 @@ impl AckReceiver {
                 verdict.rejected();
             }
             AckOrigin::Recipient => {
-                if queue.enqueue(acknowledgment, peer, verdict) {
+                if queue.enqueue(acknowledgment, peer, Verdict(Some(verdict))) {
                     started.push(AckBatch { receiver, queue });
                 }
             }
@@ -111,7 +111,7 @@ impl AckReceiver {
                 if !receiver.is_address_of(&queue, peer).await && !receiver.has_guid_of(&queue, peer).await {
                     warn_of_unknown_address(&queue, peer);
                     verdict.rejected();
-                } else if queue.enqueue(acknowledgment, peer, verdict) {
+                } else if queue.enqueue(acknowledgment, peer, Verdict(Some(verdict))) {
                     receiver.settle(queue).await;
                 }
             }),
@@ -142,7 +142,7 @@ impl AckReceiver {
         connections.call_back(&queue.name).await == Some(peer.queue_manager)
     }
 
-    fn spawn(&self, settling: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn(&self, settling: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = self.tasks();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(settling);

@@ -7,20 +7,20 @@ use futures_util::future::join_all;
 
 use super::received::AckReceiver;
 use crate::bridge::deliveries::tracker::SendOutcome;
-use crate::bridge::queues::outgoing::inbox::Acknowledgment;
+use crate::bridge::queues::outgoing::inbox::{Acknowledgment, Verdict};
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::{PREFIX, TRANSACTIONAL_DEAD_LETTERS};
 use crate::bridge::services::stored::{read_id, read_packet, read_user_flags, until_written};
 use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
-use crate::net::{Peer, SettlementHandle};
+use crate::net::Peer;
 use crate::store::{Position, QueueId, SetAside, StoreError};
 
 /// The number of messages that are moved to `sent:` in one commit, so that other writes are not delayed for long.
 const SHIFT_BATCH: usize = 2048;
 
-type FinalAck = (FinalAckBody, MessageClass, Peer, SettlementHandle);
+type FinalAck = (FinalAckBody, MessageClass, Peer, Verdict);
 
 /// What to do with a sent message when its final acknowledgment arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,14 +83,7 @@ impl AckReceiver {
     }
 
     /// Removes the acknowledged messages, or keeps them until their final acknowledgment.
-    async fn on_order_ack(
-        &self,
-        queue: &OutgoingQueue,
-        id: TxSequenceId,
-        number: u32,
-        peer: Peer,
-        verdict: SettlementHandle,
-    ) {
+    async fn on_order_ack(&self, queue: &OutgoingQueue, id: TxSequenceId, number: u32, peer: Peer, verdict: Verdict) {
         let done = queue.sequence().on_order_ack(id, number, self.clock.now());
         if done.is_empty() {
             ignore(peer, MessageClass::ORDER_ACK, "no message is waiting for it");
@@ -142,12 +135,12 @@ impl AckReceiver {
     }
 
     /// Retries a write until it succeeds. The session does not wait for retries: its peer repeats the acknowledgment.
-    async fn persist<F: Future<Output = Result<(), StoreError>>>(
+    pub(super) async fn persist<F: Future<Output = Result<(), StoreError>>>(
         &self,
         queue: &str,
         first: F,
         again: impl FnMut() -> F,
-        verdict: &mut Option<SettlementHandle>,
+        verdict: &mut Option<Verdict>,
     ) {
         let mut hold = |error: &StoreError| {
             if let Some(verdict) = verdict.take() {
@@ -220,7 +213,7 @@ impl AckReceiver {
         // A repeated acknowledgment in the same batch must not dispose of its message twice.
         let mut seen = HashSet::new();
         let found = found.into_iter().map(|(subject, (body, class, peer, verdict))| {
-            if matches!(subject, Ok(None)) {
+            if matches!(subject, Ok(None)) && verdict.0.is_some() {
                 warn_if_negative(body, class, peer);
             }
             (subject.map(|it| it.filter(|it| seen.insert(it.position))), (body, class, peer, verdict))
@@ -268,7 +261,7 @@ impl AckReceiver {
         subject: AckedMessage,
         (body, class): (FinalAckBody, MessageClass),
         peer: Peer,
-        verdict: SettlementHandle,
+        verdict: Verdict,
     ) {
         let AckedMessage { position, fate, .. } = subject;
         if queue.sequence().finish(position.arrival(), self.clock.now()) {

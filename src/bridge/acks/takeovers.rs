@@ -1,63 +1,107 @@
-//! Passes order and final acknowledgments to the routes that resend messages in a sequence from the shared ledger.
+//! Passes acknowledgments to the routes with a shared ledger: those of a sequence that they take over, and the final ones
+//! for messages of other bridges. Several routes can send to one queue, so each one that is interested gets them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::mpsc;
 
+use super::settlement::warn_if_negative;
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId};
-use crate::net::SettlementHandle;
+use crate::net::{Peer, SettlementHandle};
 
-/// The acknowledgments that can wait for a route: a negative one for each open delivery, and some more.
-const CAPACITY: usize = 1 << 17;
+/// An acknowledgment, and a share of its settlement if it is a final one for another bridge.
+pub(crate) type TakenAck = (Acknowledgment, Option<SharedVerdict>);
 
-/// The destination machine and the sequence.
-type Key = (Guid, TxSequenceId);
-
-/// An acknowledgment, and the handle that settles it unless an outgoing queue has that.
-pub(crate) type TakenAck = (Acknowledgment, Option<SettlementHandle>);
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Interest {
+    /// The final acknowledgments for messages that are not from this GUID.
+    FinalAcksExcept(Guid),
+    /// The order acknowledgments of another bridge's sequence.
+    ForeignSequence(TxSequenceId),
+    /// The order and negative final acknowledgments of a sequence that an outgoing queue may use too.
+    OwnSequence(TxSequenceId),
+}
 
 /// Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Takeovers(Arc<Mutex<BTreeMap<Key, Subscriber>>>);
+pub(crate) struct Takeovers(Arc<Mutex<BTreeMap<u64, Subscriber>>>);
 
 #[derive(Debug)]
 struct Subscriber {
+    machine: Guid,
+    interest: Interest,
     acknowledgments: mpsc::Sender<TakenAck>,
-    /// Whether the sequence is this bridge's own, so that an outgoing queue may use it too.
-    is_own: bool,
+}
+
+/// Ends a subscription when it is dropped.
+pub(crate) struct Subscription(Takeovers, u64);
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.0.locked().remove(&self.1);
+    }
+}
+
+/// The acknowledgment is settled once every route has settled its share. If one drops it, Windows sends it again.
+pub(crate) struct SharedVerdict(Option<Arc<Mutex<Option<SettlementHandle>>>>);
+
+impl SharedVerdict {
+    pub(crate) fn settle(mut self) {
+        let last = self.0.take().and_then(Arc::into_inner).and_then(|verdict| verdict.into_inner().ok()?);
+        last.into_iter().for_each(SettlementHandle::rejected);
+    }
+}
+
+impl Drop for SharedVerdict {
+    fn drop(&mut self) {
+        drop(self.0.take().and_then(|verdict| verdict.lock().ok()?.take()));
+    }
 }
 
 impl Takeovers {
-    /// Subscribes to the order and negative final acknowledgments that `machine` sends for a sequence, until the receiver
-    /// is dropped.
-    pub(crate) fn subscribe(&self, machine: Guid, sequence: TxSequenceId, is_own: bool) -> mpsc::Receiver<TakenAck> {
-        let ((acknowledgments, receiver), mut subscribers) = (mpsc::channel(CAPACITY), self.locked());
-        subscribers.retain(|_, subscriber| !subscriber.acknowledgments.is_closed());
-        subscribers.insert((machine, sequence), Subscriber { acknowledgments, is_own });
-        receiver
+    pub(crate) fn subscribe(&self, machine: Guid, interest: Interest, to: mpsc::Sender<TakenAck>) -> Subscription {
+        let mut subscribers = self.locked();
+        let number = subscribers.last_key_value().map_or(0, |(last, _)| last + 1);
+        subscribers.insert(number, Subscriber { machine, interest, acknowledgments: to });
+        Subscription(self.clone(), number)
     }
 
-    /// Returns the handle, unless the acknowledgment belongs to a takeover alone.
-    pub(super) fn offer(
-        &self,
-        acknowledgment: Acknowledgment,
-        machine: Guid,
-        verdict: SettlementHandle,
-    ) -> Option<SettlementHandle> {
-        let subscribers = self.locked();
-        let is_positive = matches!(acknowledgment, Acknowledgment::Final { class: MessageClass::ACK_RECEIVE, .. });
-        let subscriber = subscribers.get(&(machine, acknowledgment.sequence())).filter(|_| !is_positive);
-        let Some((is_own, Ok(permit))) = subscriber.map(|it| (it.is_own, it.acknowledgments.try_reserve())) else {
-            return Some(verdict);
-        };
-        let (taken, left) = if is_own { (None, Some(verdict)) } else { (Some(verdict), None) };
-        permit.send((acknowledgment, taken));
-        left
+    /// Returns the handle, unless the acknowledgment is for another bridge and a route has taken it.
+    pub(super) fn offer(&self, ack: Acknowledgment, peer: Peer, verdict: SettlementHandle) -> Option<SettlementHandle> {
+        let (subscribers, mut is_foreign, mut relays) = (self.locked(), false, Vec::new());
+        for subscriber in subscribers.values().filter(|it| it.machine == peer.queue_manager) {
+            // A route that lags this far repeats its last message, and so gets another order acknowledgment.
+            let pass_on = || drop(subscriber.acknowledgments.try_send((ack, None)));
+            match (subscriber.interest, ack) {
+                (Interest::FinalAcksExcept(own), Acknowledgment::Final { body, .. }) if body.message.source != own => {
+                    relays.push(&subscriber.acknowledgments);
+                }
+                (Interest::ForeignSequence(sequence), Acknowledgment::Order { id, .. }) if id == sequence => {
+                    is_foreign = true;
+                    pass_on();
+                }
+                (_, Acknowledgment::Final { class: MessageClass::ACK_RECEIVE, .. }) => {}
+                (Interest::OwnSequence(sequence), _) if ack.sequence() == sequence => pass_on(),
+                _ => {}
+            }
+        }
+        match ack {
+            Acknowledgment::Order { .. } if is_foreign => verdict.rejected(),
+            Acknowledgment::Final { body, class } if !relays.is_empty() => {
+                warn_if_negative(body, class, peer);
+                let shares = std::iter::repeat_n(Arc::new(Mutex::new(Some(verdict))), relays.len());
+                for (route, share) in relays.into_iter().zip(shares) {
+                    drop(route.try_send((ack, Some(SharedVerdict(Some(share))))));
+                }
+            }
+            Acknowledgment::Order { .. } | Acknowledgment::Final { .. } => return Some(verdict),
+        }
+        None
     }
 
-    fn locked(&self) -> MutexGuard<'_, BTreeMap<Key, Subscriber>> {
+    fn locked(&self) -> MutexGuard<'_, BTreeMap<u64, Subscriber>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,6 +6,7 @@
 mod admission;
 mod lookahead;
 mod progress;
+mod roster;
 mod sharing;
 mod takeover;
 #[cfg(test)]
@@ -102,6 +103,8 @@ pub(crate) enum Event<P> {
     Sharing(SharingEvent),
     /// A message can't be translated yet for its resend.
     ResendDeferred(Box<TranslationJob>),
+    /// The channel has to make way for another with the same settings.
+    Reopen,
     Stop,
 }
 
@@ -140,6 +143,8 @@ pub(crate) enum CloseReason {
     Overflow(DroppedDeliveries),
     /// Consume again at once, with this prefetch.
     Resized(u16),
+    /// Consume again at once.
+    Reopened,
 }
 
 impl CloseReason {
@@ -277,6 +282,10 @@ impl<P> Consumer<P> {
         self.channel
     }
 
+    pub(crate) const fn sharing(&mut self) -> Option<&mut Sharing> {
+        self.sharing.as_mut()
+    }
+
     pub(crate) const fn is_draining(&self) -> bool {
         self.end.is_some()
     }
@@ -375,6 +384,7 @@ impl<P> Consumer<P> {
                 }
             }
             Event::ResendDeferred(job) => self.drain(CloseReason::Blocked(BlockReason::Deferred(job)), tracker, now),
+            Event::Reopen => self.drain(CloseReason::Reopened, tracker, now),
             Event::Stop => self.drain(CloseReason::Stopped, tracker, now),
         }
     }
@@ -511,7 +521,10 @@ impl<P> Consumer<P> {
 
     fn drain(&mut self, end: CloseReason, tracker: &mut DeliveryTracker, now: Moment) {
         self.note_first_open(tracker);
-        let can_complete = matches!(end, CloseReason::Stopped | CloseReason::Blocked(_) | CloseReason::Resized(_));
+        let can_complete = matches!(
+            end,
+            CloseReason::Stopped | CloseReason::Blocked(_) | CloseReason::Resized(_) | CloseReason::Reopened
+        );
         self.end = Some((end, if can_complete { now + self.options.drain_timeout } else { now }));
         tracker.drain_channel(self.channel);
     }
@@ -542,7 +555,10 @@ impl<P> Consumer<P> {
 
     fn stalled_at(&self, tracker: &DeliveryTracker) -> Option<Moment> {
         let is_confirmed = self.options.channel.settle_after.is_none();
-        tracker.waiting_since(self.channel).filter(|_| is_confirmed).map(|since| since + STALL_TIMEOUT)
+        // A takeover keeps its deliveries. Without them, nothing would ask the destination for an acknowledgment.
+        let may_stall = is_confirmed && !self.sharing.as_ref().is_some_and(Sharing::is_taking_over);
+        let taken_over_at = self.sharing.as_ref().map_or(Moment::ZERO, |sharing| sharing.taken_over_at);
+        tracker.waiting_since(self.channel).filter(|_| may_stall).map(|since| since.max(taken_over_at) + STALL_TIMEOUT)
     }
 
     const fn begin_storing(&mut self, prepared_message: &PreparedMessage<P>) {

@@ -10,6 +10,7 @@ mod queue_watch;
 mod request;
 mod resending;
 mod returns;
+mod rivals;
 mod shared_ledger;
 mod unblocking;
 mod unsendable;
@@ -27,10 +28,11 @@ pub(crate) use self::factory::ConsumerFactory;
 use self::prefetch::Prefetch;
 use self::preparation::Packet;
 use self::returns::{NO_ACKNOWLEDGMENT, Returns};
+use self::rivals::Rivals;
 use self::shared_ledger::LedgerLink;
 use self::unblocking::describe;
 use super::consumer::{CloseReason, ConsumerOptions, Event, Sharing};
-use crate::bridge::acks::takeovers::Takeovers;
+use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::deliveries::tracker::ChannelOptions;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::decryptor::BodyDecryptor;
@@ -45,6 +47,7 @@ use crate::bridge::routes::admission::Admission;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
+use crate::bridge::routes::sharing::SharingView;
 use crate::bridge::services::Services;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::disk_watch::DISK_HUNG;
@@ -67,7 +70,9 @@ pub(crate) struct ConsumerTask {
     protector: MessageProtector,
     decryptor: BodyDecryptor,
     rollback: RollbackGuard,
-    takeovers: Takeovers,
+    ack_receiver: Arc<AckReceiver>,
+    bridge_name: String,
+    process: u64,
     deliveries: Deliveries,
     requests: Requests,
     admission: Arc<Admission>,
@@ -80,12 +85,13 @@ pub(crate) struct ConsumerTask {
     unsendable: RefusedQueue,
     /// The number of the outgoing queue that the last message went to; 0 before the first.
     last_queue: AtomicU32,
-    /// How often in a row the destination has closed the session of a takeover at once.
-    rejected_takeovers: AtomicU32,
 }
 
-/// An open channel, with its prefetch, and the route's shared ledger if it has one.
-type OpenChannel = (Box<dyn Inlet>, Prefetch, Option<(Sharing, LedgerLink)>);
+/// What a channel begins with. A route with a shared ledger opens its inlet when it is its turn.
+enum OpenChannel {
+    Alone(Box<dyn Inlet>),
+    Shared(Box<(Sharing, LedgerLink)>),
+}
 
 impl ConsumerTask {
     /// Runs until `stop`, and then until the messages that were sent are settled.
@@ -98,17 +104,19 @@ impl ConsumerTask {
             self.note_queue(queue);
         }
         let (mut backoff, mut last_end, mut prefetch, mut returns) = (Backoff::new(), None, None, Returns::default());
+        let mut rivals = Rivals::default();
         loop {
             let channel = tokio::select! {
                 biased;
                 () = stop.requested() => break,
                 channel = self.open(last_end, &mut prefetch, &mut returns, &mut backoff) => channel,
             };
-            let (end, returned) = self.consume(channel, &mut backoff, &mut stop).await;
+            let (end, returned) = self.consume(channel, &mut rivals, &mut backoff, &mut stop).await;
             returns.on_close(&end, returned);
             last_end = Some(end);
         }
         self.deliveries.with(|tracker, now| tracker.on_route_stopped(source, now));
+        *self.route.sharing.view() = SharingView::default();
         self.services.states.set(&config.name, RouteState::Stopped);
     }
 
@@ -119,9 +127,11 @@ impl ConsumerTask {
         last_prefetch: &mut Option<u16>,
         returns: &mut Returns,
         backoff: &mut Backoff,
-    ) -> OpenChannel {
+    ) -> (OpenChannel, Prefetch) {
         let config = &self.route.config;
-        self.route.counters.wait.begin(Some(Awaited::Answer), self.services.clock.now());
+        if !matches!(last_end, Some(CloseReason::Reopened)) {
+            self.route.counters.wait.begin(Some(Awaited::Answer), self.services.clock.now());
+        }
         let (cause, mut has_waited) = match &last_end {
             Some(CloseReason::Lost(reason)) => (Some(reason.as_str()), reason == DISK_HUNG),
             Some(CloseReason::Unreachable(reason)) => (Some(reason.as_str()), true),
@@ -143,7 +153,7 @@ impl ConsumerTask {
             Some(CloseReason::Resized(wanted)) => Some(wanted),
             _ => None,
         };
-        if last_end.is_some() && wanted.is_none() {
+        if !matches!(last_end, None | Some(CloseReason::Resized(_) | CloseReason::Reopened)) {
             self.services.clock.sleep(backoff.step((self.services.chance)())).await;
         }
         let prefetch = self.ask_broker(last_end.as_ref(), Box::pin(self.next_prefetch(*last_prefetch, wanted))).await;
@@ -157,14 +167,19 @@ impl ConsumerTask {
             self.connections.wait_until_reachable(destination, |reason| self.fail(reason)).await;
         }
         let opening = async {
-            let shared = match self.route.ledger() {
-                Some(name) => Some(Box::pin(self.open_ledger(name, backoff)).await),
-                None => None,
-            };
-            let (route, address) = (config.name.clone(), config.from.queue.clone());
-            (self.connector.inlet(InletOptions { route, address, prefetch: prefetch.count }).await, prefetch, shared)
+            match self.route.ledger().zip(self.required_destination()) {
+                Some((name, destination)) => {
+                    OpenChannel::Shared(Box::new(Box::pin(self.open_ledger(name, destination, backoff)).await))
+                }
+                None => OpenChannel::Alone(self.inlet(prefetch).await),
+            }
         };
-        self.ask_broker(last_end.as_ref(), Box::pin(opening)).await
+        (self.ask_broker(last_end.as_ref(), Box::pin(opening)).await, prefetch)
+    }
+
+    fn inlet(&self, prefetch: Prefetch) -> BoxFuture<'_, Box<dyn Inlet>> {
+        let (route, address) = (self.route.config.name.clone(), self.route.config.from.queue.clone());
+        self.connector.inlet(InletOptions { route, address, prefetch: prefetch.count })
     }
 
     /// Waits for the broker. After a minute of that, a failure of the destination or the disk no longer explains the wait,
@@ -270,7 +285,7 @@ impl ConsumerTask {
 }
 
 /// Waits for a future, and then removes it. Never resolves without one. Cancel safe.
-async fn completion<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
+async fn completion<T>(future: &mut Option<BoxFuture<'_, T>>) -> T {
     let Some(pending) = future else { return std::future::pending().await };
     let output = pending.await;
     *future = None;

@@ -97,8 +97,7 @@ impl Deliveries {
                     event = "copies_discarded",
                     queue = self.0.store.queue_name(queue),
                     count,
-                    "discarded local copies of messages that, by the shared ledger, are still in the broker or were \
-                     sent by another bridge"
+                    "discarded local copies of messages that, by the shared ledger, were left to the broker"
                 ),
                 Action::ReportExpired(count) => tracing::info!(
                     event = "delivery_records_expired",

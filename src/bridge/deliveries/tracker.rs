@@ -98,6 +98,8 @@ pub(crate) struct DeliveryTracker {
     discarded: BTreeMap<RowKey, bool>,
     /// Those of `discarded` that the tracker itself removes, because the broker still has their messages.
     withdrawn: BTreeSet<RowKey>,
+    /// Those of `discarded` that another bridge may have delivered.
+    copies: Vec<(RowKey, EntryNumber)>,
     channels: BTreeMap<ChannelId, Channel>,
     sources: BTreeMap<Source, RouteRecord>,
     /// The configured routes that have a shared ledger, once they are known.

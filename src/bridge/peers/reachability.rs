@@ -6,16 +6,21 @@ use std::time::Duration;
 use super::connections::Connections;
 use super::locator::known_machine;
 use crate::mqqb::wire::{FormatName, Guid};
+use crate::net::Peer;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a route's first message waits to learn the GUID of its destination.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Connections {
-    /// Resolves once a session with the destination is open.
-    pub(crate) async fn wait_until_reachable(&self, name: &FormatName, on_failure: impl Fn(String)) {
+    /// Resolves to the destination's machine, once a session with it is open.
+    pub(crate) async fn wait_until_reachable(&self, name: &FormatName, on_failure: impl Fn(String)) -> Peer {
         let mut addresses = self.locator.changes();
-        while let Err(error) = self.open(&self.locator.session_key(name), name).await {
+        loop {
+            let error = match self.open(&self.locator.session_key(name), name).await {
+                Ok(session) => return session.peer(),
+                Err(error) => error,
+            };
             on_failure(unreachable(&error.reason));
             tokio::select! {
                 () = self.clock.sleep_until(error.again_at) => {}

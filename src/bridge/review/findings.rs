@@ -1,6 +1,6 @@
 //! The settings of a broker that would lose or stall the messages of a route.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use connector_management::{Keys, Queue, Reach, Topology};
 
@@ -28,6 +28,8 @@ pub(super) struct Findings<'a> {
     topology: &'a Topology,
     ignore_queues: &'a [String],
     by_key: BTreeMap<String, Finding>,
+    /// The routes with a queue that discards messages, even if that is intended.
+    discarding: BTreeSet<String>,
 }
 
 /// What follows from a setting, and what to do.
@@ -67,13 +69,17 @@ const CONSUMER_TIMEOUT: Advice = Advice {
     remedy: "lower from.settle_after, or raise the timeout",
 };
 const COMPETING: Advice = Advice {
-    effect: "transactional messages can reach Windows out of order or twice",
+    effect: "messages can reach Windows out of order or twice",
     remedy: "create the queue anew with x-single-active-consumer",
 };
 
 impl<'a> Findings<'a> {
     pub(super) const fn new(topology: &'a Topology, ignore_queues: &'a [String]) -> Self {
-        Self { topology, ignore_queues, by_key: BTreeMap::new() }
+        Self { topology, ignore_queues, by_key: BTreeMap::new(), discarding: BTreeSet::new() }
+    }
+
+    pub(super) fn discards(&self, route: &str) -> bool {
+        self.discarding.contains(route)
     }
 
     /// Returns the findings, those that stop routes first.
@@ -128,8 +134,8 @@ impl<'a> Findings<'a> {
                 format!("has a consumer timeout of {}, within from.settle_after", exact_span(timeout.as_secs()));
             self.about(queue, &route.name, &cause, CONSUMER_TIMEOUT);
         }
-        let is_shared = options.ledger.is_some() || queue.consumer_tags().len() > 1;
-        if is_shared && route.to.delivery == Some(Delivery::Transactional) && !queue.has_single_active_consumer() {
+        let has_rivals = queue.consumer_tags().len() > 1 && route.to.delivery == Some(Delivery::Transactional);
+        if (has_rivals || options.expects_other_bridges()) && !queue.has_single_active_consumer() {
             self.about(queue, &route.name, "serves several bridges or consumers at once", COMPETING);
         }
     }
@@ -137,12 +143,12 @@ impl<'a> Findings<'a> {
     /// `keys` are the routing keys of the queue's messages.
     fn of_queue(&mut self, route: &str, queue: &Queue, keys: &Keys) {
         if queue.is_temporary() {
-            self.about(queue, route, "is temporary", TEMPORARY);
+            self.about_loss(queue, route, "is temporary", TEMPORARY);
         } else if !queue.is_durable() {
-            self.about(queue, route, "is not durable", NOT_DURABLE);
+            self.about_loss(queue, route, "is not durable", NOT_DURABLE);
         }
         if let Some(time) = queue.expires() {
-            self.about(
+            self.about_loss(
                 queue,
                 route,
                 &format!("is deleted after {} without a consumer", exact_span(time.as_secs())),
@@ -153,20 +159,25 @@ impl<'a> Findings<'a> {
             return;
         }
         if queue.drops_head() {
-            self.about(queue, route, "has a length limit with drop-head, and keeps no dead letters", DROP_HEAD);
+            self.about_loss(queue, route, "has a length limit with drop-head, and keeps no dead letters", DROP_HEAD);
         }
         if let Some(time) = queue.message_ttl() {
             let cause = format!("has a message TTL of {}, and keeps no dead letters", exact_span(time.as_secs()));
-            self.about(queue, route, &cause, TTL);
+            self.about_loss(queue, route, &cause, TTL);
         }
         if let Some(limit) = queue.delivery_limit() {
-            self.about(
+            self.about_loss(
                 queue,
                 route,
                 &format!("has a delivery limit of {limit}, and keeps no dead letters"),
                 DELIVERY_LIMIT,
             );
         }
+    }
+
+    fn about_loss(&mut self, queue: &Queue, route: &str, cause: &str, advice: Advice) {
+        self.discarding.insert(route.to_owned());
+        self.about(queue, route, cause, advice);
     }
 
     /// A dead-letter exchange that is missing or leads nowhere keeps nothing. Nor does one that leads back to the queue,

@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use connector_api::Secret;
-use connector_management::{Client, Login, ReadError, Topology};
+use connector_management::{Client, Login, Queue, ReadError, Topology};
 
 pub(crate) use self::findings::Finding;
 use self::findings::Findings;
+use crate::config::promise::{BrokerFacts, Promise};
+use crate::config::reply_to::queue_name;
 use crate::config::{ManagementConfig, ReturnOptions, ReturnRoute, Route, RouteOptions};
 
 /// Generous, because a broker with tens of thousands of queues takes seconds to list them.
@@ -25,6 +27,7 @@ pub(crate) struct Review {
     pub(crate) findings: Vec<Finding>,
     /// For each route to the broker, why it must wait for each confirm to keep its order, if it must.
     pub(crate) waits: BTreeMap<String, Option<String>>,
+    pub(crate) promises: BTreeMap<String, Promise>,
 }
 
 /// Why the management API could not be read.
@@ -75,17 +78,30 @@ impl Review {
         to_msmq: impl Iterator<Item = (&'a ReturnRoute, &'a ReturnOptions)>,
     ) -> Self {
         let (mut findings, mut waits) = (Findings::new(topology, ignore_queues), BTreeMap::new());
+        let mut promises = BTreeMap::new();
         for (route, options) in from_msmq {
             let target = route.exchange_and_keys();
             let reach = target.as_ref().map(|(exchange, keys)| topology.reach(exchange, keys));
             if let Some(((exchange, keys), reach)) = target.as_ref().zip(reach.as_ref()) {
                 findings.of_target((route, options), (exchange, keys), reach);
             }
-            waits.insert(route.name.clone(), order::why_wait(route, options, reach.as_ref()));
+            let why_wait = order::why_wait(route, options, reach.as_ref());
+            let (never_rejects, discards) = (why_wait.is_none(), findings.discards(&route.name));
+            let facts = BrokerFacts { never_rejects, discards, ..BrokerFacts::default() };
+            promises.insert(route.name.clone(), route.promise(options, facts));
+            waits.insert(route.name.clone(), why_wait);
         }
         for (route, options) in to_msmq {
             findings.of_source(route, options);
+            let has_single_active_consumer =
+                topology.queue(&queue_name(&route.from.queue)).is_some_and(Queue::has_single_active_consumer);
+            let facts = BrokerFacts {
+                has_single_active_consumer,
+                discards: findings.discards(&route.name),
+                never_rejects: false,
+            };
+            promises.insert(route.name.clone(), route.promise(options, facts));
         }
-        Self { findings: findings.into_sorted(), waits }
+        Self { findings: findings.into_sorted(), waits, promises }
     }
 }

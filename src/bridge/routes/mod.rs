@@ -17,6 +17,7 @@ pub(super) mod rejection;
 pub(super) mod replies;
 pub(super) mod return_entry;
 mod settings;
+pub(super) mod sharing;
 pub(super) mod space;
 mod table;
 

@@ -3,7 +3,10 @@ use std::time::Duration;
 
 use connector_api::QueueDeclaration;
 
-use crate::config::{Acknowledge, BodyWriting, Options, PriorityRule, ReplyOptions, ReturnOptions, ReturnRoute};
+use super::sharing::SharingState;
+use crate::config::{
+    Acknowledge, BodyWriting, Delivery, Destination, Options, PriorityRule, ReplyOptions, ReturnOptions, ReturnRoute,
+};
 use crate::telemetry::RouteCounters;
 
 /// The runtime state of a route from a broker to MSMQ.
@@ -15,6 +18,7 @@ pub(crate) struct ReturnEntry {
     pub(crate) options: ReturnOptions,
     /// The route's counters.
     pub(crate) counters: Arc<RouteCounters>,
+    pub(crate) sharing: Arc<SharingState>,
 }
 
 impl ReturnEntry {
@@ -22,7 +26,9 @@ impl ReturnEntry {
     pub(crate) fn new(config: ReturnRoute, options: &Options, before: &[Arc<Self>]) -> Self {
         let previous = before.iter().find(|entry| entry.config.name == config.name);
         let options = options.return_route(&config.name);
-        Self { counters: previous.map(|entry| Arc::clone(&entry.counters)).unwrap_or_default(), config, options }
+        let (counters, sharing) =
+            previous.map(|it| (Arc::clone(&it.counters), Arc::clone(&it.sharing))).unwrap_or_default();
+        Self { config, options, counters, sharing }
     }
 
     /// Returns whether `options` leave this route's own unchanged.
@@ -48,6 +54,12 @@ impl ReturnEntry {
     /// `from.ledger`.
     pub(crate) fn ledger(&self) -> Option<&str> {
         self.options.ledger.as_deref()
+    }
+
+    /// Returns whether a second bridge on the route's queue would weaken its promise in a way that `shared` prevents.
+    pub(crate) fn needs_queue_alone(&self) -> bool {
+        let needs_ledger = self.config.to.delivery == Some(Delivery::Transactional) && self.ledger().is_none();
+        (needs_ledger || self.acknowledge() != Acknowledge::Confirmed) && self.config.to.queue != Destination::ReplyTo
     }
 
     /// `to.message_id = "keep"`.

@@ -102,17 +102,12 @@ impl Bridge {
         let connections = Arc::new(Connections { pool, locator, clock, own: guid, pulled_guids });
         ack_receiver.connections.get_or_init(|| Arc::downgrade(&connections));
         let senders = SenderTasks::start(queues.sender_context(&services, &connections, manager, drain), opened);
-        let outbound = OutboundTasks {
-            senders,
-            connections: Arc::clone(&connections),
-            ack_receiver,
-            timeout: manager.shutdown_timeout,
-        };
+        let outbound = OutboundTasks { senders, connections, ack_receiver, timeout: manager.shutdown_timeout };
 
         let RoutingLayer { route_services, routes, own_queues, admission, locator, .. } = routing;
         let keys = KeySlots { decryptor: route_services.opener.clone(), protector: route_services.sealer.clone() };
         let (active_routes, reconnects) = (Reloadable::<ActiveRoutes>::default(), Reconnects::default());
-        let consumers = queues.consumers(&services, connections, &keys, own_queues, manager);
+        let consumers = queues.consumers(&services, &outbound, &keys, own_queues, manager);
         let internal = queues.admin(&config, consumers.clone(), checker.clone(), active_routes.clone(), stop);
         let view = Arc::new(BridgeView::new(BridgeViewParts {
             name: manager.name.clone(),
@@ -226,7 +221,6 @@ struct QueueLayer {
     requests: Requests,
     outgoing: OutgoingQueues,
     acknowledger: Acknowledger,
-    takeovers: Takeovers,
 }
 
 impl QueueLayer {
@@ -258,17 +252,7 @@ impl QueueLayer {
         };
         let refused_quota = options.refused_quota(store.quota());
         Ok((
-            Self {
-                rollback,
-                dead_letters,
-                refused_quota,
-                system_queues,
-                deliveries,
-                requests,
-                outgoing,
-                acknowledger,
-                takeovers: Takeovers::default(),
-            },
+            Self { rollback, dead_letters, refused_quota, system_queues, deliveries, requests, outgoing, acknowledger },
             opened,
         ))
     }
@@ -283,7 +267,7 @@ impl QueueLayer {
             system_queues: self.system_queues.clone(),
             deliveries: self.deliveries.clone(),
             balances: services.balances.clone(),
-            takeovers: self.takeovers.clone(),
+            takeovers: Takeovers::default(),
             tasks: Mutex::default(),
         })
     }
@@ -325,7 +309,7 @@ impl QueueLayer {
     fn consumers(
         &self,
         services: &Arc<Services>,
-        connections: Arc<Connections>,
+        outbound: &OutboundTasks,
         keys: &KeySlots,
         own_queues: Reloadable<OwnQueues>,
         manager: &QueueManagerConfig,
@@ -333,11 +317,13 @@ impl QueueLayer {
         ConsumerFactory {
             services: Arc::clone(services),
             outgoing: self.outgoing.clone(),
-            connections,
+            connections: Arc::clone(&outbound.connections),
             protector: keys.protector.clone(),
             decryptor: keys.decryptor.clone(),
             rollback: self.rollback.clone(),
-            takeovers: self.takeovers.clone(),
+            ack_receiver: Arc::clone(&outbound.ack_receiver),
+            name: manager.name.clone(),
+            process: (services.chance)().to_bits(),
             deliveries: self.deliveries.clone(),
             requests: self.requests.clone(),
             admission: Arc::clone(&self.acknowledger.admission),

@@ -12,6 +12,7 @@ mod redaction;
 pub(super) mod refusals;
 pub(super) mod report;
 mod route_health;
+pub(super) mod sharing;
 pub(super) mod snapshot;
 mod summary;
 

@@ -1,9 +1,11 @@
 //! The part of `check --online` that reads a broker's management API.
 
+use serde_json::{Map, Value, json};
+
 use crate::bridge::review::{self, Review};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::write_escaped;
-use crate::config::{Accepts, Problem, Settings, Severity};
+use crate::config::{Problem, Settings, Severity};
 
 /// Fails if the API can't be read, or a route can deliver nothing. Other settings may be intended, and are only
 /// warnings.
@@ -11,6 +13,7 @@ pub(super) async fn check(
     config: &Settings,
     connector: &str,
     context: &mut CommandContext<'_>,
+    found: &mut Map<String, Value>,
 ) -> (Exit, Vec<Problem>) {
     let Some(management) = config.options.management.get(connector) else { return (Exit::Done, Vec::new()) };
     let topology = match review::read(management).await {
@@ -24,7 +27,7 @@ pub(super) async fn check(
     let from_msmq: Vec<_> = from_msmq.map(|route| (route, config.options.route(&route.name))).collect();
     let to_msmq = config.return_routes.iter().filter(|route| route.from.connector == connector);
     let to_msmq: Vec<_> = to_msmq.map(|route| (route, config.options.return_route(&route.name))).collect();
-    let Review { findings, waits } = Review::new(
+    let Review { findings, waits, promises } = Review::new(
         &topology,
         &management.ignore_queues,
         from_msmq.iter().map(|(route, options)| (*route, options)),
@@ -32,14 +35,20 @@ pub(super) async fn check(
     );
     let _ = writeln!(context.out, "connector {connector}: read bindings and policies from {}", management.url);
     for (route, options) in &from_msmq {
-        let is_ordered =
-            route.to.strict_order || options.transactional_order && route.from.accepts != Accepts::NonTransactional;
-        if let Some(Some(why)) = waits.get(&route.name).filter(|_| is_ordered) {
+        if let Some(Some(why)) = waits.get(&route.name).filter(|_| route.is_ordered(options)) {
             let _ = write_escaped!(
                 context.out,
                 "route {}: waits for each confirm to keep its order, because {why}",
                 route.name
             );
+        }
+    }
+    for (route, promise) in promises {
+        if let Some(known) =
+            found.get_mut("promises").and_then(|all| all.get_mut(&route)).filter(|it| **it != json!(promise))
+        {
+            let _ = write_escaped!(context.out, "route {route}: promise with this broker: {promise}");
+            *known = json!(promise);
         }
     }
     let (mut exit, mut problems) = (Exit::Done, Vec::new());

@@ -3,6 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use connector_api::Connector;
+use futures_util::FutureExt;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
@@ -19,7 +21,7 @@ const LEDGER: &str = "out.ledger";
 /// Returns two bridges for one broker.
 fn bridges(destination: &str) -> [Setup; 2] {
     thread_log::install();
-    let back = route(destination, "acknowledge = 'confirmed'\nledger = 'out.ledger'", "delivery = 'transactional'");
+    let back = format!("shared = true\n{}", route(destination, "", "delivery = 'transactional'"));
     let [first, mut second] =
         ["bridge01", "bridge02"].map(|name| Builder::in_process().name(name).impatient().route("back", &back).build());
     first.system.single_active_consumer("out");
@@ -82,7 +84,6 @@ async fn a_standby_completes_what_a_killed_bridge_has_sent_and_the_returned_brid
     assert!(logged("takeover_finished").await.contains(&first.guid.to_string()));
 
     let returned = start(&first).await;
-    logged("copies_discarded").await;
     standby.bridge.stop().await.unwrap();
     put(&first, 601..=610);
     assert_eq!(wait_for_arrivals(&first, &windows, 610).await, (1..=610).collect::<Vec<_>>());
@@ -136,18 +137,52 @@ async fn a_message_that_is_refused_during_a_takeover_is_sent_again_as_the_bridge
 }
 
 #[tokio::test]
-async fn a_takeover_without_an_answer_is_repeated_and_then_ends_with_a_warning() {
+async fn a_takeover_without_an_answer_is_repeated_until_it_gets_one() {
     let (machine, setup, bridge, sent) = taken_over("silent").await;
-    let is_own = |message: &UserMessage| message.id().source == setup.guid;
-    while !machine.inbox.messages().iter().any(is_own) {
-        assert!(machine.inbox.messages().len() < 50, "the takeover does not end");
+    let count = |id| machine.inbox.messages().iter().filter(|message| message.id() == id).count();
+    while count(sent[2].id()) < 20 {
+        assert!(machine.inbox.messages().iter().all(|message| message.id().source != setup.guid));
         pass(Duration::from_millis(500)).await;
     }
-    let count = |id| machine.inbox.messages().iter().filter(|message| message.id() == id).count();
-    assert!(count(sent[2].id()) > count(sent[0].id()));
-    assert!(logged("takeover_failed").await.contains("count=3"));
-    until("all are sent", || machine.inbox.messages().into_iter().filter(is_own).count() == 3).await;
+    send_as(machine.guid, bridge.address, &[order_ack(machine.guid, &setup, &sent[2])]).await;
+    assert!(logged("takeover_finished").await.contains("count=3"));
     bridge.crash().await;
+}
+
+/// Routes to one queue share a sequence. The crash comes before the first one's ledger has its acknowledgment.
+#[tokio::test]
+async fn one_order_acknowledgment_ends_the_takeovers_of_two_routes() {
+    let mut machine = FakeQueueManager::new("common");
+    machine.switch_on().await;
+    let [first, second] = bridges(&machine.queue("q"));
+    first.system.declare("other");
+    first.system.replace_stream("other.ledger", Vec::new());
+    for setup in [&first, &second] {
+        setup.know(&[&machine]);
+        let route = std::fs::read_to_string(setup.path().join("routes/back.toml")).unwrap();
+        setup.write("routes/other.toml", route.replace("'out'", "'other'").replace("\"out\"", "\"other\""));
+    }
+    let active = start(&first).await;
+    put(&first, 1..=3);
+    let last = machine.wait_for(3).await.remove(2);
+    let connector = first.system.connector("reader");
+    let mut reader = connector.stream("reader", LEDGER).await.unwrap();
+    let entries: Vec<_> = std::iter::from_fn(|| reader.next().now_or_never()?.ok()).collect();
+    first.system.lose_settlements(true);
+    send_as(machine.guid, active.address, &[order_ack(machine.guid, &first, &last)]).await;
+    first.system.put("other", identified(4));
+    let last = machine.wait_for(4).await.remove(3);
+    active.crash().await;
+    first.system.lose_settlements(false);
+    first.system.replace_stream(LEDGER, entries);
+
+    let standby = start(&second).await;
+    machine.wait_for(8).await;
+    send_as(machine.guid, standby.address, &[order_ack(machine.guid, &second, &last)]).await;
+    let left = |queue| first.system.waiting(queue) + first.system.unsettled(queue);
+    until("both routes have settled", || left("out") + left("other") == 0).await;
+    assert!(machine.inbox.messages().iter().all(|message| message.id().source == first.guid));
+    standby.bridge.stop().await.unwrap();
 }
 
 #[tokio::test]
@@ -165,7 +200,7 @@ async fn a_ledger_that_is_missing_unreadable_or_emptied_stops_the_route_with_a_r
     bridge.bridge.stop().await.unwrap();
 
     let file = setup.path().join("routes/back.toml");
-    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace(LEDGER, "second")).unwrap();
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("[to]", "ledger = 'second'\n[to]")).unwrap();
     let bridge = setup.start().await;
     assert!(logged("NOT_FOUND").await.contains("declare = true"));
     assert_eq!((setup.system.waiting("out"), windows.state().highest), (1, 1));

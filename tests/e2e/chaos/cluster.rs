@@ -47,6 +47,7 @@ fn any_bridge_may_die_with_its_disk_and_any_node_may_fail() {
         seeds().for_each(|seed| to_msmq::cluster::run(&cluster, seed));
     }
     crate::swarm::stalls::a_standby_whose_node_was_cut_off_takes_over_at_once(&cluster);
+    crate::swarm::sharing::a_bridge_whose_node_has_no_replica_reads_the_ledger_on_another(&cluster);
 }
 
 fn to_amqp(cluster: &PrivateCluster) {

@@ -52,7 +52,7 @@ impl World<'_> {
             found
                 .and_then(|()| self.read_dead_letters(index, &mut findings))
                 .map_err(|it| Violation::Loss(index, it))?;
-            findings.judge(index, &self.routes[index].messages, self.routes[index].promise)?;
+            findings.judge(index, &self.routes[index].messages, &self.routes[index].promise)?;
         }
         Ok(())
     }
@@ -116,7 +116,7 @@ impl World<'_> {
 }
 
 impl Findings {
-    fn judge(&self, route: usize, messages: &[Message], promise: Promise) -> Result<(), Violation> {
+    fn judge(&self, route: usize, messages: &[Message], promise: &Promise) -> Result<(), Violation> {
         let is_ordinary =
             |number: u32| messages[place_of(number).1].kind == Kind::Ordinary && !self.refused.contains(&number);
         let (mut seen, mut highest, mut repeated, mut overtaken) = (BTreeSet::new(), 0, Vec::new(), Vec::new());
@@ -135,15 +135,15 @@ impl Findings {
         let is_missing = |number: &u32| {
             let copies = self.arrived.iter().filter(|it| *it == number).take(2);
             let is_delivered = seen.contains(number) && (!self.refused.contains(number) || copies.count() > 1);
-            let may_be_kept = !is_ordinary(*number) && (promise.may_lose_kept || self.kept.contains(number));
-            let may_be_dropped = promise.may_lose_reused_ids && has_msmq_id(*number);
+            let may_be_kept = !is_ordinary(*number) && (promise.may_lose_kept() || self.kept.contains(number));
+            let may_be_dropped = promise.may_lose_reused_ids() && has_msmq_id(*number);
             !is_delivered && !may_be_kept && !may_be_dropped && !self.accounted_for.contains(number)
         };
         let missing: Vec<_> = messages.iter().map(|message| message.number).filter(is_missing).collect();
-        if !missing.is_empty() && !promise.may_lose {
+        if !missing.is_empty() && !promise.may_lose() {
             let (refused, kept) = (self.refused.contains(&missing[0]), self.kept.contains(&missing[0]));
             let fate = if refused {
-                REFUSED
+                "refused by Windows, and neither kept nor discarded"
             } else if kept {
                 "kept without a reason"
             } else {
@@ -151,17 +151,15 @@ impl Findings {
             };
             return Err(Violation::Loss(route, format!("{fate}: {}", ranges(&missing))));
         }
-        if !repeated.is_empty() && !promise.may_repeat {
+        if !repeated.is_empty() && !promise.may_repeat() {
             return Err(Violation::Duplicates(route, ranges(&repeated)));
         }
-        if !overtaken.is_empty() && !promise.may_reorder {
+        if !overtaken.is_empty() && !promise.may_reorder() {
             return Err(Violation::Order(route, ranges(&overtaken)));
         }
         Ok(())
     }
 }
-
-pub(super) const REFUSED: &str = "refused by Windows, and neither kept nor discarded";
 
 fn labels(rows: &[Value]) -> Vec<u32> {
     rows.iter().filter_map(|row| number_of(row["label"].as_str()?)).collect()
@@ -187,7 +185,7 @@ fn the_audit_finds_what_the_promise_does_not_permit() {
     let judge = |arrived: &[u32], kept: &[u32], refused: &[u32]| {
         let (kept, refused) = (kept.iter().copied().collect(), refused.iter().copied().collect());
         let findings = Findings { arrived: arrived.to_vec(), kept, refused, ..Findings::default() };
-        findings.judge(0, &messages, Promise::default())
+        findings.judge(0, &messages, &Promise::default())
     };
     assert!(judge(&[1, 2], &[3], &[]).is_ok() && judge(&[1, 2, 3], &[2], &[2]).is_ok());
     for (arrived, kept, refused) in [(&[1, 2][..], &[][..], &[][..]), (&[1, 3], &[2], &[]), (&[1, 2, 3], &[], &[2])] {

@@ -10,8 +10,7 @@ fn drains(backlog: (u32, usize)) {
         world.send(0, vec![(backlog.1, super::message::Kind::Ordinary); backlog.0 as usize]);
         let queue = world.routes[0].names.queue(Settings::SHARED);
         let template = include_str!("../../../config/examples/cluster/routes/receipts.toml");
-        let route =
-            template.replace("receipts.ledger", "receipts.ledger0").replace("\"receipts", &format!("\"{queue}"));
+        let route = template.replace("\"receipts\"", &format!("\"{queue}\"\nledger = \"{queue}.ledger0\""));
         world.hosts[0].write("routes/route0-0.toml", &route);
         world.hosts[0].start();
         world.recover()?;

@@ -71,7 +71,12 @@ pub(super) fn route(index: usize, settings: Settings, names: &Names) -> String {
     let key = |name: &str, value: Option<String>| value.map(|value| format!("{name} = {value}\n")).unwrap_or_default();
     let window = settings.window.map(|count| count.to_string());
     let quota = key("quota", settings.quota_mib.map(|size| format!("'{size} MiB'")));
-    let mut text = format!("[from]\nacknowledge = '{acknowledge}'\n");
+    let is_short = settings.ledger.is_some() && settings.is_confirmed() && revision % 2 == 1;
+    let mut text = if is_short {
+        "shared = true\n[from]\n".to_owned()
+    } else {
+        format!("[from]\nacknowledge = '{acknowledge}'\n")
+    };
     match settings.direction {
         Direction::ToAmqp => {
             let address = if is_amqp10 {

@@ -164,7 +164,7 @@ impl World<'_> {
         names.filter(|name| !name.contains("PRIVATE=")).collect()
     }
 
-    fn restart(&mut self, host: usize) {
+    pub(super) fn restart(&mut self, host: usize) {
         // A stop fails if it leaves messages unconfirmed.
         if !self.stop(host) {
             self.note("the stop has failed");

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Host {
     pub(super) process: Option<BridgeProcess>,
+    pub(super) program: PathBuf,
     pub(super) guid: Guid,
     pub(super) preload: Preload,
     /// One for each node, beginning with the one that the bridge tries first.
@@ -43,6 +45,7 @@ impl Host {
         let preload = Preload::create(setup.path().join("preload"));
         Self {
             process: None,
+            program: program(),
             guid: Guid::NULL,
             preload,
             proxies,
@@ -104,6 +107,10 @@ impl Host {
         self.command(arguments).stderr(output.try_clone().unwrap()).stdout(output).spawn().unwrap()
     }
 
+    pub(super) fn check(&self) -> Value {
+        serde_json::from_slice(&self.command(&["check", "--json"]).output().unwrap().stdout).unwrap()
+    }
+
     pub(super) fn status(&self) -> Value {
         let text = test_support::process::eventually("the bridge shows its status", || self.get("/status.json"));
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
@@ -136,7 +143,7 @@ impl Host {
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(program());
+        let mut command = Command::new(&self.program);
         command.args(arguments).arg("--config").arg(self.setup.config()).stdin(Stdio::null());
         command.env("STORE", format!("{}-{}", self.name, self.lost_disks));
         command

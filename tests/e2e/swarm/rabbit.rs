@@ -159,6 +159,27 @@ impl Client {
         std::thread::sleep(Duration::from_secs(if brokers.nodes().len() > 1 { 8 } else { 0 }));
     }
 
+    pub(super) fn first_entry(&mut self, stream: &str) -> Vec<u8> {
+        let entry = self.retry(async |channel| {
+            let (options, mut arguments) = (BasicConsumeOptions::default(), FieldTable::default());
+            arguments.insert("x-stream-offset".into(), text("first"));
+            channel.basic_qos(1, BasicQosOptions::default()).await?;
+            channel.basic_consume(stream.into(), "".into(), options, arguments).await?.next().await.unwrap()
+        });
+        self.channel = None;
+        entry.data
+    }
+
+    pub(super) fn append(&mut self, stream: &str, entry: &[u8], count: usize) {
+        for _ in 0..count / 100 {
+            assert!(
+                self.retry(
+                    async |channel| publish(channel, stream, vec![(BasicProperties::default(), entry); 100]).await
+                )
+            );
+        }
+    }
+
     /// Returns the number of messages that no consumer holds.
     pub(super) fn ready(&mut self, queue: &str) -> u32 {
         self.inspect(queue).message_count()

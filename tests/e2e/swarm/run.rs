@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rand::RngExt;
 use serde_json::Value;
 
-use super::case::{Action, Case, Disturbance, Fault, Step};
+use super::case::{Action, Case, Disturbance, Fault, Ids, Step};
 use super::faults::ActiveFault;
 use super::message::{Kind, place_of};
 use super::rabbit::SHORT_CONSUMER_TIMEOUT;
@@ -108,7 +108,7 @@ impl World<'_> {
     fn expect_no_failure(&mut self, work: impl FnOnce(&mut Self)) -> Result<(), Violation> {
         let failures = |world: &Self| {
             let mut lines = [world.events("route_failing"), world.events("problem_opened")].concat();
-            lines.retain(|line| !ABOUT_KEPT_MESSAGES.iter().any(|kind| line["kind"] == *kind));
+            lines.retain(|line| !world.is_expected(line));
             lines
         };
         let before = failures(self);
@@ -227,7 +227,7 @@ impl World<'_> {
                 break;
             }
             // Any route counts, because one may wait behind another with the same destination.
-            if progress != last {
+            if progress != last || is_overdue && self.resend() {
                 (last, deadline) = (progress, Deadline::start(self));
             } else if is_overdue {
                 let index = progress.iter().position(|it| it.is_waiting).unwrap_or(0);
@@ -259,7 +259,28 @@ impl World<'_> {
     /// Returns the problems of all bridges that are about something that does not work.
     pub(super) fn problems(&self) -> Vec<Value> {
         let problems = self.statuses().into_iter().flat_map(|status| status["problems"].as_array().unwrap().clone());
-        problems.filter(|problem| !ABOUT_KEPT_MESSAGES.iter().any(|kind| problem["kind"] == *kind)).collect()
+        problems.filter(|problem| !self.is_expected(problem)).collect()
+    }
+
+    /// Returns whether a problem is true although all routes work.
+    fn is_expected(&self, problem: &Value) -> bool {
+        let mut to_msmq = self.routes.iter().filter(|route| route.sender.is_none()).map(|route| &route.case);
+        match problem["cause"].as_str().filter(|_| problem["kind"] == "sharing") {
+            Some(cause) if cause.contains("message-id") => to_msmq.any(|route| route.workload.ids == Ids::Mixed),
+            Some(cause) if cause.contains("not shared") => {
+                self.hosts.len() > 1 && to_msmq.any(|it| it.settings.ledger.is_none())
+            }
+            _ => ABOUT_KEPT_MESSAGES.iter().any(|kind| problem["kind"] == *kind),
+        }
+    }
+
+    /// Does what the problem of a takeover advises, if no bridge can complete it. Returns whether one has waited.
+    fn resend(&mut self) -> bool {
+        let name = config::route_name(0, self.routes[0].case.settings);
+        let has_waited = self.routes[0].promise.may_need_resend()
+            && (0..self.hosts.len()).any(|host| self.command(host, &["route", "resend", &name]).is_ok());
+        self.routes[0].promise.note("resend", has_waited);
+        has_waited
     }
 
     fn progress(&self) -> Vec<Progress> {

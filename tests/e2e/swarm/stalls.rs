@@ -14,7 +14,7 @@ use super::rabbit::Brokers;
 use super::world::World;
 use super::{Violation, run, start_broker};
 
-const SAFE: Settings = Settings { acknowledge: "safe", ledger: None, ..Settings::SHARED };
+pub(super) const SAFE: Settings = Settings { acknowledge: "safe", ledger: None, ..Settings::SHARED };
 
 /// Returns a case of one route, without steps. Its queue permits only `delivery_limit` returns.
 pub(super) fn case(bridges: usize, settings: Settings, backlog: (u32, usize), delivery_limit: u32) -> Case {
@@ -38,13 +38,13 @@ pub(super) fn check(case: &Case, steps: impl FnOnce(&mut World<'_>) -> Result<()
     check_on(Brokers::Private(&BROKER.lock().unwrap_or_else(PoisonError::into_inner)), case, steps);
 }
 
-fn check_on(brokers: Brokers<'_>, case: &Case, steps: impl FnOnce(&mut World<'_>) -> Result<(), Violation>) {
+pub(super) fn check_on(brokers: Brokers<'_>, case: &Case, steps: impl FnOnce(&mut World<'_>) -> Result<(), Violation>) {
     let outcome = run(case, brokers, |world| {
         world.start();
         steps(world)?;
         world.recover()
     });
-    assert!(outcome == Ok(None), "{}", outcome.map_or_else(|report| report, Option::unwrap_or_default));
+    outcome.unwrap_or_else(|report| panic!("{report}"));
 }
 
 fn check_step(case: &Case, step: Step) {
@@ -56,11 +56,11 @@ fn disturbance(fault: Fault, action: Option<Action>, seconds: u32) -> Step {
 }
 
 impl World<'_> {
-    fn arrived(&self) -> usize {
+    pub(super) fn arrived(&self) -> usize {
         self.windows.state().accepted.len()
     }
 
-    fn send_small(&mut self, count: usize) {
+    pub(super) fn send_small(&mut self, count: usize) {
         self.send(0, vec![(4, Kind::Ordinary); count]);
     }
 
@@ -69,7 +69,7 @@ impl World<'_> {
     }
 
     #[track_caller]
-    fn only_problem(&self) -> Value {
+    pub(super) fn only_problem(&self) -> Value {
         let problems = self.problems();
         assert_eq!(problems.len(), 1, "{problems:#?}");
         problems[0].clone()

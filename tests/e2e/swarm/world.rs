@@ -101,6 +101,8 @@ impl<'a> World<'a> {
             }
         }
         self.hosts.iter().for_each(|host| host.write_routes(&files));
+        let promises = self.hosts[0].check()["promises"].take();
+        self.routes.iter_mut().zip(&files).for_each(|(route, (name, _))| route.promise.add_printed(&promises[name]));
     }
 
     pub(super) fn start(&mut self) {

@@ -10,7 +10,10 @@ use mqbridge_backoff::Exponential;
 use tokio::sync::watch;
 
 use super::{MemoryBroker, PEER, SharedBroker};
-use crate::{Address, Body, Delivery, Disposition, IncomingMessage, Inlet, InletError, InletOptions, Message, Receipt};
+use crate::{
+    Address, Body, Delivery, Disposition, IncomingMessage, Inlet, InletError, InletOptions, Message, QueueCounts,
+    Receipt,
+};
 
 impl MemoryBroker {
     /// Creates a queue unless it exists. From then on, messages to the default exchange with its name as routing key go
@@ -143,6 +146,11 @@ struct Consumer {
 impl Queues {
     pub(super) fn has(&self, queue: &str) -> bool {
         self.by_name.contains_key(queue)
+    }
+
+    pub(super) fn counts(&self, queue: &str) -> Option<QueueCounts> {
+        let consumers = self.consumers.values().filter(|one| one.queue == queue && one.ended.is_none()).count();
+        Some(QueueCounts { ready: self.by_name.get(queue)?.ready.len() as u32, consumers: consumers as u32 })
     }
 
     /// Routes a message for the default exchange to the queue that its routing key names. Returns whether there is such

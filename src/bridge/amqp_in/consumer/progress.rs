@@ -43,6 +43,10 @@ impl<P> Consumer<P> {
         admitted + finished + self.sharing.as_ref().map_or(0, |sharing| sharing.foreign_changes)
     }
 
+    pub(crate) const fn has_had_delivery(&self) -> bool {
+        self.tally.deliveries > 0
+    }
+
     /// Whether it holds no delivery.
     pub(crate) fn is_idle(&self, tracker: &DeliveryTracker) -> bool {
         self.end.is_none() && self.backlog.deliveries.is_empty() && tracker.open_deliveries(self.channel) == 0

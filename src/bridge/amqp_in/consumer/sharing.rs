@@ -4,19 +4,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::roster::Roster;
 use super::takeover::Takeover;
 use crate::bridge::deliveries::Source;
-use crate::bridge::deliveries::ledger::{Change, Entry, EntryKind, InvalidEntry, Ledger, SentMessage};
+use crate::bridge::deliveries::ledger::{
+    Change, Entry, EntryKind, InvalidEntry, Ledger, ListedMessage, Note, Presence, Role, SentMessage,
+};
 use crate::bridge::deliveries::tracker::{ChannelId, DeliveryTracker, SendOutcome};
+use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
+use crate::mqqb::wire::{FinalAckBody, Guid, MessageClass, MessageId, TxSequenceId};
 use crate::telemetry::wait::Awaited;
 
 /// How long the broker may take to deliver an entry that was appended.
 pub(crate) const LEDGER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The most changes in one entry, which keeps it below 100 KB.
 const MAX_CHANGES: usize = 4096;
+const MAX_FINAL_ACKS: usize = 1024;
 
 #[derive(Debug)]
 pub(crate) enum SharingEvent {
@@ -24,10 +29,14 @@ pub(crate) enum SharingEvent {
     Read(Bytes),
     /// An order acknowledgment during a takeover.
     OrderAck(TxSequenceId, u32),
-    /// The destination has refused a message of the sequence that is taken over.
-    Refused(MessageId),
-    /// The messages of this bridge can't be resent in its name, for this reason.
-    TakeoverFailed(Guid, String),
+    /// A final acknowledgment for a message of another bridge, or a negative one for a sequence that is taken over.
+    FinalAck(MessageId, MessageClass),
+    /// The session of the takeover has ended, for this reason.
+    TakeoverInterrupted(String),
+    /// This message can't be resent, for this reason.
+    ResendFailed(MessageId, String),
+    /// An operator has given up the takeover that waits for this message.
+    GiveUp(MessageId),
 }
 
 #[derive(Debug)]
@@ -36,15 +45,21 @@ pub(crate) enum SharingAction {
     Append(Bytes),
     /// Publish an entry to the stream through the consuming channel, if the connector can.
     Verify(Bytes),
-    /// Send the last resent message again.
+    /// Like `Append`, for a note on which no message waits.
+    Announce(Bytes),
+    /// Begin to consume, and then call [`Roster::on_subscribed`].
+    Subscribe,
+    /// Send a resent message again.
     Repeat,
-    /// Tell the destination that its negative final acknowledgments have been processed.
-    SettleRefusals,
+    /// Tell the destination that its final acknowledgments have been processed.
+    SettleFinalAcks,
+    /// Apply these final acknowledgments, which another bridge has received, to this bridge's copies.
+    ApplyFinalAcks(Vec<Acknowledgment>),
     /// Close the session in the name of this bridge, and log how many messages were resent on it.
     EndTakeover(Guid, usize),
     ReportActive,
-    /// Log that this many messages of a bridge are sent as new ones, and why.
-    ReportFailure(Guid, usize, String),
+    /// Log that this many messages of a bridge are sent as new ones.
+    ReportGivenUp(Guid, usize),
 }
 
 /// What to do with a delivery that another bridge has recorded.
@@ -69,17 +84,30 @@ enum Phase {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Sharing {
     /// The entry that began this writer's part.
     hello: Entry,
     channel: ChannelId,
     ledger: Ledger,
+    pub(crate) roster: Roster,
     phase: Phase,
     /// Set while an entry or round trip is outstanding.
     timeout_at: Option<Moment>,
     /// Whether no bridge was active before, so that nothing is known about redeliveries.
     is_first: bool,
     takeover: Option<Takeover>,
+    /// A message that this bridge can't resend, and why. Only its own bridge or an operator can end that.
+    obstacle: Option<(MessageId, String)>,
+    given_up: Option<MessageId>,
+    /// The last time at which a takeover held up the deliveries.
+    pub(super) taken_over_at: Moment,
+    /// Final acknowledgments that have to be appended, and those of other bridges that have to be applied.
+    to_relay: Vec<(String, u16)>,
+    to_apply: Vec<Acknowledgment>,
+    /// Whether final acknowledgments stay with the destination until the ledger shows their effect.
+    has_final_acks: bool,
+    is_relaying: bool,
     /// Whether changes that make records void have not been read back.
     is_voiding: bool,
     /// Whether deliveries have lost their records. They come again as new messages, on the next channel.
@@ -93,7 +121,7 @@ pub(crate) struct Sharing {
 
 impl Sharing {
     /// Returns the state and its first entry. Append that, and then pass the stream to [`Self::catch_up`].
-    pub(crate) fn new(queue: u64, bridge: Guid, writer: u64, stamp: u32) -> (Self, Bytes) {
+    pub(crate) fn new(queue: u64, bridge: Guid, writer: u64, stamp: u32, presence: Presence) -> (Self, Bytes) {
         let hello =
             Entry { kind: EntryKind::Hello, queue, bridge, writer, stamp, changes: Vec::new(), sent: Vec::new() };
         let bytes = hello.encode();
@@ -106,7 +134,15 @@ impl Sharing {
             phase: Phase::Standby,
             timeout_at: None,
             is_first: false,
+            roster: Roster::new(presence),
             takeover: None,
+            obstacle: None,
+            given_up: None,
+            taken_over_at: Moment::ZERO,
+            to_relay: Vec::new(),
+            to_apply: Vec::new(),
+            has_final_acks: false,
+            is_relaying: false,
             is_voiding: false,
             must_requeue: false,
             report: None,
@@ -115,10 +151,25 @@ impl Sharing {
     }
 
     /// Applies an entry from before the channel. Returns whether it was the last one.
-    pub(crate) fn catch_up(&mut self, bytes: &[u8]) -> Result<bool, InvalidEntry> {
+    pub(crate) fn catch_up(&mut self, bytes: &[u8], now: Moment) -> Result<bool, InvalidEntry> {
         let entry = self.decode(bytes)?;
-        self.ledger.apply(&entry);
+        if entry.is_note() {
+            self.on_note(bytes, entry.writer, now);
+        } else {
+            self.ledger.apply(&entry);
+        }
         Ok(entry == self.hello)
+    }
+
+    /// Returns the note that ends this channel's part.
+    pub(crate) fn farewell(&self) -> Bytes {
+        self.encode(&Note::Presence(self.roster.presence(Role::Gone, &self.ledger)))
+    }
+
+    /// Returns the first message that waits for a takeover, and why if that is more than a missing acknowledgment.
+    pub(crate) fn waiting_takeover(&self) -> Option<(MessageId, Option<String>)> {
+        let resent = || self.takeover.as_ref().and_then(|it| Some((it.first_open()?, it.interruption.clone())));
+        self.obstacle.clone().map(|(id, reason)| (id, Some(reason))).or_else(resent)
     }
 
     pub(crate) const fn ledger(&self) -> &Ledger {
@@ -133,6 +184,7 @@ impl Sharing {
     /// Begins the work for a channel.
     pub(super) fn attach(&mut self, channel: ChannelId, tracker: &mut DeliveryTracker) {
         self.channel = channel;
+        self.roster.on_caught_up();
         self.reconcile(tracker);
     }
 
@@ -150,15 +202,22 @@ impl Sharing {
 
     /// Whether other deliveries have to wait, because they would overtake those that are taken over.
     pub(super) fn is_taking_over(&self) -> bool {
-        self.is_voiding || self.must_requeue || self.takeover.as_ref().is_some_and(|it| !it.is_acknowledged())
+        let is_resending = self.takeover.as_ref().is_some_and(|it| !it.is_acknowledged());
+        self.is_voiding || self.must_requeue || self.obstacle.is_some() || is_resending
     }
 
     pub(super) fn awaited(&self) -> Option<Awaited> {
-        self.timeout_at.map(|_| Awaited::Ledger).or(self.takeover.as_ref().map(|_| Awaited::Takeover))
+        let takeover =
+            self.obstacle.as_ref().map(|_| Awaited::Resend).or(self.takeover.as_ref().map(|_| Awaited::Takeover));
+        takeover.or(self.timeout_at.map(|_| Awaited::Ledger))
     }
 
     pub(super) fn deadline(&self) -> Option<Moment> {
-        self.timeout_at.into_iter().chain(self.takeover.as_ref().map(|takeover| takeover.repeat_at)).min()
+        let repeat_at = self.takeover.as_ref().map(|takeover| takeover.repeat_at);
+        [self.timeout_at, self.roster.timeout_at(), Some(self.roster.heartbeat_at()), repeat_at]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Returns why the channel has to end, if it has.
@@ -168,20 +227,25 @@ impl Sharing {
         tracker: &mut DeliveryTracker,
         now: Moment,
     ) -> Result<(), String> {
+        if self.is_taking_over() {
+            self.taken_over_at = now;
+        }
         match event {
             SharingEvent::Read(bytes) => return self.on_entry(&bytes, tracker, now),
             SharingEvent::OrderAck(sequence, number) => {
                 for id in self.takeover.iter_mut().flat_map(|takeover| takeover.on_order_ack(sequence, number, now)) {
                     tracker.on_finished_elsewhere(id, SendOutcome::Delivered, now);
                 }
+                // The destination works again. Only the broker has the messages that the lost session did not bring.
+                self.must_requeue |=
+                    self.takeover.take_if(|it| it.interruption.is_some() && !it.is_acknowledged()).is_some();
             }
-            // Sent as a new message, it is refused again, and then there is a copy to keep as a dead letter.
-            SharingEvent::Refused(id) => {
-                self.takeover.iter_mut().for_each(|takeover| takeover.has_refusals = true);
-                let is_elsewhere = !tracker.is_sent_from_here(id);
-                self.make_void(is_elsewhere.then_some(id), tracker);
+            SharingEvent::FinalAck(id, class) => self.on_final_ack(id, class, tracker),
+            SharingEvent::TakeoverInterrupted(reason) => {
+                self.takeover.iter_mut().for_each(|takeover| takeover.interruption = Some(reason.clone()));
             }
-            SharingEvent::TakeoverFailed(bridge, reason) => self.give_up(bridge, reason, tracker),
+            SharingEvent::ResendFailed(id, reason) => self.obstacle = Some((id, reason)),
+            SharingEvent::GiveUp(id) => self.given_up = Some(id),
         }
         Ok(())
     }
@@ -215,30 +279,22 @@ impl Sharing {
         tracker: &mut DeliveryTracker,
         now: Moment,
     ) -> Result<Option<SharingAction>, String> {
-        if self.timeout_at.is_some_and(|at| at <= now) {
+        if [self.timeout_at, self.roster.timeout_at()].into_iter().flatten().any(|at| at <= now) {
             return Err(format!(
                 "the broker has not answered for {} s about the shared ledger",
                 LEDGER_TIMEOUT.as_secs()
             ));
         }
-        if !self.is_voiding {
-            if self.takeover.as_mut().is_some_and(|takeover| std::mem::take(&mut takeover.has_refusals)) {
-                return Ok(Some(SharingAction::SettleRefusals));
-            }
-            if let Some(takeover) = self.takeover.take_if(|takeover| takeover.is_acknowledged()) {
-                return Ok(Some(SharingAction::EndTakeover(takeover.bridge, takeover.count)));
-            }
-        }
-        if let Some(takeover) = self.takeover.as_mut().filter(|takeover| takeover.repeat_at <= now) {
-            if takeover.repeat(now) {
-                return Ok(Some(SharingAction::Repeat));
-            }
-            let (bridge, reason) =
-                (takeover.bridge, "the destination sends no order acknowledgment for them".to_owned());
-            self.give_up(bridge, reason, tracker);
+        if let Some(action) = self.poll_takeover(tracker, now).or_else(|| self.poll_roster(now)) {
+            return Ok(Some(action));
         }
         if self.report.is_some() || self.timeout_at.is_some() {
             return Ok(self.report.take());
+        }
+        if !self.to_relay.is_empty() {
+            let note = Note::FinalAcks(self.to_relay.drain(..self.to_relay.len().min(MAX_FINAL_ACKS)).collect());
+            (self.timeout_at, self.is_relaying) = (Some(now + LEDGER_TIMEOUT), true);
+            return Ok(Some(SharingAction::Append(self.encode(&note))));
         }
         let mut entry = Entry { kind: EntryKind::Update, ..self.hello.clone() };
         match tracker.ledger_queue(self.channel).filter(|queue| !queue.is_empty()) {
@@ -258,6 +314,34 @@ impl Sharing {
         Ok(Some(SharingAction::Append(entry.encode())))
     }
 
+    fn poll_takeover(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<SharingAction> {
+        if self.is_active()
+            && let Some(id) = self.given_up.take().filter(|id| self.is_open(*id))
+        {
+            return Some(self.give_up(id.source, tracker));
+        }
+        if !self.to_apply.is_empty() {
+            return Some(SharingAction::ApplyFinalAcks(std::mem::take(&mut self.to_apply)));
+        }
+        if !self.is_voiding && !self.is_relaying && self.to_relay.is_empty() {
+            if std::mem::take(&mut self.has_final_acks) {
+                return Some(SharingAction::SettleFinalAcks);
+            }
+            if let Some(takeover) = self.takeover.take_if(|takeover| takeover.is_acknowledged()) {
+                return Some(SharingAction::EndTakeover(takeover.bridge, takeover.count));
+            }
+        }
+        self.takeover.as_mut()?.is_repeat_due(now).then_some(SharingAction::Repeat)
+    }
+
+    fn poll_roster(&mut self, now: Moment) -> Option<SharingAction> {
+        if self.roster.take_turn() {
+            return Some(SharingAction::Subscribe);
+        }
+        let presence = self.roster.poll(&self.ledger, now)?;
+        Some(SharingAction::Announce(self.encode(&Note::Presence(presence))))
+    }
+
     /// Decides about the delivery of an open record. After [`Resend::At`], the caller must resend it.
     pub(super) fn resend(
         &mut self,
@@ -267,12 +351,13 @@ impl Sharing {
     ) -> Resend {
         let Some(sent) = self.ledger.get(id).map(|record| record.sent) else { return Resend::Wait };
         let last = self.takeover.as_ref().map(|takeover| takeover.last_before(&sent));
-        if self.is_voiding || last == Some(None) {
+        let is_interrupted = self.takeover.as_ref().is_some_and(|takeover| takeover.interruption.is_some());
+        if self.is_voiding || self.must_requeue || self.obstacle.is_some() || is_interrupted || last == Some(None) {
             return Resend::Wait;
         }
         if sent.destination != source.destination() {
             // The destination keeps a position for each name of a queue.
-            self.give_up(id.source, "that bridge has sent them to another to.queue".to_owned(), tracker);
+            self.obstacle = Some((id, "that bridge has sent them to another to.queue".to_owned()));
             return Resend::Wait;
         }
         let earlier: Vec<_> = self.ledger.open_before(&sent, last.flatten()).collect();
@@ -293,16 +378,62 @@ impl Sharing {
         }
     }
 
-    fn give_up(&mut self, bridge: Guid, reason: String, tracker: &mut DeliveryTracker) {
+    fn give_up(&mut self, bridge: Guid, tracker: &mut DeliveryTracker) -> SharingAction {
         let open = self.ledger.records().filter(|record| record.is_open()).map(|record| record.sent.id);
         let open: Vec<_> = open.filter(|id| id.source == bridge && !tracker.is_sent_from_here(*id)).collect();
-        (self.takeover, self.report) = (None, Some(SharingAction::ReportFailure(bridge, open.len(), reason)));
+        let report = SharingAction::ReportGivenUp(bridge, open.len());
+        (self.takeover, self.obstacle) = (None, None);
         self.make_void(open, tracker);
+        report
+    }
+
+    fn is_open(&self, id: MessageId) -> bool {
+        self.ledger.get(id).is_some_and(ListedMessage::is_open)
+    }
+
+    fn on_final_ack(&mut self, id: MessageId, mut class: MessageClass, tracker: &mut DeliveryTracker) {
+        self.has_final_acks = true;
+        if class != MessageClass::ACK_RECEIVE && self.is_active() && self.is_open(id) && !tracker.is_sent_from_here(id)
+        {
+            // Sent as a new message, it is refused again and becomes a dead letter here. Its former bridge needs no copy.
+            self.make_void([id], tracker);
+            class = MessageClass::ACK_RECEIVE;
+        }
+        if id.source != self.hello.bridge && self.ledger.get(id).is_some_and(|record| record.final_ack.is_none()) {
+            self.to_relay.push((id.to_string(), class.0));
+        }
+    }
+
+    fn on_note(&mut self, bytes: &[u8], writer: u64, now: Moment) {
+        let Some(note) = Note::decode(bytes) else { return };
+        let own = self.ledger.apply_note(&note).into_iter().filter(|record| record.sent.id.source == self.hello.bridge);
+        self.to_apply.extend(own.filter_map(|ListedMessage { sent, final_ack, .. }| {
+            let (sequence_id, sequence_number) = (sent.sequence, sent.number);
+            let body = FinalAckBody { sequence_id, sequence_number, previous_sequence_number: 0, message: sent.id };
+            Some(Acknowledgment::Final { body, class: final_ack? })
+        }));
+        match (note, writer == self.hello.writer) {
+            (Note::Presence(presence), true) => self.roster.on_own_presence(presence.role, now),
+            (Note::Presence(presence), false) => self.roster.on_presence(presence, writer, now),
+            (Note::FinalAcks(_), true) => (self.timeout_at, self.is_relaying) = (None, false),
+            (Note::FinalAcks(_), false) => {}
+        }
+    }
+
+    fn encode(&self, note: &Note) -> Bytes {
+        note.encode(self.hello.queue, self.hello.writer)
     }
 
     fn on_entry(&mut self, bytes: &[u8], tracker: &mut DeliveryTracker, now: Moment) -> Result<(), String> {
         let entry = self.decode(bytes).map_err(|error| format!("the shared ledger is unreadable: {error}"))?;
+        if entry.is_note() {
+            self.on_note(bytes, entry.writer, now);
+            return Ok(());
+        }
         let changes = self.ledger.apply(&entry);
+        if self.obstacle.as_ref().is_some_and(|(id, _)| !self.is_open(*id)) {
+            self.obstacle = None;
+        }
         let own = (self.hello.bridge, self.hello.writer);
         let is_own = (entry.bridge, entry.writer) == own;
         if is_own {
@@ -315,11 +446,7 @@ impl Sharing {
             Phase::Joining if is_own => self.phase = Phase::Joined,
             Phase::Joined | Phase::Verifying | Phase::Active if self.ledger.active() != Some(own) => {
                 self.phase = Phase::Standby;
-                return Err(format!(
-                    "bridge {} has taken over the route; if that happens again and again, give the queue a single \
-                     active consumer",
-                    entry.bridge
-                ));
+                return Err(format!("bridge {} has taken over the route", entry.bridge));
             }
             Phase::Active => {
                 if is_own {

@@ -11,7 +11,6 @@ use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 /// A destination acknowledges within ten seconds (MS-MQQB 3.1.3.2), but the acknowledgment can be lost or go to the former
 /// bridge. Each repetition of a message asks for another one.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
-const MAX_REPEATS: u32 = 5;
 
 #[derive(Debug)]
 pub(super) struct Takeover {
@@ -23,24 +22,14 @@ pub(super) struct Takeover {
     /// The number of messages that were resent.
     pub(super) count: usize,
     pub(super) repeat_at: Moment,
-    repeats: u32,
-    /// Whether negative final acknowledgments have to be settled.
-    pub(super) has_refusals: bool,
+    /// Why its session has ended. Messages may have been lost with it, so no further ones are resent.
+    pub(super) interruption: Option<String>,
 }
 
 impl Takeover {
     pub(super) const fn new(first: &SentMessage, now: Moment) -> Self {
         let (bridge, sequence) = (first.id.source, first.sequence);
-        Self {
-            bridge,
-            sequence,
-            open: VecDeque::new(),
-            last_number: 0,
-            count: 0,
-            repeat_at: now,
-            repeats: 0,
-            has_refusals: false,
-        }
+        Self { bridge, sequence, open: VecDeque::new(), last_number: 0, count: 0, repeat_at: now, interruption: None }
     }
 
     /// Returns the number of the last resent message, if `next` is in the same sequence.
@@ -63,7 +52,7 @@ impl Takeover {
     pub(super) fn on_order_ack(&mut self, sequence: TxSequenceId, number: u32, now: Moment) -> Vec<MessageId> {
         let count = self.open.partition_point(|(_, open)| sequence == self.sequence && *open <= number);
         if count > 0 {
-            (self.repeat_at, self.repeats) = (now + REPEAT_INTERVAL, 0);
+            self.repeat_at = now + REPEAT_INTERVAL;
         }
         self.open.drain(..count).map(|(id, _)| id).collect()
     }
@@ -75,9 +64,16 @@ impl Takeover {
         }
     }
 
-    /// Restarts the expired timer. Returns `false` if the last message has been repeated often enough.
-    pub(super) fn repeat(&mut self, now: Moment) -> bool {
-        (self.repeat_at, self.repeats) = (now + REPEAT_INTERVAL, self.repeats + 1);
-        self.repeats <= MAX_REPEATS
+    pub(super) fn first_open(&self) -> Option<MessageId> {
+        self.open.front().map(|(id, _)| *id)
+    }
+
+    /// Returns whether a message has to be repeated now.
+    pub(super) fn is_repeat_due(&mut self, now: Moment) -> bool {
+        let is_due = self.repeat_at <= now;
+        if is_due {
+            self.repeat_at = now + REPEAT_INTERVAL;
+        }
+        is_due
     }
 }

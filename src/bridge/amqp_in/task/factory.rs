@@ -7,7 +7,7 @@ use connector_api::Connector;
 use tokio::sync::OnceCell;
 
 use super::ConsumerTask;
-use crate::bridge::acks::takeovers::Takeovers;
+use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
 use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
@@ -32,7 +32,10 @@ pub(crate) struct ConsumerFactory {
     pub(crate) protector: MessageProtector,
     pub(crate) decryptor: BodyDecryptor,
     pub(crate) rollback: RollbackGuard,
-    pub(crate) takeovers: Takeovers,
+    pub(crate) ack_receiver: Arc<AckReceiver>,
+    /// The bridge's name, and a random number that tells this process from one with a copy of its state.
+    pub(crate) name: String,
+    pub(crate) process: u64,
     pub(crate) deliveries: Deliveries,
     pub(crate) requests: Requests,
     pub(crate) admission: Arc<Admission>,
@@ -63,7 +66,9 @@ impl ConsumerFactory {
             protector: shared.protector,
             decryptor: shared.decryptor,
             rollback: shared.rollback,
-            takeovers: shared.takeovers,
+            ack_receiver: shared.ack_receiver,
+            bridge_name: shared.name,
+            process: shared.process,
             deliveries: shared.deliveries,
             requests: shared.requests,
             admission: shared.admission,
@@ -74,7 +79,6 @@ impl ConsumerFactory {
             has_dropped_correlation_id: false.into(),
             unsendable: shared.unsendable,
             last_queue: 0.into(),
-            rejected_takeovers: 0.into(),
         }
     }
 }

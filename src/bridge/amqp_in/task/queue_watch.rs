@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use connector_api::Inlet;
+use connector_api::QueueCounts;
 use futures_util::future::BoxFuture;
 
 use super::completion;
@@ -15,21 +15,32 @@ const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);
 /// A queue also grows when its consumer is merely slower than its publishers, so only a fifth of that time counts.
 const EXCUSED_GROWTH: Duration = Duration::from_millis(800);
 
-pub(super) struct QueueWatch {
+pub(super) struct QueueWatch<'a> {
     /// `None` while it waits for an answer, and for a broker that has none.
     next_at: Option<Moment>,
-    answer: Option<BoxFuture<'static, Option<u32>>>,
+    answer: Option<BoxFuture<'a, Option<QueueCounts>>>,
     ready: u32,
+    interval: Duration,
 }
 
-impl QueueWatch {
+impl<'a> QueueWatch<'a> {
     pub(super) fn new(now: Moment) -> Self {
-        Self { next_at: Some(now + INTERVAL), answer: None, ready: 0 }
+        Self { next_at: Some(now + INTERVAL), answer: None, ready: 0, interval: INTERVAL }
+    }
+
+    /// For a standby, which has to notice at once that the queue has lost its consumer.
+    pub(super) const fn of_standby(now: Moment) -> Self {
+        Self { next_at: Some(now), answer: None, ready: 0, interval: BACKLOG_INTERVAL }
+    }
+
+    /// Lets the first question come early. `ready` is the last answer that the previous channel has had.
+    pub(super) fn hurry(&mut self, ready: u32, now: Moment) {
+        (self.next_at, self.ready) = (Some(now + BACKLOG_INTERVAL), ready);
     }
 
     /// Starts again, because messages have moved or the consumer has some.
     pub(super) fn restart(&mut self, now: Moment) {
-        (self.next_at, self.ready) = (self.next_at.map(|at| if at <= now { now + INTERVAL } else { at }), 0);
+        (self.next_at, self.ready) = (self.next_at.map(|at| if at <= now { now + self.interval } else { at }), 0);
     }
 
     /// Returns when the consumer has to look again. Nothing else wakes it when its last delivery is settled.
@@ -37,16 +48,19 @@ impl QueueWatch {
         self.next_at
     }
 
-    /// Asks if that is due, and returns what an idle consumer waits for.
-    pub(super) fn poll(&mut self, inlet: &dyn Inlet, now: Moment) -> Option<Awaited> {
+    pub(super) fn ask_if_due(&mut self, ask: impl FnOnce() -> BoxFuture<'a, Option<QueueCounts>>, now: Moment) {
         if self.next_at.take_if(|at| *at <= now).is_some() {
-            self.answer = Some(inlet.ready_messages());
+            self.answer = Some(ask());
         }
+    }
+
+    /// Returns what an idle consumer waits for.
+    pub(super) fn awaited(&self) -> Option<Awaited> {
         (self.ready > 0).then_some(Awaited::Delivery(self.ready)).or(self.answer.as_ref().map(|_| Awaited::Answer))
     }
 
     /// Waits for the broker's answer. Cancel safe.
-    pub(super) async fn answer(&mut self) -> Option<u32> {
+    pub(super) async fn answer(&mut self) -> Option<QueueCounts> {
         completion(&mut self.answer).await
     }
 
@@ -56,7 +70,7 @@ impl QueueWatch {
         } else if ready > self.ready {
             wait.excuse(EXCUSED_GROWTH, now);
         }
-        (self.ready, self.next_at) = (ready, Some(now + if ready > 0 { BACKLOG_INTERVAL } else { INTERVAL }));
+        (self.ready, self.next_at) = (ready, Some(now + if ready > 0 { BACKLOG_INTERVAL } else { self.interval }));
     }
 }
 

@@ -82,14 +82,14 @@ impl ConsumerTask {
     }
 
     /// Waits for evidence that the cause of the returns is gone: one of the route's messages is finished, or something
-    /// that the route needs has failed and works again. A reload counts too. `has_failed` is whether the route has already
+    /// that the route needs has failed and works again. A reload or `route resend` counts too. `has_failed` is whether the route has already
     /// seen such a failure.
     pub(super) async fn wait_for_evidence(&self, returns: &mut Returns, cause: &str, has_failed: bool) {
         let (clock, reloads) = (self.services.clock, self.services.counters.reloads().0);
-        let mut connection = self.connector.inlet_status();
+        let (mut connection, given_up) = (self.connector.inlet_status(), self.route.sharing.given_up.subscribe());
         let (mut broker, mut all) = (Recovery::default(), Recovery { has_failed, ..Recovery::default() });
         while returns.are_exhausted(self.finished()) {
-            if self.services.counters.reloads().0 != reloads {
+            if self.services.counters.reloads().0 != reloads || given_up.has_changed().is_ok_and(|it| it) {
                 return *returns = Returns::default();
             }
             // A connection that is lost only while the route consumes, and is back at once, shows no other cause.

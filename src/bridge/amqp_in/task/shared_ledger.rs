@@ -1,16 +1,28 @@
 //! Reads and writes the stream of a route's shared ledger.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use connector_api::{Address, Body, Headers, Message, Outlet, OutletOptions, Settlement, StreamReader};
+use connector_api::{Address, Body, Headers, InletError, Message, Outlet, OutletOptions, Settlement, StreamReader};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use tokio::sync::{mpsc, watch};
 
 use super::ConsumerTask;
 use super::preparation::Packet;
 use super::resending::TakeoverSession;
+use crate::bridge::acks::takeovers::{Interest, SharedVerdict, Subscription, TakenAck};
 use crate::bridge::amqp_in::consumer::{Event, LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
+use crate::bridge::deliveries::ledger::{Presence, Tail};
+use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::bridge::services::backoff::Backoff;
+use crate::mqqb::wire::{FormatName, MessageId};
+use crate::net::Peer;
 
+/// The acknowledgments that can wait for a route: a final one for each open delivery, and some more.
+const MAX_ACKNOWLEDGMENTS: usize = 1 << 17;
+/// Without a farewell, the other bridges only take longer to notice.
+const FAREWELL_TIMEOUT: Duration = Duration::from_millis(500);
 /// The remedy for a stream that can't be repaired.
 const NEW_LEDGER: &str = "to go on with a new ledger, write another name in from.ledger on all bridges; messages that \
                           were in transit may then arrive twice";
@@ -23,19 +35,48 @@ pub(super) struct LedgerLink {
     /// An entry counts when it is read back. Its confirm only tells why that will not happen.
     confirms: FuturesUnordered<Settlement>,
     pub(super) takeover: Option<TakeoverSession>,
+    pub(super) acknowledgments: (mpsc::Sender<TakenAck>, mpsc::Receiver<TakenAck>),
+    /// Final acknowledgments stay with the destination until the ledger shows them.
+    verdicts: Vec<SharedVerdict>,
+    given_up: watch::Receiver<Option<MessageId>>,
+    destination: Peer,
+    _subscription: Subscription,
 }
 
 impl LedgerLink {
     /// Waits for the next event. Never resolves without a link. Cancel safe.
-    pub(super) async fn event(link: Option<&mut Self>, task: &ConsumerTask) -> Event<Packet> {
-        let Some(Self { name, reader, confirms, takeover, .. }) = link else { return std::future::pending().await };
+    pub(super) async fn event(link: Option<&mut Self>) -> Event<Packet> {
+        let Some(Self { name, reader, confirms, takeover, acknowledgments, verdicts, given_up, .. }) = link else {
+            return std::future::pending().await;
+        };
+        let given_up = async {
+            given_up.changed().await.ok()?;
+            *given_up.borrow()
+        };
         tokio::select! {
             biased;
-            event = task.takeover_event(takeover) => event,
+            Some((acknowledgment, verdict)) = acknowledgments.1.recv() => {
+                verdicts.extend(verdict);
+                Event::Sharing(match acknowledgment {
+                    Acknowledgment::Order { id, number } => SharingEvent::OrderAck(id, number),
+                    Acknowledgment::Final { body, class } => SharingEvent::FinalAck(body.message, class),
+                })
+            }
+            event = TakeoverSession::interruption(takeover) => event,
             entry = next_entry(name, reader.as_mut(), confirms) => {
                 entry.map_or_else(Event::ChannelLost, |entry| Event::Sharing(SharingEvent::Read(entry)))
             }
+            Some(id) = given_up => Event::Sharing(SharingEvent::GiveUp(id)),
         }
+    }
+
+    /// Appends the channel's last note.
+    pub(super) async fn close(mut self, farewell: Bytes) {
+        let confirmed = async {
+            self.append(farewell).await;
+            while self.confirms.next().await.is_some() {}
+        };
+        let _ = tokio::time::timeout(FAREWELL_TIMEOUT, confirmed).await;
     }
 
     async fn append(&mut self, entry: Bytes) {
@@ -67,16 +108,25 @@ async fn next_entry(
             Some(confirm) = confirms.next() => {
                 confirm.map_err(|error| format!("cannot write to the shared ledger {name:?}: {error}"))?;
             }
-            entry = reader.next() => return entry.map_err(|error| format!("cannot read the shared ledger {name:?}: {error}")),
+            entry = reader.next() => return entry.map_err(|error| unreadable(name, &error)),
         }
     }
 }
 
+fn unreadable(name: &str, error: &InletError) -> String {
+    format!("cannot read the shared ledger {name:?}: {error}")
+}
+
 impl ConsumerTask {
-    /// Reads the ledger to its end. While that fails, the route consumes nothing.
-    pub(super) async fn open_ledger(&self, name: &str, backoff: &mut Backoff) -> (Sharing, LedgerLink) {
+    /// Reads the tail of the ledger. While that fails, the route consumes nothing.
+    pub(super) async fn open_ledger(
+        &self,
+        name: &str,
+        destination: &FormatName,
+        backoff: &mut Backoff,
+    ) -> (Sharing, LedgerLink) {
         loop {
-            match self.read_ledger(name).await {
+            match self.read_ledger(name, destination).await {
                 Ok((sharing, _)) if sharing.is_stamp_taken() => self.rollback.begin_epoch(),
                 Ok(opened) => return opened,
                 Err(reason) => self.fail(reason),
@@ -85,32 +135,38 @@ impl ConsumerTask {
         }
     }
 
-    async fn read_ledger(&self, name: &str) -> Result<(Sharing, LedgerLink), String> {
-        let route = &self.route.config.name;
-        let reader =
-            self.connector.stream(route, name).await.map_err(|error| crate::config::unopened_ledger(name, &error))?;
-        let outlet = self.connector.outlet(OutletOptions { route: route.clone(), max_in_flight: 2 }).await;
-        let mut link =
-            LedgerLink { name: name.to_owned(), reader, outlet, confirms: FuturesUnordered::new(), takeover: None };
+    async fn read_ledger(&self, name: &str, destination: &FormatName) -> Result<(Sharing, LedgerLink), String> {
+        let mut link = self.link(name, destination).await?;
         // No message id is used twice, not even after a restore, so one can identify the writer.
         let id = self.rollback.ordinals.next().await;
         let stamp = self.rollback.stamp().await;
         let writer = u64::from(stamp) << 32 | u64::from(id.ordinal);
-        let (mut sharing, hello) = Sharing::new(self.fingerprinter.queue(), id.source, writer, stamp);
-        link.append(hello).await;
-        loop {
-            let entry = tokio::select! {
-                biased;
-                entry = next_entry(name, link.reader.as_mut(), &mut link.confirms) => entry?,
-                () = self.services.clock.sleep(LEDGER_TIMEOUT) => return Err(format!(
-                    "the shared ledger {name:?} takes no entries; the broker may have a resource alarm, or most of \
-                     the stream's nodes may be down"
-                )),
-            };
-            let unusable = |error| format!("the shared ledger {name:?} can't be used: {error}; {NEW_LEDGER}");
-            if sharing.catch_up(&entry).map_err(unusable)? {
-                break;
+        let prefetch = self.route.config.from.prefetch;
+        let settings = [("to.queue", destination.to_string()), ("from.prefetch", prefetch.to_string())];
+        let presence = Presence {
+            guid: id.source.to_string(),
+            name: self.bridge_name.clone(),
+            process: self.process,
+            settings: settings.map(|(key, value)| (key.to_owned(), value)).into(),
+            ..Presence::default()
+        };
+        let (mut sharing, hello) = Sharing::new(self.fingerprinter.queue(), id.source, writer, stamp, presence);
+        link.append(hello.clone()).await;
+        let mut entries = Vec::new();
+        while entries.last() != Some(&hello) {
+            entries.push(self.in_time(name, next_entry(name, link.reader.as_mut(), &mut link.confirms)).await??);
+        }
+        let has_rows = self.deliveries.with(|tracker, _| tracker.has_unresolved_rows(self.fingerprinter.source()));
+        let mut tail = Tail::new(prefetch, has_rows.then_some(id.source));
+        while !entries.is_empty() {
+            tail.prepend(std::mem::take(&mut entries));
+            if !tail.is_complete() {
+                entries = self.in_time(name, link.reader.earlier()).await?.map_err(|error| unreadable(name, &error))?;
             }
+        }
+        for entry in tail.oldest_first() {
+            let unusable = |error| format!("the shared ledger {name:?} can't be used: {error}; {NEW_LEDGER}");
+            sharing.catch_up(&entry, self.services.clock.now()).map_err(unusable)?;
         }
         if !self.deliveries.with(|tracker, _| tracker.check_ledger(self.fingerprinter.source(), sharing.ledger())) {
             return Err(format!("the shared ledger {name:?} has lost its entries, so it was deleted; {NEW_LEDGER}"));
@@ -118,17 +174,61 @@ impl ConsumerTask {
         Ok((sharing, link))
     }
 
+    async fn link(&self, name: &str, destination: &FormatName) -> Result<LedgerLink, String> {
+        let route = &self.route.config.name;
+        let reader = self.connector.stream_tail(route, name).await;
+        let reader = reader.map_err(|error| crate::config::unopened_ledger(name, &error))?;
+        let outlet = self.connector.outlet(OutletOptions { route: route.clone(), max_in_flight: 8 }).await;
+        let destination = self.connections.wait_until_reachable(destination, |reason| self.fail(reason)).await;
+        let (acknowledgments, interest) =
+            (mpsc::channel(MAX_ACKNOWLEDGMENTS), Interest::FinalAcksExcept(self.connections.own));
+        let mut given_up = self.route.sharing.given_up.subscribe();
+        given_up.mark_changed();
+        Ok(LedgerLink {
+            _subscription: self.ack_receiver.takeovers.subscribe(
+                destination.queue_manager,
+                interest,
+                acknowledgments.0.clone(),
+            ),
+            name: name.to_owned(),
+            reader,
+            outlet,
+            confirms: FuturesUnordered::new(),
+            takeover: None,
+            acknowledgments,
+            verdicts: Vec::new(),
+            given_up,
+            destination,
+        })
+    }
+
+    async fn in_time<T>(&self, name: &str, reading: impl Future<Output = T>) -> Result<T, String> {
+        tokio::select! {
+            biased;
+            read = reading => Ok(read),
+            () = self.services.clock.sleep(LEDGER_TIMEOUT) => Err(format!(
+                "the shared ledger {name:?} takes no entries; the broker may have a resource alarm, or most of the \
+                 stream's nodes may be down"
+            )),
+        }
+    }
+
     /// Carries out an action. The error is the event that it has caused.
     pub(super) async fn share(&self, link: &mut LedgerLink, action: SharingAction) -> Result<(), Event<Packet>> {
         let route = &self.route.config.name;
         match action {
-            SharingAction::Append(entry) => link.append(entry).await,
+            SharingAction::Append(entry) | SharingAction::Announce(entry) => link.append(entry).await,
             // The caller has the inlet.
-            SharingAction::Verify(_) => {}
-            SharingAction::Repeat => self.repeat(&mut link.takeover).await?,
-            SharingAction::SettleRefusals => link.takeover.iter_mut().for_each(TakeoverSession::settle_refusals),
+            SharingAction::Verify(_) | SharingAction::Subscribe => {}
+            SharingAction::Repeat => {
+                if let Some(takeover) = &mut link.takeover {
+                    takeover.repeat().await?;
+                }
+            }
+            SharingAction::SettleFinalAcks => link.verdicts.drain(..).for_each(SharedVerdict::settle),
+            SharingAction::ApplyFinalAcks(acks) => self.ack_receiver.apply_relayed(acks, link.destination),
             SharingAction::EndTakeover(bridge, count) => {
-                self.end_takeover(&mut link.takeover);
+                link.takeover = None;
                 tracing::info!(
                     event = "takeover_finished", route = %route, bridge = %bridge, count,
                     "resent the messages that another bridge had left in doubt; the destination has each of them once"
@@ -138,12 +238,12 @@ impl ConsumerTask {
                 event = "ledger_joined", route = %route, ledger = %link.name,
                 "this bridge is now the one that sends the messages of the route"
             ),
-            SharingAction::ReportFailure(bridge, count, reason) => {
-                self.end_takeover(&mut link.takeover);
+            SharingAction::ReportGivenUp(bridge, count) => {
+                link.takeover = None;
                 tracing::warn!(
-                    event = "takeover_failed", route = %route, bridge = %bridge, count, reason = %reason,
-                    "cannot resend the messages that another bridge had left in doubt; they are sent as new ones and may \
-                     arrive twice"
+                    event = "takeover_failed", route = %route, bridge = %bridge, count,
+                    reason = "an operator has run mqbridge route resend",
+                    "the messages that another bridge had left in doubt are sent as new ones, and may arrive twice"
                 );
             }
         }

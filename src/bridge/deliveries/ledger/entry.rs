@@ -7,6 +7,8 @@ use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 
 const MAGIC: [u8; 4] = *b"mqbl";
 const VERSION: u8 = 1;
+pub(super) const HEADER_BYTES: usize = 46;
+pub(super) const RECORD_BYTES: usize = 61;
 
 /// One message of the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,8 +94,13 @@ impl Change {
 }
 
 impl Entry {
+    /// Whether its bytes are a [`Note`](super::Note).
+    pub(crate) fn is_note(&self) -> bool {
+        self.kind == EntryKind::Hello && self.bridge.is_null()
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = Vec::with_capacity(64 + 21 * self.changes.len() + 61 * self.sent.len());
+        let mut bytes = Vec::with_capacity(64 + 21 * self.changes.len() + RECORD_BYTES * self.sent.len());
         bytes.put_slice(&MAGIC);
         bytes.put_slice(&[VERSION, self.kind as u8]);
         bytes.put_u64(self.queue);

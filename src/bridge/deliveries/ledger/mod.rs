@@ -1,6 +1,6 @@
 //! The shared ledger: a stream in the broker, in which the bridges of one route record what they send (`from.ledger`).
 //!
-//! Every bridge reads the whole stream and derives the same [`Ledger`] from it. The rules:
+//! Every bridge reads the [`Tail`] of the stream and derives the same [`Ledger`] from it. The rules:
 //!
 //! 1. A bridge that gets a delivery appends a `Join`. Its term lasts until the next `Join`, and only what it appends
 //!    during its term counts. So the stream itself decides which bridge is active, in an order that all of them see.
@@ -10,11 +10,16 @@
 //!    accepts a position once, whichever bridge sends it first.
 //! 5. Before a position is skipped, its record is made void. An order acknowledgment covers skipped positions too, and
 //!    must not pass for their arrival.
+//! 6. Only the bridge that has recorded a message keeps a copy. The others relay its final acknowledgment in a [`Note`].
 
 mod entry;
+mod note;
 #[cfg(any(test, fuzzing))]
 pub(in crate::bridge) mod oracle;
 mod state;
+mod tail;
 
 pub(crate) use self::entry::{Change, Entry, EntryKind, InvalidEntry, SentMessage};
+pub(crate) use self::note::{Note, Presence, Role};
 pub(crate) use self::state::{Ledger, ListedMessage};
+pub(crate) use self::tail::Tail;

@@ -1,6 +1,6 @@
 //! The checks of the fuzz target `ledger`. They are here because the entries are not public.
 
-use super::{Entry, Ledger, ListedMessage};
+use super::{Entry, Ledger, ListedMessage, Note, Tail};
 
 /// Reads `input` as the entries of a stream. Each has a byte with its length, and gets a correct checksum so that the
 /// input reaches the fields.
@@ -9,13 +9,19 @@ use super::{Entry, Ledger, ListedMessage};
 ///
 /// If an entry does not encode to its bytes, or a record that is not open would be resent.
 pub fn check_ledger(mut input: &[u8]) {
-    let mut ledger = Ledger::default();
+    let (mut ledger, mut tail) = (Ledger::default(), Tail::new(1, None));
     while let Some((content, rest)) = input.split_first().and_then(|(n, rest)| rest.split_at_checked((*n).into())) {
         input = rest;
         let bytes = [content, &crc32fast::hash(content).to_be_bytes()].concat();
+        tail.prepend(vec![bytes.clone().into()]);
         if let Ok(entry) = Entry::decode(&bytes) {
             assert_eq!(entry.encode(), bytes);
-            ledger.apply(&entry);
+            if !entry.is_note() {
+                ledger.apply(&entry);
+            } else if let Some(note) = Note::decode(&bytes) {
+                assert_eq!(Note::decode(&note.encode(entry.queue, entry.writer)).as_ref(), Some(&note));
+                ledger.apply_note(&note);
+            }
         }
     }
     for record in ledger.records() {

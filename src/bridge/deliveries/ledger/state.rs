@@ -1,14 +1,14 @@
 //! The state that every bridge derives from the entries of a shared ledger.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Bound;
 
-use super::{Change, Entry, EntryKind, SentMessage};
+use super::{Change, Entry, EntryKind, Note, SentMessage};
 use crate::bridge::deliveries::tracker::SendOutcome;
-use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
+use crate::mqqb::wire::{Guid, MessageClass, MessageId, TxSequenceId};
 
 /// The number of records in memory. It exceeds the largest `from.prefetch`.
-const MAX_RECORDS: usize = 70_000;
+pub(super) const MAX_RECORDS: usize = 70_000;
 /// The number of time stamps that are remembered, the latest ones.
 const MAX_STAMPS: usize = 4096;
 
@@ -18,6 +18,8 @@ pub(crate) struct ListedMessage {
     pub(crate) outcome: Option<SendOutcome>,
     pub(crate) is_settled: bool,
     pub(crate) is_void: bool,
+    /// The class of its final acknowledgment, if a bridge has relayed that.
+    pub(crate) final_ack: Option<MessageClass>,
 }
 
 impl ListedMessage {
@@ -32,8 +34,8 @@ enum Term {
     /// The broker may have deleted the `Join` of the current term.
     #[default]
     Unknown,
-    /// One update of this writer was read. A writer appends one entry at a time and stops when its term has ended, so a
-    /// second update will show that the term is its own.
+    /// One update of this writer was read, or a note that names it. A writer appends one entry at a time and stops when
+    /// its term has ended, so a further update will show that the term is its own.
     Assumed(u64),
     Held(Guid, u64),
     Vacant,
@@ -47,6 +49,9 @@ pub(crate) struct Ledger {
     open: BTreeMap<(Guid, TxSequenceId, u32), MessageId>,
     /// The bridge that has first used each time stamp.
     stamps: BTreeMap<u32, Guid>,
+    /// The bridges of which a `Join` was read.
+    joined: HashSet<Guid>,
+    notes_in_a_row: u32,
 }
 
 impl Ledger {
@@ -58,6 +63,8 @@ impl Ledger {
         while self.stamps.len() > MAX_STAMPS {
             self.stamps.pop_first();
         }
+        self.joined.extend((entry.kind == EntryKind::Join).then_some(entry.bridge));
+        self.notes_in_a_row = 0;
         let held = Term::Held(entry.bridge, entry.writer);
         let has_records = !entry.sent.is_empty();
         self.term = match (entry.kind, self.term) {
@@ -75,6 +82,53 @@ impl Ledger {
         let mut changes = entry.changes.clone();
         changes.retain(|(id, change)| self.change(*id, *change, is_in_term, id.source == entry.bridge));
         changes
+    }
+
+    /// Applies the next note. Returns the records whose final acknowledgment it has brought.
+    pub(crate) fn apply_note(&mut self, note: &Note) -> Vec<ListedMessage> {
+        self.notes_in_a_row = self.notes_in_a_row.saturating_add(1);
+        match note {
+            Note::Presence(presence) => {
+                if let (Term::Unknown | Term::Assumed(_), Some(writer)) = (self.term, presence.term) {
+                    self.term = Term::Assumed(writer);
+                }
+                Vec::new()
+            }
+            Note::FinalAcks(acks) => {
+                let apply = |(id, class): &(String, u16)| {
+                    let record = self.records.get_mut(&id.parse().ok()?).filter(|it| it.final_ack.is_none())?;
+                    record.final_ack = Some(MessageClass(*class));
+                    Some(*record)
+                };
+                acks.iter().filter_map(apply).collect()
+            }
+        }
+    }
+
+    /// Returns the writer whose term it is, or 0 if the last term has ended. Notes repeat it, because they can be all
+    /// that the stream still holds.
+    pub(crate) const fn term_writer(&self) -> Option<u64> {
+        match self.term {
+            Term::Unknown => None,
+            Term::Assumed(writer) | Term::Held(_, writer) => Some(writer),
+            Term::Vacant => Some(0),
+        }
+    }
+
+    /// Whether every message is settled. Those before one that has arrived and is settled do not count.
+    pub(crate) fn is_idle(&self) -> bool {
+        let is_done = |it: &ListedMessage| it.is_settled && it.outcome == Some(SendOutcome::Delivered);
+        self.records().rev().take_while(|it| !is_done(it)).all(|it| it.is_settled || it.is_void)
+    }
+
+    pub(crate) const fn notes_in_a_row(&self) -> u32 {
+        self.notes_in_a_row
+    }
+
+    /// Returns the number of a bridge's delivery record from which on this has all that it has recorded.
+    pub(crate) fn complete_from(&self, bridge: Guid) -> Option<u64> {
+        let numbers = self.records().filter(|it| it.sent.id.source == bridge).map(|it| it.sent.record);
+        self.joined.contains(&bridge).then_some(0).or_else(|| numbers.min())
     }
 
     /// Returns the bridge and writer whose term it is.
@@ -101,7 +155,7 @@ impl Ledger {
     }
 
     /// Returns the records, oldest first.
-    pub(crate) fn records(&self) -> impl Iterator<Item = &ListedMessage> {
+    pub(crate) fn records(&self) -> impl DoubleEndedIterator<Item = &ListedMessage> {
         self.by_age.iter().filter_map(|id| self.records.get(id))
     }
 
@@ -131,7 +185,8 @@ impl Ledger {
         if self.records.contains_key(&sent.id) {
             return;
         }
-        self.records.insert(sent.id, ListedMessage { sent, outcome: None, is_settled: false, is_void: false });
+        self.records
+            .insert(sent.id, ListedMessage { sent, outcome: None, is_settled: false, is_void: false, final_ack: None });
         self.open.insert(position(&sent), sent.id);
         self.by_age.push_back(sent.id);
         if self.by_age.len() > MAX_RECORDS
@@ -147,19 +202,19 @@ const fn position(sent: &SentMessage) -> (Guid, TxSequenceId, u32) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     fn id(bridge: u8, ordinal: u32) -> MessageId {
         MessageId { source: Guid::from_wire([bridge; 16]), ordinal }
     }
 
-    fn entry(kind: EntryKind, bridge: u8) -> Entry {
+    pub(in crate::bridge::deliveries::ledger) fn entry(kind: EntryKind, bridge: u8) -> Entry {
         let (writer, bridge) = (bridge.into(), id(bridge, 0).source);
         Entry { kind, queue: 0, bridge, writer, stamp: 1, changes: Vec::new(), sent: Vec::new() }
     }
 
-    fn sends(bridge: u8, number: u32) -> Entry {
+    pub(in crate::bridge::deliveries::ledger) fn sends(bridge: u8, number: u32) -> Entry {
         let (id, sequence) = (id(bridge, number), TxSequenceId::default());
         let sent = SentMessage { id, sequence, number, destination: 0, fingerprint: [0; 16], flags: 0, record: 0 };
         Entry { sent: vec![sent], ..entry(EntryKind::Update, bridge) }
@@ -186,6 +241,15 @@ mod tests {
     fn the_term_is_found_after_the_broker_has_deleted_its_beginning() {
         let ledger = after([sends(1, 1), sends(2, 2), sends(2, 3), sends(1, 4), sends(2, 5)]);
         assert_eq!(numbers(&ledger), [3, 5]);
+    }
+
+    #[test]
+    fn a_note_shows_the_term_when_nothing_else_is_left() {
+        let mut ledger = Ledger::default();
+        ledger.apply_note(&Note::Presence(super::super::Presence { term: Some(2), ..Default::default() }));
+        assert!(ledger.is_used() && ledger.is_idle());
+        ledger.apply(&sends(2, 1));
+        assert_eq!((numbers(&ledger), ledger.is_idle()), (vec![1], false));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use super::{Action, ChannelId, DeliveryTracker, EntryNumber, RowState, SendOutcome, SendPermission, TrackerEntry};
 use crate::bridge::deliveries::Source;
-use crate::bridge::deliveries::ledger::{Change, Ledger, ListedMessage, SentMessage};
+use crate::bridge::deliveries::ledger::{Change, Ledger, SentMessage};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{Guid, MessageId, TxSequenceId};
 use crate::store::{DeliveryRecord, QueueId, RowKey};
@@ -37,7 +37,8 @@ impl DeliveryTracker {
         self.channels.get_mut(&id).map(|channel| &mut channel.to_append)
     }
 
-    /// Has a row of `source` recorded with its sequence position. Returns `false` if it is not one that waits for this.
+    /// Queues a row of `source` and its sequence position for the shared ledger. Returns `false` if the row does not wait
+    /// for that.
     pub(crate) fn list_row(&mut self, row: RowKey, source: Source, (sequence, number): (TxSequenceId, u32)) -> bool {
         let Some(entry) = self.by_row.get(&row).and_then(|number| self.entry(*number)) else { return false };
         let (Some(id), Some(channel), record) = (entry.listed_id, entry.channel, entry.record) else { return false };
@@ -98,27 +99,45 @@ impl DeliveryTracker {
         entry.is_some_and(|entry| entry.row != RowState::Elsewhere)
     }
 
-    /// Compares the entries from earlier channels with the shared ledger. Rows that it lists as open are sent. The others
-    /// are discarded: either they were never sent and the broker has their messages, or another bridge has finished them.
+    /// Whether a route has stored messages from before a restart, of which only its shared ledger knows the fate.
+    pub(crate) fn has_unresolved_rows(&self, source: Source) -> bool {
+        let mut entries = self.shared_entries(source, true).into_iter().filter_map(|number| self.entry(number));
+        entries.any(|entry| matches!(entry.row, RowState::Listing(_)))
+    }
+
+    /// Compares the entries from earlier channels with the shared ledger. Rows that it lists as open are sent. Those that
+    /// another bridge has delivered, or may have, become [copies](Self::take_copies). The others are discarded, because
+    /// the broker has their messages.
     pub(crate) fn reconcile(&mut self, id: ChannelId, ledger: &Ledger, own: Guid) {
         let Some(source) = self.channels.get(&id).map(|channel| channel.options.source) else { return };
-        let open = ledger.records().filter(|record| record.is_open() && record.sent.id.source == own);
-        let open: HashMap<_, _> =
-            open.map(|ListedMessage { sent, .. }| ((sent.fingerprint, sent.record), sent.id)).collect();
+        let listed = ledger.records().filter(|record| record.sent.id.source == own);
+        let listed: HashMap<_, _> = listed.map(|it| ((it.sent.fingerprint, it.sent.record), it)).collect();
+        let complete_from = ledger.complete_from(own);
         let mut discarded = BTreeMap::<QueueId, usize>::new();
         for number in self.shared_entries(source, true) {
             let Some(entry) = self.entries.get_mut(&number) else { continue };
-            match (open.get(&(entry.record.fingerprint, number)), entry.row) {
-                (Some(&listed_id), RowState::Listing(row) | RowState::Sent(row)) => {
+            let listed = listed.get(&(entry.record.fingerprint, number));
+            let may_have_arrived = listed.map_or(complete_from.is_none_or(|first| number < first), |listed| {
+                listed.outcome == Some(SendOutcome::Delivered)
+            });
+            match (listed.filter(|listed| listed.is_open()).map(|listed| listed.sent.id), entry.row) {
+                (Some(listed_id), RowState::Listing(row) | RowState::Sent(row)) => {
                     (entry.row, entry.listed_id) = (RowState::Sent(row), Some(listed_id));
                     self.by_listed_id.insert(listed_id, number);
                 }
-                (Some(&listed_id), RowState::Gone) => {
+                (Some(listed_id), RowState::Gone) => {
                     let change = Change::Finished(entry.outcome);
                     (entry.listed_id, entry.is_settled) = (Some(listed_id), false);
                     self.returned.insert(entry.key());
                     self.by_listed_id.insert(listed_id, number);
                     self.append_changes(id, [(listed_id, change)]);
+                }
+                (None, RowState::Listing(row)) if may_have_arrived && !entry.is_owned() => {
+                    self.forget(number);
+                    // After a crash, a row without its record would be sent. So the record stays until the row has moved.
+                    self.update.remove_records.pop();
+                    self.discarded.insert(row, false);
+                    self.copies.push((row, number));
                 }
                 (None, RowState::Listing((queue, _))) if !entry.is_owned() => {
                     *discarded.entry(queue).or_default() += 1;
@@ -131,6 +150,16 @@ impl DeliveryTracker {
         }
         self.actions.extend(discarded.into_iter().map(|(queue, count)| Action::ReportDiscarded(queue, count)));
         self.wake();
+    }
+
+    /// Returns the rows that have to leave their outgoing queues as delivered. Then call [`Self::on_copies_kept`].
+    pub(crate) fn take_copies(&mut self) -> Vec<(RowKey, EntryNumber)> {
+        std::mem::take(&mut self.copies)
+    }
+
+    pub(crate) fn on_copies_kept(&mut self, rows: &[(RowKey, EntryNumber)]) {
+        self.discarded.extend(rows.iter().map(|(row, _)| (*row, true)));
+        self.update.remove_records.extend(rows.iter().map(|(_, number)| number));
     }
 
     /// Adds an entry for each record of the shared ledger that has none. Called after [`Self::reconcile`], when a term begins.

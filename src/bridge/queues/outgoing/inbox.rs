@@ -37,12 +37,32 @@ impl Acknowledgment {
     }
 }
 
+/// Settles an acknowledgment with its sender. `None` if another bridge has received it.
+#[derive(Debug)]
+pub(crate) struct Verdict(pub(crate) Option<SettlementHandle>);
+
+impl Verdict {
+    pub(crate) fn stored(self) {
+        self.0.into_iter().for_each(SettlementHandle::stored);
+    }
+
+    pub(crate) fn rejected(self) {
+        self.0.into_iter().for_each(SettlementHandle::rejected);
+    }
+
+    pub(crate) fn hold(self, why: String) {
+        if let Some(handle) = self.0 {
+            handle.hold(why);
+        }
+    }
+}
+
 /// Acknowledgments that wait for the current batch; `None` while there is no batch. Sessions bound their number.
-pub(crate) type PendingAcks = Option<Vec<(Acknowledgment, Peer, SettlementHandle)>>;
+pub(crate) type PendingAcks = Option<Vec<(Acknowledgment, Peer, Verdict)>>;
 
 impl OutgoingQueue {
     /// Returns whether the caller has to process the inbox.
-    pub(crate) fn enqueue(&self, acknowledgment: Acknowledgment, peer: Peer, verdict: SettlementHandle) -> bool {
+    pub(crate) fn enqueue(&self, acknowledgment: Acknowledgment, peer: Peer, verdict: Verdict) -> bool {
         let mut inbox = self.inbox();
         let was_idle = inbox.is_none();
         inbox.get_or_insert_default().push((acknowledgment, peer, verdict));

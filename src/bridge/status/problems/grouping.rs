@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::diagnosis::{Diagnosis, destination_reason};
 use super::observations::{DestinationFault, Observations, RouteFault, StoreFault, WaitingPlace};
-use super::{Problem, broker_settings, named_routes, refusals, stalls};
+use super::{Problem, broker_settings, conflicts, named_routes, refusals, stalls};
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::services::disk_watch::{DISK_HUNG, HUNG_AFTER};
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
@@ -37,13 +37,14 @@ pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     problems.extend(seen.process.iter().map(|reason| process(reason)));
     problems.extend(seen.connectors.iter().map(|status| connector(status, &seen.routes)));
     problems.extend(routes(seen));
-    problems.extend(seen.stalls.iter().map(stalls::problem));
+    problems.extend(seen.stalls.iter().map(|(awaited, routes)| stalls::problem(*awaited, routes, &seen.takeovers)));
     let destinations = seen.destinations.iter();
     let destinations =
         destinations.filter(|it| !it.queue.reason.as_ref().is_some_and(|why| follows_from_store(why, seen)));
     let by_cause = grouped(destinations, destination_key);
     problems.extend(by_cause.into_iter().filter_map(|(key, faults)| destination(&key, &faults, seen)));
     problems.extend(seen.directory.as_deref().map(directory));
+    problems.extend(seen.conflicts.iter().map(conflicts::problem));
     problems.extend(seen.reload.as_ref().map(reload));
     problems.extend(seen.queues.iter().filter(|queue| queue.has_no_route()).map(queue_without_route));
     problems.extend(seen.refusals.iter().map(|group| refusals::problem(group, seen.now)));

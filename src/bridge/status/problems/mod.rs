@@ -5,6 +5,7 @@
 //! words it, and `lifecycle` decides when the log opens, repeats and closes it.
 
 mod broker_settings;
+mod conflicts;
 mod diagnosis;
 mod grouping;
 pub(super) mod lifecycle;
@@ -23,6 +24,7 @@ use super::BridgeView;
 use super::pulls::PullStatus;
 use super::refusals::RecentRefusal;
 use super::report::StatusReport;
+use super::sharing::SharedRoutes;
 use crate::bridge::services::balance::RouteBalance;
 use crate::bridge::services::replay_command::ReplayCommand;
 use crate::config::problem::Escaped;
@@ -104,6 +106,7 @@ pub(crate) struct FullStatus {
     pub(crate) problems: Vec<Problem>,
     pub(crate) pulls: Vec<PullStatus>,
     pub(crate) balances: Vec<RouteBalance>,
+    pub(crate) bridges: SharedRoutes,
 }
 
 #[derive(Deserialize)]
@@ -116,13 +119,15 @@ struct ReceivedStatus {
     pulls: Vec<PullStatus>,
     #[serde(default)]
     balances: Vec<RouteBalance>,
+    #[serde(default)]
+    bridges: SharedRoutes,
 }
 
 impl From<ReceivedStatus> for FullStatus {
     /// An older bridge sends no problems, so derive them from its report, which lacks stalls and recent refusals.
-    fn from(ReceivedStatus { report, problems, pulls, balances }: ReceivedStatus) -> Self {
+    fn from(ReceivedStatus { report, problems, pulls, balances, bridges }: ReceivedStatus) -> Self {
         let problems = problems.unwrap_or_else(|| grouping::problems(&Observations::of_report(&report)));
-        Self { report, problems, pulls, balances }
+        Self { report, problems, pulls, balances, bridges }
     }
 }
 
@@ -138,7 +143,13 @@ impl BridgeView {
     }
 
     fn with_problems(&self, report: StatusReport, audience: Audience) -> FullStatus {
-        FullStatus { report, problems: self.problems(audience), pulls: self.pulls(), balances: self.balances() }
+        FullStatus {
+            report,
+            problems: self.problems(audience),
+            pulls: self.pulls(),
+            balances: self.balances(),
+            bridges: self.shared_routes(),
+        }
     }
 
     /// Lists the problems, those that block messages first. Queries the file system.

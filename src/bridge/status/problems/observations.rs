@@ -7,6 +7,7 @@ use std::time::Duration;
 use connector_api::Status;
 
 use super::Audience;
+use super::conflicts::{self, Conflicts};
 use super::stalls::Stalls;
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::stall::Stall;
@@ -42,6 +43,9 @@ pub(super) struct Observations {
     pub(super) routes: Vec<RouteFault>,
     pub(super) destinations: Vec<DestinationFault>,
     pub(super) stalls: Stalls,
+    /// Why a takeover waits, by route, if that is more than a missing acknowledgment.
+    pub(super) takeovers: BTreeMap<String, String>,
+    pub(super) conflicts: Conflicts,
     /// Why the directory is unreachable.
     pub(super) directory: Option<String>,
     pub(super) reload: Option<ReloadFailure>,
@@ -129,6 +133,8 @@ impl BridgeView {
             routes,
             destinations,
             stalls,
+            takeovers: takeover_reasons(&active, audience),
+            conflicts: conflicts::observe(&active, now),
             directory: directory.as_ref().and_then(unreachable),
             reload,
             refusals: self.open_refusals(),
@@ -252,6 +258,12 @@ impl BridgeView {
 fn causes(health: RouteHealth) -> impl Iterator<Item = (Obstacle, String)> {
     let obstacles = health.obstacles.into_iter().enumerate();
     obstacles.filter(|(index, (obstacle, _))| *index == 0 || *obstacle != Obstacle::Forwarding).map(|(_, cause)| cause)
+}
+
+fn takeover_reasons(active: &ActiveRoutes, audience: Audience) -> BTreeMap<String, String> {
+    // The reason can quote a message.
+    let routes = active.return_routes.iter().filter(|_| audience == Audience::Operator);
+    routes.filter_map(|route| Some((route.config.name.clone(), route.sharing.view().takeover.clone()?.1?))).collect()
 }
 
 fn connector_faults(active: &ActiveRoutes, audience: Audience) -> Vec<ConnectorStatus> {

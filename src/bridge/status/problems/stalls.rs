@@ -42,7 +42,7 @@ impl BridgeView {
     }
 }
 
-pub(super) fn problem((awaited, routes): (&Awaited, &Vec<String>)) -> Problem {
+pub(super) fn problem(awaited: Awaited, routes: &[String], takeovers: &BTreeMap<String, String>) -> Problem {
     let (cause, remedy) = match awaited {
         Awaited::Answer => ("the broker does not answer", "check the broker, and that the queue has a leader"),
         Awaited::Confirm => ("the broker confirms nothing", "check its disk, and the leaders of its quorum queues"),
@@ -56,15 +56,21 @@ pub(super) fn problem((awaited, routes): (&Awaited, &Vec<String>)) -> Problem {
         ),
         Awaited::Takeover => (
             "the destination does not acknowledge the messages that another bridge has left in doubt",
-            "check that the machine can reach this bridge on TCP port 1801",
+            "check that the machine can reach this bridge on TCP port 1801, or start that bridge; mqbridge route resend \
+             sends them as new ones",
+        ),
+        Awaited::Resend => (
+            "this bridge can't resend the messages that another bridge has left in doubt",
+            "start that bridge, or use its settings; mqbridge route resend sends them as new ones",
         ),
         Awaited::Preparation => (
             "the bridge does not finish preparing the next message",
             "check the directory, DNS and the disk of state_dir",
         ),
     };
+    let reason = routes.iter().find_map(|route| takeovers.get(route)).map(String::as_str);
     let problem = Problem::new("route-stalled", cause, "no message has moved for over a minute", remedy);
-    let mut problem = problem.of_routes(routes.clone()).identified_by(&[cause]);
+    let mut problem = problem.of_routes(routes.to_vec()).identified_by(&[cause]).because(reason);
     problem.facts.stops_messages = true;
     problem
 }

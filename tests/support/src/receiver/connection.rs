@@ -25,6 +25,7 @@ pub(super) struct Connection {
     session: Session,
     /// The peer, once the session is open.
     remote: Option<Guid>,
+    is_dialed: bool,
     /// Sequences that received a message since the last order acknowledgment.
     pending: HashSet<SequenceKey>,
     order_ack_due: Option<Moment>,
@@ -39,7 +40,10 @@ impl Connection {
     }
 
     pub(super) fn dialed(stream: TcpStream, remote: Guid) -> Self {
-        Self::new(stream, Session::initiator(SessionSettings::new(guid()), remote, Moment::ZERO))
+        Self {
+            is_dialed: true,
+            ..Self::new(stream, Session::initiator(SessionSettings::new(guid()), remote, Moment::ZERO))
+        }
     }
 
     fn new(stream: TcpStream, session: Session) -> Self {
@@ -50,6 +54,7 @@ impl Connection {
             input: BytesMut::new(),
             session,
             remote: None,
+            is_dialed: false,
             pending: HashSet::new(),
             order_ack_due: None,
             last_order_ack: Moment::ZERO,
@@ -79,7 +84,7 @@ impl Connection {
         if let Some(remote) = self.remote {
             let mut state = state.lock().unwrap();
             state.outboxes.entry(remote).or_default().extend(self.in_flight.into_values());
-            state.sessions.entry(remote).and_modify(|count| *count -= 1);
+            state.sessions.entry((remote, self.is_dialed)).and_modify(|count| *count -= 1);
         }
     }
 
@@ -109,7 +114,9 @@ impl Connection {
                         self.session.settle(now, receipt, Settled::Stored);
                     }
                     Event::Acknowledged(token) => _ = self.in_flight.remove(&token),
-                    Event::Opened { remote } => *state.sessions.entry(*self.remote.insert(remote)).or_default() += 1,
+                    Event::Opened { remote } => {
+                        *state.sessions.entry((*self.remote.insert(remote), self.is_dialed)).or_default() += 1
+                    }
                     Event::Writable | Event::Closed(_) => {}
                 }
             }
@@ -134,7 +141,8 @@ impl Connection {
             (self.order_ack_due, self.last_order_ack) = (None, now);
             self.pending.drain().for_each(|sequence| state.acknowledge(&sequence));
         }
-        let Some(outbox) = self.session.remote().and_then(|remote| state.outboxes.get_mut(&remote)) else { return };
+        let remote = self.session.remote().filter(|remote| state.may_answer_on(*remote, self.is_dialed));
+        let Some(outbox) = remote.and_then(|remote| state.outboxes.get_mut(&remote)) else { return };
         for ack in outbox.drain(..outbox.len().min(self.session.window_left())) {
             if ack.recoverable {
                 state.final_acks_sent += 1;

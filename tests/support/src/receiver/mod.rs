@@ -23,7 +23,7 @@ pub const DESTINATION: &str = r"DIRECT=OS:win01\private$\in";
 /// How often idle threads check timers and settings.
 const POLL: Duration = Duration::from_millis(4);
 
-fn guid() -> Guid {
+pub fn guid() -> Guid {
     Guid::from_random([7; 16])
 }
 
@@ -76,12 +76,15 @@ impl ReferenceReceiver {
         self.running = Some((switch, thread::spawn(move || listen(&listener, &state, &is_on))));
     }
 
-    /// Opens a session with a queue manager that has none, if acknowledgments wait for it.
+    /// Opens a session with a queue manager that has no suitable one, if acknowledgments wait for it.
     pub fn call_if_owing(&self, remote: Guid, address: SocketAddr) {
         let is_owing = {
             let state = self.state();
             state.outboxes.get(&remote).is_some_and(|outbox| !outbox.is_empty())
-                && state.sessions.get(&remote).is_none_or(|count| *count == 0)
+                && [true, false].into_iter().all(|is_dialed| {
+                    !state.may_answer_on(remote, is_dialed)
+                        || state.sessions.get(&(remote, is_dialed)).is_none_or(|count| *count == 0)
+                })
         };
         if let Some((is_on, _)) = self.running.as_ref().filter(|_| is_owing)
             && let Ok(stream) = TcpStream::connect(address)

@@ -1,6 +1,6 @@
 //! The receiver's persistent state, and the rules of MS-MQQB 3.1.5.8 that change it.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -50,8 +50,10 @@ pub struct ReceiverState {
     pub final_acks_sent: usize,
     /// Acknowledgments that wait for a session with a queue manager.
     pub(super) outboxes: HashMap<Guid, VecDeque<Outgoing>>,
-    /// The number of open sessions with each queue manager.
-    pub(super) sessions: HashMap<Guid, usize>,
+    /// The number of open sessions with each queue manager, by whether the receiver has opened them.
+    pub(super) sessions: HashMap<(Guid, bool), usize>,
+    /// The queue managers that have sent to a `PUBLIC=` or `PRIVATE=` name.
+    found_by_guid: HashSet<Guid>,
     history: DuplicateHistory,
     sequences: HashMap<SequenceKey, Sequence>,
     last_ordinal: u32,
@@ -60,6 +62,12 @@ pub struct ReceiverState {
 impl ReceiverState {
     pub(super) fn is_paused(&self) -> bool {
         self.allowance == Some(0) || self.pause_at.is_some_and(|limit| self.highest >= limit)
+    }
+
+    /// Without a direct name, acknowledgments go to the machine that the directory lists for the sender's GUID, and not to
+    /// the address that the message came from (3.1.7.17). Only a session that the receiver opens is known to lead there.
+    pub(super) fn may_answer_on(&self, remote: Guid, is_dialed: bool) -> bool {
+        is_dialed || !self.found_by_guid.contains(&remote)
     }
 
     /// Processes a message. If it is transactional, returns its sequence, which needs an order acknowledgment even if
@@ -71,6 +79,8 @@ impl ReceiverState {
             None => (self.history.insert(message.id()), None),
             Some(header) => {
                 let key = (message.id().source, message.destination_text().unwrap());
+                self.found_by_guid
+                    .extend((!matches!(message.user.destination, QueueField::Direct(_))).then_some(key.0));
                 let sequence = self.sequences.entry(key.clone()).or_default();
                 let is_ignored = self.ignores_obsolete && header.sequence_id < sequence.id;
                 (sequence.accept(message, header, number), Some(key).filter(|_| !is_ignored))

@@ -252,6 +252,11 @@ impl Intake {
         };
         self.channel = io.world.broker.open(self.queue.0 as usize, prefetch);
         self.consumer = Some(Consumer::new(options, sharing, io.tracker, io.world.now));
+        let copies = io.tracker.take_copies();
+        for (row, _) in &copies {
+            io.disk.rows.remove(row);
+        }
+        io.tracker.on_copies_kept(&copies);
         self.stream = Stream::new();
     }
 

@@ -7,9 +7,10 @@ use rand::RngExt;
 use super::Io;
 use crate::bridge::amqp_in::consumer::{Sharing, SharingAction, SharingEvent};
 use crate::bridge::deliveries::Fingerprinter;
+use crate::bridge::deliveries::ledger::Presence;
 use crate::bridge::simulation::to_msmq::World;
 use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::{Guid, TxSequenceId, UserMessage};
+use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId, UserMessage};
 
 pub(super) struct LedgerLink {
     queue: usize,
@@ -32,7 +33,13 @@ struct TakeoverSession {
 impl LedgerLink {
     pub(super) fn open(queue: usize, fingerprinter: Fingerprinter, io: &mut Io<'_>) -> Self {
         let writer = io.world.rng.random();
-        let (sharing, hello) = Sharing::new(fingerprinter.queue(), io.disk.guid, writer, io.disk.stamp());
+        let (sharing, hello) = Sharing::new(
+            fingerprinter.queue(),
+            io.disk.guid,
+            writer,
+            io.disk.stamp(),
+            Presence { process: writer, ..Presence::default() },
+        );
         io.world.streams[queue].append(writer, hello);
         Self { queue, writer, offset: 0, greeting: Some(sharing), takeover: None }
     }
@@ -41,7 +48,7 @@ impl LedgerLink {
     pub(super) fn catch_up(&mut self, world: &World) -> Option<Sharing> {
         for entry in &world.streams[self.queue].entries[self.offset..] {
             self.offset += 1;
-            if self.greeting.as_mut()?.catch_up(entry).unwrap() {
+            if self.greeting.as_mut()?.catch_up(entry, world.now).unwrap() {
                 return self.greeting.take();
             }
         }
@@ -83,11 +90,11 @@ impl LedgerLink {
 
     pub(super) fn act(&mut self, action: SharingAction, world: &mut World) {
         match action {
-            SharingAction::Append(entry) | SharingAction::Verify(entry) => {
+            SharingAction::Append(entry) | SharingAction::Announce(entry) | SharingAction::Verify(entry) => {
                 world.streams[self.queue].append(self.writer, entry);
             }
             SharingAction::Repeat => self.takeover.iter_mut().for_each(|it| it.in_transit.push_back(it.last.clone())),
-            SharingAction::SettleRefusals => {
+            SharingAction::SettleFinalAcks => {
                 let session = self.takeover.as_mut().unwrap();
                 world.windows.on_refusal_taken(session.bridge, self.queue, session.refusal.take().unwrap());
             }
@@ -95,8 +102,8 @@ impl LedgerLink {
                 self.takeover = None;
                 world.audit.taken_over += count;
             }
-            SharingAction::ReportFailure(..) => self.takeover = None,
-            SharingAction::ReportActive => {}
+            SharingAction::ReportGivenUp(..) => self.takeover = None,
+            SharingAction::ReportActive | SharingAction::Subscribe | SharingAction::ApplyFinalAcks(_) => {}
         }
     }
 
@@ -109,7 +116,7 @@ impl LedgerLink {
                 && let Some((position, id)) = io.world.windows.refusal(session.bridge, self.queue, io.world.now)
             {
                 session.refusal = Some(position);
-                return Some(SharingEvent::Refused(id));
+                return Some(SharingEvent::FinalAck(id, MessageClass::NACK_ACCESS_DENIED));
             }
             if let Some((sequence, number)) = session.order_acks.pop_front() {
                 return Some(SharingEvent::OrderAck(sequence, number));

@@ -1,0 +1,110 @@
+//! Finds a node that can serve a stream. RabbitMQ reads a stream only from a replica on the reader's own node.
+//!
+//! Readers have their own connections: RabbitMQ 3.10 closes the whole connection if its node has no replica, and the
+//! consuming connection pauses while a route leaves its deliveries unread.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use connector_api::{InletError, StreamReader};
+use futures_util::future::join_all;
+
+use crate::connection::BrokerConnection;
+use crate::declarations::Declarations;
+use crate::pool::ConnectionPool;
+use crate::settings::Settings;
+use crate::stream::{self, Start};
+use crate::supervised::ConnectionPurpose;
+
+/// Returns whether the broker has refused a reader for lack of a replica. Its reply code depends on the version.
+pub(crate) fn lacks_replica(reason: &str) -> bool {
+    reason.contains("does not have a running replica on the local node")
+}
+
+pub(crate) struct ReadingPools {
+    settings: Arc<Settings>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// By the index of the URI that each one tries first.
+    pools: BTreeMap<usize, Arc<ConnectionPool>>,
+    /// The pool that has last served each stream.
+    by_stream: HashMap<String, usize>,
+    is_closed: bool,
+}
+
+impl ReadingPools {
+    pub(crate) fn new(settings: Arc<Settings>) -> Self {
+        Self { settings, state: Mutex::default() }
+    }
+
+    /// Tries each URI once, and waits while the broker is unreachable.
+    pub(crate) async fn open(
+        &self,
+        route: &str,
+        name: &str,
+        start: Start,
+        declarations: &Declarations,
+    ) -> Result<Box<dyn StreamReader>, InletError> {
+        let open = |link: Arc<BrokerConnection>, _| async move {
+            declarations.declare(route, &link).await?;
+            Ok((link.peer.clone(), stream::open(link, route, name, start).await?))
+        };
+        let count = self.settings.broker.uris.current().uris.len();
+        let first = self.state().by_stream.get(name).copied().unwrap_or(0);
+        let remedy = format!("run rabbitmq-streams add_replica {name:?} NODE");
+        let mut refusing = Vec::new();
+        for index in (first..first + count).map(|index| index % count) {
+            match self.pool(index).open(route, open).await {
+                (peer, Err(error)) if lacks_replica(&error.reason) => refusing.push(peer),
+                (_, opened) => {
+                    self.state().by_stream.insert(name.to_owned(), index);
+                    for peer in refusing {
+                        tracing::warn!(
+                            event = "stream_without_replica",
+                            route,
+                            ledger = name,
+                            peer,
+                            remedy,
+                            "a node of the broker has no running replica of the stream, so the bridge reads it on another"
+                        );
+                    }
+                    return opened;
+                }
+            }
+        }
+        Err(InletError::new(format!(
+            "no node that the connector reaches has a running replica of the stream; {remedy}, or add a node that has one \
+             to uris"
+        )))
+    }
+
+    /// Closes all connections permanently.
+    pub(crate) fn close(&self) -> impl Future<Output = ()> + use<> {
+        let mut state = self.state();
+        state.is_closed = true;
+        let pools: Vec<_> = state.pools.values().cloned().collect();
+        for pool in &pools {
+            pool.stop();
+        }
+        async move { _ = join_all(pools.iter().map(|pool| pool.closed())).await }
+    }
+
+    fn pool(&self, index: usize) -> Arc<ConnectionPool> {
+        let mut state = self.state();
+        let new = || Arc::new(ConnectionPool::new(ConnectionPurpose::Reading(index), &self.settings));
+        let pool = Arc::clone(state.pools.entry(index).or_insert_with(new));
+        if state.is_closed {
+            pool.stop();
+        } else {
+            pool.start();
+        }
+        pool
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

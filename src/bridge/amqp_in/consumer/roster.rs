@@ -1,0 +1,251 @@
+//! The bridges of a shared ledger, and whose turn it is to consume. A state machine without I/O.
+//!
+//! A bridge consumes only after it has found the queue without a consumer, so the order does not depend on the queue's
+//! single active consumer. Several bridges can find that at once. Each then writes a claim, and the first in the stream wins.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use connector_api::QueueCounts;
+
+use super::LEDGER_TIMEOUT;
+use crate::bridge::deliveries::ledger::{Ledger, Presence, Role};
+use crate::bridge::routes::sharing::{BridgeStatus, Conflict};
+use crate::mqqb::Moment;
+
+const HEARTBEAT: Duration = Duration::from_secs(30);
+/// A bridge that has missed two heartbeats is gone.
+const SILENCE: Duration = Duration::from_secs(75);
+/// After this many notes in a row, heartbeats pause while messages are open. They would push those out of the stream.
+const MAX_NOTES_WHILE_OPEN: u32 = 1000;
+/// How long the winner of a claim may take to begin consuming, and how long the others wait for that.
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(15);
+const CLAIM_LIFETIME: Duration = Duration::from_secs(20);
+/// How long the queue's counts must contradict the ledger before they are believed.
+const CONTRADICTION: Duration = Duration::from_secs(5);
+const MAX_PEERS: usize = 64;
+
+#[derive(Debug)]
+struct Peer {
+    presence: Presence,
+    writer: u64,
+    seen_at: Moment,
+}
+
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(crate) struct Roster {
+    own: Presence,
+    /// By GUID. One with the own GUID has a copy of this bridge's state.
+    peers: BTreeMap<String, Peer>,
+    is_note_due: bool,
+    heartbeat_at: Moment,
+    /// Set while a note has not been read back.
+    timeout_at: Option<Moment>,
+    /// Set between winning a claim and consuming.
+    subscribe_by: Option<Moment>,
+    must_subscribe: bool,
+    /// Whether another bridge may have begun to consume since the queue was last asked for its counts.
+    is_contested: bool,
+    /// Whether the queue has a consumer, and since when the ledger has said the opposite.
+    contradiction: Option<(bool, Moment)>,
+    has_stranger: bool,
+    has_changed: bool,
+}
+
+impl Roster {
+    pub(crate) fn new(own: Presence) -> Self {
+        Self { own, is_note_due: true, has_changed: true, ..Self::default() }
+    }
+
+    /// Forgets the bridges that were seen before this channel, except for their claims. Those that are alive answer.
+    pub(super) fn on_caught_up(&mut self) {
+        self.peers.retain(|guid, peer| peer.presence.role == Role::Claiming && *guid != self.own.guid);
+    }
+
+    pub(super) fn on_presence(&mut self, presence: Presence, writer: u64, now: Moment) {
+        if presence.process == self.own.process {
+            return;
+        }
+        let before = self.peers.remove(&presence.guid);
+        self.has_changed = true;
+        if presence.role == Role::Gone || self.peers.len() >= MAX_PEERS {
+            return;
+        }
+        let before = before.filter(|peer| peer.writer == writer).map(|peer| peer.presence.role);
+        self.is_note_due |= before.is_none();
+        self.is_contested |= presence.role != Role::Standby && before != Some(presence.role);
+        if presence.role == Role::Consuming && before == Some(Role::Claiming) {
+            self.forget_consumers();
+        }
+        self.peers.insert(presence.guid.clone(), Peer { presence, writer, seen_at: now });
+    }
+
+    /// Handles a note of this channel that was read back.
+    pub(super) fn on_own_presence(&mut self, role: Role, now: Moment) {
+        (self.timeout_at, self.has_changed) = (None, true);
+        self.peers.retain(|_, peer| now < peer.seen_at + SILENCE);
+        if role != Role::Claiming || self.own.role != Role::Claiming || self.subscribe_by.is_some() {
+            return;
+        }
+        if self.is_contested {
+            self.set_role(Role::Standby);
+        } else {
+            (self.must_subscribe, self.subscribe_by) = (true, Some(now + SUBSCRIBE_TIMEOUT));
+        }
+    }
+
+    /// Notes that the queue is asked for its counts.
+    pub(crate) fn on_query(&mut self, now: Moment) {
+        let is_claiming = |peer: &Peer| peer.presence.role == Role::Claiming && now < peer.seen_at + CLAIM_LIFETIME;
+        self.is_contested |= self.peers.values().any(is_claiming);
+        if self.own.role == Role::Standby {
+            self.is_contested = self.peers.values().any(is_claiming);
+        }
+    }
+
+    pub(crate) fn on_counts(&mut self, counts: Option<QueueCounts>, now: Moment) {
+        if self.own.role != Role::Standby {
+            return;
+        }
+        // Without counts, only the queue's single active consumer keeps the order. The inlet reports a missing queue.
+        let Some(QueueCounts { ready, consumers }) = counts else { return self.must_subscribe = true };
+        let has_consumer = consumers > 0;
+        let is_agreed = has_consumer == self.peers.values().any(|peer| peer.presence.role != Role::Standby);
+        let earlier = self.contradiction.filter(|(had_consumer, _)| *had_consumer == has_consumer);
+        self.contradiction = (!is_agreed).then(|| earlier.unwrap_or((has_consumer, now)));
+        let is_believed = self.contradiction.is_none_or(|(_, since)| now >= since + CONTRADICTION);
+        let has_stranger = has_consumer && !is_agreed && is_believed;
+        self.has_changed |= std::mem::replace(&mut self.has_stranger, has_stranger) != has_stranger;
+        // A quorum queue that is too busy to answer reports no messages and no consumers.
+        if !has_consumer && (ready > 0 || is_believed) && !self.is_contested {
+            self.set_role(Role::Claiming);
+        }
+    }
+
+    pub(crate) fn on_subscribed(&mut self) {
+        (self.subscribe_by, self.has_stranger) = (None, false);
+        self.forget_consumers();
+        self.set_role(Role::Consuming);
+    }
+
+    /// Returns once that the bridge has to begin consuming.
+    pub(super) fn take_turn(&mut self) -> bool {
+        std::mem::take(&mut self.must_subscribe)
+    }
+
+    /// Returns the note to append now, if any.
+    pub(super) fn poll(&mut self, ledger: &Ledger, now: Moment) -> Option<Presence> {
+        if self.heartbeat_at <= now {
+            self.heartbeat_at = now + HEARTBEAT;
+            self.is_note_due |= ledger.notes_in_a_row() < MAX_NOTES_WHILE_OPEN || ledger.is_idle();
+        }
+        if self.timeout_at.is_some() || !std::mem::take(&mut self.is_note_due) {
+            return None;
+        }
+        self.timeout_at = Some(now + LEDGER_TIMEOUT);
+        Some(self.presence(self.own.role, ledger))
+    }
+
+    pub(super) fn presence(&self, role: Role, ledger: &Ledger) -> Presence {
+        Presence { role, term: ledger.term_writer(), is_idle: ledger.is_idle(), ..self.own.clone() }
+    }
+
+    /// Returns when the broker's answer is overdue.
+    pub(super) fn timeout_at(&self) -> Option<Moment> {
+        self.timeout_at.into_iter().chain(self.subscribe_by).min()
+    }
+
+    pub(super) const fn heartbeat_at(&self) -> Moment {
+        self.heartbeat_at
+    }
+
+    /// Returns the bridges and their conflicts, if they may have changed since the last call.
+    pub(crate) fn take_changes(&mut self) -> Option<(Vec<BridgeStatus>, Vec<Conflict>)> {
+        if !std::mem::take(&mut self.has_changed) {
+            return None;
+        }
+        let peers = self.peers.values().map(|peer| &peer.presence);
+        let mut conflicts = Vec::from_iter(self.has_stranger.then_some(Conflict::Stranger));
+        for Presence { guid, name, settings, .. } in peers.clone() {
+            conflicts.extend((*guid == self.own.guid).then(|| Conflict::SameIdentity(name.clone())));
+            for (key, own) in &self.own.settings {
+                if let Some(theirs) = settings.get(key).filter(|theirs| !theirs.eq_ignore_ascii_case(own)) {
+                    let (bridge, key, theirs, own) = (name.clone(), key.clone(), theirs.clone(), own.clone());
+                    conflicts.push(Conflict::Setting { bridge, key, theirs, own });
+                }
+            }
+        }
+        let status = |Presence { guid, name, role, .. }: &Presence| BridgeStatus {
+            name: name.clone(),
+            guid: guid.clone(),
+            role: if *role == Role::Consuming { "active" } else { "standby" }.to_owned(),
+        };
+        Some((std::iter::once(&self.own).chain(peers).map(status).collect(), conflicts))
+    }
+
+    const fn set_role(&mut self, role: Role) {
+        (self.own.role, self.is_note_due, self.has_changed) = (role, true, true);
+    }
+
+    /// Another bridge has found the queue without a consumer. If one of these is alive, its next note brings it back.
+    fn forget_consumers(&mut self) {
+        self.peers.retain(|_, peer| peer.presence.role != Role::Consuming);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+
+    /// Three bridges ask, write, read and subscribe with random delays, and the consumer leaves now and then.
+    #[test]
+    fn however_the_bridges_interleave_one_consumes_at_a_time() {
+        for seed in test_support::seeds::range(200) {
+            let (mut random, now, ledger) = (StdRng::seed_from_u64(seed), Moment::ZERO, Ledger::default());
+            let new =
+                |process: u64| Roster::new(Presence { guid: process.to_string(), process, ..Presence::default() });
+            let (mut rosters, mut read) = ([0, 1, 2].map(new), [0; 3]);
+            let (mut answers, mut unwritten) = ([None::<Option<u32>>; 3], [None, None, None]);
+            let (mut stream, mut consumer, mut turns) = (Vec::<(usize, Presence)>::new(), None, 0);
+            for _ in 0..4000 {
+                let index = random.random_range(0..3);
+                let roster = &mut rosters[index];
+                match (random.random_range(0..6), answers[index]) {
+                    (0, None) => _ = (roster.on_query(now), answers[index] = Some(None)),
+                    (0, Some(None)) => answers[index] = Some(Some(consumer.is_some().into())),
+                    (0, Some(Some(consumers))) => {
+                        roster.on_counts(Some(QueueCounts { ready: 1, consumers }), now);
+                        answers[index] = None;
+                    }
+                    (1, _) => match unwritten[index].take() {
+                        Some(presence) => stream.push((index, presence)),
+                        None => unwritten[index] = roster.poll(&ledger, now),
+                    },
+                    (2 | 3, _) if let Some((writer, presence)) = stream.get(read[index]).cloned() => {
+                        read[index] += 1;
+                        if writer == index {
+                            roster.on_own_presence(presence.role, now);
+                        } else {
+                            roster.on_presence(presence, writer as u64, now);
+                        }
+                    }
+                    (4, _) if roster.take_turn() => {
+                        assert_eq!(consumer.replace(index), None, "seed {seed}");
+                        roster.on_subscribed();
+                        turns += 1;
+                    }
+                    (5, _) if consumer == Some(index) && random.random_ratio(1, 8) => {
+                        consumer = None;
+                        roster.set_role(Role::Standby);
+                    }
+                    _ => {}
+                }
+            }
+            assert!(turns > 2, "seed {seed}: {turns} turns");
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! What a route promises. `check` and `route explain` print it, and the swarm test holds each route to its fields.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use super::{
+    Accepts, Acknowledge, Delivery, Destination, ReturnOptions, ReturnRoute, Route, RouteOptions, Settings,
+    UnroutablePolicy,
+};
+use crate::mqqb::wire::FormatName;
+
+/// Each list has all the events that can break that part of the promise.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Promise {
+    loss: Vec<Risk>,
+    /// The loss of dead letters, of refused messages, and of the copies that would become dead letters.
+    loss_of_kept: Vec<Risk>,
+    duplicates: Vec<Risk>,
+    reordering: Vec<Risk>,
+    /// Whether Windows answers only the bridge that has first sent a message (MS-MQQB 3.1.7.17).
+    takeover_needs_former_bridge: bool,
+    /// The change that would make the promise stronger.
+    stronger: Option<&'static str>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Risk {
+    DiskLost,
+    Failure,
+    Failover,
+    SecondBridge,
+    OtherConsumer,
+    NoSingleActiveConsumer,
+    MissingId,
+    ReusedId,
+    LateRepeat,
+    LedgerLost,
+    Resend,
+    SourceChanged,
+    RouteChanged,
+    Express,
+    Refusal,
+    Discarded,
+    BrokerDiscards,
+    BrokerRejects,
+    BrokerRejectsNonTransactional,
+}
+
+/// What the management API has shown of a route's queues. The default is to know nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct BrokerFacts {
+    pub(crate) has_single_active_consumer: bool,
+    pub(crate) never_rejects: bool,
+    pub(crate) discards: bool,
+}
+
+impl Risk {
+    const fn clause(self) -> &'static str {
+        match self {
+            Self::DiskLost => "the bridge loses its disk",
+            Self::Failure => "a bridge or connection fails",
+            Self::Failover => "another bridge continues after a failure",
+            Self::SecondBridge => "a second bridge serves the route",
+            Self::OtherConsumer => "another program reads the queue",
+            Self::NoSingleActiveConsumer => "the queue has no single active consumer",
+            Self::MissingId => "they have no unique message-id",
+            Self::ReusedId => "two have the same MSMQ id",
+            Self::LateRepeat => "Windows has forgotten their ids",
+            Self::LedgerLost => "the broker loses the ledger",
+            Self::Resend => "you run route resend",
+            Self::SourceChanged => "[from] changes while they are in transit",
+            Self::RouteChanged => "the route changes while they are in transit",
+            Self::Express => "they are express and the receiver restarts",
+            Self::Refusal => "Windows refuses them",
+            Self::Discarded => "the route's settings discard them",
+            Self::BrokerDiscards => "the queue's settings discard them",
+            Self::BrokerRejects => "the broker rejects one",
+            Self::BrokerRejectsNonTransactional => "the broker rejects a non-transactional one",
+        }
+    }
+}
+
+const USE_CONFIRMED: &str = "With shared = true, the route would survive a lost disk and could run on several bridges.";
+
+fn selected<T: Copy>(choices: &[(T, bool)]) -> Vec<T> {
+    choices.iter().filter_map(|(choice, applies)| applies.then_some(*choice)).collect()
+}
+
+impl Route {
+    /// Returns whether the route keeps the order of some messages even if the broker rejects one.
+    pub(crate) fn is_ordered(&self, options: &RouteOptions) -> bool {
+        self.to.strict_order || options.transactional_order && self.from.accepts != Accepts::NonTransactional
+    }
+
+    pub(crate) fn promise(&self, options: &RouteOptions, broker: BrokerFacts) -> Promise {
+        let (uses_disk, is_ordered) = (self.from.acknowledge != Acknowledge::Confirmed, self.is_ordered(options));
+        let (is_transactional, may_reject) = (self.from.accepts == Accepts::Transactional, !broker.never_rejects);
+        let is_partly_ordered = is_ordered && !is_transactional && !self.to.strict_order;
+        let stronger = [
+            ("With to.strict_order = true, a rejection would not change the order.", may_reject && !is_ordered),
+            (USE_CONFIRMED, uses_disk),
+        ];
+        Promise {
+            loss: selected(&[
+                (Risk::DiskLost, uses_disk),
+                (Risk::Express, !is_transactional),
+                (Risk::Discarded, self.unroutable_policy(options) == UnroutablePolicy::Drop),
+                (Risk::BrokerDiscards, broker.discards),
+            ]),
+            loss_of_kept: vec![Risk::DiskLost],
+            duplicates: selected(&[
+                (Risk::Failure, true),
+                (Risk::SecondBridge, true),
+                (Risk::BrokerRejects, may_reject),
+            ]),
+            reordering: selected(&[
+                (Risk::BrokerRejects, may_reject && !is_ordered),
+                (Risk::BrokerRejectsNonTransactional, may_reject && is_partly_ordered),
+                (Risk::SecondBridge, uses_disk),
+                (Risk::OtherConsumer, options.pull.as_ref().is_some_and(|source| !source.exclusive)),
+            ]),
+            takeover_needs_former_bridge: false,
+            stronger: selected(&stronger).first().copied(),
+        }
+    }
+}
+
+impl ReturnRoute {
+    pub(crate) fn promise(&self, options: &ReturnOptions, broker: BrokerFacts) -> Promise {
+        let (uses_disk, has_ledger) = (options.acknowledge != Acknowledge::Confirmed, options.ledger.is_some());
+        let is_transactional = self.to.delivery == Some(Delivery::Transactional);
+        let is_direct = matches!(self.to.queue, Destination::Fixed(FormatName::Direct(_)));
+        let stronger = [
+            (
+                "With to.delivery = \"transactional\", Windows would report refusals and lose nothing.",
+                !is_transactional,
+            ),
+            (USE_CONFIRMED, !has_ledger && self.to.queue != Destination::ReplyTo),
+            ("With a DIRECT= name in to.queue, a standby could take over alone.", has_ledger && !is_direct),
+        ];
+        Promise {
+            loss: selected(&[
+                (Risk::DiskLost, uses_disk),
+                (Risk::Refusal, !is_transactional),
+                (Risk::Express, matches!(self.to.delivery, None | Some(Delivery::Express))),
+                (Risk::ReusedId, !is_transactional && options.keep_message_id),
+                (Risk::Discarded, !options.keep_expired),
+                (Risk::BrokerDiscards, broker.discards),
+            ]),
+            loss_of_kept: vec![Risk::DiskLost],
+            duplicates: selected(&[
+                (Risk::MissingId, true),
+                (Risk::DiskLost, !has_ledger),
+                (Risk::Failover, !has_ledger),
+                (Risk::LateRepeat, !is_transactional),
+                (Risk::LedgerLost, has_ledger),
+                (Risk::Resend, has_ledger),
+                (Risk::SourceChanged, true),
+            ]),
+            reordering: selected(&[
+                (Risk::SecondBridge, uses_disk),
+                (Risk::NoSingleActiveConsumer, !has_ledger && !broker.has_single_active_consumer),
+                (Risk::OtherConsumer, true),
+                (Risk::RouteChanged, true),
+            ]),
+            takeover_needs_former_bridge: has_ledger && !is_direct,
+            stronger: selected(&stronger).first().copied(),
+        }
+    }
+}
+
+impl Settings {
+    /// Returns the promise of each route, without knowledge of the broker.
+    pub(crate) fn promises(&self) -> impl Iterator<Item = (&str, Promise)> {
+        let unknown = BrokerFacts::default();
+        let from_msmq =
+            self.routes.iter().map(move |it| (&*it.name, it.promise(&self.options.route(&it.name), unknown)));
+        let to_msmq = self.return_routes.iter();
+        from_msmq.chain(to_msmq.map(move |it| (&*it.name, it.promise(&self.options.return_route(&it.name), unknown))))
+    }
+}
+
+impl fmt::Display for Promise {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let part = |risks: &[Risk], what: &str| {
+            let clauses: Vec<_> = risks.iter().map(|risk| risk.clause()).collect();
+            match clauses.split_last() {
+                None => format!("are never {what}"),
+                Some((only, [])) => format!("are {what} only if {only}"),
+                Some((last, others)) => format!("are {what} only if {} or {last}", others.join(", ")),
+            }
+        };
+        let (loss, duplicates) = (part(&self.loss, "lost"), part(&self.duplicates, "repeated"));
+        write!(f, "Messages {loss}; they {duplicates}; they {}.", part(&self.reordering, "overtaken"))?;
+        if self.takeover_needs_former_bridge {
+            f.write_str(" After a crash, a standby waits until the crashed bridge is back.")?;
+        }
+        self.stronger.iter().try_for_each(|stronger| write!(f, " {stronger}"))
+    }
+}
