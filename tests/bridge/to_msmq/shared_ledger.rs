@@ -84,6 +84,7 @@ async fn a_standby_completes_what_a_killed_bridge_has_sent_and_the_returned_brid
     assert!(logged("takeover_finished").await.contains(&first.guid.to_string()));
 
     let returned = start(&first).await;
+    logged("copies_discarded").await;
     standby.bridge.stop().await.unwrap();
     put(&first, 601..=610);
     assert_eq!(wait_for_arrivals(&first, &windows, 610).await, (1..=610).collect::<Vec<_>>());

@@ -98,7 +98,6 @@ impl Roster {
     /// Notes that the queue is asked for its counts.
     pub(crate) fn on_query(&mut self, now: Moment) {
         let is_claiming = |peer: &Peer| peer.presence.role == Role::Claiming && now < peer.seen_at + CLAIM_LIFETIME;
-        self.is_contested |= self.peers.values().any(is_claiming);
         if self.own.role == Role::Standby {
             self.is_contested = self.peers.values().any(is_claiming);
         }
@@ -144,11 +143,12 @@ impl Roster {
             return None;
         }
         self.timeout_at = Some(now + LEDGER_TIMEOUT);
-        Some(self.presence(self.own.role, ledger))
+        Some(Presence { term: ledger.term_writer(), is_idle: ledger.is_idle(), ..self.own.clone() })
     }
 
-    pub(super) fn presence(&self, role: Role, ledger: &Ledger) -> Presence {
-        Presence { role, term: ledger.term_writer(), is_idle: ledger.is_idle(), ..self.own.clone() }
+    /// It names no term, because the channel may have ended with its stream, and a new stream must not look used.
+    pub(super) fn farewell(&self) -> Presence {
+        Presence { role: Role::Gone, ..self.own.clone() }
     }
 
     /// Returns when the broker's answer is overdue.

@@ -8,7 +8,7 @@ use super::roster::Roster;
 use super::takeover::Takeover;
 use crate::bridge::deliveries::Source;
 use crate::bridge::deliveries::ledger::{
-    Change, Entry, EntryKind, InvalidEntry, Ledger, ListedMessage, Note, Presence, Role, SentMessage,
+    Change, Entry, EntryKind, InvalidEntry, Ledger, ListedMessage, Note, Presence, SentMessage,
 };
 use crate::bridge::deliveries::tracker::{ChannelId, DeliveryTracker, SendOutcome};
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
@@ -163,7 +163,7 @@ impl Sharing {
 
     /// Returns the note that ends this channel's part.
     pub(crate) fn farewell(&self) -> Bytes {
-        self.encode(&Note::Presence(self.roster.presence(Role::Gone, &self.ledger)))
+        self.encode(&Note::Presence(self.roster.farewell()))
     }
 
     /// Returns the first message that waits for a takeover, and why if that is more than a missing acknowledgment.
