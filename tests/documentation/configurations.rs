@@ -89,7 +89,7 @@ impl ConfigFileKind {
             "http",
             "log",
         ];
-        const ROUTE: [&str; 7] = ["required", "declare", "log_level", "from", "to", "security", "on_failure"];
+        const ROUTE: [&str; 8] = ["shared", "required", "declare", "log_level", "from", "to", "security", "on_failure"];
         const DIRECTORY: [&str; 3] = ["user", "machine", "queue"];
         let all_of = |known: &[&str]| block.keys().all(|key| known.contains(&key.as_str()));
         let has = |section: &str, key: &str| block.get(section).is_some_and(|value| value.get(key).is_some());

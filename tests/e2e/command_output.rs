@@ -130,7 +130,8 @@ fn told_failures(told: &Value) -> Vec<String> {
 
 /// Commands whose JSON is checked in `tests/directory/domain` (which has Active Directory), in `tests/e2e/tools`, or in
 /// `tests/operator/pulling`.
-const COMPARED_ELSEWHERE: &[&str] = &["directory register", "directory verify", "receive", "route rehearse", "tap"];
+const COMPARED_ELSEWHERE: &[&str] =
+    &["directory register", "directory verify", "receive", "route rehearse", "route resend", "tap"];
 
 #[test]
 fn every_command_prints_the_documented_json() {

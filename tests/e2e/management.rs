@@ -99,7 +99,7 @@ fn check_reports_what_hinders_a_consumer(uri: &str, admin: &Administrator) {
     admin.queue("invoices", &json!({ "x-queue-type": "quorum" }));
     let invoices = return_route("invoices", WINDOWS, "settle_after = '5m'", "delivery = 'transactional'");
     let setups = [(); 2].map(|()| Setup::with_broker(uri, &section(&admin.url()), &[("invoices", &invoices)]));
-    assert_check(&setups[0], true, &[], &["several bridges", "consumer timeout"]);
+    assert_check(&setups[0], true, &[], &["serves several bridges", "consumer timeout"]);
     let _bridges = setups.each_ref().map(Setup::spawn);
     until("both consumers are seen", || run(&setups[0], &["check", "--online"]).1.contains("x-single-active-consumer"));
     // RabbitMQ 3.10 has only a timeout for the whole broker, and does not show it.

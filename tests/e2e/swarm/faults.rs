@@ -7,7 +7,7 @@ use super::case::{Action, Change, Direction, Fault};
 use super::preload::Disk;
 use super::rabbit::{Brokers, IdleConsumer};
 use super::run::Deadline;
-use super::world::World;
+use super::world::{Route, World};
 use mqbridge::mqqb::wire::MessageClass;
 use testkit::Proxy;
 
@@ -52,18 +52,32 @@ impl World<'_> {
                 let routes = self.routes.iter().filter(|route| {
                     route.case.settings.direction == Direction::ToMsmq && route.case.queue.has_single_active_consumer
                 });
-                let queues: Vec<_> = routes.map(|route| route.names.queue(route.case.settings)).collect();
-                active.consumers = queues.iter().map(|queue| self.client.consume_without_settling(queue)).collect();
+                let has_ledger = |route: &Route| route.case.settings.ledger.is_some();
+                let queues: Vec<_> = routes.map(|it| (it.names.queue(it.case.settings), has_ledger(it))).collect();
+                active.consumers =
+                    queues.iter().map(|(queue, _)| self.client.consume_without_settling(queue)).collect();
                 self.proxies().for_each(Proxy::drop_connections);
                 // The time to report the fault counts from when the bridges are back.
                 self.pass(1);
-                let (bridges, mut deadline) = (self.statuses().len(), Deadline::start(self));
-                while queues.iter().any(|queue| self.client.consumers(queue) <= bridges) && deadline.wait(self) {}
+                let mut deadline = Deadline::start(self);
+                while !queues.iter().all(|(queue, has_ledger)| self.stand_by(queue, *has_ledger)) && deadline.wait(self)
+                {
+                }
             }
             Fault::NodeCutOff => self.cluster().cut_off(host).unwrap(),
         }
         self.is_broker_usable = !matches!(fault, Fault::BrokerFrozen | Fault::MemoryAlarm | Fault::NodeCutOff);
         active
+    }
+
+    /// Returns whether all bridges wait behind another consumer of the queue. With a ledger they are no consumers.
+    fn stand_by(&mut self, queue: &str, has_ledger: bool) -> bool {
+        let statuses = self.statuses();
+        if !has_ledger {
+            return self.client.consumers(queue) > statuses.len();
+        }
+        let mut rosters = statuses.iter().filter_map(|status| status["bridges"].as_object()).flat_map(|it| it.values());
+        rosters.all(|bridges| bridges[0]["role"] == "standby")
     }
 
     pub(super) fn end(&mut self, ActiveFault { fault, host, order_acks, consumers }: ActiveFault) {

@@ -263,7 +263,7 @@ impl World<'_> {
     }
 
     /// Returns whether a problem is true although all routes work.
-    fn is_expected(&self, problem: &Value) -> bool {
+    pub(super) fn is_expected(&self, problem: &Value) -> bool {
         let mut to_msmq = self.routes.iter().filter(|route| route.sender.is_none()).map(|route| &route.case);
         match problem["cause"].as_str().filter(|_| problem["kind"] == "sharing") {
             Some(cause) if cause.contains("message-id") => to_msmq.any(|route| route.workload.ids == Ids::Mixed),

@@ -211,7 +211,8 @@ fn with_a_private_format_name_a_takeover_waits_for_the_former_bridge_or_an_opera
             world.pass(150);
             assert!(world.arrived() == 11 && world.only_problem()["remedy"].to_string().contains("route resend"));
             if !does_return {
-                world.command(1 - former, &["route", "resend", ROUTE]).unwrap();
+                let answer = world.command(1 - former, &["route", "resend", ROUTE, "--json"]).unwrap();
+                test_support::json_docs::compare("route resend", "", &serde_json::from_str(&answer).unwrap());
                 world.routes[0].promise.note("resend", true);
                 world.tick_until("they are sent as new ones", |world| world.arrived() == 22);
                 assert_eq!((world.events("takeover_failed").len(), world.events("possible_duplicate").len()), (1, 10));

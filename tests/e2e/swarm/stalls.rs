@@ -160,8 +160,10 @@ fn an_active_consumer_that_takes_no_messages_is_a_problem() {
         world.pass(3);
         world.send_small(10);
         world.pass(80);
-        let problem = world.only_problem();
-        assert!(problem["kind"] == "route-stalled" && problem["cause"].to_string().contains("another consumer"));
+        let problems = world.problems();
+        let [stall, stranger] = &problems[..] else { panic!("{problems:#?}") };
+        assert!(stall["kind"] == "route-stalled" && stall["cause"].to_string().contains("another consumer"));
+        assert_eq!(stranger["kind"], "sharing");
         assert_eq!(world.hosts[0].status()["ready"], true);
         world.end(fault);
         world.recover()?;
@@ -183,7 +185,8 @@ fn neither_a_slow_route_nor_its_standby_is_stalled() {
                 world.pass(20);
             }
             assert!((5..10).contains(&world.arrived()));
-            assert_eq!(world.events("problem_opened"), [] as [Value; 0]);
+            let opened = world.events("problem_opened");
+            assert!(opened.iter().all(|line| world.is_expected(line)), "{opened:#?}");
             world.end(fault);
             Ok(())
         });
