@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::case::{Action, Case, Change, Direction, Fault, Ids, RouteCase, Settings};
 
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Promise {
     /// The lists of all promises that the route has had, by their fields.
     printed: BTreeMap<String, BTreeSet<String>>,

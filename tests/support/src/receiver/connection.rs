@@ -115,7 +115,7 @@ impl Connection {
                     }
                     Event::Acknowledged(token) => _ = self.in_flight.remove(&token),
                     Event::Opened { remote } => {
-                        *state.sessions.entry((*self.remote.insert(remote), self.is_dialed)).or_default() += 1
+                        *state.sessions.entry((*self.remote.insert(remote), self.is_dialed)).or_default() += 1;
                     }
                     Event::Writable | Event::Closed(_) => {}
                 }
