@@ -43,12 +43,16 @@ fn one_line_makes_a_route_shared() {
     let (plain, long) = (return_route("q", DESTINATION, "", TRANSACTIONAL), shared("q", "q.ledger"));
     let short = format!("shared = true\n{plain}");
     assert_eq!(check(&short, &["check"]), check(&format!("required = false\n{long}"), &["check"]));
-    let promise = "Messages are never lost; they are repeated only if they have no unique message-id";
+    let promise =
+        "lost only if two are equal and have no unique message-id; they are repeated only if they have no unique";
     for command in [&["check"][..], &["route", "explain", DESTINATION]] {
         assert!(check(&short, command).1.contains(promise), "{command:?}");
         assert!(check(&plain, command).1.contains("With shared = true"), "{command:?}");
         let json: serde_json::Value = serde_json::from_str(&check(&short, &[command, &["--json"]].concat()).1).unwrap();
-        assert_eq!(json["promises"]["it"]["reordering"], serde_json::json!(["other-consumer", "route-changed"]));
+        assert_eq!(
+            json["promises"]["it"]["reordering"],
+            serde_json::json!(["other-consumer", "quota-full", "route-changed"])
+        );
     }
 
     let inbound = "shared = true\n[from]\nqueue = 'private$\\q'\n[to]\nconnector = 'rabbit'\nexchange = 'e'";

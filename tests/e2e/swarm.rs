@@ -23,6 +23,7 @@ mod run;
 mod sender;
 pub(crate) mod sharing;
 pub(crate) mod stalls;
+mod takeovers;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -84,7 +84,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("copies_discarded", "tests/bridge/to_msmq/shared_ledger.rs"),
     ("ledger_joined", "tests/bridge/to_msmq/shared_ledger.rs"),
     ("takeover_finished", "tests/bridge/to_msmq/shared_ledger.rs"),
-    ("takeover_failed", "tests/e2e/swarm/sharing.rs"),
+    ("takeover_failed", "tests/e2e/swarm/takeovers.rs"),
     ("stream_without_replica", "tests/e2e/swarm/sharing.rs"),
     ("store_restored", "tests/bridge/to_msmq/restore.rs"),
     ("message_in_doubt", "tests/bridge/to_msmq/restore.rs"),

@@ -143,7 +143,7 @@ fn on_single_nodes(options: &Options) -> Result<Steps, TaskError> {
     }
     if options.runs.is_none() && options.includes(TO_MSMQ) {
         if released::is_in_history(released::FIRST_LEDGER) {
-            let mut upgrade = options.tests("swarm::sharing::a_rolling_upgrade", 1);
+            let mut upgrade = options.tests("swarm::takeovers::a_rolling_upgrade", 1);
             upgrade.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build(released::FIRST_LEDGER)?);
             steps.push(("old and new bridges with one ledger".to_owned(), upgrade));
         } else {

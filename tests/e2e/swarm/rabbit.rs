@@ -171,13 +171,8 @@ impl Client {
     }
 
     pub(super) fn append(&mut self, stream: &str, entry: &[u8], count: usize) {
-        for _ in 0..count / 100 {
-            assert!(
-                self.retry(
-                    async |channel| publish(channel, stream, vec![(BasicProperties::default(), entry); 100]).await
-                )
-            );
-        }
+        let entries = vec![(BasicProperties::default(), entry); count];
+        assert!(self.retry(async |channel| publish(channel, stream, entries.clone()).await));
     }
 
     /// Returns the number of messages that no consumer holds.

@@ -1,4 +1,4 @@
-//! Several bridges on one queue: takeovers, and what the bridges report about each other before a failure.
+//! Several bridges on one queue: how they take turns, and what they report about each other before a failure.
 
 use std::time::Instant;
 
@@ -7,36 +7,20 @@ use test_support::process::until;
 use test_support::receiver::OrderAckMode;
 use testkit::{PrivateCluster, Proxy};
 
-use super::case::{Action, Case, Fault, Ids, Settings};
+use super::case::{Action, Case, Ids, Settings};
 use super::message::Kind;
 use super::rabbit::Brokers;
 use super::stalls::{SAFE, case, check, check_on};
 use super::world::World;
 
-const ROUTE: &str = "route0-0";
-const ROUTE_FILE: &str = "routes/route0-0.toml";
+pub(super) const ROUTE: &str = "route0-0";
+pub(super) const ROUTE_FILE: &str = "routes/route0-0.toml";
 
-fn two_bridges() -> Case {
+pub(super) fn two_bridges() -> Case {
     case(2, Settings::SHARED, (0, 0), 4)
 }
 
 impl World<'_> {
-    fn kill(&mut self, host: usize) {
-        self.hosts[host].process.as_ref().unwrap().signal("KILL");
-        self.hosts[host].reap();
-    }
-
-    /// Sends messages that arrive without an order acknowledgment, and kills their bridge. Returns that bridge.
-    fn crash_with_messages_in_doubt(&mut self, count: usize) -> usize {
-        let before = self.arrived();
-        self.windows.state().order_acks = OrderAckMode::Withheld;
-        self.send_small(count);
-        self.tick_until("they arrive", |world| world.arrived() == before + count);
-        let active = self.busy_host();
-        self.kill(active);
-        active
-    }
-
     fn ledger(&self) -> String {
         self.routes[0].names.ledger(self.routes[0].case.settings).unwrap()
     }
@@ -55,51 +39,6 @@ impl World<'_> {
         let bridges = self.hosts[host].status()["bridges"][ROUTE].as_array().unwrap().clone();
         bridges.iter().map(|it| (it["name"].as_str().unwrap().to_owned(), it["role"].clone())).collect()
     }
-}
-
-#[test]
-fn a_takeover_outlasts_missing_order_acknowledgments() {
-    check(&two_bridges(), |world| {
-        world.recover()?;
-        let fault = world.begin(Fault::OrderAcksWithheld);
-        world.send_small(100);
-        world.pass(500);
-        assert!(world.problems().iter().any(|it| it["remedy"].to_string().contains("route resend")));
-        world.end(fault);
-        Ok(())
-    });
-}
-
-#[test]
-fn a_takeover_outlasts_a_destination_that_reads_nothing() {
-    check(&case(2, Settings::SHARED, (0, 0), 3), |world| {
-        world.recover()?;
-        let fault = world.begin(Fault::WindowsSilent);
-        world.send_small(10);
-        world.pass(3);
-        let active = world.busy_host();
-        world.kill(active);
-        world.pass(300);
-        world.end(fault);
-        world.recover()?;
-        world.hosts[active].start();
-        Ok(())
-    });
-}
-
-#[test]
-fn what_windows_purges_after_a_takeover_becomes_dead_letters_on_the_former_bridge() {
-    check(&two_bridges(), |world| {
-        world.recover()?;
-        let former = world.crash_with_messages_in_doubt(100);
-        let fault = world.begin(Fault::WindowsRefusesLate);
-        world.tick_until("the takeover ends", |world| !world.events("takeover_finished").is_empty());
-        world.hosts[former].start();
-        world.tick_until("it has the dead letters", |world| world.hosts[former].status()["balances"][0]["kept"] == 100);
-        world.end(fault);
-        world.windows.state().order_acks = OrderAckMode::AtOnce;
-        Ok(())
-    });
 }
 
 #[test]
@@ -193,38 +132,6 @@ fn messages_without_ids_are_a_problem_of_a_shared_route() {
 }
 
 #[test]
-fn with_a_private_format_name_a_takeover_waits_for_the_former_bridge_or_an_operator() {
-    for does_return in [true, false] {
-        check(&two_bridges(), |world| {
-            for host in 0..2 {
-                let private = format!(r"PRIVATE={}\00000001", test_support::receiver::guid());
-                let route = world.hosts[host].read(ROUTE_FILE).replace(r"DIRECT=OS:win01\private$\out0", &private);
-                world.hosts[host].write(ROUTE_FILE, &route);
-                world.command(host, &["reload"]).unwrap();
-            }
-            assert!(world.command(0, &["check"]).unwrap().contains("waits until the crashed bridge is back"));
-            world.recover()?;
-            assert!(world.command(0, &["route", "resend", ROUTE]).unwrap_err().contains("waits for no takeover"));
-            let former = world.crash_with_messages_in_doubt(10);
-            world.windows.state().order_acks = OrderAckMode::AtOnce;
-            world.send_small(1);
-            world.pass(150);
-            assert!(world.arrived() == 11 && world.only_problem()["remedy"].to_string().contains("route resend"));
-            if !does_return {
-                let answer = world.command(1 - former, &["route", "resend", ROUTE, "--json"]).unwrap();
-                test_support::json_docs::compare("route resend", "", &serde_json::from_str(&answer).unwrap());
-                world.routes[0].promise.note("resend", true);
-                world.tick_until("they are sent as new ones", |world| world.arrived() == 22);
-                assert_eq!((world.events("takeover_failed").len(), world.events("possible_duplicate").len()), (1, 10));
-                world.hosts[former].lose_disk();
-            }
-            world.hosts[former].start();
-            Ok(())
-        });
-    }
-}
-
-#[test]
 fn a_start_and_a_takeover_read_only_the_end_of_a_large_ledger() {
     check(&two_bridges(), |world| {
         world.recover()?;
@@ -233,7 +140,14 @@ fn a_start_and_a_takeover_read_only_the_end_of_a_large_ledger() {
         let mut filler = [&world.client.first_entry(&ledger)[..42], &400_u32.to_be_bytes(), &[0; 400 * 21]].concat();
         filler[5] = 3;
         filler.extend(crc32fast::hash(&filler).to_be_bytes());
-        world.client.append(&ledger, &filler, 5000);
+        let traffic = |world: &World<'_>, host: usize| -> usize {
+            world.hosts[host].proxies.iter().map(Proxy::bytes_forwarded).sum()
+        };
+        // No bridge writes faster than it reads. One that fell far behind would not see its own entries in time.
+        for count in (100..=5000).step_by(100) {
+            world.client.append(&ledger, &filler, 100);
+            until("the bridges keep up", || (0..2).all(|host| traffic(world, host) >= count * filler.len()));
+        }
         world.send_small(4500);
         world.recover()?;
 
@@ -243,14 +157,14 @@ fn a_start_and_a_takeover_read_only_the_end_of_a_large_ledger() {
         world.send_small(1);
         until("the next message arrives", || world.arrived() > count);
         eprintln!("the takeover took {:?}", began.elapsed());
-        assert_eq!((world.skipped, world.events("route_failing").len()), (skipped, 0));
+        assert_eq!((world.skipped, world.events("route_failing")), (skipped, Vec::new()));
 
-        let traffic = |world: &World<'_>| world.hosts[former].proxies.iter().map(Proxy::bytes_forwarded).sum::<usize>();
-        let (began, before) = (Instant::now(), traffic(world));
+        let (began, before) = (Instant::now(), traffic(world, former));
         world.hosts[former].start();
         until("it has read the ledger", || world.roles(former).as_object().unwrap().len() == 2);
-        eprintln!("the start took {:?} and {} bytes", began.elapsed(), traffic(world) - before);
-        assert!(traffic(world) - before < 5_000_000, "of 42 MB");
+        let read = traffic(world, former) - before;
+        eprintln!("the start took {:?} and {read} bytes", began.elapsed());
+        assert!(read < 5_000_000, "{read} bytes of 42 MB");
         Ok(())
     });
 }
@@ -261,35 +175,6 @@ fn a_large_prefetch_passes_a_backlog_of_large_messages() {
         world.windows.state().allowance = Some(0);
         world.send(0, vec![(4_000_000, Kind::Ordinary); 30]);
         world.windows.state().allowance = None;
-        Ok(())
-    });
-}
-
-/// `cargo xtask chaos` runs this with the first version that had a ledger. Otherwise it is a rolling restart.
-#[test]
-fn a_rolling_upgrade_loses_repeats_and_reorders_nothing() {
-    check(&case(2, Settings::SHARED, (0, 0), 20), |world| {
-        let (new, old) = (crate::chaos::program(), std::env::var_os("MQBRIDGE_CHAOS_UPGRADE_FROM"));
-        for host in 0..2 {
-            world.hosts[host].program = old.clone().map_or_else(|| new.clone(), Into::into);
-            world.restart(host);
-        }
-        for host in 0..2 {
-            // With the first bridge upgraded, each version takes over from the other.
-            for _ in 0..2 {
-                world.recover()?;
-                let former = world.crash_with_messages_in_doubt(50);
-                world.windows.state().order_acks = OrderAckMode::Timer;
-                world.send_small(50);
-                world.recover()?;
-                world.hosts[former].start();
-                world.pass(40);
-            }
-            world.send_small(300);
-            world.hosts[host].program.clone_from(&new);
-            world.restart(host);
-        }
-        assert_eq!(world.events("takeover_finished").len(), 4);
         Ok(())
     });
 }

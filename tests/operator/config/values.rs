@@ -267,11 +267,11 @@ route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
   not signed, not encrypted
   holds at most 1 GiB for a destination; 256 deliveries open, settled after 1m at the latest
   promise: Messages are lost only if the bridge loses its disk, Windows refuses them, they are express and the receiver restarts, \
-two have the same MSMQ id or the route's settings discard them; they are repeated only if they have no unique message-id, the \
-bridge loses its disk, another bridge continues after a failure, Windows has forgotten their ids or [from] changes while they are \
-in transit; they are overtaken only if a second bridge serves the route, the queue has no single active consumer, another program \
-reads the queue or the route changes while they are in transit. With to.delivery = \"transactional\", Windows would report \
-refusals and lose nothing.
+two are equal and have no unique message-id, two have the same MSMQ id or the route's settings discard them; they are repeated \
+only if they have no unique message-id, the bridge loses its disk, another bridge continues after a failure, Windows has forgotten \
+their ids or [from] changes while they are in transit; they are overtaken only if a second bridge serves the route, the queue has \
+no single active consumer, another program reads the queue, a failure follows a full to.quota or the route changes while they are \
+in transit. With to.delivery = \"transactional\", Windows would report refusals and lose nothing.
 "
     );
     config.routes[0].from.min_signature = Signature::V2;

@@ -111,12 +111,15 @@ fn jobs_of(binary: &TestBinary) -> Vec<Job<'_>> {
         "e2e" => vec![
             job("", &[], &BROKER_FAULTS),
             Job { is_heavy: true, ..job("-faults", &BROKER_FAULTS, &[]) },
-            // The cluster consists of RabbitMQ 4 nodes in every run, and the stalls and backlogs do not depend on
-            // the version.
+            // The cluster consists of RabbitMQ 4 nodes in every run, and the other cases do not depend on the version.
             Job {
                 on_rabbitmq4: true,
                 is_heavy: true,
-                ..job("-faults-on-4", &BROKER_FAULTS, &["chaos::cluster", "swarm::stalls", "swarm::backlogs"])
+                ..job(
+                    "-faults-on-4",
+                    &BROKER_FAULTS,
+                    &["chaos::cluster", "swarm::stalls", "swarm::backlogs", "swarm::takeovers"],
+                )
             },
         ],
         "bridge" => vec![job("", &[], &["to_msmq::"]), job("-to-msmq", &["to_msmq::"], &[])],

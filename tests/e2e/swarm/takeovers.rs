@@ -1,0 +1,132 @@
+//! A bridge takes over the messages that another one has left in doubt.
+
+use test_support::receiver::OrderAckMode;
+
+use super::case::{Fault, Settings};
+use super::sharing::{ROUTE, ROUTE_FILE, two_bridges};
+use super::stalls::{case, check};
+use super::world::World;
+
+impl World<'_> {
+    pub(super) fn kill(&mut self, host: usize) {
+        self.hosts[host].process.as_ref().unwrap().signal("KILL");
+        self.hosts[host].reap();
+    }
+
+    /// Sends messages that arrive without an order acknowledgment, and kills their bridge. Returns that bridge.
+    pub(super) fn crash_with_messages_in_doubt(&mut self, count: usize) -> usize {
+        let before = self.arrived();
+        self.windows.state().order_acks = OrderAckMode::Withheld;
+        self.send_small(count);
+        self.tick_until("they arrive", |world| world.arrived() == before + count);
+        let active = self.busy_host();
+        self.kill(active);
+        active
+    }
+}
+
+#[test]
+fn a_takeover_outlasts_missing_order_acknowledgments() {
+    check(&two_bridges(), |world| {
+        world.recover()?;
+        let fault = world.begin(Fault::OrderAcksWithheld);
+        world.send_small(100);
+        world.pass(500);
+        assert!(world.problems().iter().any(|it| it["remedy"].to_string().contains("route resend")));
+        world.end(fault);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_takeover_outlasts_a_destination_that_reads_nothing() {
+    check(&case(2, Settings::SHARED, (0, 0), 3), |world| {
+        world.recover()?;
+        let fault = world.begin(Fault::WindowsSilent);
+        world.send_small(10);
+        world.pass(3);
+        let active = world.busy_host();
+        world.kill(active);
+        world.pass(300);
+        world.end(fault);
+        world.recover()?;
+        world.hosts[active].start();
+        Ok(())
+    });
+}
+
+#[test]
+fn what_windows_purges_after_a_takeover_becomes_dead_letters_on_the_former_bridge() {
+    check(&two_bridges(), |world| {
+        world.recover()?;
+        let former = world.crash_with_messages_in_doubt(100);
+        let fault = world.begin(Fault::WindowsRefusesLate);
+        world.tick_until("the takeover ends", |world| !world.events("takeover_finished").is_empty());
+        world.hosts[former].start();
+        world.tick_until("it has the dead letters", |world| world.hosts[former].status()["balances"][0]["kept"] == 100);
+        world.end(fault);
+        world.windows.state().order_acks = OrderAckMode::AtOnce;
+        Ok(())
+    });
+}
+
+#[test]
+fn with_a_private_format_name_a_takeover_waits_for_the_former_bridge_or_an_operator() {
+    for does_return in [true, false] {
+        check(&two_bridges(), |world| {
+            for host in 0..2 {
+                let private = format!(r"PRIVATE={}\00000001", test_support::receiver::guid());
+                let route = world.hosts[host].read(ROUTE_FILE).replace(r"DIRECT=OS:win01\private$\out0", &private);
+                world.hosts[host].write(ROUTE_FILE, &route);
+                world.command(host, &["reload"]).unwrap();
+            }
+            assert!(world.command(0, &["check"]).unwrap().contains("waits until the crashed bridge is back"));
+            world.recover()?;
+            assert!(world.command(0, &["route", "resend", ROUTE]).unwrap_err().contains("waits for no takeover"));
+            let former = world.crash_with_messages_in_doubt(10);
+            world.windows.state().order_acks = OrderAckMode::AtOnce;
+            world.send_small(1);
+            world.pass(150);
+            assert!(world.arrived() == 11 && world.only_problem()["remedy"].to_string().contains("route resend"));
+            if !does_return {
+                let answer = world.command(1 - former, &["route", "resend", ROUTE, "--json"]).unwrap();
+                test_support::json_docs::compare("route resend", "", &serde_json::from_str(&answer).unwrap());
+                world.routes[0].promise.note("resend", true);
+                world.tick_until("they are sent as new ones", |world| world.arrived() == 22);
+                assert_eq!((world.events("takeover_failed").len(), world.events("possible_duplicate").len()), (1, 10));
+                world.hosts[former].lose_disk();
+            }
+            world.hosts[former].start();
+            Ok(())
+        });
+    }
+}
+
+/// `cargo xtask chaos` runs this with the first version that had a ledger. Otherwise it is a rolling restart.
+#[test]
+fn a_rolling_upgrade_loses_repeats_and_reorders_nothing() {
+    check(&case(2, Settings::SHARED, (0, 0), 20), |world| {
+        let (new, old) = (crate::chaos::program(), std::env::var_os("MQBRIDGE_CHAOS_UPGRADE_FROM"));
+        for host in 0..2 {
+            world.hosts[host].program = old.clone().map_or_else(|| new.clone(), Into::into);
+            world.restart(host);
+        }
+        for host in 0..2 {
+            // With the first bridge upgraded, each version takes over from the other.
+            for _ in 0..2 {
+                world.recover()?;
+                let former = world.crash_with_messages_in_doubt(50);
+                world.windows.state().order_acks = OrderAckMode::Timer;
+                world.send_small(50);
+                world.recover()?;
+                world.hosts[former].start();
+                world.pass(40);
+            }
+            world.send_small(300);
+            world.hosts[host].program.clone_from(&new);
+            world.restart(host);
+        }
+        assert_eq!(world.events("takeover_finished").len(), 4);
+        Ok(())
+    });
+}
