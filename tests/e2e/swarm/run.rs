@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rand::RngExt;
 use serde_json::Value;
 
-use super::case::{Action, Case, Disturbance, Fault, Ids, Step};
+use super::case::{Action, Case, Change, Disturbance, Fault, Ids, Step};
 use super::faults::ActiveFault;
 use super::message::{Kind, place_of};
 use super::rabbit::SHORT_CONSUMER_TIMEOUT;
@@ -133,6 +133,10 @@ impl World<'_> {
         let action = action.filter(|action| self.permits(*action, fault));
         if let Some(action) = action {
             self.act(action);
+        }
+        // The test follows a route by its last message, which must not be one that stays in the former queue.
+        if let Some(Action::Reload(Change::Source) | Action::Restart(Change::Source)) = action {
+            self.send_one();
         }
         if let Some(active) = active {
             let verdict = self.endure(&active, seconds, action);
