@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::case::{Action, Case, Change, Disturbance, Fault, Ids, Step};
 use super::faults::ActiveFault;
 use super::message::{Kind, place_of};
-use super::rabbit::SHORT_CONSUMER_TIMEOUT;
+use super::rabbit::{SHORT_CONSUMER_TIMEOUT, has_msmq_id};
 use super::world::World;
 use super::{Violation, config};
 
@@ -305,7 +305,8 @@ impl World<'_> {
                 return Progress { moved: finished + sender.acknowledged as u64, is_waiting };
             }
             let arrived = windows.accepted.iter().filter(|number| place_of(**number).0 == index);
-            let last = route.messages.iter().rfind(|message| message.kind == Kind::Ordinary);
+            let may_be_dropped = |number| route.promise.may_lose_reused_ids() && has_msmq_id(number);
+            let last = route.messages.iter().rfind(|it| it.kind == Kind::Ordinary && !may_be_dropped(it.number));
             let is_waiting = last.is_some_and(|last| !arrived.clone().rev().any(|number| *number == last.number));
             Progress { moved: finished + arrived.count() as u64, is_waiting }
         };
