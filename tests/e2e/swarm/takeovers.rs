@@ -57,17 +57,26 @@ fn a_takeover_outlasts_a_destination_that_reads_nothing() {
 
 #[test]
 fn what_windows_purges_after_a_takeover_becomes_dead_letters_on_the_former_bridge() {
-    check(&two_bridges(), |world| {
-        world.recover()?;
-        let former = world.crash_with_messages_in_doubt(100);
-        let fault = world.begin(Fault::WindowsRefusesLate);
-        world.tick_until("the takeover ends", |world| !world.events("takeover_finished").is_empty());
-        world.hosts[former].start();
-        world.tick_until("it has the dead letters", |world| world.hosts[former].status()["balances"][0]["kept"] == 100);
-        world.end(fault);
-        world.windows.state().order_acks = OrderAckMode::AtOnce;
-        Ok(())
-    });
+    for is_back_first in [true, false] {
+        check(&two_bridges(), |world| {
+            world.recover()?;
+            world.windows.state().keeps_messages = true;
+            let former = world.crash_with_messages_in_doubt(100);
+            world.windows.state().order_acks = OrderAckMode::AtOnce;
+            world.tick_until("the takeover ends", |world| !world.events("takeover_finished").is_empty());
+            if is_back_first {
+                world.hosts[former].start();
+                world.pass(10);
+            }
+            world.windows.state().purge();
+            world.pass(10);
+            if !is_back_first {
+                world.hosts[former].start();
+            }
+            world.tick_until("it has dead letters", |world| world.hosts[former].status()["balances"][0]["kept"] == 100);
+            Ok(())
+        });
+    }
 }
 
 #[test]

@@ -29,6 +29,8 @@ pub struct ReceiverState {
     pub allowance: Option<u32>,
     /// The class of the final acknowledgments, if they are negative.
     pub refusal: Option<MessageClass>,
+    /// No program reads the queue, so the final acknowledgments wait for [`purge`](Self::purge).
+    pub keeps_messages: bool,
     /// How far the receiver's timers are ahead of real time.
     pub skipped: Duration,
     /// The numbers of the accepted messages, in order of arrival.
@@ -99,6 +101,15 @@ impl ReceiverState {
         key
     }
 
+    /// Refuses the messages that it has kept.
+    pub fn purge(&mut self) {
+        (self.keeps_messages, self.refusal) = (false, Some(MessageClass::NACK_Q_PURGED));
+        for key in self.sequences.keys().cloned().collect::<Vec<_>>() {
+            self.acknowledge(&key);
+        }
+        self.refusal = None;
+    }
+
     /// Queues a sequence's order acknowledgment (3.1.6.9) and its final acknowledgments.
     pub(super) fn acknowledge(&mut self, key: &SequenceKey) {
         let sequence = self.sequences.get_mut(key).unwrap();
@@ -106,9 +117,10 @@ impl ReceiverState {
         let Some(previous_sequence_number) = sequence_number.checked_sub(1) else { return };
         self.order_acknowledged = self.order_acknowledged.max(sequence.last_message);
         let order = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };
-        self.refused.extend(sequence.finals.iter().filter(|_| self.refusal.is_some()).map(|(number, _)| number));
+        let finals = if self.keeps_messages { Vec::new() } else { std::mem::take(&mut sequence.finals) };
+        self.refused.extend(finals.iter().filter(|_| self.refusal.is_some()).map(|(number, _)| number));
         let class = self.refusal.unwrap_or(MessageClass::ACK_RECEIVE);
-        let mut acks: Vec<_> = sequence.finals.drain(..).map(|(_, body)| (class, body.encode())).collect();
+        let mut acks: Vec<_> = finals.into_iter().map(|(_, body)| (class, body.encode())).collect();
         let index = if self.order_acks == OrderAckMode::AtOnce { acks.len() } else { 0 };
         acks.insert(index, (MessageClass::ORDER_ACK, order.encode()));
         for (class, body) in acks {
