@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use serde_json::Value;
 use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, return_route, until};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::sender::runtime;
@@ -15,6 +16,11 @@ const TRANSACTIONAL: &str = "delivery = 'transactional'";
 
 fn shared(queue: &str, ledger: &str) -> String {
     return_route(queue, DESTINATION, &format!("acknowledge = 'confirmed'\nledger = '{ledger}'"), TRANSACTIONAL)
+}
+
+/// Adds up the takeovers in a log. One crash leads to several if Windows answers faster than the broker redelivers.
+pub(crate) fn resent(log: &[Value]) -> u64 {
+    log.iter().filter(|line| line["event"] == "takeover_finished").map(|line| line["count"].as_u64().unwrap()).sum()
 }
 
 #[test]
@@ -135,7 +141,7 @@ fn the_takeover_of_the_pilot_delivers_each_message_once() {
     fs::rename(file("state"), file("state.old")).unwrap();
     windows.state().order_acks = OrderAckMode::Timer;
     let bridge = BridgeProcess::start(&file("mqbridge.toml"));
-    assert_eq!(bridge.wait_for_event("takeover_finished")["count"], 200);
+    until("all are resent", || resent(&bridge.log()) == 200);
     assert!(bridge.stop().success());
     assert_eq!(windows.state().accepted, (1..=200).collect::<Vec<_>>());
 }

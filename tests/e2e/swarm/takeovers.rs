@@ -6,6 +6,7 @@ use super::case::{Fault, Settings};
 use super::sharing::{ROUTE, ROUTE_FILE, two_bridges};
 use super::stalls::{case, check};
 use super::world::World;
+use crate::shared_ledger::resent;
 
 impl World<'_> {
     pub(super) fn kill(&mut self, host: usize) {
@@ -63,7 +64,7 @@ fn what_windows_purges_after_a_takeover_becomes_dead_letters_on_the_former_bridg
             world.windows.state().keeps_messages = true;
             let former = world.crash_with_messages_in_doubt(100);
             world.windows.state().order_acks = OrderAckMode::AtOnce;
-            world.tick_until("the takeover ends", |world| !world.events("takeover_finished").is_empty());
+            world.tick_until("the takeover ends", |world| resent(&world.events("takeover_finished")) == 100);
             if is_back_first {
                 world.hosts[former].start();
                 world.pass(10);
@@ -135,7 +136,7 @@ fn a_rolling_upgrade_loses_repeats_and_reorders_nothing() {
             world.hosts[host].program.clone_from(&new);
             world.restart(host);
         }
-        assert_eq!(world.events("takeover_finished").len(), 4);
+        assert_eq!(resent(&world.events("takeover_finished")), 4 * 50);
         Ok(())
     });
 }
