@@ -2,21 +2,25 @@
 
 use std::process::Command;
 
-use crate::command::{TaskError, cargo, succeeds};
+use testkit::PackagingTools;
+
+use crate::command::{self, TaskError, succeeds};
+use crate::dependents;
 use crate::report::Report;
-use crate::{dependents, tool};
 
 pub(crate) fn run(report: &mut Report) -> Result<(), TaskError> {
-    tool::install_cargo_subcommand("deny")?;
-    report.step("licences, sources, duplicate and banned crates", || {
-        cargo(&["deny", "--log-level", "error", "check", "bans", "licenses", "sources"])
-    })?;
     report.step("the benchmark shares the release build", dependents::benchmark_shares_the_release_build)?;
     report.step("every package resolves by git URL", dependents::resolve_by_git_url)?;
+    let title = "licences, sources, duplicate and banned crates";
+    let Some(program) = report.require(title, "cargo-deny", PackagingTools::cargo_deny()) else { return Ok(()) };
+    let check = |arguments: &[&str]| {
+        command::run(Command::new(&program).args(["--log-level", "error", "check"]).args(arguments))
+    };
+    report.step(title, || check(&["bans", "licenses", "sources"]))?;
     let title = "security advisories (RustSec)";
-    if !succeeds(Command::new("cargo").args(["deny", "--log-level", "off", "fetch", "db"])) {
+    if !succeeds(Command::new(&program).args(["--log-level", "off", "fetch", "db"])) {
         report.skip(title, "rustsec-database", &"`cargo deny fetch db` cannot download it");
         return Ok(());
     }
-    report.step(title, || cargo(&["deny", "--log-level", "error", "check", "--disable-fetch", "advisories"]))
+    report.step(title, || check(&["--disable-fetch", "advisories"]))
 }

@@ -12,7 +12,9 @@ pub(crate) fn install_cargo_subcommand(name: &str) -> Result<(), TestkitError> {
     if !is_installed(name) {
         headline(&format!("installing {program}; this takes a few minutes, once"));
         // A debug build compiles in a quarter of the time and is fast enough.
-        if run(Command::new("cargo").args(["install", "--quiet", "--locked", "--debug", &program])).is_err() {
+        let mut install = Command::new("cargo");
+        install.args(["install", "--quiet", "--locked", "--debug", &program]).env("CARGO_PROFILE_DEV_DEBUG", "false");
+        if run(&mut install).is_err() {
             return Err(TestkitError::Missing { remedy: format!("`cargo install {program}`"), program });
         }
     }

@@ -27,8 +27,9 @@ const CONTAINER_ENGINE: Programs = Programs {
 const EMULATOR: Programs =
     Programs { programs: &["qemu-aarch64-static"], packages: &["qemu-user-static"], instead: "" };
 const COMPOSE: CondaPackage = CondaPackage("docker-compose=5.5");
+const CARGO_DENY: CondaPackage = CondaPackage("cargo-deny=0.19");
 
-/// The Debian programs that build, lint and test packages.
+/// The programs that build, lint and test packages.
 #[derive(Clone, Copy, Debug)]
 pub struct PackagingTools;
 
@@ -43,6 +44,12 @@ impl PackagingTools {
         CONTAINER_ENGINE.install_if_missing()?;
         COMPOSE.install_if_missing()?;
         Ok(COMPOSE.prefix()?.join("bin/docker-compose"))
+    }
+
+    /// Installs cargo-deny if it is missing, and returns its path.
+    pub fn cargo_deny() -> Result<PathBuf, TestkitError> {
+        CARGO_DENY.install_if_missing()?;
+        Ok(CARGO_DENY.prefix()?.join("bin/cargo-deny"))
     }
 
     /// Installs QEMU for programs of other architectures if it is missing.
