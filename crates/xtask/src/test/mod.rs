@@ -8,21 +8,26 @@ mod runner;
 mod scope;
 mod servers;
 
+use std::process::Command;
+
 use self::build::Build;
+use self::plan::Versions;
 use self::runner::Runner;
 use self::scope::Scope;
 use self::servers::Servers;
-use crate::command::{TaskError, cargo, headline};
+use crate::command::{TaskError, cargo, headline, root};
 use crate::report::{Report, with_report};
 use crate::{disk_space, python};
 
 pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
     let scope = Scope::of(arguments);
-    let others: Vec<_> = arguments.iter().filter(|argument| *argument != "--quick").cloned().collect();
+    let versions =
+        if arguments.iter().any(|it| it == "--all-versions") { Versions::Both } else { versions_of_commit() };
+    let others: Vec<_> = arguments.iter().filter(|it| *it != "--quick" && *it != "--all-versions").cloned().collect();
     with_report(&others, |report| {
         let (build, mut runner) = prepare(report)?;
         runner.set_variable("MQBRIDGE_SEED_PERCENT", scope.seed_percent().to_string());
-        let jobs = plan::jobs(&build.tests, scope);
+        let jobs = plan::jobs(&build.tests, scope, versions);
         if scope == Scope::Quick {
             headline("tests that need no server");
             report.merge(runner.run(jobs));
@@ -38,16 +43,29 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
             headline("lints and API documentation");
             report.merge(lints::run());
         }
-        print_omissions(scope);
+        print_omissions(scope, versions);
         Ok(())
     })
 }
 
-fn print_omissions(scope: Scope) {
+/// The commit decides, so that a run can be repeated, and a few commits cover every test on both versions.
+fn versions_of_commit() -> Versions {
+    let output = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root()).output();
+    // An unpacked archive has no commit.
+    let digit = output.ok().and_then(|output| char::from(*output.stdout.first()?).to_digit(16));
+    Versions::Alternating { is_swapped: digit.is_some_and(|digit| digit % 2 == 1) }
+}
+
+fn print_omissions(scope: Scope, versions: Versions) {
     if scope == Scope::Ci {
+        if versions != Versions::Both {
+            println!(
+                "\nThe tests of broker faults ran on one version of RabbitMQ each; --all-versions runs them on both."
+            );
+        }
         return;
     }
-    println!("\nThis run left these out, and does not count them; --ci runs everything:");
+    println!("\nThis run left these out, and does not count them; --ci includes them:");
     println!("    {} % of the seeds of simulations and property tests", 100 - scope.seed_percent());
     if scope == Scope::Quick {
         println!("    the test binaries {}", plan::NEED_SERVERS.join(", "));

@@ -29,6 +29,12 @@ const BROKER_FAULTS: [&str; 10] = [
 /// The tests that need RabbitMQ 4 whichever version the shared broker has.
 const NEED_RABBITMQ_4: [&str; 3] = ["on_rabbitmq4", "chaos::cluster", "the_newest_release"];
 
+/// The tests that only one job of a pair has. The cluster consists of RabbitMQ 4 nodes in every run, and the other cases
+/// of `e2e` do not depend on the version.
+const E2E_ONCE: [&str; 4] = ["chaos::cluster", "swarm::stalls", "swarm::backlogs", "swarm::takeovers"];
+/// RabbitMQ 3.10 has no channel limit for a node.
+const CONNECTOR_ON_4: [&str; 1] = ["limit_of_a_node"];
+
 /// The tests that need Wine and MinGW, which are large.
 const NEED_WINE: &str = "on_wine::";
 
@@ -46,6 +52,41 @@ pub(super) struct Job<'a> {
     pub(super) on_rabbitmq4: bool,
     /// Whether its tests keep the cores busy with brokers and clusters of their own.
     pub(super) is_heavy: bool,
+    /// Set if a second job has the same tests on the other version of RabbitMQ, and each runs only every second one.
+    half: Option<Half>,
+}
+
+#[derive(Clone, Copy)]
+struct Half {
+    /// Whether the job begins with the first test or the second.
+    is_first: bool,
+    /// The tests that the other job does not have.
+    unpaired: &'static [&'static str],
+}
+
+/// How the tests that depend on the broker are assigned to its versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Versions {
+    /// Each test runs on both.
+    Both,
+    /// Each test runs on one, and on the other if `is_swapped`.
+    Alternating { is_swapped: bool },
+}
+
+impl Job<'_> {
+    /// Returns the tests to run, from those that match the job's filters.
+    pub(super) fn select(&self, mut tests: Vec<String>) -> Vec<String> {
+        if let Some(Half { is_first, unpaired }) = self.half {
+            let mut is_next = is_first;
+            tests.retain(|test| {
+                unpaired.iter().any(|filter| test.contains(filter)) || {
+                    is_next = !is_next;
+                    !is_next
+                }
+            });
+        }
+        tests
+    }
 }
 
 /// Hands out jobs in their order, but only as many heavy ones at once as the machine can carry.
@@ -71,8 +112,8 @@ impl<'a> Schedule<'a> {
 }
 
 /// Returns the jobs of a run, in the order in which they start.
-pub(super) fn jobs(binaries: &[TestBinary], scope: Scope) -> Vec<Job<'_>> {
-    let mut jobs: Vec<_> = binaries.iter().flat_map(jobs_of).collect();
+pub(super) fn jobs(binaries: &[TestBinary], scope: Scope, versions: Versions) -> Vec<Job<'_>> {
+    let mut jobs: Vec<_> = binaries.iter().flat_map(|binary| jobs_of(binary, versions)).collect();
     if scope == Scope::Quick {
         jobs.retain(|job| !NEED_SERVERS.contains(&job.binary.name.as_str()));
         for job in &mut jobs {
@@ -84,6 +125,7 @@ pub(super) fn jobs(binaries: &[TestBinary], scope: Scope) -> Vec<Job<'_>> {
         for job in &mut jobs {
             job.except.extend(NEED_RABBITMQ_4);
             job.except.push(NEED_WINE);
+            job.half = None;
         }
     }
     let rank = |job: &Job<'_>| SLOWEST.iter().position(|name| *name == job.binary.name).unwrap_or(SLOWEST.len());
@@ -92,7 +134,7 @@ pub(super) fn jobs(binaries: &[TestBinary], scope: Scope) -> Vec<Job<'_>> {
     jobs
 }
 
-fn jobs_of(binary: &TestBinary) -> Vec<Job<'_>> {
+fn jobs_of(binary: &TestBinary, versions: Versions) -> Vec<Job<'_>> {
     let job = |suffix: &str, only: &'static [&'static str], except: &'static [&'static str]| Job {
         binary,
         name: format!("{}{suffix}", binary.name),
@@ -100,26 +142,26 @@ fn jobs_of(binary: &TestBinary) -> Vec<Job<'_>> {
         except: except.to_vec(),
         on_rabbitmq4: false,
         is_heavy: false,
+        half: None,
+    };
+    let half = |is_first: bool, unpaired| match versions {
+        Versions::Both => None,
+        Versions::Alternating { is_swapped } => Some(Half { is_first: is_first != is_swapped, unpaired }),
     };
     match binary.name.as_str() {
         "rabbitmq" => vec![
-            Job { on_rabbitmq4: true, ..job("-on-4", &[], &[]) },
-            // RabbitMQ 3.10 has no channel limit for a node.
-            job("", &[], &["limit_of_a_node"]),
+            Job { on_rabbitmq4: true, half: half(true, &CONNECTOR_ON_4), ..job("-on-4", &[], &[]) },
+            Job { half: half(false, &CONNECTOR_ON_4), ..job("", &[], &CONNECTOR_ON_4) },
         ],
         "management" => vec![job("", &[], &[]), Job { on_rabbitmq4: true, ..job("-on-4", &["rabbitmq::"], &[]) }],
         "e2e" => vec![
             job("", &[], &BROKER_FAULTS),
-            Job { is_heavy: true, ..job("-faults", &BROKER_FAULTS, &[]) },
-            // The cluster consists of RabbitMQ 4 nodes in every run, and the other cases do not depend on the version.
+            Job { is_heavy: true, half: half(true, &E2E_ONCE), ..job("-faults", &BROKER_FAULTS, &[]) },
             Job {
                 on_rabbitmq4: true,
                 is_heavy: true,
-                ..job(
-                    "-faults-on-4",
-                    &BROKER_FAULTS,
-                    &["chaos::cluster", "swarm::stalls", "swarm::backlogs", "swarm::takeovers"],
-                )
+                half: half(false, &E2E_ONCE),
+                ..job("-faults-on-4", &BROKER_FAULTS, &E2E_ONCE)
             },
         ],
         "bridge" => vec![job("", &[], &["to_msmq::"]), job("-to-msmq", &["to_msmq::"], &[])],
@@ -150,7 +192,7 @@ mod tests {
     #[test]
     fn with_ci_every_test_is_in_a_job() {
         let binaries = binaries(&["new_binary", "bridge", "e2e", "rabbitmq"]);
-        let jobs = jobs(&binaries, Scope::Ci);
+        let jobs = jobs(&binaries, Scope::Ci, Versions::Both);
         for binary in &binaries {
             let own: Vec<_> = jobs.iter().filter(|job| job.binary.name == binary.name).collect();
             for test in own.iter().flat_map(|job| &job.except).chain(&["any_other"]) {
@@ -162,32 +204,55 @@ mod tests {
     }
 
     #[test]
+    fn alternating_versions_run_every_test_once_and_a_swap_changes_its_version() {
+        let binaries = binaries(&["e2e"]);
+        let tests = ["chaos::a", "chaos::cluster::b", "relay::c", "swarm::d", "swarm::stalls::e"];
+        let selected = |versions| {
+            let jobs = jobs(&binaries, Scope::Ci, versions);
+            [&jobs[0], &jobs[1]].map(|job| {
+                let listed = tests.iter().filter(|test| !job.except.iter().any(|filter| test.contains(filter)));
+                job.select(listed.map(ToString::to_string).collect()).join(" ")
+            })
+        };
+        assert_eq!(
+            selected(Versions::Alternating { is_swapped: false }),
+            ["chaos::a chaos::cluster::b swarm::d swarm::stalls::e", "relay::c"]
+        );
+        assert_eq!(
+            selected(Versions::Alternating { is_swapped: true }),
+            ["chaos::cluster::b relay::c swarm::stalls::e", "chaos::a swarm::d"]
+        );
+        assert_eq!(selected(Versions::Both), [tests.join(" "), "chaos::a relay::c swarm::d".to_owned()]);
+    }
+
+    #[test]
     fn heavy_jobs_run_one_after_the_other_on_two_cores() {
         let binaries = binaries(&["store", "e2e"]);
-        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci), 2);
+        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci, Versions::Both), 2);
         let running = [(); 3].map(|()| schedule.next(None).unwrap());
         assert_eq!(running.each_ref().map(|job| job.name.as_str()), ["e2e-faults", "e2e", "store"]);
         assert!(schedule.next(Some(&running[1])).is_none());
         assert_eq!(schedule.next(Some(&running[0])).unwrap().name, "e2e-faults-on-4");
 
-        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci), 4);
+        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci, Versions::Both), 4);
         assert!((0..2).all(|_| schedule.next(None).unwrap().is_heavy));
     }
 
     #[test]
     fn a_default_run_uses_one_version_of_rabbitmq() {
         let binaries = binaries(&["brokers", "e2e", "rabbitmq"]);
-        let jobs = jobs(&binaries, Scope::Default);
+        let jobs = jobs(&binaries, Scope::Default, Versions::Alternating { is_swapped: false });
         let names: Vec<_> = jobs.iter().map(|job| job.name.as_str()).collect();
         assert_eq!(names, ["e2e-faults", "e2e", "rabbitmq", "brokers"]);
         assert!(jobs.iter().all(|job| !job.on_rabbitmq4 && job.except.contains(&"on_rabbitmq4")));
+        assert!(jobs.iter().all(|job| job.half.is_none()));
     }
 
     #[test]
     fn a_quick_run_starts_no_server_and_includes_new_binaries() {
         let binaries = binaries(&["new_binary", "e2e", "store"]);
         assert_eq!(
-            jobs(&binaries, Scope::Quick).iter().map(|job| job.name.as_str()).collect::<Vec<_>>(),
+            jobs(&binaries, Scope::Quick, Versions::Both).iter().map(|job| job.name.as_str()).collect::<Vec<_>>(),
             ["store", "new_binary"]
         );
     }

@@ -108,15 +108,17 @@ impl Runner {
         if tests.is_empty() && !job.only.is_empty() {
             return Err(TaskError::Other(format!("no test matches {:?}", job.only)));
         }
-        for test in &tests {
-            if let Some(tool) = missing_tools.iter().find(|tool| test.contains(tool.filter)) {
-                report.skip(&format!("{} {test}", job.name), tool.requirement, &tool.reason);
+        let mut runnable = Vec::new();
+        for test in job.select(tests) {
+            match missing_tools.iter().find(|tool| test.contains(tool.filter)) {
+                Some(tool) => report.skip(&format!("{} {test}", job.name), tool.requirement, &tool.reason),
+                None => runnable.push(test),
             }
         }
-        if report.skipped.len() == tests.len() {
+        if runnable.is_empty() {
             return Ok(());
         }
-        command.args(missing_tools.iter().flat_map(|tool| ["--skip", tool.filter]));
+        command.arg("--exact").args(runnable);
 
         let [log, skips] = ["log", "skips"].map(|extension| self.logs.join(&job.name).with_extension(extension));
         File::create(&skips).map_err(file_error(&skips))?;
@@ -131,9 +133,10 @@ impl Runner {
         Ok(())
     }
 
-    /// Returns the names of the job's tests.
+    /// Returns the names of the tests that match the job's filters.
     fn list(&self, job: &Job<'_>) -> Result<Vec<String>, TaskError> {
         let mut command = self.command(job);
+        command.args(job.only).args(job.except.iter().flat_map(|filter| ["--skip", filter]));
         let output = command.arg("--list").output().map_err(|source| spawn_error(&command, source))?;
         if !output.status.success() {
             return Err(TaskError::Command { line: command_line(&command), code: output.status.code() });
@@ -151,7 +154,6 @@ impl Runner {
             timeout.args(["--kill-after=10", JOB_TIMEOUT_SECONDS]).arg(&job.binary.path);
             timeout
         };
-        command.args(job.only).args(job.except.iter().flat_map(|filter| ["--skip", filter]));
         if std::env::var_os("RUST_TEST_THREADS").is_none() {
             let threads = self.cores.max(if job.is_heavy { MIN_HEAVY_TEST_THREADS } else { MIN_TEST_THREADS });
             command.env("RUST_TEST_THREADS", threads.to_string());

@@ -7,14 +7,14 @@ pub(super) enum Scope {
     Quick,
     /// Everything that needs only the packaged RabbitMQ.
     Default,
-    /// `--ci`: both versions of RabbitMQ, Wine, and every seed.
+    /// `--ci` or `--all-versions`: both versions of RabbitMQ, Wine, and every seed.
     Ci,
 }
 
 impl Scope {
     pub(super) fn of(arguments: &[String]) -> Self {
         let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
-        match (has("--quick"), has("--ci")) {
+        match (has("--quick"), has("--ci") || has("--all-versions")) {
             (true, _) => Self::Quick,
             (false, false) => Self::Default,
             (false, true) => Self::Ci,
