@@ -1,4 +1,5 @@
-//! Compares what a message costs with recorded values, and fails on a large rise. `.ci/run` runs it.
+//! Compares what a message costs with recorded values, and fails on a large rise. `.ci/run` runs it on the debug
+//! build.
 //!
 //! It counts instead of timing, so that the result does not depend on the machine.
 
@@ -28,6 +29,17 @@ const RECORDED: [(&str, [f64; 3]); 7] = [
     ("to-msmq-transactional", [163_100.0, 0.5, 17.7]),
 ];
 
+/// The same for the debug build.
+const RECORDED_DEBUG: [(&str, [f64; 3]); 7] = [
+    ("confirmed", [275_000.0, 3.3, 1.2]),
+    ("stored", [305_000.0, 2.0, 7.3]),
+    ("encrypted", [945_000.0, 6.0, 1.5]),
+    ("transactional", [700_000.0, 126.0, 33.2]),
+    ("final-acks", [568_000.0, 2.9, 12.9]),
+    ("to-msmq", [613_000.0, 5.9, 22.1]),
+    ("to-msmq-transactional", [620_000.0, 2.6, 31.1]),
+];
+
 /// The factors by which the values may rise. The size of batches varies with the disk and the load.
 const TOLERANCE: [f64; 3] = [1.3, 3.0, 4.0];
 /// A disturbed run only counts more, so the lowest values of this many runs are compared.
@@ -35,7 +47,7 @@ const ATTEMPTS: usize = 3;
 
 pub(super) async fn check(queue: &Queue<'_>, table: &mut Table) {
     let (program, mut rises) = (Program::under_test(), Vec::new());
-    for (case, recorded) in RECORDED {
+    for (case, recorded) in if cfg!(debug_assertions) { RECORDED_DEBUG } else { RECORDED } {
         let mut lowest = [f64::MAX; 3];
         let has_risen = |lowest: &[f64; 3], index: usize| lowest[index] > recorded[index] * TOLERANCE[index];
         for _ in 0..ATTEMPTS {
@@ -54,7 +66,7 @@ pub(super) async fn check(queue: &Queue<'_>, table: &mut Table) {
     }
     if !rises.is_empty() {
         table.print("costs");
-        panic!("{}\nIf that is intended, change RECORDED in {}", rises.join("\n"), file!());
+        panic!("{}\nIf that is intended, change the recorded values in {}", rises.join("\n"), file!());
     }
 }
 

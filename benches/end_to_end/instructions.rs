@@ -12,9 +12,9 @@ use super::queues::Queue;
 use super::text;
 use super::workload::Workload;
 
-/// Messages of the two runs.
-const SHORT: usize = 512;
-const LONG: usize = 4608;
+/// Messages of the two runs. A debug build takes five to fifteen times the instructions for each.
+const SHORT: usize = if cfg!(debug_assertions) { 128 } else { 512 };
+const LONG: usize = if cfg!(debug_assertions) { 640 } else { 4608 };
 
 /// The entry points of mimalloc that allocate. Calls that free are not counted.
 const ALLOCATORS: [&str; 3] = ["mi_malloc", "mi_zalloc", "mi_realloc"];

@@ -14,7 +14,7 @@ pub(super) struct Program {
 }
 
 impl Program {
-    /// The one that `cargo build --release` has built, unless `MQBRIDGE_BENCH_PROGRAM` names another.
+    /// The one that cargo has built with the benchmark's own profile, unless `MQBRIDGE_BENCH_PROGRAM` names another.
     pub(super) fn under_test() -> Self {
         let built = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("mqbridge");
         let path = std::env::var_os("MQBRIDGE_BENCH_PROGRAM").map_or_else(built, PathBuf::from);
@@ -35,6 +35,13 @@ impl Program {
     /// Runs it under a tool.
     pub(super) fn under(&self, tool: &[&str]) -> Self {
         Self { words: tool.iter().map(PathBuf::from).chain(self.words.clone()).collect(), ..self.clone() }
+    }
+
+    /// Creates the state directory without the tool, under which generating the key would take up to a minute.
+    pub(super) fn init(&self, directory: &Path) {
+        let bare = Self { words: self.words.last().cloned().into_iter().collect(), ..self.clone() };
+        let output = bare.command(&["init"], directory).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
     }
 
     /// Adapts a route file to the program's version; `None` if that lacks its value of `acknowledge`.

@@ -43,6 +43,7 @@ impl Workload {
             let to = if delivery.is_empty() { "" } else { "delivery = 'transactional'" };
             let route = back::route(queue, "", to);
             back::configure(directory.path(), uri, &receiver, route, process);
+            program.init(directory.path());
             let bridge = Bridge::start(program, directory.path());
             return Some(Self { bridge, traffic: Traffic::ToMsmq(receiver, 0), _directory: directory });
         }
@@ -55,6 +56,7 @@ impl Workload {
         };
         let routes = names.iter().map(|name| Some((name.as_str(), program.adapt(text(name))?)));
         Bridge::configure(directory.path(), uri, &routes.collect::<Option<Vec<_>>>()?, process);
+        program.init(directory.path());
         let bridge = Bridge::start(program, directory.path());
         bridge.wait_until_forwarding().await;
         let traffic = match case {

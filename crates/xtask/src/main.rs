@@ -31,7 +31,9 @@ usage: cargo xtask COMMAND
   demo     starts a private RabbitMQ and the bridge, and sends messages in both directions
   test     runs the tests on RabbitMQ 3.10, and the lints; installs missing tools if it can
              --quick                               only formatting and the tests that need no server
-             --ci                                  also RabbitMQ 4.x, Wine, and every seed of the randomised tests
+             --ci                                  also RabbitMQ 4.x, Wine, and every seed of the randomised tests; the tests
+                                                   of broker faults run on one version each, which the commit selects
+             --all-versions                        the same, but those tests run on both versions
   package  builds the release files from a static debug build, and tests them in separate namespaces: the Debian package
            under systemd, the image with Podman, and DNS and Kerberos; lints the shell scripts and the Dockerfile
   release  builds the optimised release files for x86-64 and arm64 into target/release-files, and tests them likewise
@@ -44,6 +46,7 @@ usage: cargo xtask COMMAND
              --check                               only compare the public API with that record, as `test` does
   bench    runs the benchmarks of docs/development/benchmarks.md (release build; several minutes); `cargo xtask bench costs`
            fails if a message takes many more instructions, round trips or commits than recorded
+             costs --debug                         count them in the debug build of `test`
   chaos    runs the swarm test on RabbitMQ 3.10 and 4.x: each seed draws routes, messages, faults and operators' actions
            (release build; 100 seeds take about 10 minutes); `cargo xtask chaos MESSAGES` sets the largest backlog
              --direction to-amqp|to-msmq           only this direction
