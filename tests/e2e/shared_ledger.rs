@@ -54,7 +54,7 @@ fn one_line_makes_a_route_shared() {
     for command in [&["check"][..], &["route", "explain", DESTINATION]] {
         assert!(check(&short, command).1.contains(promise), "{command:?}");
         assert!(check(&plain, command).1.contains("With shared = true"), "{command:?}");
-        let json: serde_json::Value = serde_json::from_str(&check(&short, &[command, &["--json"]].concat()).1).unwrap();
+        let json: Value = serde_json::from_str(&check(&short, &[command, &["--json"]].concat()).1).unwrap();
         assert_eq!(
             json["promises"]["it"]["reordering"],
             serde_json::json!(["other-consumer", "quota-full", "route-changed"])
