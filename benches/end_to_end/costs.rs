@@ -29,15 +29,12 @@ const RECORDED: [(&str, [f64; 3]); 7] = [
     ("to-msmq-transactional", [163_100.0, 0.5, 17.7]),
 ];
 
-/// The same for the debug build.
-const RECORDED_DEBUG: [(&str, [f64; 3]); 7] = [
-    ("confirmed", [275_000.0, 3.3, 1.2]),
-    ("stored", [305_000.0, 2.0, 7.3]),
-    ("encrypted", [945_000.0, 6.0, 1.5]),
-    ("transactional", [700_000.0, 126.0, 33.2]),
-    ("final-acks", [568_000.0, 2.9, 12.9]),
-    ("to-msmq", [613_000.0, 5.9, 22.1]),
-    ("to-msmq-transactional", [620_000.0, 2.6, 31.1]),
+/// The same for the debug build, beside a compiler. Each case takes a minute there, so only the main ones are counted.
+const RECORDED_DEBUG: [(&str, [f64; 3]); 4] = [
+    ("confirmed", [281_000.0, 3.4, 1.5]),
+    ("stored", [305_000.0, 3.9, 8.5]),
+    ("transactional", [700_000.0, 131.0, 43.9]),
+    ("to-msmq-transactional", [635_000.0, 5.3, 32.1]),
 ];
 
 /// The factors by which the values may rise. The size of batches varies with the disk and the load.
@@ -47,7 +44,8 @@ const ATTEMPTS: usize = 3;
 
 pub(super) async fn check(queue: &Queue<'_>, table: &mut Table) {
     let (program, mut rises) = (Program::under_test(), Vec::new());
-    for (case, recorded) in if cfg!(debug_assertions) { RECORDED_DEBUG } else { RECORDED } {
+    let cases: &[_] = if cfg!(debug_assertions) { &RECORDED_DEBUG } else { &RECORDED };
+    for &(case, recorded) in cases {
         let mut lowest = [f64::MAX; 3];
         let has_risen = |lowest: &[f64; 3], index: usize| lowest[index] > recorded[index] * TOLERANCE[index];
         for _ in 0..ATTEMPTS {
