@@ -31,9 +31,9 @@ usage: cargo xtask COMMAND
   demo     starts a private RabbitMQ and the bridge, and sends messages in both directions
   test     runs the tests on RabbitMQ 3.10, and the lints; installs missing tools if it can
              --quick                               only formatting and the tests that need no server
-             --ci                                  also RabbitMQ 4.x, Wine, and every seed of the randomised tests; the tests
-                                                   of broker faults run on one version each, which the commit selects
-             --all-versions                        the same, but those tests run on both versions
+             --ci                                  also RabbitMQ 4.x, Wine, and half the seeds of the randomised tests; each
+                                                   test of broker faults runs on one version, which the commit selects
+             --full                                every seed, and those tests on both versions
   package  builds the release files from a static debug build, and tests them in separate namespaces: the Debian package
            under systemd, the image with Podman, and DNS and Kerberos; lints the shell scripts and the Dockerfile
   release  builds the optimised release files for x86-64 and arm64 into target/release-files, and tests them likewise

@@ -1,6 +1,6 @@
 //! The seeds and the number of cases of randomised tests.
 //!
-//! A test states the number of its full run. `cargo xtask test` asks for a percentage of it, unless `--ci` is given.
+//! A test states the number of its full run. `cargo xtask test` asks for a percentage of it, unless `--full` is given.
 
 use std::ops::Range;
 

@@ -21,9 +21,8 @@ use crate::{disk_space, python};
 
 pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
     let scope = Scope::of(arguments);
-    let versions =
-        if arguments.iter().any(|it| it == "--all-versions") { Versions::Both } else { versions_of_commit() };
-    let others: Vec<_> = arguments.iter().filter(|it| *it != "--quick" && *it != "--all-versions").cloned().collect();
+    let versions = if scope == Scope::Full { Versions::Both } else { versions_of_commit() };
+    let others: Vec<_> = arguments.iter().filter(|it| *it != "--quick" && *it != "--full").cloned().collect();
     with_report(&others, |report| {
         let (build, mut runner) = prepare(report)?;
         runner.set_variable("MQBRIDGE_SEED_PERCENT", scope.seed_percent().to_string());
@@ -43,7 +42,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
             headline("lints and API documentation");
             report.merge(lints::run());
         }
-        print_omissions(scope, versions);
+        print_omissions(scope);
         Ok(())
     })
 }
@@ -56,21 +55,18 @@ fn versions_of_commit() -> Versions {
     Versions::Alternating { is_swapped: digit.is_some_and(|digit| digit % 2 == 1) }
 }
 
-fn print_omissions(scope: Scope, versions: Versions) {
-    if scope == Scope::Ci {
-        if versions != Versions::Both {
-            println!(
-                "\nThe tests of broker faults ran on one version of RabbitMQ each; --all-versions runs them on both."
-            );
-        }
+fn print_omissions(scope: Scope) {
+    if scope == Scope::Full {
         return;
     }
-    println!("\nThis run left these out, and does not count them; --ci includes them:");
+    println!("\nThis run left these out, and does not count them; --full runs everything:");
     println!("    {} % of the seeds of simulations and property tests", 100 - scope.seed_percent());
     if scope == Scope::Quick {
         println!("    the test binaries {}", plan::NEED_SERVERS.join(", "));
         println!("    the modules {}", plan::START_SERVERS.join(", "));
         println!("    Clippy, rustdoc, the public API, documentation tests, actionlint and the build for Windows");
+    } else if scope == Scope::Ci {
+        println!("    the second version of RabbitMQ for each test of broker faults");
     } else {
         println!("    the tests on RabbitMQ 4");
     }

@@ -120,7 +120,7 @@ pub(super) fn jobs(binaries: &[TestBinary], scope: Scope, versions: Versions) ->
             job.except.extend(START_SERVERS);
         }
     }
-    if scope != Scope::Ci {
+    if scope < Scope::Ci {
         jobs.retain(|job| !job.on_rabbitmq4);
         for job in &mut jobs {
             job.except.extend(NEED_RABBITMQ_4);

@@ -1,24 +1,23 @@
 //! How much a run of `cargo xtask test` covers.
 
 /// The extent of a run. Each one includes the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
     /// `--quick`: no servers and no lints.
     Quick,
     /// Everything that needs only the packaged RabbitMQ.
     Default,
-    /// `--ci` or `--all-versions`: both versions of RabbitMQ, Wine, and every seed.
+    /// `--ci`: both versions of RabbitMQ, and Wine.
     Ci,
+    /// `--full`: every seed, and each test of broker faults on both versions.
+    Full,
 }
 
 impl Scope {
     pub(super) fn of(arguments: &[String]) -> Self {
         let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
-        match (has("--quick"), has("--ci") || has("--all-versions")) {
-            (true, _) => Self::Quick,
-            (false, false) => Self::Default,
-            (false, true) => Self::Ci,
-        }
+        let flags = [("--quick", Self::Quick), ("--full", Self::Full), ("--ci", Self::Ci)];
+        flags.into_iter().find(|(flag, _)| has(flag)).map_or(Self::Default, |(_, scope)| scope)
     }
 
     /// Returns the percentage of their seeds and cases that randomised tests run; see `test_support::seeds`.
@@ -26,7 +25,8 @@ impl Scope {
         match self {
             Self::Quick => 5,
             Self::Default => 20,
-            Self::Ci => 100,
+            Self::Ci => 50,
+            Self::Full => 100,
         }
     }
 }

@@ -34,7 +34,7 @@ impl Servers {
     /// Installs and starts the servers. One that is installed and does not start is reported as a failure.
     pub(super) fn start(report: &mut Report, scope: Scope) -> Result<Self, TaskError> {
         let (rabbitmq3, rabbitmq4, domain) = thread::scope(|threads| {
-            let rabbitmq4 = threads.spawn(|| (scope == Scope::Ci).then(|| SharedBroker::start(Release::Newest)));
+            let rabbitmq4 = threads.spawn(|| (scope >= Scope::Ci).then(|| SharedBroker::start(Release::Newest)));
             let domain = threads.spawn(PrivateDomain::running);
             (SharedBroker::start(Release::Packaged), joined(rabbitmq4), joined(domain))
         });
