@@ -12,7 +12,7 @@ use super::{Acknowledge, Delivery, ReturnRoute};
 
 /// The size of the stream that `declare = true` creates. It has to hold the records of the open deliveries,
 /// which take about 100 bytes each and a share of the entry that they are in.
-const STREAM_BYTES: u32 = 20_000_000;
+pub(crate) const LEDGER_BYTES: u32 = 20_000_000;
 
 /// Checks that a route can have the ledger that a key names or implies. Returns its name.
 pub(super) fn check(
@@ -68,7 +68,7 @@ pub(super) fn check_unique(drafts: &[RouteDraft], context: &Context<'_>) {
 }
 
 pub(super) fn declaration(name: &str) -> QueueDeclaration {
-    QueueDeclaration::stream(name, STREAM_BYTES)
+    QueueDeclaration::stream(name, LEDGER_BYTES)
 }
 
 /// Describes why a ledger can't be opened, with the remedy.

@@ -72,7 +72,7 @@ pub use directory::{DirectoryConfig, LdapConfig, LdapSecurity, LdapUri, Password
 pub use files::{FileUse, NamedFile, private_key, read_trust};
 pub(crate) use foreign::{ForeignComputer, ForeignComputers};
 pub use framework::{Framework, Unpack};
-pub(crate) use ledger::unopened_ledger;
+pub(crate) use ledger::{LEDGER_BYTES, unopened_ledger};
 pub(crate) use log_options::{LogOptions, LogStyle};
 pub(crate) use priority::PriorityRule;
 pub use problem::{Problem, Problems, Severity};

@@ -113,7 +113,7 @@ impl Route {
                 (Risk::Discarded, self.unroutable_policy(options) == UnroutablePolicy::Drop),
                 (Risk::BrokerDiscards, broker.discards),
             ]),
-            loss_of_kept: vec![Risk::DiskLost],
+            loss_of_kept: selected(&[(Risk::DiskLost, true), (Risk::BrokerDiscards, broker.discards)]),
             duplicates: selected(&[
                 (Risk::Failure, true),
                 (Risk::SecondBridge, true),
@@ -154,7 +154,7 @@ impl ReturnRoute {
                 (Risk::Discarded, !options.keep_expired),
                 (Risk::BrokerDiscards, broker.discards),
             ]),
-            loss_of_kept: vec![Risk::DiskLost],
+            loss_of_kept: selected(&[(Risk::DiskLost, true), (Risk::BrokerDiscards, broker.discards)]),
             duplicates: selected(&[
                 (Risk::MissingId, true),
                 (Risk::DiskLost, !has_ledger),

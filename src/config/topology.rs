@@ -76,14 +76,18 @@ impl Route {
         }
         let (mut exchange, mut key) = (self.to.exchange.clone(), self.key_pattern());
         if self.to.is_path(&key) {
-            let path = self.pattern_with(escape);
-            (exchange, key) = match exchange_and_key(&path) {
-                Some((exchange, key)) => (exchange.into_owned(), key.into_owned()),
-                None => (String::new(), queue_of(&path)?.into_owned()),
-            };
+            (exchange, key) = split_path(&self.pattern_with(escape))?;
         }
         let keys = if key.contains(VARIABLE) { Keys::Like(binding_key(&key)) } else { Keys::One(key) };
         (!exchange.contains(VARIABLE)).then_some((exchange, keys))
+    }
+
+    /// Returns the exchanges and routing keys that RabbitMQ gets the route's refused messages with.
+    pub(crate) fn refusal_addresses(&self) -> impl Iterator<Item = (String, String)> {
+        self.refusal_exchanges().map(|name| match self.to.form() {
+            TargetForm::RoutingKey => (name.to_owned(), self.name.clone()),
+            TargetForm::Address => split_path(name).unwrap_or_else(|| (name.to_owned(), self.name.clone())),
+        })
     }
 
     /// Returns the routing key with [`VARIABLE`] in place of per-message values.
@@ -121,6 +125,14 @@ impl Settings {
         let to_msmq = self.return_routes.iter().filter(|route| route.from.connector == connector);
         let to_msmq = to_msmq.filter_map(|route| route.declarations(&self.options.return_route(&route.name)));
         from_msmq.chain(to_msmq).flatten().collect()
+    }
+}
+
+/// Returns the exchange and the routing key that an address in RabbitMQ's path form stands for.
+fn split_path(path: &str) -> Option<(String, String)> {
+    match exchange_and_key(path) {
+        Some((exchange, key)) => Some((exchange.into_owned(), key.into_owned())),
+        None => Some((String::new(), queue_of(path)?.into_owned())),
     }
 }
 

@@ -42,11 +42,14 @@ async fn read_again(api: &FakeManagement) {
     }
 }
 
-/// Sends five transactional messages while the broker confirms none, and returns how many it gets.
-async fn in_flight(setup: &Setup, running: &RunningBridge, first: u32, expected: usize) -> usize {
+/// Sends five transactional messages after one that was confirmed, and returns how many the broker gets while it confirms
+/// no more.
+async fn in_flight(setup: &Setup, running: &RunningBridge, expected: usize) -> usize {
+    send(running, [transactional(1)]).await;
+    running.wait_for_depth(ORDERS, 0).await;
     let before = arrived(setup).len();
     setup.system.confirm_after(NEVER);
-    send(running, (first..first + 5).map(transactional)).await;
+    send(running, (2..7).map(transactional)).await;
     until("they are published", || arrived(setup).len() >= before + expected).await;
     pass(Duration::from_secs(1)).await;
     arrived(setup).len() - before
@@ -55,11 +58,13 @@ async fn in_flight(setup: &Setup, running: &RunningBridge, first: u32, expected:
 #[tokio::test]
 async fn ordered_messages_wait_for_each_confirm_only_in_doubt() {
     let rejecting = json!({ "x-max-length": 5, "x-overflow": "reject-publish" });
-    let cases: [(Change<'_>, usize); 5] = [
+    let cases: [(Change<'_>, usize); 7] = [
         (&|_| {}, 5),
         (&|api| api.queues(&[("q", rejecting.clone())]), 1),
         (&|api| api.routing(&[("orders", "headers")], &[("orders", "", "q")]), 1),
         (&|api| api.queues(&[]), 1),
+        (&|api| api.queues(&[("q", json!({ "x-queue-type": "other" }))]), 1),
+        (&|api| api.set("overview", json!({ "rabbitmq_version": "4.3.0" })), 1),
         (&|api| api.answer("policies", Answer::Raw(String::new())), 1),
     ];
     for (to, (change, expected)) in ["", "strict_order = true"].into_iter().flat_map(|to| cases.map(|case| (to, case)))
@@ -70,7 +75,7 @@ async fn ordered_messages_wait_for_each_confirm_only_in_doubt() {
         until("the first reading", || api.requests().len() >= 7).await;
         change(&api);
         read_again(&api).await;
-        assert_eq!(in_flight(&setup, &running, 1, expected).await, expected, "{to}");
+        assert_eq!(in_flight(&setup, &running, expected).await, expected, "{to}");
         running.crash().await;
     }
 }
@@ -89,7 +94,21 @@ async fn after_a_negative_confirm_the_route_waits_although_the_api_is_silent() {
     // These widen the window again.
     send(&running, (101..140).map(message)).await;
     running.wait_for_depth(ORDERS, 0).await;
-    assert_eq!(in_flight(&setup, &running, 1, 1).await, 1);
+    assert_eq!(in_flight(&setup, &running, 1).await, 1);
+    running.crash().await;
+}
+
+#[tokio::test]
+async fn the_log_says_once_what_the_api_does_not_show() {
+    thread_log::install();
+    let api = api();
+    api.set("overview", json!({ "rabbitmq_version": "4.3.0" }));
+    let setup = setup(&api, "");
+    let running = setup.start().await;
+    read_again(&api).await;
+    read_again(&api).await;
+    let lines = thread_log::take_lines("management_incomplete");
+    assert!(lines.len() == 1 && lines[0].contains("RabbitMQ 4.3 were not tested"), "{lines:?}");
     running.crash().await;
 }
 

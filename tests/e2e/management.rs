@@ -1,66 +1,58 @@
 //! What `check --online` and a running bridge learn from RabbitMQ's management API.
 
+mod cases;
+mod comparison;
+mod failed_node;
+mod shipped;
+mod site;
+mod topology;
+mod trial;
+
 use serde_json::{Value, json};
-use test_support::management::{Administrator, FakeManagement};
+use test_support::management::FakeManagement;
 use test_support::process::{mqbridge, return_route, route, status, until};
 use test_support::sender::{deliver, message, runtime};
 use test_support::setup::Setup;
-use testkit::{BrokerOptions, PrivateBroker, Release, SharedBroker};
+use testkit::{Release, SharedBroker};
 
+use self::site::{Report, Site, Statistics, section};
 use crate::broker::{Publisher, QueueConsumer, unique};
 use crate::simulated_sender::SendMode;
 
 const WINDOWS: &str = r"DIRECT=OS:win01\private$\q";
 
-fn section(url: &str) -> String {
-    format!("[connectors.rabbit.management]\nurl = '{url}'\nuser = 'watcher'\npassword = 'watcher'")
-}
-
-/// Returns whether the command succeeds, and its output.
-fn run(setup: &Setup, words: &[&str]) -> (bool, String) {
-    let output = mqbridge(words).arg("--config").arg(setup.config()).output().unwrap();
-    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
-}
-
+#[track_caller]
 fn assert_check(setup: &Setup, succeeds: bool, expected: &[&str], absent: &[&str]) {
-    let (success, said) = run(setup, &["check", "--online"]);
-    let is_right = expected.iter().all(|text| said.contains(text)) && !absent.iter().any(|text| said.contains(text));
-    assert!(success == succeeds && is_right, "{expected:?}, not {absent:?}:\n{said}");
+    Report::of(setup).assert(succeeds, expected, absent);
 }
 
-/// One test, because a broker takes long to start.
+fn reload(setup: &Setup) {
+    assert!(mqbridge(&["reload", "--config"]).arg(setup.config()).output().unwrap().status.success());
+}
+
 #[test]
-fn on_a_real_broker() {
-    let broker =
-        PrivateBroker::new(BrokerOptions { plugins: vec!["rabbitmq_management"], ..Default::default() }).unwrap();
-    broker.start().unwrap();
-    let admin = Administrator { port: broker.management_port() };
-    admin.user("watcher", "monitoring", "^$");
-    check_reports_what_loses_messages(&broker.uri(), &admin);
-    check_reports_what_hinders_a_consumer(&broker.uri(), &admin);
-    a_running_bridge_follows_a_policy(&broker.uri(), &admin);
-    let (arrivals, _) = crate::full_queue::forward_on(&broker.uri(), &section(&admin.url()), SendMode::NamesPrevious);
+fn a_full_queue_does_not_change_the_order() {
+    let Site { admin, uri } = Site::new(Statistics::On);
+    let (arrivals, _) = crate::full_queue::forward_on(&uri, &section(&admin.url()), SendMode::NamesPrevious);
     assert!(arrivals.is_sorted(), "{arrivals:?}");
 }
 
-fn check_reports_what_loses_messages(uri: &str, admin: &Administrator) {
+#[test]
+fn check_reports_what_loses_messages() {
+    let site = Site::new(Statistics::On);
+    let admin = &site.admin;
     admin.exchange("shop", "topic");
     let orders = route("orders", "shop", "orders.{label}", "transactional = true", "");
-    let setup = Setup::with_broker(uri, &section(&admin.url()), &[("orders", &orders)]);
+    let setup = site.setup(&[("orders", &orders)]);
     assert_check(&setup, false, &["leads keys like \"orders.#\" to a queue", "bind a queue", "1 error"], &[]);
     let dropping = format!("{orders}[on_failure]\nunroutable = 'drop'");
-    assert_check(
-        &Setup::with_broker(uri, &section(&admin.url()), &[("events", &dropping)]),
-        true,
-        &[],
-        &["no binding"],
-    );
+    assert_check(&site.setup(&[("events", &dropping)]), true, &[], &["no binding"]);
 
     admin.queue("orders", &json!({}));
     admin.bind("shop", "orders.#", "q/orders");
     assert_check(&setup, true, &["read bindings and policies"], &["queue \"orders\"", "waits for each confirm"]);
 
-    admin.request("PUT", "queues/%2f/fleeting", &json!({ "durable": false }));
+    admin.request("PUT", &admin.path("queues", "fleeting"), &json!({ "durable": false }));
     admin.queue("counted", &json!({ "x-queue-type": "quorum", "x-delivery-limit": 3 }));
     admin.bind("shop", "*.eu", "q/fleeting");
     admin.bind("shop", "#", "q/counted");
@@ -95,13 +87,16 @@ fn check_reports_what_loses_messages(uri: &str, admin: &Administrator) {
     assert_check(&setup, false, &["access refused", "the tag monitoring"], &["wrong"]);
 }
 
-fn check_reports_what_hinders_a_consumer(uri: &str, admin: &Administrator) {
+#[test]
+fn check_reports_what_hinders_a_consumer() {
+    let site = Site::new(Statistics::On);
+    let admin = &site.admin;
     admin.queue("invoices", &json!({ "x-queue-type": "quorum" }));
     let invoices = return_route("invoices", WINDOWS, "settle_after = '5m'", "delivery = 'transactional'");
-    let setups = [(); 2].map(|()| Setup::with_broker(uri, &section(&admin.url()), &[("invoices", &invoices)]));
+    let setups = [(); 2].map(|()| site.setup(&[("invoices", &invoices)]));
     assert_check(&setups[0], true, &[], &["serves several bridges", "consumer timeout"]);
     let _bridges = setups.each_ref().map(Setup::spawn);
-    until("both consumers are seen", || run(&setups[0], &["check", "--online"]).1.contains("x-single-active-consumer"));
+    until("both consumers are seen", || Report::of(&setups[0]).text.contains("x-single-active-consumer"));
     // RabbitMQ 3.10 has only a timeout for the whole broker, and does not show it.
     if Release::of_this_run() == Release::Newest {
         admin.policy("policies", "invoices", &json!({ "consumer-timeout": 120_000 }));
@@ -109,11 +104,13 @@ fn check_reports_what_hinders_a_consumer(uri: &str, admin: &Administrator) {
     }
 }
 
-fn a_running_bridge_follows_a_policy(uri: &str, admin: &Administrator) {
+#[test]
+fn a_running_bridge_follows_a_policy() {
+    let site = Site::new(Statistics::On);
+    let admin = &site.admin;
     admin.queue("results", &json!({}));
     admin.policy("policies", "results", &json!({ "message-ttl": 60_000 }));
-    let setup =
-        Setup::with_broker(uri, &section(&admin.url()), &[("results", &route("results", "", "results", "", ""))]);
+    let setup = site.setup(&[("results", &route("results", "", "results", "", ""))]);
     let bridge = setup.spawn();
     let is = |line: &Value, event: &str, kind: &str| line["event"] == event && line["kind"] == kind;
     let opened = bridge.wait_for(|line| is(line, "problem_opened", "broker-setting"));
@@ -121,15 +118,15 @@ fn a_running_bridge_follows_a_policy(uri: &str, admin: &Administrator) {
     assert_eq!(status(&setup)["ready"], true);
 
     setup.edit("password = 'watcher'", "password = 'wrong'");
-    assert!(run(&setup, &["reload"]).0);
+    reload(&setup);
     bridge.wait_for(|line| is(line, "problem_opened", "management"));
     deliver(bridge.address, &[message("results", 1)]);
-    runtime().block_on(async { Publisher::connect(uri).await.take("results", 1).await });
+    runtime().block_on(async { Publisher::connect(&site.uri).await.take("results", 1).await });
     assert_eq!(bridge.count("problem_closed"), 0);
 
-    admin.request("DELETE", "policies/%2f/results", &json!({}));
+    admin.request("DELETE", &admin.path("policies", "results"), &json!({}));
     setup.edit("password = 'wrong'", "password = 'watcher'");
-    assert!(run(&setup, &["reload"]).0);
+    reload(&setup);
     for kind in ["broker-setting", "management"] {
         bridge.wait_for(|line| is(line, "problem_closed", kind));
     }

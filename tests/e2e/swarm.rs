@@ -30,7 +30,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use testkit::{PrivateBroker, PrivateCluster, Release};
+use testkit::{BrokerOptions, PrivateBroker, PrivateCluster, Release};
 
 use self::case::{ACKNOWLEDGE, Case, Direction, Scope};
 use self::rabbit::{Brokers, SHORT_CONSUMER_TIMEOUT};
@@ -69,7 +69,7 @@ fn every_promise_holds_for_random_cases() {
             let brokers = if has_cluster {
                 Brokers::Cluster(cluster.get_or_insert_with(start_cluster))
             } else {
-                Brokers::Private(broker.get_or_insert_with(start_broker))
+                Brokers::Private(broker.get_or_insert_with(|| start_broker(with_api(Release::of_this_run()))))
             };
             match catch_unwind(AssertUnwindSafe(|| passes(seed, brokers))) {
                 Ok(true) => continue,
@@ -87,14 +87,19 @@ fn every_promise_holds_for_random_cases() {
     assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
 }
 
-fn start_broker() -> PrivateBroker {
-    let broker = PrivateBroker::running().unwrap();
+fn with_api(release: Release) -> BrokerOptions {
+    BrokerOptions { plugins: vec!["rabbitmq_management"], release: Some(release), ..BrokerOptions::default() }
+}
+
+fn start_broker(options: BrokerOptions) -> PrivateBroker {
+    let broker = PrivateBroker::new(options).unwrap();
+    broker.start().unwrap();
     Brokers::Private(&broker).prepare();
     broker
 }
 
 fn start_cluster() -> PrivateCluster {
-    let cluster = PrivateCluster::running().unwrap();
+    let cluster = PrivateCluster::running_with(&with_api(Release::Newest)).unwrap();
     Brokers::Cluster(&cluster).prepare();
     cluster
 }

@@ -26,6 +26,7 @@ use super::{capture, message_tracing, pulling};
 /// Events that other tests trigger and check, with the test file.
 const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("message_held", "tests/e2e/full_disk.rs"),
+    ("management_incomplete", "tests/bridge/management.rs"),
     ("order_limits_rate", "tests/bridge/management.rs"),
     ("problem_opened", "tests/logging/volume.rs"),
     ("problem_continues", "tests/logging/volume.rs"),

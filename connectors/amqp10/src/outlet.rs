@@ -92,11 +92,13 @@ impl OutletTask {
 
     /// Connects when the first message arrives, and again after an idle connection has ended.
     async fn work(&mut self, first: &mut Vec<QueuedMessage>, slot: &mut Option<Sender>) -> Result<(), BrokerError> {
+        let mut is_replacement = false;
         while let Some(burst) = self.inbox.recv().await {
             *first = burst;
             let connection = self.direction.connect(&self.route).await?;
             let limit = self.direction.address_limit(&self.route);
             let sender = slot.insert(Sender::new(connection, self.route.clone(), limit));
+            sender.is_replacement = std::mem::replace(&mut is_replacement, true);
             sender.push(std::mem::take(first));
             match self.serve(sender).await {
                 Err(fault) if sender.is_idle() && fault.condition != TOO_LARGE => log_idle(&self.route, &fault),

@@ -56,6 +56,9 @@ pub(crate) struct Sender {
     /// How long the next message has waited for credit or window.
     pub(crate) starved: Duration,
     pub(crate) has_succeeded: bool,
+    /// Whether it replaces a connection without the route's knowledge. Until a message is accepted, it then sends one at
+    /// a time and none after a rejection, because RabbitMQ can reject the first of a session and accept the next.
+    pub(crate) is_replacement: bool,
     route: String,
     address_limit: Option<AddressLimit>,
     /// The links, by local handle.
@@ -76,6 +79,7 @@ impl Sender {
             unanswered: Duration::ZERO,
             starved: Duration::ZERO,
             has_succeeded: false,
+            is_replacement: false,
             route,
             address_limit,
             links: BTreeMap::new(),
@@ -129,7 +133,8 @@ impl Sender {
                 self.starved = Duration::ZERO;
                 continue;
             }
-            let Some((next, _)) = self.waiting.front() else { break };
+            let must_wait = self.is_replacement && !self.has_succeeded && !self.unsettled.is_empty();
+            let Some((next, _)) = self.waiting.front().filter(|_| !must_wait) else { break };
             let Some((handle, link)) = self.links.iter_mut().find(|(_, link)| link.serves(&next.to)) else {
                 return self.make_room();
             };
@@ -239,6 +244,12 @@ impl Sender {
                 }
                 self.has_succeeded |= outcome.is_ok();
                 self.unanswered = Duration::ZERO;
+                if let Err(DeliveryError::Retry { reason }) = &outcome
+                    && self.is_replacement
+                    && !self.has_succeeded
+                {
+                    return Err(BrokerError::new(reason.clone()));
+                }
                 ticket.settle(outcome);
             }
         }

@@ -18,7 +18,7 @@ use tokio::task::spawn_blocking;
 use url::{Host, Position, Url};
 
 use crate::error::{ReadError, UrlError};
-use crate::responses::{Listing, Page, Refusal, Responses};
+use crate::responses::{Listing, Page, Refusal, Responses, Row};
 use crate::topology::Topology;
 
 /// The largest page that RabbitMQ permits.
@@ -88,7 +88,6 @@ impl Login {
 #[derive(Debug)]
 pub struct Client {
     url: ApiUrl,
-    /// Percent-encoded.
     virtual_host: String,
     login: Login,
     tls: Option<Arc<ClientConfig>>,
@@ -99,11 +98,11 @@ impl Client {
     pub fn new(url: ApiUrl, virtual_host: &str, login: Login, files: &TlsFiles) -> Result<Self, ReadError> {
         let tls = url.is_tls().then(|| mqbridge_tls::client_config(files.ca_file.as_deref(), files.identity()));
         let tls = tls.transpose().map_err(|error| ReadError::Tls(error.to_string()))?;
-        Ok(Self { url, virtual_host: utf8_percent_encode(virtual_host, NON_ALPHANUMERIC).to_string(), login, tls })
+        Ok(Self { url, virtual_host: virtual_host.to_owned(), login, tls })
     }
 
     /// Reads the topology within `timeout`. That takes seven requests, and one more for each further 500 queues or
-    /// exchanges. A broker before 3.13 with operator policies has its queues listed twice.
+    /// exchanges. A broker before 4.2.5 with operator policies has its queues listed twice.
     pub async fn read(&self, timeout: Duration) -> Result<Topology, ReadError> {
         let responses =
             tokio::time::timeout(timeout, self.responses()).await.map_err(|_| ReadError::Timeout(timeout))??;
@@ -119,29 +118,28 @@ impl Client {
             bindings: self.list().await?,
             policies: self.list().await?,
             operator_policies: self.list().await?,
-            // RabbitMQ refuses this if its collector of metrics is off.
+            // RabbitMQ refuses this if its statistics are off.
             consumers: match self.list().await {
-                Err(ReadError::Status { status: 400, .. }) => Vec::new(),
-                consumers => consumers?,
+                Err(ReadError::Status { status: 400, .. }) => None,
+                consumers => Some(consumers?),
             },
             statistics: Vec::new(),
         };
-        if responses.lacks_operator_policies() {
+        if responses.lacks_operator_policies() && responses.consumers.is_some() {
             responses.statistics = self.pages("disable_stats=false").await?;
         }
         Ok(responses)
     }
 
     async fn list<T: Listing>(&self) -> Result<Vec<T>, ReadError> {
-        self.get(T::RESOURCE, &format!("/{}?columns={}", self.virtual_host, T::COLUMNS)).await
+        Ok(self.own(self.get(T::RESOURCE, &self.query::<T>("")).await?))
     }
 
     async fn pages<T: Listing>(&self, option: &str) -> Result<Vec<T>, ReadError> {
         let mut items = Vec::new();
         for number in 1..=MAX_PAGES {
-            let query =
-                format!("/{}?page={number}&page_size={PAGE_SIZE}&{option}&columns={}", self.virtual_host, T::COLUMNS);
-            let page: Page<T> = match self.get(T::RESOURCE, &query).await {
+            let query = self.query::<T>(&format!("page={number}&page_size={PAGE_SIZE}&{option}&"));
+            let page: Page<Row<T>> = match self.get(T::RESOURCE, &query).await {
                 // The list has become shorter since the previous page.
                 Err(ReadError::Status { status: 400, .. }) if number > 1 => return Ok(items),
                 page => page?,
@@ -149,12 +147,21 @@ impl Client {
             if page.page_count > MAX_PAGES || page.items.len() > PAGE_SIZE {
                 break;
             }
-            items.extend(page.items);
+            items.extend(self.own(page.items));
             if number >= page.page_count {
                 return Ok(items);
             }
         }
         Err(ReadError::TooMany { resource: T::RESOURCE, limit: MAX_PAGES * PAGE_SIZE })
+    }
+
+    fn query<T: Listing>(&self, options: &str) -> String {
+        format!("/{}?{options}columns=vhost,{}", utf8_percent_encode(&self.virtual_host, NON_ALPHANUMERIC), T::COLUMNS)
+    }
+
+    /// A proxy that decodes `%2F` turns a request for the default virtual host into one for all.
+    fn own<T>(&self, rows: Vec<Row<T>>) -> Vec<T> {
+        rows.into_iter().filter(|row| row.virtual_host == self.virtual_host).map(|row| row.entry).collect()
     }
 
     async fn get<T: DeserializeOwned + Send + 'static>(

@@ -4,14 +4,18 @@
 //! it. Nothing here changes the broker.
 
 mod client;
+mod dead_letters;
 mod error;
+mod queue;
 mod reach;
 mod responses;
 mod topic;
 mod topology;
 
 pub use self::client::{ApiUrl, Client, Login};
+pub use self::dead_letters::RestingPlace;
 pub use self::error::{ReadError, UrlError};
+pub use self::queue::Queue;
 pub use self::reach::Reach;
 pub use self::topic::Keys;
-pub use self::topology::{Queue, Topology};
+pub use self::topology::Topology;

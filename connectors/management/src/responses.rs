@@ -13,12 +13,13 @@ pub(crate) struct Responses {
     pub(crate) bindings: Vec<BindingRow>,
     pub(crate) policies: Vec<PolicyRow>,
     pub(crate) operator_policies: Vec<OperatorPolicyRow>,
-    pub(crate) consumers: Vec<ConsumerRow>,
+    /// `None` if the broker's statistics are off.
+    pub(crate) consumers: Option<Vec<ConsumerRow>>,
     pub(crate) statistics: Vec<QueueStatistics>,
 }
 
 impl Responses {
-    /// RabbitMQ 3.10 names the operator policy of a queue only in its statistics.
+    /// Before 4.2.5, RabbitMQ names the operator policy of a queue only in its statistics.
     pub(crate) fn lacks_operator_policies(&self) -> bool {
         !self.operator_policies.is_empty()
             && self.queues.iter().any(|queue| queue.effective_policy_definition.is_none())
@@ -41,13 +42,13 @@ macro_rules! listings {
 }
 
 listings! {
-    QueueRow "queues" "name,type,durable,auto_delete,exclusive,arguments,policy,effective_policy_definition";
+    QueueRow "queues" "name,type,state,durable,auto_delete,exclusive,arguments,policy,effective_policy_definition";
     QueueStatistics "queues" "name,operator_policy";
     ExchangeRow "exchanges" "name,type,arguments,policy";
     BindingRow "bindings" "source,destination,destination_type,routing_key";
     PolicyRow "policies" "name,definition";
     OperatorPolicyRow "operator-policies" "name,definition";
-    ConsumerRow "consumers" "queue.name,consumer_tag,consumer_timeout";
+    ConsumerRow "consumers" "queue,consumer_tag,consumer_timeout";
 }
 
 /// Arguments, or the definition of a policy.
@@ -62,6 +63,22 @@ impl<'a> Deserialize<'a> for Table {
             Value::Array(items) if items.is_empty() => Ok(Self::default()),
             _ => Err(serde::de::Error::custom("not a table")),
         }
+    }
+}
+
+/// An entry of a list, with the virtual host that it belongs to.
+pub(crate) struct Row<T> {
+    pub(crate) virtual_host: String,
+    pub(crate) entry: T,
+}
+
+/// Goes through a [`Value`], because RabbitMQ sends some keys twice, which a derived reader refuses.
+impl<'a, T: Listing> Deserialize<'a> for Row<T> {
+    fn deserialize<D: Deserializer<'a>>(from: D) -> Result<Self, D::Error> {
+        let row = Value::deserialize(from)?;
+        let virtual_host = String::deserialize(row.get("vhost").unwrap_or_else(|| &row["queue"]["vhost"]));
+        let read = || Ok::<_, serde_json::Error>(Self { virtual_host: virtual_host?, entry: T::deserialize(&row)? });
+        read().map_err(serde::de::Error::custom)
     }
 }
 
@@ -82,6 +99,7 @@ pub(crate) struct QueueRow {
     pub(crate) name: String,
     #[serde(rename = "type")]
     pub(crate) kind: Option<String>,
+    pub(crate) state: Option<String>,
     pub(crate) durable: Option<bool>,
     pub(crate) auto_delete: Option<bool>,
     pub(crate) exclusive: Option<bool>,

@@ -1,7 +1,10 @@
 //! Sets of routing keys, and the patterns of topic exchanges.
 
+/// Two patterns with several `#` can overlap in very many ways.
+const MAX_STEPS: usize = 1000;
+
 /// The routing keys that a publisher may use.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Keys {
     /// Always this one.
     One(String),
@@ -19,6 +22,11 @@ enum Word<'a> {
 }
 
 impl Keys {
+    /// Returns the keys that a topic pattern matches.
+    pub(crate) fn of_pattern(text: &str) -> Self {
+        if pattern(text) == literal(text) { Self::One(text.to_owned()) } else { Self::Like(text.to_owned()) }
+    }
+
     /// Returns whether `key` is one of these.
     pub(crate) fn contains(&self, key: &str) -> bool {
         match self {
@@ -38,10 +46,48 @@ impl Keys {
         align(&pattern(binding), &self.words(), false, same)
     }
 
+    /// Returns those of these keys that a topic binding matches, or all of them if that takes too many steps.
+    pub(crate) fn matched_by(&self, binding: &str) -> Vec<Self> {
+        let (own, bound) = (self.words(), pattern(binding));
+        // The words so far, and what is left of the two patterns.
+        let (mut open, mut found) = (vec![(Vec::new(), &own[..], &bound[..])], Vec::new());
+        for _ in 0..MAX_STEPS {
+            let Some((words, left, right)) = open.pop() else { return found };
+            let (left, right) = if right.first() == Some(&Word::Any) { (right, left) } else { (left, right) };
+            let with = |word: Word<'_>| [&words[..], &[word.text().to_owned()]].concat();
+            match (left, right) {
+                ([], []) => found.extend(Some(Self::of_pattern(&words.join("."))).filter(|it| !found.contains(it))),
+                ([Word::Any, one @ ..], [Word::Any, other @ ..]) => {
+                    open.extend([(with(Word::Any), one, right), (with(Word::Any), left, other)]);
+                }
+                ([Word::Any, rest @ ..], _) => {
+                    open.extend(right.split_first().map(|(word, other)| (with(*word), left, other)));
+                    open.push((words, rest, right));
+                }
+                ([Word::One, one @ ..], [word, other @ ..]) | ([word, one @ ..], [Word::One, other @ ..]) => {
+                    open.push((with(*word), one, other));
+                }
+                ([word, one @ ..], [same, other @ ..]) if word == same => open.push((with(*word), one, other)),
+                _ => {}
+            }
+        }
+        vec![self.clone()]
+    }
+
     fn words(&self) -> Vec<Word<'_>> {
         match self {
             Self::One(key) => literal(key),
             Self::Like(keys) => pattern(keys),
+        }
+    }
+}
+
+impl<'a> Word<'a> {
+    const fn text(self) -> &'a str {
+        match self {
+            Self::Text(text) => text,
+            Self::One => "*",
+            Self::Any => "#",
         }
     }
 }
@@ -136,6 +182,10 @@ mod tests {
                     pairs.clone().any(|(used, bound)| *used && *bound),
                     "{binding} {text}"
                 );
+                let parts = like.matched_by(binding);
+                for (key, (used, bound)) in keys.iter().zip(pairs.clone()).filter(|(key, _)| key.len() < 8) {
+                    assert_eq!(parts.iter().any(|part| part.contains(key)), *used && *bound, "{binding} {text} {key}");
+                }
                 assert!(!like.all_match(binding) || pairs.all(|(used, bound)| !used || *bound), "{binding} {text}");
                 assert!(like.all_match(text) && like.all_match("#"));
             }

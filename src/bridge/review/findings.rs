@@ -1,11 +1,14 @@
 //! The settings of a broker that would lose or stall the messages of a route.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use connector_management::{Keys, Queue, Reach, Topology};
+use connector_management::{Keys, Queue, Reach, RestingPlace, Topology};
 
 use crate::config::reply_to::queue_name;
-use crate::config::{Accepts, Delivery, ReturnOptions, ReturnRoute, Route, RouteOptions, UnroutablePolicy};
+use crate::config::{
+    Accepts, Delivery, LEDGER_BYTES, ReturnOptions, ReturnRoute, Route, RouteOptions, UnroutablePolicy,
+};
 use crate::telemetry::text::exact_span;
 
 /// The first version in which every quorum queue has strict priorities.
@@ -57,7 +60,17 @@ const TTL: Advice = Advice {
 };
 const DELIVERY_LIMIT: Advice = Advice {
     effect: "it discards a message that returns to it more often",
-    remedy: "give it a dead-letter exchange that leads to another queue",
+    remedy: "give it a dead-letter exchange that leads to another queue, or set delivery-limit to 2147483647",
+};
+const REJECTS_DEAD_LETTERS: Advice =
+    Advice { effect: "it discards the dead letters that arrive when it is full", remedy: "remove its length limit" };
+const RETENTION: Advice = Advice {
+    effect: "it discards its oldest messages, even if nobody has read them",
+    remedy: "remove max-age and max-length-bytes, or name it in management.ignore_queues",
+};
+const SHORT_LEDGER: Advice = Advice {
+    effect: "Windows can get messages twice after a takeover",
+    remedy: "remove max-age, and keep max-length-bytes at least 10 MB above the size of a segment",
 };
 const BELOW_NATIVE: Advice = Advice {
     effect: "messages from MSMQ wait behind all that have no priority",
@@ -109,13 +122,10 @@ impl<'a> Findings<'a> {
             let advice = Advice { effect, remedy: "bind a queue, or correct the route's routing key" };
             self.add(format!("{cause}\n{effect}"), &route.name, cause, advice).stops_routes = true;
         }
-        // Beside a lasting queue, a temporary one only watches.
+        self.of_places(&route.name, &self.topology.resting_places(exchange, keys));
         let has_lasting = reach.queues.iter().any(|queue| !queue.is_temporary());
-        for queue in reach.queues.iter().filter(|queue| !(has_lasting && queue.is_temporary())) {
-            self.of_queue(&route.name, queue, keys);
-            if options.priority.is_some() {
-                continue;
-            }
+        for queue in reach.queues.iter().filter(|it| options.priority.is_none() && !(has_lasting && it.is_temporary()))
+        {
             if queue.is_quorum() && self.topology.version() >= STRICT_PRIORITIES {
                 self.about(queue, &route.name, "counts no priority as 4, above MSMQ's default of 3", BELOW_NATIVE);
             } else if queue.has_max_priority() && route.from.accepts != Accepts::Transactional {
@@ -124,9 +134,20 @@ impl<'a> Findings<'a> {
         }
     }
 
+    pub(super) fn of_refusals(&mut self, route: &Route) {
+        for (exchange, key) in route.refusal_addresses() {
+            self.of_places(&route.name, &self.topology.resting_places(&exchange, &Keys::One(key)));
+        }
+    }
+
     pub(super) fn of_source(&mut self, route: &ReturnRoute, options: &ReturnOptions) {
+        if let Some(ledger) = options.ledger.as_ref().and_then(|name| self.topology.queue(name))
+            && ledger.retention().is_some_and(|bytes| bytes < u64::from(LEDGER_BYTES / 2))
+        {
+            self.about(ledger, &route.name, "is a ledger whose retention can delete recent entries", SHORT_LEDGER);
+        }
         let Some(queue) = self.topology.queue(&queue_name(&route.from.queue)) else { return };
-        self.of_queue(&route.name, queue, &Keys::Like("#".to_owned()));
+        self.of_places(&route.name, &self.topology.resting_places_from(queue));
         if let Some((timeout, settle_after)) = queue.consumer_timeout().zip(route.settle_after(options))
             && timeout <= settle_after
         {
@@ -140,54 +161,13 @@ impl<'a> Findings<'a> {
         }
     }
 
-    /// `keys` are the routing keys of the queue's messages.
-    fn of_queue(&mut self, route: &str, queue: &Queue, keys: &Keys) {
-        if queue.is_temporary() {
-            self.about_loss(queue, route, "is temporary", TEMPORARY);
-        } else if !queue.is_durable() {
-            self.about_loss(queue, route, "is not durable", NOT_DURABLE);
+    fn of_places(&mut self, route: &str, places: &[RestingPlace<'_>]) {
+        for place in places {
+            for (cause, advice) in losses(place) {
+                self.discarding.insert(route.to_owned());
+                self.about(place.queue, route, &cause, advice);
+            }
         }
-        if let Some(time) = queue.expires() {
-            self.about_loss(
-                queue,
-                route,
-                &format!("is deleted after {} without a consumer", exact_span(time.as_secs())),
-                EXPIRES,
-            );
-        }
-        if self.keeps_dead_letters(queue, keys) {
-            return;
-        }
-        if queue.drops_head() {
-            self.about_loss(queue, route, "has a length limit with drop-head, and keeps no dead letters", DROP_HEAD);
-        }
-        if let Some(time) = queue.message_ttl() {
-            let cause = format!("has a message TTL of {}, and keeps no dead letters", exact_span(time.as_secs()));
-            self.about_loss(queue, route, &cause, TTL);
-        }
-        if let Some(limit) = queue.delivery_limit() {
-            self.about_loss(
-                queue,
-                route,
-                &format!("has a delivery limit of {limit}, and keeps no dead letters"),
-                DELIVERY_LIMIT,
-            );
-        }
-    }
-
-    fn about_loss(&mut self, queue: &Queue, route: &str, cause: &str, advice: Advice) {
-        self.discarding.insert(route.to_owned());
-        self.about(queue, route, cause, advice);
-    }
-
-    /// A dead-letter exchange that is missing or leads nowhere keeps nothing. Nor does one that leads back to the queue,
-    /// because RabbitMQ discards a message that goes round in a cycle.
-    fn keeps_dead_letters(&self, queue: &Queue, keys: &Keys) -> bool {
-        queue.dead_letters().is_some_and(|(exchange, key)| {
-            let fixed = key.map(|key| Keys::One(key.to_owned()));
-            let reach = self.topology.reach(exchange, fixed.as_ref().unwrap_or(keys));
-            reach.queues.iter().any(|other| other.name() != queue.name())
-        })
     }
 
     fn about(&mut self, queue: &Queue, route: &str, cause: &str, advice: Advice) {
@@ -200,7 +180,30 @@ impl<'a> Findings<'a> {
     fn add(&mut self, key: String, route: &str, cause: String, Advice { effect, remedy }: Advice) -> &mut Finding {
         let new = Finding { key: key.clone(), cause, effect, remedy, routes: Vec::new(), stops_routes: false };
         let finding = self.by_key.entry(key).or_insert(new);
-        finding.routes.push(route.to_owned());
+        if finding.routes.last().is_none_or(|last| last != route) {
+            finding.routes.push(route.to_owned());
+        }
         finding
     }
+}
+
+/// Returns each way in which a queue loses messages.
+fn losses(
+    &RestingPlace { queue, why_removed_are_lost, loses_incoming, .. }: &RestingPlace<'_>,
+) -> Vec<(String, Advice)> {
+    let span = |time: Duration| exact_span(time.as_secs());
+    let fixed = |applies: bool, cause: &str, advice| applies.then(|| (cause.to_owned(), advice));
+    let removal =
+        |setting: Option<String>, advice| Some((format!("has {}, and {}", setting?, why_removed_are_lost?), advice));
+    let losses = [
+        fixed(queue.is_temporary(), "is temporary", TEMPORARY),
+        fixed(!queue.is_temporary() && !queue.is_durable(), "is not durable", NOT_DURABLE),
+        queue.expires().map(|time| (format!("is deleted after {} without a consumer", span(time)), EXPIRES)),
+        fixed(queue.retention().is_some(), "is a stream with a retention limit", RETENTION),
+        fixed(loses_incoming, "gets dead letters, and has a length limit that rejects them", REJECTS_DEAD_LETTERS),
+        removal(queue.drops_head().then(|| "a length limit with drop-head".to_owned()), DROP_HEAD),
+        removal(queue.message_ttl().map(|time| format!("a message TTL of {}", span(time))), TTL),
+        removal(queue.delivery_limit().map(|limit| format!("a delivery limit of {limit}")), DELIVERY_LIMIT),
+    ];
+    losses.into_iter().flatten().collect()
 }

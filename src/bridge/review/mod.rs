@@ -25,6 +25,8 @@ const DEFAULT_LOGIN: &str = "guest";
 #[derive(Debug)]
 pub(crate) struct Review {
     pub(crate) findings: Vec<Finding>,
+    /// What the API does not show, as sentences.
+    pub(crate) unseen: Vec<String>,
     /// For each route to the broker, why it must wait for each confirm to keep its order, if it must.
     pub(crate) waits: BTreeMap<String, Option<String>>,
     pub(crate) promises: BTreeMap<String, Promise>,
@@ -78,21 +80,25 @@ impl Review {
         to_msmq: impl Iterator<Item = (&'a ReturnRoute, &'a ReturnOptions)>,
     ) -> Self {
         let (mut findings, mut waits) = (Findings::new(topology, ignore_queues), BTreeMap::new());
-        let mut promises = BTreeMap::new();
+        let (mut promises, mut has_consumers) = (BTreeMap::new(), false);
         for (route, options) in from_msmq {
             let target = route.exchange_and_keys();
             let reach = target.as_ref().map(|(exchange, keys)| topology.reach(exchange, keys));
             if let Some(((exchange, keys), reach)) = target.as_ref().zip(reach.as_ref()) {
                 findings.of_target((route, options), (exchange, keys), reach);
             }
+            findings.of_refusals(route);
             let why_wait = order::why_wait(route, options, reach.as_ref());
-            let (never_rejects, discards) = (why_wait.is_none(), findings.discards(&route.name));
+            // A quorum queue can reject the first message of a channel, which only ordered messages wait for.
+            let has_quorum = reach.iter().flat_map(|reach| &reach.queues).any(|queue| queue.is_quorum());
+            let (never_rejects, discards) = (why_wait.is_none() && !has_quorum, findings.discards(&route.name));
             let facts = BrokerFacts { never_rejects, discards, ..BrokerFacts::default() };
             promises.insert(route.name.clone(), route.promise(options, facts));
             waits.insert(route.name.clone(), why_wait);
         }
         for (route, options) in to_msmq {
             findings.of_source(route, options);
+            has_consumers = true;
             let has_single_active_consumer =
                 topology.queue(&queue_name(&route.from.queue)).is_some_and(Queue::has_single_active_consumer);
             let facts = BrokerFacts {
@@ -102,6 +108,6 @@ impl Review {
             };
             promises.insert(route.name.clone(), route.promise(options, facts));
         }
-        Self { findings: findings.into_sorted(), waits, promises }
+        Self { findings: findings.into_sorted(), unseen: topology.unseen(has_consumers), waits, promises }
     }
 }

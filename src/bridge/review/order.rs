@@ -9,13 +9,10 @@ use crate::config::{Route, RouteOptions, UnroutablePolicy};
 
 /// Returns why the route must wait, or `None` if it need not.
 pub(super) fn why_wait(route: &Route, options: &RouteOptions, reach: Option<&Reach<'_>>) -> Option<String> {
-    let Some(reach) = reach.filter(|reach| reach.is_complete && !reach.queues.is_empty()) else {
-        return Some("the queues that the route reaches are not known".to_owned());
-    };
-    if let Some(queue) = reach.queues.iter().find(|queue| queue.may_reject()) {
-        return Some(format!("queue {:?} may reject messages when it is full", queue.name()));
-    }
+    let Some(reach) = reach else { return Some("the queues that the route reaches are not known".to_owned()) };
     // A route that declares publishes an unroutable message once more.
     let retries_unroutable = options.declare || route.unroutable_policy(options) == UnroutablePolicy::Retry;
-    (retries_unroutable && !reach.is_always_routed).then(|| "some routing keys may match no binding".to_owned())
+    let unroutable =
+        (retries_unroutable && !reach.is_always_routed).then_some("some routing keys may match no binding");
+    reach.why_may_reject().or_else(|| unroutable.map(str::to_owned))
 }

@@ -27,6 +27,8 @@ pub(super) struct BrokerReviews(Mutex<BTreeMap<String, BrokerReview>>);
 pub(super) struct BrokerReview {
     /// They stay while the API fails, because nothing shows that they have been corrected.
     pub(super) findings: Arc<[Finding]>,
+    /// What the API did not show.
+    unseen: Vec<String>,
     /// Why the last reading failed, and the remedy.
     pub(super) failure: Option<(String, &'static str)>,
 }
@@ -83,7 +85,17 @@ async fn read_once(view: &BridgeView, active: &Arc<ActiveRoutes>, connector: &st
     let mut all = view.reviews.all();
     let last = all.entry(connector.to_owned()).or_default();
     match result {
-        Ok(review) => *last = BrokerReview { findings: review.findings.into(), failure: None },
+        Ok(Review { findings, unseen, .. }) => {
+            for reason in unseen.iter().filter(|reason| !last.unseen.contains(reason)) {
+                tracing::warn!(
+                    event = "management_incomplete",
+                    connector,
+                    reason,
+                    "the bridge can't check all of the broker's settings"
+                );
+            }
+            *last = BrokerReview { findings: findings.into(), unseen, failure: None };
+        }
         Err(error) if was_connected && is_connected() => last.failure = Some((error.to_string(), error.remedy())),
         // A broker that is down is a problem of its own.
         Err(_) => {}

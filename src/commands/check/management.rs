@@ -27,7 +27,7 @@ pub(super) async fn check(
     let from_msmq: Vec<_> = from_msmq.map(|route| (route, config.options.route(&route.name))).collect();
     let to_msmq = config.return_routes.iter().filter(|route| route.from.connector == connector);
     let to_msmq: Vec<_> = to_msmq.map(|route| (route, config.options.return_route(&route.name))).collect();
-    let Review { findings, waits, promises } = Review::new(
+    let Review { findings, unseen, waits, promises } = Review::new(
         &topology,
         &management.ignore_queues,
         from_msmq.iter().map(|(route, options)| (*route, options)),
@@ -51,7 +51,14 @@ pub(super) async fn check(
             *known = json!(promise);
         }
     }
-    let (mut exit, mut problems) = (Exit::Done, Vec::new());
+    let warning = |text| Problem {
+        severity: Severity::Warning,
+        file: config.source_files.first().cloned().unwrap_or_default(),
+        line: None,
+        key: Some(format!("connectors.{connector}.management")),
+        text,
+    };
+    let (mut exit, mut problems) = (Exit::Done, unseen.into_iter().map(warning).collect::<Vec<_>>());
     for finding in findings {
         let text = format!("{}, so {}; {}", finding.cause, finding.effect, finding.remedy);
         let severity = if finding.stops_routes { Severity::Error } else { Severity::Warning };

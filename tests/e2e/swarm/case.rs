@@ -12,6 +12,8 @@ pub(super) struct Case {
     pub(super) bridges: usize,
     /// Whether RabbitMQ's `consumer_timeout` is a few seconds.
     pub(super) has_short_consumer_timeout: bool,
+    /// Whether the bridges read the management API, so that ordered messages need not wait for each confirm.
+    pub(super) has_management: bool,
     pub(super) routes: Vec<RouteCase>,
     pub(super) steps: Vec<Step>,
 }
@@ -36,6 +38,8 @@ pub(super) struct Settings {
     pub(super) quota_mib: Option<u32>,
     pub(super) ledger: Option<u32>,
     pub(super) has_dead_letters: bool,
+    /// Whether the routing key has the label, and a second quorum queue gets some of the keys.
+    pub(super) has_varying_key: bool,
     pub(super) name: u32,
     pub(super) source: u32,
     pub(super) destination: u32,
@@ -224,8 +228,12 @@ impl Case {
             }
             RouteCase { settings, queue, workload }
         };
-        let routes = (0..pick(random, &[1, 1, 2, 2, 3])).map(|_| draw_route(random)).collect();
-        Self { seed, bridges, has_short_consumer_timeout, routes, steps }
+        let mut routes: Vec<_> = (0..pick(random, &[1, 1, 2, 2, 3])).map(|_| draw_route(random)).collect();
+        let has_management = random.random();
+        for route in routes.iter_mut().filter(|route| route.settings.direction == Direction::ToAmqp) {
+            route.settings.has_varying_key = random.random_ratio(1, 3);
+        }
+        Self { seed, bridges, has_short_consumer_timeout, has_management, routes, steps }
     }
 }
 
@@ -274,6 +282,7 @@ impl Settings {
         quota_mib: None,
         ledger: Some(0),
         has_dead_letters: true,
+        has_varying_key: false,
         name: 0,
         source: 0,
         destination: 0,

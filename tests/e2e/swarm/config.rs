@@ -58,6 +58,13 @@ pub(super) fn bridge(name: &str, [msmq, http]: [u16; 2], uris: &[String], has_am
     setup
 }
 
+/// Lets each connector of a bridge read the management API on this port.
+pub(super) fn add_management(setup: &Setup, port: u16, has_amqp10: bool) {
+    for connector in ["rabbit"].into_iter().chain(has_amqp10.then_some("bus")) {
+        setup.append(&format!("[connectors.{connector}.management]\nurl = 'http://127.0.0.1:{port}'"));
+    }
+}
+
 /// The private and the public key, as PEM.
 static KEYS: std::sync::LazyLock<(String, String)> = std::sync::LazyLock::new(|| {
     let key = vectors::key(KEY);
@@ -79,10 +86,11 @@ pub(super) fn route(index: usize, settings: Settings, names: &Names) -> String {
     };
     match settings.direction {
         Direction::ToAmqp => {
+            let routing_key = if settings.has_varying_key { "${STORE}.{label}" } else { "${STORE}" };
             let address = if is_amqp10 {
-                format!("address = '/exchanges/{queue}/${{STORE}}'")
+                format!("address = '/exchanges/{queue}/{routing_key}'")
             } else {
-                format!("exchange = '{queue}'\nrouting_key = '${{STORE}}'")
+                format!("exchange = '{queue}'\nrouting_key = '{routing_key}'")
             };
             let (is_transactional, window) = (settings.is_transactional(), key("max_in_flight", window));
             let _ = write!(text, "queue = 'private$\\in{index}'\ntransactional = {is_transactional}\n{quota}");

@@ -11,7 +11,7 @@ use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
 use test_support::process::BridgeProcess;
 use test_support::setup::Setup;
-use testkit::{PortBlock, Proxy};
+use testkit::{PortBlock, PrivateBroker, Proxy};
 
 use super::config;
 use super::preload::Preload;
@@ -25,7 +25,7 @@ pub(super) struct Host {
     pub(super) program: PathBuf,
     pub(super) guid: Guid,
     pub(super) preload: Preload,
-    /// One for each node, beginning with the one that the bridge tries first.
+    /// One for each node, beginning with the one that the bridge tries first, and one for the management API if it is used.
     pub(super) proxies: Vec<Proxy>,
     name: String,
     lost_disks: u32,
@@ -55,6 +55,12 @@ impl Host {
             setup,
             ports,
         }
+    }
+
+    pub(super) fn read_management(&mut self, node: &PrivateBroker, has_amqp10: bool) {
+        let proxy = Proxy::to(node.management_port()).unwrap();
+        config::add_management(&self.setup, proxy.port(), has_amqp10);
+        self.proxies.push(proxy);
     }
 
     pub(super) fn address(&self) -> SocketAddr {

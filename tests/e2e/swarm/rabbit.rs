@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use lapin::message::Delivery;
 use lapin::options::{
     BasicConsumeOptions, BasicGetOptions, BasicPublishOptions, BasicQosOptions, ConfirmSelectOptions,
-    ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions,
+    ExchangeBindOptions, ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions,
 };
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, Consumer, ExchangeKind};
@@ -89,9 +89,28 @@ impl Client {
             arguments.extend(limit.map(|limit| ("x-delivery-limit", limit.cast_signed().into())));
         }
         self.declare(&names.queue(settings), &arguments);
+        if settings.has_varying_key {
+            self.declare_side_queue(&names.queue(settings));
+        }
         if let Some(ledger) = names.ledger(settings) {
             self.declare(&ledger, &[("x-queue-type", text("stream"))]);
         }
+    }
+
+    /// Declares a quorum queue that gets only the message with the number 3 from `exchange`.
+    fn declare_side_queue(&mut self, exchange: &str) {
+        let name = format!("{exchange}.side");
+        self.declare(&name, &[("x-queue-type", text("quorum"))]);
+        self.retry(async |channel| {
+            let (filter, none) = (format!("{name}.filter"), FieldTable::default);
+            let durable = ExchangeDeclareOptions { durable: true, ..Default::default() };
+            channel.exchange_declare(filter.as_str().into(), ExchangeKind::Topic, durable, none()).await?;
+            let options = ExchangeBindOptions::default();
+            channel.exchange_bind(filter.as_str().into(), exchange.into(), "".into(), options, none()).await?;
+            channel
+                .queue_bind(name.as_str().into(), filter.into(), "*.#3".into(), QueueBindOptions::default(), none())
+                .await
+        });
     }
 
     /// Declares a queue, and a fanout exchange of the same name that leads to it.

@@ -23,6 +23,8 @@ const SILENCE_LIMIT: u32 = 80;
 /// A slow Windows machine reads a message this often.
 const SLOW_SECONDS: u32 = 6;
 
+/// A case may have risky settings, and the API is read only once a minute. The tests of the API judge these problems.
+const OF_THE_API: [&str; 2] = ["broker-setting", "management"];
 /// The problems that are about messages which could not be delivered. They stay while the routes work.
 const ABOUT_KEPT_MESSAGES: [&str; 4] = ["refused", "refused-kept", "set-aside", "dead-letters"];
 
@@ -274,7 +276,7 @@ impl World<'_> {
             Some(cause) if cause.contains("not shared") => {
                 self.hosts.len() > 1 && to_msmq.any(|it| it.settings.ledger.is_none())
             }
-            _ => ABOUT_KEPT_MESSAGES.iter().any(|kind| problem["kind"] == *kind),
+            _ => ABOUT_KEPT_MESSAGES.iter().chain(&OF_THE_API).any(|kind| problem["kind"] == *kind),
         }
     }
 

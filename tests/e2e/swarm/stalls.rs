@@ -3,7 +3,7 @@
 use std::sync::{LazyLock, Mutex, PoisonError};
 
 use serde_json::Value;
-use testkit::{PrivateBroker, PrivateCluster};
+use testkit::{BrokerOptions, PrivateBroker, PrivateCluster};
 
 use super::case::{
     Action, Case, Change, Direction, Disturbance, Fault, Ids, Queue, RouteCase, Security, Settings, Step, Workload,
@@ -29,12 +29,13 @@ pub(super) fn case(bridges: usize, settings: Settings, backlog: (u32, usize), de
         asks_for_final_acks: false,
     };
     let routes = vec![RouteCase { settings, queue, workload }];
-    Case { seed: 0, bridges, has_short_consumer_timeout: false, routes, steps: Vec::new() }
+    Case { seed: 0, bridges, has_short_consumer_timeout: false, has_management: false, routes, steps: Vec::new() }
 }
 
 /// Starts the bridges, runs `steps`, and then expects the routes to recover and every promise to hold.
 pub(super) fn check(case: &Case, steps: impl FnOnce(&mut World<'_>) -> Result<(), Violation>) {
-    static BROKER: LazyLock<Mutex<PrivateBroker>> = LazyLock::new(|| Mutex::new(start_broker()));
+    static BROKER: LazyLock<Mutex<PrivateBroker>> =
+        LazyLock::new(|| Mutex::new(start_broker(BrokerOptions::default())));
     check_on(Brokers::Private(&BROKER.lock().unwrap_or_else(PoisonError::into_inner)), case, steps);
 }
 

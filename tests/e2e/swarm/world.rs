@@ -81,6 +81,9 @@ impl<'a> World<'a> {
             skipped: 0,
             history,
         };
+        for (host, node) in world.hosts.iter_mut().zip(brokers.nodes().iter().cycle()).filter(|_| case.has_management) {
+            host.read_management(node, scope.has_amqp10);
+        }
         world.configure();
         for index in 0..world.routes.len() {
             let (count, size) = world.routes[index].case.workload.backlog;

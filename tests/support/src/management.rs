@@ -10,16 +10,36 @@ use serde_json::{Value, json};
 
 /// Changes a broker as the user `guest`. Names are used in paths as they are.
 pub struct Administrator {
-    pub port: u16,
+    port: u16,
+    /// As in a path.
+    pub host: String,
 }
 
 impl Administrator {
+    /// Works in the default virtual host.
+    pub fn new(port: u16) -> Self {
+        Self { port, host: "%2f".to_owned() }
+    }
+
+    /// Creates a virtual host, and returns an administrator who works in it.
+    pub fn add_host(&self, host: &str) -> Self {
+        self.request("PUT", &format!("vhosts/{host}"), &json!({}));
+        let admin = Self { port: self.port, host: host.to_owned() };
+        admin.permit("guest", ".*");
+        admin
+    }
+
     pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// Panics unless the request succeeds.
-    pub fn request(&self, method: &str, path: &str, body: &Value) {
+    /// Panics unless the request succeeds. Returns the answer's body, or null.
+    pub fn request(&self, method: &str, path: &str, body: &Value) -> Value {
+        self.try_request(method, path, body).unwrap_or_else(|answer| panic!("{method} {path}: {answer}"))
+    }
+
+    /// The error is the whole answer.
+    pub fn try_request(&self, method: &str, path: &str, body: &Value) -> Result<Value, String> {
         let (mut stream, body) = (TcpStream::connect(("127.0.0.1", self.port)).unwrap(), body.to_string());
         let head = "Host: localhost\r\nConnection: close\r\nContent-Type: application/json\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=";
         let request =
@@ -27,34 +47,45 @@ impl Administrator {
         stream.write_all(request.as_bytes()).unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
-        assert!(answer.starts_with("HTTP/1.1 20"), "{method} {path}: {answer}");
+        let body = answer.split_once("\r\n\r\n").filter(|_| answer.starts_with("HTTP/1.1 20"));
+        body.map(|(_, body)| serde_json::from_str(body).unwrap_or_default()).ok_or(answer)
     }
 
     /// Adds a user whose password is its name.
     pub fn user(&self, name: &str, tags: &str, permission: &str) {
         self.request("PUT", &format!("users/{name}"), &json!({ "password": name, "tags": tags }));
+        self.permit(name, permission);
+    }
+
+    pub fn permit(&self, user: &str, permission: &str) {
         let permissions = json!({ "configure": permission, "write": permission, "read": permission });
-        self.request("PUT", &format!("permissions/%2f/{name}"), &permissions);
+        self.request("PUT", &format!("permissions/{}/{user}", self.host), &permissions);
+    }
+
+    /// Returns the path of an object in the virtual host.
+    pub fn path(&self, resource: &str, name: &str) -> String {
+        format!("{resource}/{}/{name}", self.host)
     }
 
     pub fn exchange(&self, name: &str, kind: &str) {
-        self.request("PUT", &format!("exchanges/%2f/{name}"), &json!({ "type": kind, "durable": true }));
+        self.request("PUT", &self.path("exchanges", name), &json!({ "type": kind, "durable": true }));
     }
 
     pub fn queue(&self, name: &str, arguments: &Value) {
-        self.request("PUT", &format!("queues/%2f/{name}"), &json!({ "durable": true, "arguments": arguments }));
+        self.request("PUT", &self.path("queues", name), &json!({ "durable": true, "arguments": arguments }));
     }
 
     /// `destination` is `q/NAME` or `e/NAME`.
     pub fn bind(&self, exchange: &str, key: &str, destination: &str) {
-        self.request("POST", &format!("bindings/%2f/e/{exchange}/{destination}"), &json!({ "routing_key": key }));
+        let path = self.path("bindings", &format!("e/{exchange}/{destination}"));
+        self.request("POST", &path, &json!({ "routing_key": key }));
     }
 
     /// Sets the policy of the queue or exchange `name`. `kind` is `policies` or `operator-policies`.
     pub fn policy(&self, kind: &str, name: &str, definition: &Value) {
         let applies = if definition.get("alternate-exchange").is_some() { "exchanges" } else { "queues" };
         let policy = json!({ "pattern": format!("^{name}$"), "apply-to": applies, "definition": definition });
-        self.request("PUT", &format!("{kind}/%2f/{name}"), &policy);
+        self.request("PUT", &self.path(kind, name), &policy);
     }
 }
 
@@ -100,7 +131,11 @@ impl FakeManagement {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    pub fn set(&self, resource: &str, value: Value) {
+    /// The rows of a list are in the default virtual host, unless they name another.
+    pub fn set(&self, resource: &str, mut value: Value) {
+        for row in value.as_array_mut().into_iter().flatten().filter(|row| row["vhost"].is_null()) {
+            row["vhost"] = json!("/");
+        }
         self.answer(resource, Answer::Json(value));
     }
 
@@ -112,7 +147,10 @@ impl FakeManagement {
     pub fn queues(&self, queues: &[(&str, Value)]) {
         let row = |(name, arguments): &(&str, Value)| {
             let kind = arguments["x-queue-type"].as_str().unwrap_or("classic");
-            json!({ "name": name, "type": kind, "durable": true, "arguments": arguments, "effective_policy_definition": [] })
+            json!({
+                "name": name, "type": kind, "state": "running", "durable": true, "arguments": arguments,
+                "effective_policy_definition": [],
+            })
         };
         self.set("queues", queues.iter().map(row).collect());
     }

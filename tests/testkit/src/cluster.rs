@@ -4,8 +4,8 @@ use crate::boot_slot::{Boot, BootSlot};
 use crate::broker::port;
 use crate::{BrokerOptions, PortBlock, PrivateBroker, Release, TestkitError};
 
-/// A private cluster of the newest RabbitMQ. Each node is a [`PrivateBroker`] that can be killed, paused and restarted
-/// while the majority keeps running.
+/// A private cluster. Each node is a [`PrivateBroker`] that can be killed, paused and restarted while the majority keeps
+/// running.
 #[derive(Debug)]
 pub struct PrivateCluster {
     nodes: Vec<PrivateBroker>,
@@ -16,11 +16,15 @@ impl PrivateCluster {
     /// The smallest cluster that survives the loss of one node.
     pub const SIZE: usize = 3;
 
-    /// Starts the nodes, which then form the cluster.
+    /// Starts nodes of the newest RabbitMQ, which then form the cluster.
     pub fn running() -> Result<Self, TestkitError> {
+        Self::running_with(&BrokerOptions { release: Some(Release::Newest), ..BrokerOptions::default() })
+    }
+
+    /// Starts nodes with these options, which then form the cluster.
+    pub fn running_with(options: &BrokerOptions) -> Result<Self, TestkitError> {
         let ports = (0..Self::SIZE).map(|_| PortBlock::claim()).collect::<Result<Vec<_>, _>>()?;
         let peers = Peers::at(&ports)?;
-        let options = BrokerOptions { release: Some(Release::Newest), ..BrokerOptions::default() };
         let nodes = ports.into_iter().map(|ports| PrivateBroker::one_of(&peers, ports, options.clone()));
         let cluster = Self { nodes: nodes.collect::<Result<Vec<_>, _>>()?, names: peers.names };
         // All nodes use the first node's port mapper.

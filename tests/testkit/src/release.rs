@@ -28,9 +28,16 @@ const OPENSSL: Programs = Programs { programs: &["openssl"], packages: &["openss
 /// The package needs 330 MB and installs in half a minute.
 const NEWEST: CondaPackage = CondaPackage("rabbitmq-server=4.2");
 
+/// The versions in between, each with the release that it replaces.
+const OTHER_VERSIONS: [(&str, Release, CondaPackage); 2] = [
+    ("3.13", Release::Packaged, CondaPackage("rabbitmq-server=3.13")),
+    ("4.1", Release::Newest, CondaPackage("rabbitmq-server=4.1")),
+];
+
 impl Release {
     /// The environment variable that selects the default release by its [name](Self::word). Without it, the default is
-    /// [`Packaged`](Self::Packaged).
+    /// [`Packaged`](Self::Packaged). The values `3.13` and `4.1` select the release with that major version, and replace
+    /// it with that version from conda-forge.
     pub const VARIABLE: &str = "MQBRIDGE_TEST_RABBITMQ";
 
     /// Returns the release's name in [`VARIABLE`](Self::VARIABLE).
@@ -45,29 +52,31 @@ impl Release {
     pub fn of_this_run() -> Self {
         match std::env::var(Self::VARIABLE) {
             Ok(word) if word == Self::Newest.word() => Self::Newest,
-            _ => Self::Packaged,
+            _ => other_version().map_or(Self::Packaged, |(release, _)| release),
         }
     }
 
     /// Installs this release if it is missing and this process may do so.
     pub fn install_if_missing(self) -> Result<(), TestkitError> {
-        match self {
-            Self::Packaged => PACKAGED.install_if_missing(),
-            Self::Newest => {
-                OPENSSL.install_if_missing()?;
-                NEWEST.install_if_missing()
-            }
-        }
+        let Some(package) = self.conda_package() else { return PACKAGED.install_if_missing() };
+        OPENSSL.install_if_missing()?;
+        package.install_if_missing()
     }
 
     /// Returns the directories of the release's scripts and of the programs that they need.
     pub(crate) fn directories(self) -> Result<Vec<PathBuf>, TestkitError> {
-        Ok(match self {
-            Self::Packaged => vec![PACKAGED_SCRIPTS.into()],
-            Self::Newest => {
-                let prefix = NEWEST.prefix()?;
-                vec![prefix.join("lib/rabbitmq/sbin"), prefix.join("bin")]
-            }
-        })
+        let Some(package) = self.conda_package() else { return Ok(vec![PACKAGED_SCRIPTS.into()]) };
+        let prefix = package.prefix()?;
+        Ok(vec![prefix.join("lib/rabbitmq/sbin"), prefix.join("bin")])
     }
+
+    fn conda_package(self) -> Option<CondaPackage> {
+        let other = other_version().filter(|(release, _)| *release == self);
+        other.map(|(_, package)| package).or_else(|| (self == Self::Newest).then_some(NEWEST))
+    }
+}
+
+fn other_version() -> Option<(Release, CondaPackage)> {
+    let word = std::env::var(Release::VARIABLE).ok()?;
+    OTHER_VERSIONS.into_iter().find_map(|(version, release, package)| (version == word).then_some((release, package)))
 }

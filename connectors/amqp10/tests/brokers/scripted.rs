@@ -4,12 +4,13 @@ use std::io;
 
 use connector_amqp10::Amqp10Connector;
 use connector_api::conformance::numbered;
-use connector_api::{Body, DeliveryError, Message};
+use connector_api::{Body, Connector, DeliveryError, Message};
+use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use crate::client::{TIMEOUT, assert_says, at, connector, deliver, inlet, receive};
+use crate::client::{TIMEOUT, assert_says, at, connector, deliver, inlet, options, receive};
 
 const OPEN: u8 = 0x10;
 const BEGIN: u8 = 0x11;
@@ -159,6 +160,18 @@ async fn only_the_large_message_is_refused_however_the_broker_says_it() {
 async fn a_shutdown_is_not_the_fault_of_a_message() {
     for condition in ["amqp:connection:forced", "amqp:link:detach-forced"] {
         assert_says(&outcomes(&[1], reject_first(condition)).await, &["Retry", condition]);
+    }
+}
+
+#[tokio::test]
+async fn no_message_overtakes_the_first_on_a_connection_that_has_replaced_an_idle_one() {
+    let script = [reject_first("amqp:internal-error"), accept(1, 1), frame(CLOSE, &[])].concat();
+    let connector = connect(PeerRole::Receiver, script).await;
+    let mut outlet = connector.outlet(options()).await;
+    for expected in [[false, true], [false, false]] {
+        let settlements = outlet.deliver(vec![numbered(&at("q"), 0), numbered(&at("q"), 1)]).await;
+        let outcomes = timeout(TIMEOUT, join_all(settlements)).await.unwrap();
+        assert_eq!(outcomes.iter().map(Result::is_ok).collect::<Vec<_>>(), expected, "{outcomes:?}");
     }
 }
 

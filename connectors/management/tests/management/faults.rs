@@ -56,7 +56,7 @@ async fn a_wrong_answer_is_an_error_that_does_not_repeat_it() {
 #[tokio::test]
 async fn what_the_api_does_not_show_counts_as_a_doubt() {
     let api = FakeManagement::start();
-    let known = |name| json!({ "name": name, "type": "classic", "arguments": {} });
+    let known = |name| json!({ "name": name, "type": "classic", "state": "live", "arguments": {} });
     let mut with_unlisted_policy = known("new-policy");
     with_unlisted_policy["policy"] = json!("unlisted");
     api.set("queues", json!([known("plain"), { "name": "down" }, with_unlisted_policy]));

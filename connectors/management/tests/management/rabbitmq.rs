@@ -25,7 +25,7 @@ async fn a_monitoring_user_reads_routing_and_effective_policies() {
     );
     std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &tls).unwrap();
     broker.start().unwrap();
-    let admin = Administrator { port: broker.management_port() };
+    let admin = Administrator::new(broker.management_port());
     admin.user("watcher", "monitoring", "^$");
 
     policies(&admin).await;

@@ -21,7 +21,7 @@ use crate::{disk_space, python};
 
 pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
     let scope = Scope::of(arguments);
-    let versions = if scope == Scope::Full { Versions::Both } else { versions_of_commit() };
+    let versions = if scope == Scope::Full { Versions::All } else { versions_of_commit() };
     let others: Vec<_> = arguments.iter().filter(|it| *it != "--quick" && *it != "--full").cloned().collect();
     with_report(&others, |report| {
         let (build, mut runner) = prepare(report)?;
@@ -47,12 +47,12 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
     })
 }
 
-/// The commit decides, so that a run can be repeated, and a few commits cover every test on both versions.
+/// The commit decides, so that a run can be repeated, and a few commits cover every test on all of its versions.
 fn versions_of_commit() -> Versions {
     let output = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root()).output();
     // An unpacked archive has no commit.
     let digit = output.ok().and_then(|output| char::from(*output.stdout.first()?).to_digit(16));
-    Versions::Alternating { is_swapped: digit.is_some_and(|digit| digit % 2 == 1) }
+    Versions::Alternating { turn: digit.unwrap_or(0) as usize }
 }
 
 fn print_omissions(scope: Scope) {
@@ -66,7 +66,7 @@ fn print_omissions(scope: Scope) {
         println!("    the modules {}", plan::START_SERVERS.join(", "));
         println!("    Clippy, rustdoc, the public API, documentation tests, actionlint and the build for Windows");
     } else if scope == Scope::Ci {
-        println!("    the second version of RabbitMQ for each test of broker faults");
+        println!("    the other versions of RabbitMQ for each test of broker faults or of the management API");
     } else {
         println!("    the tests on RabbitMQ 4");
     }

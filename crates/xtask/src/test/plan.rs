@@ -1,5 +1,7 @@
 //! Divides the test binaries into jobs, and orders the jobs.
 
+use testkit::Release;
+
 use super::build::TestBinary;
 use super::scope::Scope;
 
@@ -13,11 +15,10 @@ pub(super) const START_SERVERS: [&str; 2] = ["prometheus::", "alerting::"];
 const SLOWEST: [&str; 7] = ["e2e", "rabbitmq", "bridge", "mqbridge-lib", "directory", "store", "brokers"];
 
 /// The modules of `e2e` that depend on the broker's behaviour under load and faults. They also run on RabbitMQ 4.
-const BROKER_FAULTS: [&str; 10] = [
+const BROKER_FAULTS: [&str; 9] = [
     "chaos::",
     "swarm::",
     "full_disk::",
-    "management::",
     "prefetch::",
     "relay::",
     "replies::",
@@ -25,6 +26,10 @@ const BROKER_FAULTS: [&str; 10] = [
     "stalled_peers::",
     "crash_recovery::",
 ];
+
+/// The module of `e2e` that compares the bridge's findings with what RabbitMQ does, and the versions that it runs on.
+const MANAGEMENT: [&str; 1] = ["management::"];
+const ALL_VERSIONS: [&str; 4] = [Release::Packaged.word(), "3.13", "4.1", Release::Newest.word()];
 
 /// The tests that need RabbitMQ 4 whichever version the shared broker has.
 const NEED_RABBITMQ_4: [&str; 3] = ["on_rabbitmq4", "chaos::cluster", "the_newest_release"];
@@ -50,6 +55,8 @@ pub(super) struct Job<'a> {
     pub(super) except: Vec<&'static str>,
     /// Whether the shared broker is RabbitMQ 4 with quorum queues, instead of the packaged RabbitMQ 3.
     pub(super) on_rabbitmq4: bool,
+    /// The version of the brokers that its tests start, as in [`Release::VARIABLE`].
+    pub(super) version: &'static str,
     /// Whether its tests keep the cores busy with brokers and clusters of their own.
     pub(super) is_heavy: bool,
     /// Set if a second job has the same tests on the other version of RabbitMQ, and each runs only every second one.
@@ -67,10 +74,10 @@ struct Half {
 /// How the tests that depend on the broker are assigned to its versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Versions {
-    /// Each test runs on both.
-    Both,
-    /// Each test runs on one, and on the other if `is_swapped`.
-    Alternating { is_swapped: bool },
+    /// Each test runs on all of its versions.
+    All,
+    /// Each test runs on one, which changes with `turn`. Turn 0 needs only the packaged version in a default run.
+    Alternating { turn: usize },
 }
 
 impl Job<'_> {
@@ -113,6 +120,7 @@ impl<'a> Schedule<'a> {
 
 /// Returns the jobs of a run, in the order in which they start.
 pub(super) fn jobs(binaries: &[TestBinary], scope: Scope, versions: Versions) -> Vec<Job<'_>> {
+    let versions = if scope < Scope::Ci { Versions::Alternating { turn: 0 } } else { versions };
     let mut jobs: Vec<_> = binaries.iter().flat_map(|binary| jobs_of(binary, versions)).collect();
     if scope == Scope::Quick {
         jobs.retain(|job| !NEED_SERVERS.contains(&job.binary.name.as_str()));
@@ -141,29 +149,43 @@ fn jobs_of(binary: &TestBinary, versions: Versions) -> Vec<Job<'_>> {
         only,
         except: except.to_vec(),
         on_rabbitmq4: false,
+        version: Release::Packaged.word(),
         is_heavy: false,
         half: None,
     };
     let half = |is_first: bool, unpaired| match versions {
-        Versions::Both => None,
-        Versions::Alternating { is_swapped } => Some(Half { is_first: is_first != is_swapped, unpaired }),
+        Versions::All => None,
+        Versions::Alternating { turn } => Some(Half { is_first: is_first == (turn % 2 == 0), unpaired }),
+    };
+    let on_4 = |suffix: &str, only, except| Job {
+        on_rabbitmq4: true,
+        version: Release::Newest.word(),
+        ..job(suffix, only, except)
     };
     match binary.name.as_str() {
         "rabbitmq" => vec![
-            Job { on_rabbitmq4: true, half: half(true, &CONNECTOR_ON_4), ..job("-on-4", &[], &[]) },
+            Job { half: half(true, &CONNECTOR_ON_4), ..on_4("-on-4", &[], &[]) },
             Job { half: half(false, &CONNECTOR_ON_4), ..job("", &[], &CONNECTOR_ON_4) },
         ],
-        "management" => vec![job("", &[], &[]), Job { on_rabbitmq4: true, ..job("-on-4", &["rabbitmq::"], &[]) }],
-        "e2e" => vec![
-            job("", &[], &BROKER_FAULTS),
-            Job { is_heavy: true, half: half(true, &E2E_ONCE), ..job("-faults", &BROKER_FAULTS, &[]) },
-            Job {
-                on_rabbitmq4: true,
+        "management" => vec![job("", &[], &[]), on_4("-on-4", &["rabbitmq::"], &[])],
+        "e2e" => {
+            let mut jobs = vec![
+                Job { except: [&BROKER_FAULTS[..], &MANAGEMENT].concat(), ..job("", &[], &[]) },
+                Job { is_heavy: true, half: half(true, &E2E_ONCE), ..job("-faults", &BROKER_FAULTS, &[]) },
+                Job { is_heavy: true, half: half(false, &E2E_ONCE), ..on_4("-faults-on-4", &BROKER_FAULTS, &E2E_ONCE) },
+            ];
+            let chosen = match versions {
+                Versions::All => &ALL_VERSIONS[..],
+                Versions::Alternating { turn } => &ALL_VERSIONS[turn / 2 % ALL_VERSIONS.len()..][..1],
+            };
+            let name = |version: &str| format!("-management-{}", version.replace('.', "-"));
+            jobs.extend(chosen.iter().map(|version| Job {
                 is_heavy: true,
-                half: half(false, &E2E_ONCE),
-                ..job("-faults-on-4", &BROKER_FAULTS, &E2E_ONCE)
-            },
-        ],
+                version,
+                ..job(&name(version), &MANAGEMENT, &[])
+            }));
+            jobs
+        }
         "bridge" => vec![job("", &[], &["to_msmq::"]), job("-to-msmq", &["to_msmq::"], &[])],
         _ => vec![job("", &[], &[])],
     }
@@ -192,7 +214,7 @@ mod tests {
     #[test]
     fn with_ci_every_test_is_in_a_job() {
         let binaries = binaries(&["new_binary", "bridge", "e2e", "rabbitmq"]);
-        let jobs = jobs(&binaries, Scope::Ci, Versions::Both);
+        let jobs = jobs(&binaries, Scope::Ci, Versions::All);
         for binary in &binaries {
             let own: Vec<_> = jobs.iter().filter(|job| job.binary.name == binary.name).collect();
             for test in own.iter().flat_map(|job| &job.except).chain(&["any_other"]) {
@@ -215,35 +237,46 @@ mod tests {
             })
         };
         assert_eq!(
-            selected(Versions::Alternating { is_swapped: false }),
+            selected(Versions::Alternating { turn: 0 }),
             ["chaos::a chaos::cluster::b swarm::d swarm::stalls::e", "relay::c"]
         );
         assert_eq!(
-            selected(Versions::Alternating { is_swapped: true }),
+            selected(Versions::Alternating { turn: 1 }),
             ["chaos::cluster::b relay::c swarm::stalls::e", "chaos::a swarm::d"]
         );
-        assert_eq!(selected(Versions::Both), [tests.join(" "), "chaos::a relay::c swarm::d".to_owned()]);
+        assert_eq!(selected(Versions::All), [tests.join(" "), "chaos::a relay::c swarm::d".to_owned()]);
+    }
+
+    #[test]
+    fn the_turns_cover_every_version_for_the_management_api() {
+        let binaries = binaries(&["e2e"]);
+        let chosen = |versions| {
+            let jobs = jobs(&binaries, Scope::Ci, versions);
+            jobs.iter().filter(|job| job.only == MANAGEMENT).map(|job| job.version).collect::<Vec<_>>()
+        };
+        assert_eq!([0, 3, 4, 15].map(|turn| chosen(Versions::Alternating { turn })).concat(), ALL_VERSIONS);
+        assert_eq!(chosen(Versions::All), ALL_VERSIONS);
     }
 
     #[test]
     fn heavy_jobs_run_one_after_the_other_on_two_cores() {
         let binaries = binaries(&["store", "e2e"]);
-        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci, Versions::Both), 2);
+        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci, Versions::All), 2);
         let running = [(); 3].map(|()| schedule.next(None).unwrap());
         assert_eq!(running.each_ref().map(|job| job.name.as_str()), ["e2e-faults", "e2e", "store"]);
         assert!(schedule.next(Some(&running[1])).is_none());
         assert_eq!(schedule.next(Some(&running[0])).unwrap().name, "e2e-faults-on-4");
 
-        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci, Versions::Both), 4);
+        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci, Versions::All), 4);
         assert!((0..2).all(|_| schedule.next(None).unwrap().is_heavy));
     }
 
     #[test]
     fn a_default_run_uses_one_version_of_rabbitmq() {
         let binaries = binaries(&["brokers", "e2e", "rabbitmq"]);
-        let jobs = jobs(&binaries, Scope::Default, Versions::Alternating { is_swapped: false });
+        let jobs = jobs(&binaries, Scope::Default, Versions::Alternating { turn: 7 });
         let names: Vec<_> = jobs.iter().map(|job| job.name.as_str()).collect();
-        assert_eq!(names, ["e2e-faults", "e2e", "rabbitmq", "brokers"]);
+        assert_eq!(names, ["e2e-faults", "e2e-management-packaged", "e2e", "rabbitmq", "brokers"]);
         assert!(jobs.iter().all(|job| !job.on_rabbitmq4 && job.except.contains(&"on_rabbitmq4")));
         assert!(jobs.iter().all(|job| job.half.is_none()));
     }
@@ -252,7 +285,7 @@ mod tests {
     fn a_quick_run_starts_no_server_and_includes_new_binaries() {
         let binaries = binaries(&["new_binary", "e2e", "store"]);
         assert_eq!(
-            jobs(&binaries, Scope::Quick, Versions::Both).iter().map(|job| job.name.as_str()).collect::<Vec<_>>(),
+            jobs(&binaries, Scope::Quick, Versions::All).iter().map(|job| job.name.as_str()).collect::<Vec<_>>(),
             ["store", "new_binary"]
         );
     }

@@ -98,11 +98,11 @@ impl Runner {
     fn try_job(&self, job: &Job<'_>, report: &mut Report) -> Result<(), TaskError> {
         let mut command = self.command(job);
         let mut missing_tools = self.missing_tools.clone();
-        match self.rabbitmq4.as_ref().filter(|_| job.on_rabbitmq4) {
-            Some(Ok(uri)) => _ = command.env(SharedBroker::VARIABLE, uri),
-            // The empty filter matches every test.
+        match self.rabbitmq4.as_ref().filter(|_| job.version != Release::Packaged.word()) {
+            Some(Ok(uri)) if job.on_rabbitmq4 => _ = command.env(SharedBroker::VARIABLE, uri),
+            // The other versions come from the same source. The empty filter matches every test.
             Some(Err(tool)) => missing_tools.push(MissingTool { filter: "", ..tool.clone() }),
-            None => {}
+            _ => {}
         }
         let tests = self.list(job)?;
         if tests.is_empty() && !job.only.is_empty() {
@@ -158,8 +158,7 @@ impl Runner {
             let threads = self.cores.max(if job.is_heavy { MIN_HEAVY_TEST_THREADS } else { MIN_TEST_THREADS });
             command.env("RUST_TEST_THREADS", threads.to_string());
         }
-        let release = if job.on_rabbitmq4 { Release::Newest } else { Release::Packaged };
-        command.envs(self.environment.iter().cloned()).env(Release::VARIABLE, release.word());
+        command.envs(self.environment.iter().cloned()).env(Release::VARIABLE, job.version);
         command.current_dir(&job.binary.directory).stdin(Stdio::null());
         command
     }

@@ -43,6 +43,10 @@ pub(crate) struct ForwarderMachine<M, T> {
     cursor: Cursor,
     is_failing: bool,
     order: Order,
+    /// Whether the broker's settings permit a rejection, or are not known.
+    may_reject: bool,
+    /// Whether the outlet has had a confirm. A quorum queue without a majority rejects only a channel's first message.
+    has_confirm: bool,
     window: Window,
     backoff: Backoff,
     lookahead: Lookahead<M>,
@@ -116,6 +120,8 @@ impl<M, T> ForwarderMachine<M, T> {
             cursor: Cursor::default(),
             is_failing: false,
             order: Order::Waiting,
+            may_reject: true,
+            has_confirm: false,
             window: Window::new(settings.max_in_flight),
             backoff: Backoff::new(),
             lookahead: Lookahead::new([]),
@@ -269,6 +275,12 @@ impl<M, T> ForwarderMachine<M, T> {
     }
 
     fn on_may_reject(&mut self, may_reject: bool) {
+        self.may_reject = may_reject;
+        self.update_order();
+    }
+
+    fn update_order(&mut self) {
+        let may_reject = self.may_reject || !self.has_confirm;
         let has_order = self.settings.strict_order || self.settings.transactional_order;
         if may_reject && self.order == Order::Pipelined {
             self.order = Order::LeavingPipeline;
@@ -289,7 +301,8 @@ impl<M, T> ForwarderMachine<M, T> {
     }
 
     fn open(&mut self) {
-        self.phase = Phase::Opening;
+        (self.phase, self.has_confirm) = (Phase::Opening, false);
+        self.update_order();
         self.report_if_waiting();
         self.actions.push_back(Action::OpenOutlet);
     }
@@ -383,6 +396,10 @@ impl<M, T> ForwarderMachine<M, T> {
                     self.retry(now, position, reason);
                 }
             }
+        }
+        if !self.has_confirm && !confirmed.is_empty() {
+            self.has_confirm = true;
+            self.update_order();
         }
         self.actions.extend((!confirmed.is_empty()).then_some(Action::Remove(confirmed)));
         self.actions.extend((!dropped.is_empty()).then_some(Action::Drop(dropped)));

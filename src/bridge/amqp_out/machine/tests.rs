@@ -93,10 +93,29 @@ fn only_transactional_messages_of_one_sender_wait_for_each_other() {
 }
 
 #[test]
+fn the_first_message_of_each_outlet_is_confirmed_before_the_next_is_published() {
+    let mut it = Fixture::forwarding(SETTINGS);
+    it.on(Event::MayReject(false));
+    for first in [1, 4] {
+        assert_eq!(it.read([from(1, first), from(1, first + 1)]), [Action::Publish(vec![from(1, first)])]);
+        assert_eq!(it.answer(first, Ok(())), [Action::Remove(vec![first]), read(true, 8)]);
+        let rest = [first + 1, first + 2];
+        assert_eq!(it.read(rest.map(|number| from(1, number))), [Action::Publish(rest.map(plain).into())]);
+        it.on(Event::Answered(rest.map(|number| (at(number), number, Ok(()))).into()));
+        it.on(Event::Link(BrokerLink::Down));
+        it.on(Event::Link(BrokerLink::Up));
+        assert_eq!(it.next_timer(0), [Action::OpenOutlet]);
+        it.on(Event::OutletOpened);
+    }
+}
+
+#[test]
 fn pipelined_messages_are_answered_before_the_route_waits_again() {
     let mut it = Fixture::forwarding(SETTINGS);
     let unordered = |number| QueuedMessage { sender: None, ..from(1, number) };
     it.on(Event::MayReject(false));
+    it.read([plain(0)]);
+    it.answer(0, Ok(()));
     assert_eq!(it.read([from(1, 1), from(1, 2)]), [Action::Publish(vec![unordered(1), unordered(2)])]);
     it.on(Event::MayReject(true));
     assert_eq!(it.answer(1, Ok(())), [Action::Remove(vec![1]), read(false, 7)]);
