@@ -76,18 +76,12 @@ impl Topology {
     }
 
     fn why_removed_are_lost(&self, queue: &Queue, keys: &Keys) -> Option<&'static str> {
-        const NONE: &str = "keeps no dead letters";
-        let Some((exchange, keys)) = queue.dead_letter_target(keys) else { return Some(NONE) };
+        let Some((exchange, keys)) = queue.dead_letter_target(keys) else { return Some("keeps no dead letters") };
         if queue.retries_dead_letters() {
             return None;
         }
-        let (is_routed, search) = self.search(Question::MayBeRouted, exchange, &keys);
-        if !is_routed {
-            return Some(if search.arrivals.is_empty() {
-                NONE
-            } else {
-                "keeps dead letters only for some routing keys"
-            });
+        if !self.search(Question::MayBeRouted, exchange, &keys).0 {
+            return Some("its dead-letter exchange does not lead every key to a queue");
         }
         // RabbitMQ discards a message that would go round in a cycle.
         let (comes_to_rest, search) = self.search(Question::MayComeToRest(queue), exchange, &keys);

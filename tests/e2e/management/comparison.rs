@@ -228,15 +228,19 @@ async fn explore(laboratory: &Laboratory<'_>) -> Vec<Visit> {
             visits.extend(kinds.into_values().map(|key| Visit { path: earlier.to_vec(), queue, key }));
         }
         let mut by_queue = BTreeMap::<_, Vec<_>>::new();
-        for copy in copies.iter().filter(|copy| !path.contains(&copy.queue)) {
-            by_queue.entry(copy.queue).or_default().push(keys[copy.index]);
+        for &Sighting { index, queue, .. } in &copies {
+            by_queue.entry(queue).or_default().push(keys[index]);
+        }
+        // A message that has come back may have another key now. It is not followed a second time.
+        for (queue, keys) in by_queue.extract_if(.., |queue, _| path.contains(queue)) {
+            visits.push(Visit { path: path.clone(), queue, key: keys[0] });
         }
         open.extend(by_queue.into_iter().map(|(queue, keys)| ([&path[..], &[queue]].concat(), keys)));
     }
     visits
 }
 
-/// Returns the warnings of losses, and for each whether it blames a cycle.
+/// Returns the warnings of losses, and for each whether a cycle can be its reason.
 fn warnings(report: &str) -> BTreeMap<(&str, Cause), bool> {
     let warning = |line| {
         let has = |text| str::contains(line, text);
@@ -245,7 +249,7 @@ fn warnings(report: &str) -> BTreeMap<(&str, Cause), bool> {
             (_, true) => Cause::Returns,
             _ => Cause::Length,
         };
-        ((quoted(line), cause), has("come back to it"))
+        ((quoted(line), cause), has("come back to it") || has("gets dead letters"))
     };
     report.lines().filter(|line| line.contains("warning: queue \"")).map(warning).collect()
 }
