@@ -66,7 +66,9 @@ fn unroutable_messages_go_to_the_exchange_and_come_back_by_import() {
     let messages: Vec<_> = (1..=100).map(|ordinal| message("orders", ordinal)).collect();
     deliver(bridge.address, &messages);
     let json = listed(&broker);
-    let packets = runtime.block_on(refused.receive(100));
+    let mut packets = runtime.block_on(refused.receive(100));
+    // The listing has returned them to their queue, and a quorum queue can change their order then.
+    packets.sort_by_key(ReceivedDelivery::ordinal);
     let first = &packets[0];
     assert_eq!((first.id(), first.body()), (messages[0].id().to_string(), &encoded(&messages[0])[..]));
     assert_eq!((first.0.routing_key.as_str(), *first.0.properties.delivery_mode()), ("orders", Some(2)));

@@ -61,7 +61,7 @@ pub(super) fn bridge(name: &str, [msmq, http]: [u16; 2], uris: &[String], has_am
 /// Lets each connector of a bridge read the management API on this port.
 pub(super) fn add_management(setup: &Setup, port: u16, has_amqp10: bool) {
     for connector in ["rabbit"].into_iter().chain(has_amqp10.then_some("bus")) {
-        setup.append(&format!("[connectors.{connector}.management]\nurl = 'http://127.0.0.1:{port}'"));
+        setup.append(&format!("[connectors.{connector}.management]\nurl = 'http://127.0.0.1:{port}'\n"));
     }
 }
 
