@@ -77,7 +77,8 @@ impl Topology {
 
     fn why_removed_are_lost(&self, queue: &Queue, keys: &Keys) -> Option<&'static str> {
         let Some((exchange, keys)) = queue.dead_letter_target(keys) else { return Some("keeps no dead letters") };
-        if queue.retries_dead_letters() {
+        // The dead letters may go to a queue that is down.
+        if queue.retries_dead_letters() || self.has_down_queue {
             return None;
         }
         if !self.search(Question::MayBeRouted, exchange, &keys).0 {

@@ -96,6 +96,7 @@ impl<'a> Search<'a> {
             self.is_complete = false;
             return false;
         };
+        self.is_complete &= !self.topology.has_down_queue;
         let entry = (name.as_str(), share.clone());
         if let Some(is_routed) = self.entered.get(&entry) {
             return *is_routed;

@@ -19,6 +19,8 @@ pub struct Topology {
     version: (u32, u32),
     shows_consumers: bool,
     hides_operator_policies: bool,
+    /// The API may list neither the policy nor the bindings of such a queue.
+    pub(crate) has_down_queue: bool,
     pub(crate) queues: HashMap<String, Queue>,
     pub(crate) exchanges: HashMap<String, Exchange>,
 }
@@ -81,9 +83,9 @@ impl Topology {
                  keep consumer_timeout above from.settle_after",
             ),
             (
-                self.queues.values().any(|queue| queue.doubt == Some(Doubt::Down)),
-                "RabbitMQ does not show the policy of a queue that is down, so such queues are not checked; start \
-                 their nodes",
+                self.has_down_queue,
+                "RabbitMQ does not show the policy and bindings of a queue that is down, so such queues are not \
+                 checked; start their nodes",
             ),
         ];
         sentences.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
@@ -145,7 +147,8 @@ impl From<Responses> for Topology {
             }
             exchange.bindings.push(binding);
         }
-        Self { version, shows_consumers, hides_operator_policies, queues, exchanges: by_name }
+        let has_down_queue = queues.values().any(|queue| queue.doubt == Some(Doubt::Down));
+        Self { version, shows_consumers, hides_operator_policies, has_down_queue, queues, exchanges: by_name }
     }
 }
 

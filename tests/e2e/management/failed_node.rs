@@ -36,6 +36,9 @@ fn no_message_is_overtaken() {
     admin.policy("policies", "limited", &json!({ "max-length": 5, "overflow": "reject-publish" }));
     admin.bind("labels", "steady", "q/steady");
     admin.bind("labels", "varying", "q/varying");
+    admin.exchange("both", "fanout");
+    admin.bind("both", "", "q/steady");
+    admin.bind("both", "", "q/limited");
     healthy.rabbitmqctl(&["eval", SHORT_WAIT]).unwrap();
 
     let ordered =
@@ -57,7 +60,7 @@ fn no_message_is_overtaken() {
     for (name, first) in [("varying", 0), ("fixed", MESSAGES)] {
         deliver(bridge.address, &(first..first + MESSAGES).map(|it| labelled(name, name, it + 1)).collect::<Vec<_>>());
     }
-    let limited = setup(&[("limited", &ordered("limited", "", "limited"))]);
+    let limited = setup(&[("limited", &ordered("limited", "", "limited")), ("both", &ordered("both", "both", "key"))]);
     let during = Report::of(&limited);
     let has_failed = |name| bridge.log().iter().any(|line| line["event"] == "route_failing" && line["route"] == name);
     until("both queues have rejected a message", || has_failed("varying") && has_failed("fixed"));
@@ -68,8 +71,7 @@ fn no_message_is_overtaken() {
             runtime().block_on(async { Publisher::connect(&healthy.uri()).await.take(name, MESSAGES as usize).await });
         deliveries.iter().map(ReceivedDelivery::ordinal).collect::<Vec<_>>()
     });
-    let is_waiting =
-        during.text.contains("waits for each confirm to keep its order, because queue \"limited\" is not running");
-    assert!(arrivals.iter().all(|it| it.is_sorted()) && is_waiting, "{arrivals:?}\n{}", during.text);
+    assert!(arrivals.iter().all(|it| it.is_sorted()), "{arrivals:?}\n{}", during.text);
+    during.assert(during.succeeds, &["because queue \"limited\" is not running", "route both: waits"], &[]);
     before.assert(true, &["route varying: waits", "gets only some of the messages"], &["route fixed: waits"]);
 }
