@@ -76,7 +76,18 @@ fn a_queue_that_delays_rejected_messages_loses_none() {
     assert_losses(&topology, Statistics::On, &[]);
 }
 
-/// The broker without statistics also has `enable_queue_totals`, with which some versions send a key twice.
+/// The broker without statistics also has `enable_queue_totals`, with which some versions send the key `type` twice.
+#[test]
+fn a_list_with_totals_is_read() {
+    let site = Site::new(Statistics::Off);
+    for kind in ["classic", "quorum", "stream"] {
+        site.admin.queue(kind, &json!({ "x-queue-type": kind }));
+    }
+    let setup = site.setup(&[("orders", &route("orders", "", "quorum", "transactional = true", ""))]);
+    Report::of(&setup).assert(true, &["read bindings and policies"], &["waits for each confirm"]);
+    site.delete();
+}
+
 #[test]
 fn an_operator_policy_is_reported_or_said_to_be_invisible() {
     let topology = Topology::chain(RouteKind::FixedKey, "classic", []).with_operator_policy([("max-length", json!(2))]);
