@@ -60,7 +60,7 @@ impl RemotePin {
         let mut conversation = ControlClient::begin(socket, &PinRequest::StorePin).await?;
         match conversation.next().await {
             Ok(ResponseLine::Begin(_)) => Ok(Self(conversation)),
-            Err(ControlError::Refused(why)) if why.starts_with("not a request") => Err(ControlError::Refused(
+            Err(error) if error.is_unknown_request() => Err(ControlError::Refused(
                 "the running bridge is of an older version; restart or stop it first".to_owned(),
             )),
             Err(error) => Err(error),

@@ -27,7 +27,7 @@ use super::replay::{self, ReplayOrder};
 use super::resend::{self, ResendRequest};
 use super::stored_names::{self, NamesRequest};
 use super::tap::{self, TapRequest};
-use crate::bridge::{BridgeView, StatusReport, Stopping};
+use crate::bridge::{Audience, BridgeView, StatusReport, Stopping};
 use crate::config::LogLevel;
 use crate::net::Stop;
 use crate::telemetry::log::LogHandle;
@@ -127,6 +127,16 @@ pub enum ControlError {
     /// The bridge responded with an error.
     #[error("{0}")]
     Refused(String),
+}
+
+/// How every version begins its answer to a request that it does not know. This is part of the protocol.
+const UNKNOWN_REQUEST: &str = "not a request";
+
+impl ControlError {
+    /// Returns whether the bridge is of a version that lacks the request.
+    pub(crate) fn is_unknown_request(&self) -> bool {
+        matches!(self, Self::Refused(why) if why.starts_with(UNKNOWN_REQUEST))
+    }
 }
 
 /// An error in opening the control socket.
@@ -238,7 +248,7 @@ pub struct ControlHandler {
 impl RequestHandler for ControlHandler {
     async fn answer(&self, request: Request, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
         match request {
-            Request::Status => self.read(BridgeView::full_status, lines).await,
+            Request::Status => self.read(|view| view.full_status(Audience::Operator), lines).await,
             Request::QueueList => self.read(BridgeView::queues, lines).await,
             Request::Reload => self.reload(lines).await,
             Request::LogLevel { level } => match level.parse::<LogLevel>() {
@@ -396,7 +406,7 @@ async fn converse(stream: UnixStream, answers: impl RequestHandler) -> io::Resul
             Err(_) if let Ok(request) = serde_json::from_slice(&line) => lines.send(&answers.resend(request)).await?,
             Err(error) => match serde_json::from_slice(&line) {
                 Ok(request) => return answers.tap(request, &mut lines).await,
-                Err(_) => lines.send(&json!({ "error": format!("not a request: {error}") })).await?,
+                Err(_) => lines.send(&json!({ "error": format!("{UNKNOWN_REQUEST}: {error}") })).await?,
             },
         }
     }

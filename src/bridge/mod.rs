@@ -74,7 +74,7 @@ pub use services::route_state::{RouteState, RouteStates};
 pub(crate) use status::balances::Discards;
 pub(crate) use status::problems::{Audience, FullStatus, Problem};
 pub(crate) use status::pulls::PullStatus;
-pub(crate) use status::refusals::{RecentRefusal, explain_refusal};
+pub(crate) use status::refusals::RecentRefusal;
 pub use status::report::{
     ConnectorStatus, DirectoryStatus, KeyCacheStatus, PrivateKeyStatus, QueueManagerStatus, QueueStatus, RefusalStatus,
     ReturnRouteStatus, RouteStatus, SessionStatus, StatusReport,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use connector_api::{BrokerEntity, Connector, InletError, QueueDeclaration};
+use connector_api::{BrokerEntity, Connector, InletError};
 use serde_json::{Map, Value, json};
 
 use super::configuration::{ConfigArgs, show};
@@ -244,9 +244,12 @@ async fn broker_problems(
 ) -> Result<(Vec<String>, Option<String>), String> {
     let mut broker_problems = connector.missing(&places(config, name), timeout).await?;
     for place in places_of_frameworks(config, name) {
-        let subject = format!("{place}: ");
-        for problem in broker_problems.iter_mut().filter(|problem| problem.starts_with(&subject)) {
-            *problem = problem.replace(QueueDeclaration::ADVICE, FRAMEWORK_ADVICE);
+        for problem in &mut broker_problems {
+            let fault = connector.fault(problem);
+            if fault.reveal().subject == place.to_string() {
+                let what = if matches!(place, BrokerEntity::Queue(_)) { "queue" } else { "exchange" };
+                *problem = format!("{}; create the {what} in RabbitMQ{FRAMEWORK_ADVICE}", fault.reveal().cause);
+            }
         }
     }
     broker_problems.extend(connector.unfit(&sources(config, name), timeout).await?);
@@ -270,7 +273,8 @@ async fn ledger_problems(connector: &dyn Connector, config: &Settings, name: &st
         }
         let opened = tokio::time::timeout(timeout, connector.stream(&route.name, ledger)).await;
         let error = opened.map_or_else(|_| Some(InletError::new("the broker does not answer")), Result::err);
-        problems.extend(error.map(|error| crate::config::unopened_ledger(ledger, &error)));
+        let fault = error.map(|error| crate::config::unopened_ledger(ledger, connector.fault(&error.reason)));
+        problems.extend(fault.map(|fault| fault.reveal().reason.clone()));
     }
     problems
 }

@@ -8,9 +8,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
-use crate::config::file_error::PathError;
 use crate::directory::file::material::{self, MaterialError};
-use crate::security::{Certificate, CertificateError, KeyError, PrivateKey, PublicKey};
+use crate::security::{Certificate, CertificateError, KeyFileError, PrivateKey, PublicKey};
 
 /// Why a file that is named on the command line is unusable.
 #[derive(Debug, thiserror::Error)]
@@ -18,9 +17,9 @@ pub(super) enum InputFileError {
     #[error("{} can't be read: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
     #[error(transparent)]
-    Format(#[from] PathError<MaterialError>),
-    #[error("{} is not usable: {source}", path.display())]
-    PrivateKey { path: PathBuf, source: KeyError },
+    Format(#[from] MaterialError),
+    #[error(transparent)]
+    Key(#[from] KeyFileError),
     #[error("{} is not usable: {source}", path.display())]
     Certificate { path: PathBuf, source: CertificateError },
 }
@@ -39,12 +38,12 @@ pub(super) fn read(path: &Path) -> Result<Bytes, InputFileError> {
 /// Reads a private key in PEM format.
 pub(super) fn private_key(path: &Path) -> Result<PrivateKey, InputFileError> {
     let bytes = Zeroizing::new(read(path)?.to_vec());
-    PrivateKey::from_file(&bytes).map_err(|source| InputFileError::PrivateKey { path: path.to_owned(), source })
+    Ok(PrivateKey::read(path, &bytes)?)
 }
 
 /// Reads a certificate in DER or PEM format.
 pub(super) fn certificate(path: &Path) -> Result<Certificate, InputFileError> {
-    let der = material::certificate(&read(path)?).map_err(|error| PathError::new(path, error))?;
+    let der = material::certificate(path, &read(path)?)?;
     Certificate::from_der(der).map_err(|source| InputFileError::Certificate { path: path.to_owned(), source })
 }
 
@@ -63,7 +62,7 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
 
 /// Reads a public key in PEM or PUBLICKEYBLOB format.
 pub(super) fn public_key(path: &Path) -> Result<PublicKey, InputFileError> {
-    Ok(material::public_key(&read(path)?).map_err(|error| PathError::new(path, error))?)
+    Ok(PublicKey::read(path, &read(path)?)?)
 }
 
 /// Writes a new file that only its owner can read, because it may hold the content of messages.

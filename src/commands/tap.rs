@@ -76,7 +76,7 @@ async fn follow(args: &TapArgs, socket: &Path, context: &mut CommandContext<'_>)
     match bridge.next().await {
         Ok(ResponseLine::Begin(_)) => {}
         Ok(_) => return Err(bridge.unknown().into()),
-        Err(ControlError::Refused(why)) if why.starts_with("not a request") => return Err(TapError::OlderBridge),
+        Err(error) if error.is_unknown_request() => return Err(TapError::OlderBridge),
         Err(error) => return Err(error.into()),
     }
     let CommandContext { out, err, .. } = context;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::access::InsecureFile;
-use crate::security::{KeyError, Keyring};
+use crate::security::{KeyFileError, Keyring};
 
 /// Why a file could not be read. The messages are worded to follow the file's name; see [`PathError`].
 #[derive(Debug, thiserror::Error)]
@@ -48,8 +48,8 @@ impl<E> PathError<E> {
 pub(crate) enum PrivateKeyError {
     #[error(transparent)]
     Read(#[from] PathError<FileError>),
-    #[error("{} is not usable: {source}", path.display())]
-    Invalid { path: PathBuf, source: KeyError },
+    #[error(transparent)]
+    Invalid(#[from] KeyFileError),
     #[error("the key in {} has {bits} bits; at least {min_bits} are required", path.display())]
     TooShort { path: PathBuf, bits: usize, min_bits: usize },
     #[error("the key in {} has {bits} bits; at most {} are supported", path.display(), Keyring::MAX_BITS)]

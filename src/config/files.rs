@@ -7,6 +7,8 @@ use std::mem;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use mqbridge_tls::TlsError;
+use mqbridge_tls::key_file::{self, Content};
 use rustix::fs::OFlags;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
@@ -16,7 +18,7 @@ use super::file_error::{FileError, PathError, PrivateKeyError};
 use super::machines;
 use super::problem::{Problem, Severity};
 use super::uri_source::{self, AmqpUri};
-use crate::security::{Keyring, PrivateKey, Trust};
+use crate::security::{BadAuthority, Keyring, PrivateKey, Trust};
 
 /// Maximum size of a configuration file.
 const MAX_FILE_SIZE: u64 = 1 << 20;
@@ -150,7 +152,9 @@ fn about(path: &Path, opened: Result<OpenedFile, FileError>) -> Option<String> {
 /// backups.
 fn fault_of_public_key(path: &Path) -> Option<String> {
     let why = match read_bytes(path, MAX_FILE_SIZE) {
-        Ok(bytes) if String::from_utf8_lossy(&bytes).contains("PRIVATE KEY-----") => {
+        Ok(bytes)
+            if let Err(TlsError::Format { content: Content::PrivateKey, .. }) = key_file::public_key(path, &bytes) =>
+        {
             "holds a private key, which only the consumer may have; name the public key (openssl pkey -pubout)"
                 .to_owned()
         }
@@ -172,7 +176,11 @@ fn fault_of_keytab(path: &Path) -> Option<String> {
 
 fn add_authorities(trust: &mut Trust, path: &Path) -> Result<(), String> {
     let pem = read_bytes(path, MAX_FILE_SIZE).map_err(|why| format!("{} {why}", path.display()))?;
-    trust.add_pem(&pem).map_err(|why| format!("{} {why}", path.display()))
+    trust.add_pem(&pem).map_err(|why| match key_file::certificates(path, &pem) {
+        // This error can name the format, and the command for this file.
+        Err(error @ TlsError::Format { .. }) if why == BadAuthority::NoCertificate => error.to_string(),
+        _ => format!("{} {why}", path.display()),
+    })
 }
 
 /// Reads a private key for decrypting bodies.
@@ -191,8 +199,7 @@ pub(crate) fn private_key_with(
 ) -> Result<PrivateKey, PrivateKeyError> {
     let bytes = OpenedFile::secret(path, state_dir).and_then(|opened| opened.bytes(MAX_FILE_SIZE));
     let bytes = bytes.map_err(|error| PathError::new(path, error))?;
-    let key =
-        PrivateKey::from_file(&bytes).map_err(|source| PrivateKeyError::Invalid { path: path.to_owned(), source })?;
+    let key = PrivateKey::read(path, &bytes)?;
     match key.public().bits() {
         bits if bits < min_bits => Err(PrivateKeyError::TooShort { path: path.to_owned(), bits, min_bits }),
         bits if bits > Keyring::MAX_BITS => Err(PrivateKeyError::TooLong { path: path.to_owned(), bits }),

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use connector_api::{InletError, QueueDeclaration};
+use connector_api::{Fault, QueueDeclaration};
 
 use super::connector::{BrokerKind, Connectors};
 use super::problem::{Quoted, Severity};
@@ -71,10 +71,9 @@ pub(super) fn declaration(name: &str) -> QueueDeclaration {
     QueueDeclaration::stream(name, LEDGER_BYTES)
 }
 
-/// Describes why a ledger can't be opened, with the remedy.
-pub(crate) fn unopened_ledger(name: &str, error: &InletError) -> String {
-    let remedy = "; it must be a queue of the type stream that the bridge's user may read, so give it a name that no other \
+/// Describes why a ledger can't be opened, given the connector's fault.
+pub(crate) fn unopened_ledger(name: &str, fault: Fault) -> Fault {
+    let remedy = "it must be a queue of the type stream that the bridge's user may read, so give it a name that no other \
                   queue has, and let declare = true create it";
-    let has_remedy = error.reason.contains("; ");
-    format!("cannot open the shared ledger {name:?}: {error}{}", if has_remedy { "" } else { remedy })
+    fault.within(&format!("cannot open the shared ledger {name:?}")).or_remedy(remedy)
 }

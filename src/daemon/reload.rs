@@ -130,7 +130,7 @@ impl ReloadTask {
                     tracing::error!(
                         event = "config_not_reloaded", file = %problem.file.display(), key = problem.key.as_deref(),
                         reason = %problem,
-                        "the configuration is invalid; the previous one stays in effect"
+                        "the reload has changed nothing: {problem}"
                     );
                 }
                 return Ok(ReloadReport::faulty(&file, &problems));
@@ -254,13 +254,11 @@ impl LoadedConfig {
         let mut found = Vec::new();
         let changed = in_force.other_connectors(&next);
         for (name, definition) in next.config.all_connectors() {
-            if !changed.contains(&name.as_str()) && options.connector(&name) == options_in_force.connector(&name) {
-                continue;
-            }
+            let is_changed =
+                changed.contains(&name.as_str()) || options.connector(&name) != options_in_force.connector(&name);
+            // Every connector is made, as at a start, so that the reload fails whenever a start would.
             match super::connectors::make(&name, definition, &options, make_connector) {
-                Ok(connector) => {
-                    connectors.insert(name, connector);
-                }
+                Ok(connector) => connectors.extend(is_changed.then_some((name, connector))),
                 Err(why) => found.push(fault(&next.config, &format!("connectors.{name}"), why.to_string())),
             }
         }

@@ -210,6 +210,10 @@ impl Directory for CachedDirectory {
         DirectoryHealth { cache: Some(self.report()), ..self.behind.condition() }
     }
 
+    fn advice(&self) -> Option<(String, String)> {
+        self.behind.advice()
+    }
+
     fn name(&self) -> String {
         self.behind.name()
     }

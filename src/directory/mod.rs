@@ -60,6 +60,11 @@ pub trait Directory: Send + Sync + fmt::Debug {
         DirectoryHealth { kind: "file", reach: Reachability::Reachable { server: None }, cache: None }
     }
 
+    /// Returns the cause and the remedy of the last failure to connect, if more is known than that no server answered.
+    fn advice(&self) -> Option<(String, String)> {
+        None
+    }
+
     /// Looks up a user by security identifier.
     fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>>;
 

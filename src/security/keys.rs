@@ -1,13 +1,17 @@
 use std::fmt;
+use std::path::{Path, PathBuf};
 
 use base64ct::{Base64UrlUnpadded, Encoding};
+use mqbridge_tls::TlsError;
+use mqbridge_tls::key_file::{self, Content};
 use rand::TryCryptoRng;
 use rsa::pkcs1v15::Pkcs1v15Sign;
-use rsa::pkcs8::der::{Decode, DecodePem};
+use rsa::pkcs8::der::Decode;
 use rsa::pkcs8::spki::SubjectPublicKeyInfoOwned;
 use rsa::pkcs8::{DecodePrivateKey, EncodePrivateKey, EncodePublicKey, LineEnding};
 use rsa::traits::PublicKeyParts;
 use rsa::{BoxedUint, Pkcs1v15Encrypt, pkcs1};
+use rustls_pki_types::PrivateKeyDer;
 use sha2::Digest;
 use zeroize::Zeroizing;
 
@@ -61,6 +65,15 @@ pub enum KeyError {
     Encoding,
 }
 
+/// Why a key file is unusable.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum KeyFileError {
+    #[error(transparent)]
+    File(TlsError),
+    #[error("{} is not usable: {source}", path.display())]
+    Key { path: PathBuf, source: KeyError },
+}
+
 impl PrivateKey {
     /// Size of generated keys in bits: the largest that every Windows version since 2000 accepts.
     pub const BITS: usize = 2048;
@@ -73,26 +86,30 @@ impl PrivateKey {
 
     /// Parses the contents of a PKCS#8 PEM file. For other formats, the error explains how to convert them.
     pub fn from_file(bytes: &[u8]) -> Result<Self, KeyError> {
-        match (std::str::from_utf8(bytes), bytes) {
-            (Ok(text), _) => Self::from_pem(text),
-            // A DER sequence with a long-form length, which every RSA key starts with.
-            (Err(_), [0x30, 0x81..=0x84, ..]) => Err(KeyError::Der),
-            (Err(_), _) => Err(KeyError::NotAKey),
-        }
+        Self::read(Path::new(""), bytes).map_err(|error| match error {
+            KeyFileError::File(TlsError::Format { content: Content::EncryptedKey, .. }) => KeyError::Encrypted,
+            KeyFileError::File(TlsError::Format { content: Content::DerKey, .. }) => KeyError::Der,
+            KeyFileError::File(_) => KeyError::NotAKey,
+            KeyFileError::Key { source, .. } => source,
+        })
     }
 
     /// Reads PKCS#8 PEM.
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
-        let key = rsa::PrivateKey::from_pkcs8_pem(text.trim()).map_err(|_| {
-            if text.contains("BEGIN RSA PRIVATE KEY") {
-                KeyError::Pkcs1
-            } else if text.contains("BEGIN ENCRYPTED PRIVATE KEY") {
-                KeyError::Encrypted
-            } else {
-                KeyError::NotAKey
-            }
-        })?;
-        Self::new(key)
+        Self::from_file(text.as_bytes())
+    }
+
+    /// Like [`from_file`](Self::from_file), with an error that names the file.
+    pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Self, KeyFileError> {
+        let key = match key_file::private_key(path, bytes).map(Zeroizing::new) {
+            Ok(der) => match &*der {
+                PrivateKeyDer::Pkcs1(_) => Err(KeyError::Pkcs1),
+                der => rsa::PrivateKey::from_pkcs8_der(der.secret_der()).map_err(|_| KeyError::NotAKey),
+            },
+            Err(error @ TlsError::Format { .. }) => return Err(KeyFileError::File(error)),
+            Err(_) => Err(KeyError::NotAKey),
+        };
+        key.and_then(Self::new).map_err(|source| KeyFileError::Key { path: path.to_owned(), source })
     }
 
     fn new(key: rsa::PrivateKey) -> Result<Self, KeyError> {
@@ -213,7 +230,21 @@ impl PublicKey {
 
     /// Reads `SubjectPublicKeyInfo` PEM (`BEGIN PUBLIC KEY`).
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
-        let info = SubjectPublicKeyInfoOwned::from_pem(text.trim()).map_err(|_| KeyError::NotAPublicKey)?;
+        Self::from_der(&key_file::public_key(Path::new(""), text.as_bytes()).map_err(|_| KeyError::NotAPublicKey)?)
+    }
+
+    /// Parses the contents of a file with PEM or a PUBLICKEYBLOB.
+    pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Self, KeyFileError> {
+        let key = match key_file::public_key(path, bytes) {
+            Ok(der) => Self::from_der(&der),
+            Err(error @ TlsError::Format { .. }) => return Err(KeyFileError::File(error)),
+            Err(_) => Self::from_blob(bytes),
+        };
+        key.map_err(|source| KeyFileError::Key { path: path.to_owned(), source })
+    }
+
+    fn from_der(der: &[u8]) -> Result<Self, KeyError> {
+        let info = SubjectPublicKeyInfoOwned::from_der(der).map_err(|_| KeyError::NotAPublicKey)?;
         if info.algorithm.oid != pkcs1::ALGORITHM_OID {
             return Err(KeyError::NotAPublicKey);
         }

@@ -53,6 +53,7 @@ pub use jwe::{BadJwe, DecryptedJwe, Jwe, JweDecryptError, JweEncryptError, Recei
 pub(crate) use key_cache::{CacheLimit, LookupKind};
 pub use key_cache::{CacheLimits, KeyCache, KeyCacheStats, Lookup};
 pub use keyring::{Keyring, PrivateKeyInfo};
+pub(crate) use keys::KeyFileError;
 pub use keys::{KeyError, PrivateKey, PublicKey};
 pub use owner::{ClaimedSender, DirectoryAnswer, SenderIdentity, WrongOwner};
 pub use provider::Provider;

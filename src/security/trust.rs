@@ -2,12 +2,14 @@
 //! external certificate to the receiver.
 
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
+use mqbridge_tls::TlsError;
+use mqbridge_tls::key_file::{self, Content};
 use rsa::pkcs8::der::asn1::AnyRef;
 use rsa::pkcs8::der::oid::ObjectIdentifier;
 use rsa::pkcs8::der::{Decode, Encode, Header, Reader, SliceReader};
-use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, Error, ExtendedKeyUsageValidator, KeyPurposeIdIter, anchor_from_trusted_cert, ring};
 use x509_cert::certificate::{TbsCertificate, Version};
@@ -94,7 +96,7 @@ pub enum ChainPosition {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadAuthority {
     /// The file contains no PEM certificate.
-    #[error("contains no PEM certificate (BEGIN CERTIFICATE); convert DER: openssl x509 -inform DER -in OLD -out NEW")]
+    #[error("contains no PEM certificate (BEGIN CERTIFICATE), and is no certificate in DER")]
     NoCertificate,
     /// The file contains a private key, which would allow its readers to issue certificates.
     #[error(
@@ -146,17 +148,14 @@ impl Trust {
 
     /// Adds the certificates of a PEM file: self-signed ones as roots, the others as intermediates.
     pub fn add_pem(&mut self, pem: &[u8]) -> Result<(), BadAuthority> {
+        let certificates = key_file::certificates(Path::new(""), pem).map_err(|error| match error {
+            TlsError::Format { content: Content::PrivateKey, .. } => BadAuthority::PrivateKey,
+            TlsError::Pem { .. } => BadAuthority::NotPem,
+            _ => BadAuthority::NoCertificate,
+        })?;
         let mut added = Self::default();
-        let mut count = 0;
-        for certificate in CertificateDer::pem_slice_iter(pem) {
-            count += 1;
-            added.add(certificate.map_err(|_| BadAuthority::NotPem)?, count)?;
-        }
-        if count == 0 && String::from_utf8_lossy(pem).contains("PRIVATE KEY-----") {
-            return Err(BadAuthority::PrivateKey);
-        }
-        if count == 0 {
-            return Err(BadAuthority::NoCertificate);
+        for (certificate, position) in certificates.into_iter().zip(1..) {
+            added.add(certificate, position)?;
         }
         self.roots.append(&mut added.roots);
         self.intermediates.append(&mut added.intermediates);

@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use connector_api::Fault;
+
 /// What a pulling route does with its queue on Windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PullState {
@@ -15,7 +17,7 @@ pub(crate) enum PullState {
     /// The route takes no messages, for a reason on the bridge's side.
     Paused(&'static str),
     Failing {
-        reason: String,
+        fault: Fault,
         /// Unix seconds.
         since: u64,
     },
@@ -40,7 +42,7 @@ impl PullState {
         match self {
             Self::Opening | Self::Pulling => None,
             Self::Standby(reason) | Self::Paused(reason) => Some(reason),
-            Self::Failing { reason, .. } => Some(reason),
+            Self::Failing { fault, .. } => Some(&fault.redacted().reason),
         }
     }
 }

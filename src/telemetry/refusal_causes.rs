@@ -19,6 +19,36 @@ const EXPIRED: &str = "expired";
 /// A message that is at most this many seconds old shows that its sender's clock is right.
 const ON_TIME: u64 = 60;
 
+/// Outcome, cause and remedy. docs/troubleshooting.md has more.
+#[rustfmt::skip]
+const EXPLANATIONS: [(&str, &str, &str); 20] = [
+    ("no-destination", "no destination queue", "name a queue in the sending program"),
+    ("unknown-queue", "no route has the queue", "add a route, or correct the queue name in the sending program"),
+    ("other-host", "the queue name is for another host", "if that host is this machine, add its name to accept_as"),
+    ("other-queue-manager", "addressed to another queue manager", "if the bridge lost its state, restore it or run mqbridge init --id"),
+    ("not-a-destination", "addressed to a journal, dead-letter queue or sub-queue", "send to the queue itself"),
+    ("not-transactional-queue", "messages come in a transaction", "set from.transactional to true or \"both\""),
+    ("not-transactional-message", "messages come without a transaction", "send in one, or set from.transactional = \"both\""),
+    ("hop-count", "routing loop", "check the routing links"),
+    ("expired", "messages expire before they arrive", "synchronise the sender's clock and the bridge's, or raise TimeToReachQueue"),
+    ("too-large", "larger than max_message", "raise max_message, up to 4 MiB"),
+    ("bad-signature", "invalid signature", "see message_refused in the log"),
+    ("wrong-owner", "the certificate is not registered for the sender", "if the sender is genuine, register the certificate"),
+    ("untrusted", "from.trust rejects the certificate", "renew the certificate, or add its authority"),
+    ("unproven", "not signed by a known sender", "sign the messages, or set from.authenticate = \"optional\""),
+    ("access-denied", "the sender has no permission", "add its SID to from.senders, or to the queue's access list"),
+    ("unopened", "bodies are encrypted for another key", "give the sender the current key; see mqbridge status --keys"),
+    ("not-encrypted", "encryption is required", "encrypt the messages, or change from.privacy"),
+    ("privacy", "encryption is forbidden", "send without encryption, or change from.privacy"),
+    ("queue-full", "the queue has no room within from.quota", "raise the quota, or find out why the queue does not drain"),
+    ("unsendable", "messages from the broker can't be sent", "delivery_refused in the log has the reason"),
+];
+
+/// Returns the cause and the remedy for a refusal's `outcome` value.
+pub(crate) fn explain_refusal(outcome: &str) -> Option<(&'static str, &'static str)> {
+    EXPLANATIONS.iter().find(|(known, ..)| *known == outcome).map(|&(_, cause, remedy)| (cause, remedy))
+}
+
 /// The cause of a refusal and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RefusalAdvice {
@@ -91,6 +121,14 @@ pub(crate) struct RefusalCauses {
     groups: Mutex<Groups>,
     /// Spares accepted messages the lock.
     has_expired: AtomicBool,
+}
+
+impl RefusalCause {
+    /// Returns the cause and the remedy.
+    pub(crate) fn in_words(&self) -> (&str, &str) {
+        let advice = self.advice.as_ref().map(|advice| (advice.cause.as_str(), advice.remedy.as_str()));
+        advice.or(explain_refusal(self.outcome)).unwrap_or((self.outcome, "see message_refused in the log"))
+    }
 }
 
 impl RouteSetting {

@@ -1,6 +1,7 @@
 //! The rules of ARCHITECTURE.md that the compiler cannot check.
 #![cfg(test)]
 
+mod error_text;
 mod layers;
 mod rules;
 mod source;

@@ -67,6 +67,10 @@ const RULES: &[Rule] = &[
     ban("connectors", &["mqbridge"], &[]),
     ban(MSMQ, &["redb", "lapin", "ldap3", "connector_api", "mqbridge", "rskrb5", "rasn_kerberos"], &[]),
     ban(MSMQ, &["hmac", "md4", "md5", "rc4"], &["crates/msmq/src/remote/ntlm"]),
+    // HTTP has no authentication, so it gets only the redacted description of a fault.
+    ban("src/admin/page", &["reveal", "Operator"], &[]),
+    ban("src/admin/http", &["reveal", "Operator"], &[]),
+    ban("src/bridge/status", &["reveal"], &[]),
     // Tickets stay in memory.
     ban("crates/kerberos/src", &["ccache*", "mqbridge"], &[]),
     ban("src/store", &["begin_write"], &["src/store/writer.rs"]),

@@ -13,11 +13,25 @@ pub(crate) struct SourceFile {
     pub(crate) module: Vec<String>,
     /// Those with `super` and `self` begin with `crate` here.
     pub(crate) paths: Vec<Vec<String>>,
+    pub(crate) searches: Vec<Search>,
     /// All paths, each between `::` on a line of its own.
     text_of_paths: String,
     /// The modules that the file declares only for tests.
     test_modules: Vec<String>,
 }
+
+/// A call of a method that looks for something in a text.
+pub(crate) struct Search {
+    /// The names in the chain of fields and calls, including the method.
+    pub(crate) receiver: Vec<String>,
+    pub(crate) argument: String,
+}
+
+#[rustfmt::skip]
+const SEARCHES: [&str; 13] = [
+    "contains", "starts_with", "ends_with", "strip_prefix", "strip_suffix", "split", "rsplit", "split_once",
+    "rsplit_once", "find", "rfind", "replace", "replacen",
+];
 
 /// Returns the product's files below `folder`: those in a `src`, except what only tests compile.
 pub(crate) fn read(folder: &str) -> Vec<&'static SourceFile> {
@@ -58,6 +72,7 @@ impl SourceFile {
             file: file.to_owned(),
             module: module.clone(),
             paths: Vec::new(),
+            searches: Vec::new(),
             text_of_paths: String::new(),
             test_modules: Vec::new(),
         };
@@ -84,6 +99,13 @@ impl SourceFile {
         let tokens: Vec<_> = tokens.into_iter().collect();
         let mut rest = tokens.as_slice();
         loop {
+            if let [dot, TokenTree::Ident(method), TokenTree::Group(arguments), ..] = rest
+                && is(dot, '.')
+                && SEARCHES.iter().any(|search| method == search)
+            {
+                let receiver = chain_of(&tokens[..tokens.len() - rest.len() + 2]);
+                self.searches.push(Search { receiver, argument: arguments.stream().to_string() });
+            }
             rest = match rest {
                 [] => return,
                 [hash, TokenTree::Group(attribute), rest @ ..]
@@ -158,6 +180,21 @@ impl SourceFile {
         self.paths.push(path);
         tokens
     }
+}
+
+/// Returns the names of the chain `a.b().c` with which the tokens end.
+fn chain_of(mut tokens: &[TokenTree]) -> Vec<String> {
+    let mut names = Vec::new();
+    while let [before @ .., TokenTree::Ident(name)] | [before @ .., TokenTree::Ident(name), TokenTree::Group(_)] =
+        tokens
+    {
+        names.insert(0, name.to_string());
+        match before {
+            [before @ .., dot] if is(dot, '.') => tokens = before,
+            _ => break,
+        }
+    }
+    names
 }
 
 /// Returns whether a file with this stem stands for its folder.

@@ -1,6 +1,6 @@
 //! A rotated `uri_file` or `password_file` takes effect without a reload.
 
-mod tokens_on_rabbitmq4;
+pub(crate) mod tokens_on_rabbitmq4;
 
 use serde_json::Value;
 use test_support::process::{BridgeProcess, route, status, until};

@@ -1,8 +1,10 @@
 //! Common faults, one at a time. For each, the text log alone must give cause, effect and remedy in the first 200
-//! characters of one line, and report the recovery. The logs are left in `target/tmp/drill`.
+//! characters of one line, and report the recovery. The first warning must already have the remedy. The logs are left in `target/tmp/drill`.
 
 mod broker_faults;
+mod logins_on_rabbitmq4;
 mod own_faults;
+mod tls_faults;
 mod windows_faults;
 
 use std::fs;
@@ -16,6 +18,7 @@ use test_support::setup::Setup;
 use crate::commands::http;
 
 const HTTP: &str = "[http]\nlisten = \"127.0.0.1:0\"\npage = true";
+const WAIT: &str = "messages of route orders wait, none is lost";
 
 struct Drill {
     name: &'static str,
@@ -66,6 +69,15 @@ impl Drill {
         let line = self.wait_for(&["event=problem_opened", cause]);
         let beginning: String = line.chars().take(200).collect();
         assert!([cause, effect, remedy].iter().all(|part| beginning.contains(part)), "{beginning}");
+        if field(&line, "problem") == "1" {
+            let is_warning = |line: &String| [" WARN ", " ERROR "].iter().any(|level| line.contains(level));
+            let first = self
+                .lines()
+                .into_iter()
+                .find(|line| is_warning(line) && !line.contains("event=config_warning"))
+                .unwrap();
+            assert!(first.split_once("  event=").unwrap().0.contains(remedy), "{first}");
+        }
         let is_logged = |problem: &&Value| {
             let [text, remedy] = ["text", "remedy"].map(|name| problem[name].as_str().unwrap());
             line.contains(&format!(" {text} -> {remedy}  event="))

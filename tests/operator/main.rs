@@ -12,6 +12,7 @@ mod first_use;
 mod identity;
 mod import;
 mod journal;
+mod key_files;
 mod key_rotation;
 mod keys;
 mod logs;

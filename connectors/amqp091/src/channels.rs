@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use connector_api::{Fault, FaultKind};
+
 use crate::pool::OpenError;
 
 /// The channel count and limit of one connection.
@@ -41,13 +43,12 @@ impl ChannelLimit {
         reason.contains("number of channels opened").then(|| Self { most, said: reason.to_owned() })
     }
 
-    /// Returns the reason to report for a route that waits for a channel.
-    pub(crate) fn sentence(&self) -> String {
-        let said = &self.said;
-        format!(
-            "the broker's channel limit is reached ({said}); raise the limit of the user (rabbitmqctl \
-             set_user_limits) or of the node (channel_max_per_node), or close channels of other clients"
-        )
+    /// Returns the fault of a route that waits for a channel.
+    pub(crate) fn fault(&self) -> Fault {
+        let cause = "the broker's channel limit is reached";
+        let remedy = "raise the limit of the user (rabbitmqctl set_user_limits) or of the node (channel_max_per_node), or \
+                      close channels of other clients";
+        Fault::new(FaultKind::Other, cause, remedy).because(format!("{cause} ({}); {remedy}", self.said))
     }
 }
 
@@ -74,7 +75,7 @@ impl ChannelLimiter {
         let mut count = lock(&self.count);
         match &self.limit {
             Some(limit) if limit.most == 0 && count.taken > 0 && count.peak == 0 => {
-                return Err(OpenError::Other(limit.sentence()));
+                return Err(OpenError::Other(limit.fault().reveal().reason.clone()));
             }
             Some(limit) if limit.most > 0 && count.taken >= limit.most => return Err(OpenError::Limited),
             _ => {}

@@ -32,9 +32,5 @@ impl Future for ConfirmFuture {
 fn returned_message(message: &BasicReturnMessage) -> ReturnedMessage {
     let BasicReturnMessage { delivery, reply_code, reply_text } = message;
     let message_id = delivery.properties.message_id().as_ref().map_or_else(String::new, ToString::to_string);
-    let (exchange, routing_key) = (delivery.exchange.as_str(), delivery.routing_key.as_str());
-    ReturnedMessage {
-        message_id,
-        reason: format!("{reply_code} {reply_text}, exchange {exchange:?}, routing key {routing_key:?}"),
-    }
+    ReturnedMessage { message_id, reason: format!("{reply_code} {reply_text}") }
 }

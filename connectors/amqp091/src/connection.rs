@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_rs::Runtime;
 use async_rs::traits::Reactor;
-use connector_api::BrokerUri;
+use connector_api::{BrokerUri, Fault};
 use futures_util::future::{Either, join_all};
 use lapin::tcp::AsyncTcpStream;
 use lapin::{Channel, Connection, ConnectionProperties};
@@ -106,13 +106,13 @@ impl BrokerConnection {
 
     /// Opens another connection to the node `peer`. Reads the credentials first, because they may have been rotated
     /// while the first connection stayed up.
-    pub(crate) async fn open_beside(peer: &str, settings: &Settings, limit: Duration) -> Result<Self, ConnectError> {
+    pub(crate) async fn open_beside(peer: &str, settings: &Settings, limit: Duration) -> Result<Self, Fault> {
         let reloaded = settings.broker.uris.reload().await;
         let uris = &settings.broker.uris.current().uris;
         let uri = uris.iter().find(|uri| uri.to_string() == peer).or(uris.first()).ok_or(ConnectError::NoUri)?;
         Self::open(uri, settings, ConnectionPurpose::Probing, limit).await.map_err(|error| match reloaded {
-            Ok(()) => error,
-            Err(reload) => ConnectError::Outdated { error: Box::new(error), reload },
+            Ok(()) => error.into(),
+            Err(reload) => reload.added_to(error.into()),
         })
     }
 

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use connector_api::{BurstSettlement, DeliveryError, Message, Outlet, QueueDeclaration, Settlement};
+use connector_api::{
+    BurstSettlement, DeliveryError, Fault, FaultKind, Message, Outlet, QueueDeclaration, Reporter, Settlement,
+};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use tokio::sync::Semaphore;
@@ -39,6 +41,7 @@ struct Topology {
     problem: Mutex<Option<DeclareFailure>>,
     /// Set when a message was unroutable, so that the next outlet counts as a repair.
     needs_repair: AtomicBool,
+    reporter: Arc<Reporter>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -58,7 +61,8 @@ impl Declarations {
     }
 
     pub(crate) fn set(&self, route: &str, queues: Vec<QueueDeclaration>) {
-        let topology = Topology { queues, problem: Mutex::default(), needs_repair: AtomicBool::default() };
+        let reporter = Arc::clone(&self.settings.reporter);
+        let topology = Topology { queues, problem: Mutex::default(), needs_repair: AtomicBool::default(), reporter };
         lock(&self.routes).insert(route.to_owned(), Arc::new(topology));
     }
 
@@ -82,24 +86,18 @@ impl Declarations {
             // The connector reports this itself.
             return Err(OpenError::Other(CONNECTION_LOST.to_owned()));
         }
-        let problem = match &outcome {
-            Ok(None) => None,
-            Ok(Some(error)) | Err(error) => {
-                Some(DeclareFailure { reason: error.to_string(), stops_route: outcome.is_err() })
-            }
-        };
+        let (reporter, stops_route) = (&self.settings.reporter, outcome.is_err());
+        let problem = outcome
+            .unwrap_or_else(Some)
+            .map(|error| DeclareFailure { reason: reporter.report(error.into()), stops_route });
         let previous = std::mem::replace(&mut *lock(&topology.problem), problem.clone());
-        if let Some(DeclareFailure { reason, stops_route }) =
-            problem.filter(|problem| previous.as_ref() != Some(problem))
-        {
-            let consequence = if stops_route {
-                "cannot declare the topology; the route waits"
-            } else {
-                "cannot declare a binding; the route uses the bindings that exist"
-            };
-            tracing::warn!(event = "declare_failed", route, reason, "{consequence}");
+        let Some(problem) = problem else { return Ok(()) };
+        if previous.as_ref() != Some(&problem) {
+            let (reason, fault) = (&problem.reason, reporter.fault(&problem.reason));
+            let consequence = if stops_route { "the route waits" } else { "the route uses the bindings that exist" };
+            tracing::warn!(event = "declare_failed", route, reason, "{consequence}: {}", fault.reveal());
         }
-        outcome.map(drop).map_err(|error| OpenError::Other(error.to_string()))
+        if stops_route { Err(OpenError::Other(problem.reason)) } else { Ok(()) }
     }
 
     /// Declares on a separate connection: a failed declaration can close the connection, and other routes share `link`.
@@ -110,8 +108,8 @@ impl Declarations {
         link: &BrokerConnection,
     ) -> Result<Option<DeclareError>, DeclareError> {
         let own =
-            BrokerConnection::open_beside(&link.peer, &self.settings, CONNECT_TIMEOUT).await.map_err(|error| {
-                DeclareError::Connection(format!("cannot connect to declare the topology (declare = true): {error}"))
+            BrokerConnection::open_beside(&link.peer, &self.settings, CONNECT_TIMEOUT).await.map_err(|fault| {
+                DeclareError::Connection(fault.within("cannot connect to declare the topology (declare = true)"))
             })?;
         // Must outlive the connection: lapin cannot close a connection cleanly while a dropped channel is closing.
         let mut declarer = Declarer::new(&own.connection, route, &self.creating);
@@ -125,7 +123,8 @@ impl Declarations {
         };
         let outcome = timeout(DECLARE_TIMEOUT, all).await.unwrap_or_else(|_| {
             let seconds = DECLARE_TIMEOUT.as_secs();
-            Err(DeclareError::Connection(format!("{} did not answer a declaration within {seconds} s", own.peer)))
+            let cause = format!("{} did not answer a declaration within {seconds} s", own.peer);
+            Err(DeclareError::Connection(Fault::plain(FaultKind::Connection, cause)))
         });
         own.close(PROBE_CLOSE_LIMIT).await;
         outcome
@@ -184,11 +183,13 @@ impl Outlet for RepairingOutlet {
 
 impl Topology {
     fn repair_after(&self, error: DeliveryError) -> DeliveryError {
-        if !matches!(error, DeliveryError::Unroutable { .. }) {
-            return error;
-        }
+        let DeliveryError::Unroutable { reason } = error else { return error };
         self.needs_repair.store(true, Ordering::Relaxed);
-        DeliveryError::retry(format!("{error}; the route declares its queue and binding again"))
+        let fault = self.reporter.fault(&reason).edit(|it| {
+            it.reason =
+                format!("returned as unroutable: {}; the route declares its queue and binding again", it.reason);
+        });
+        DeliveryError::retry(self.reporter.report(fault))
     }
 }
 

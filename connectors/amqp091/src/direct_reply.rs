@@ -105,7 +105,7 @@ impl DirectReplies {
                 let found = Probe { link, channel: None }.check(name, slot).await;
                 found.unwrap_or_else(|error| Requester::Unknown(describe(&error)))
             }
-            Err(error) => Requester::Unknown(error.to_string()),
+            Err(fault) => Requester::Unknown(fault.reveal().reason.clone()),
         }
     }
 }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::{BrokerEntity, QueueCounts};
+use connector_api::{BrokerEntity, Fault, FaultKind, QueueCounts, Reporter};
 use lapin::options::{BasicConsumeOptions, BasicQosOptions, ExchangeDeclareOptions, QueueDeclareOptions};
 use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{Channel, ErrorKind, ExchangeKind, Queue};
 
 use crate::connection::BrokerConnection;
-use crate::error::describe;
+use crate::error::{absence, describe};
 use crate::pool::OpenError;
 
 /// A consumer that is counted this often is not one whose channel has just closed.
@@ -20,7 +20,11 @@ const ABSENCE_FACTOR: u32 = 4;
 const CONSUMER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Returns a description of each missing exchange or queue, or an error if the connection fails.
-pub(crate) async fn missing(link: Arc<BrokerConnection>, wanted: &[BrokerEntity]) -> Result<Vec<String>, OpenError> {
+pub(crate) async fn missing(
+    link: Arc<BrokerConnection>,
+    reporter: &Reporter,
+    wanted: &[BrokerEntity],
+) -> Result<Vec<String>, OpenError> {
     let mut missing = Vec::new();
     let mut channel: Option<Channel> = None;
     for place in wanted {
@@ -41,7 +45,14 @@ pub(crate) async fn missing(link: Arc<BrokerConnection>, wanted: &[BrokerEntity]
             // The broker has closed the channel.
             Err(error) if error.is_amqp_soft_error() => {
                 let hint = if refuses_access(&error) { NO_PERMISSION_HINT } else { "" };
-                missing.push(format!("{place}: {}{hint}", describe(&error)));
+                let reason = format!("{place}: {}{hint}", describe(&error));
+                missing.push(absence(&error).map_or_else(
+                    || reason.clone(),
+                    |cause| {
+                        let fault = Fault::plain(FaultKind::Other, format!("{place}: {cause}")).because(&reason);
+                        reporter.report(fault.edit(|it| it.subject = place.to_string()))
+                    },
+                ));
             }
             Err(error) => return Err(error.into()),
         }
@@ -142,18 +153,17 @@ pub(crate) async fn streams(link: Arc<BrokerConnection>, queues: &[String]) -> R
         // A name that is too long is reported as missing instead.
         let Ok(queue) = ShortString::try_new(name.as_str()) else { continue };
         if is_stream(&link, &queue).await? {
-            streams.push(stream(name));
+            streams.push(stream(name).reveal().reason.clone());
         }
     }
     Ok(streams)
 }
 
-/// Returns the error text for a queue that is a stream.
-pub(crate) fn stream(queue: &str) -> String {
-    format!(
-        "queue {queue:?} is a stream, which keeps consumed messages, so new ones cannot be told from old ones; \
-         use a shovel to copy its messages to a quorum queue, and consume from that"
-    )
+/// Returns the fault of a source queue that is a stream.
+pub(crate) fn stream(queue: &str) -> Fault {
+    let cause =
+        format!("queue {queue:?} is a stream, which keeps consumed messages, so new ones cannot be told from old ones");
+    Fault::new(FaultKind::Other, cause, "use a shovel to copy its messages to a quorum queue, and consume from that")
 }
 
 /// Returns whether the queue is a stream.

@@ -1,9 +1,10 @@
 use std::io;
 use std::time::Duration;
 
-use connector_api::{BrokerUri, QueueDeclaration};
+use connector_api::{BrokerUri, Fault, FaultKind, QueueDeclaration};
 use lapin::ErrorKind;
-use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
+use lapin::protocol::{AMQPError, AMQPErrorKind, AMQPHardError, AMQPSoftError};
+use mqbridge_tls::Advice;
 
 use crate::login;
 
@@ -40,13 +41,13 @@ pub(crate) enum ConnectError {
     Certificates(#[from] mqbridge_tls::TlsError),
     #[error("the certificates can't be loaded: {0}")]
     LoadAborted(#[from] tokio::task::JoinError),
-    #[error("{peer}: TLS failed: {reason}; {remedy}")]
-    Tls { peer: String, reason: String, remedy: &'static str },
+    #[error("{peer}: TLS failed: {}; {} ({reason})", advice.cause, advice.remedy)]
+    Tls { peer: String, reason: String, advice: Advice },
     #[error(
         "{peer} refuses the login; check the user name and password in the URI, and the user's permissions \
          ({reason})"
     )]
-    Login { peer: String, reason: String },
+    Login { peer: String, reason: String, remedy: &'static str },
     #[error(
         "{peer} does not accept login by certificate ({reason}); enable rabbitmq_auth_mechanism_ssl on the \
          broker, add EXTERNAL to its auth_mechanisms, and use a certificate that names an existing user"
@@ -63,8 +64,6 @@ pub(crate) enum ConnectError {
     Handshake { peer: String, reason: String, hint: &'static str },
     #[error("the connector has no URI")]
     NoUri,
-    #[error("{error}; {reload}")]
-    Outdated { error: Box<Self>, reload: connector_api::ReloadError },
     #[error("{peer}: {reason}")]
     Other { peer: String, reason: String },
 }
@@ -99,19 +98,8 @@ impl ConnectError {
     }
 
     pub(crate) fn from_tls(peer: &str, source: &io::Error) -> Self {
-        let reason = source.to_string();
-        let remedy = if reason.contains("UnknownIssuer") || reason.contains("BadSignature") {
-            "tls.ca_file does not contain the CA that signed the broker's certificate"
-        } else if reason.contains("not valid for name") || reason.contains("NotValidForName") {
-            "the certificate is for another host: use its name in the URI"
-        } else if reason.contains("Expired") || reason.contains("NotValidYet") {
-            "check the certificate's dates and this machine's clock"
-        } else if reason.contains("InvalidContentType") || reason.contains("corrupt message") {
-            "check that this is the broker's TLS port"
-        } else {
-            "check tls.ca_file, the host name in the URI, and the port"
-        };
-        Self::Tls { peer: peer.to_owned(), reason, remedy }
+        let advice = Advice::of_handshake(source, peer, "tls");
+        Self::Tls { peer: peer.to_owned(), reason: source.to_string(), advice }
     }
 
     /// Classifies lapin's error from the AMQP handshake. `with_certificate` is whether a client certificate was
@@ -123,7 +111,9 @@ impl ConnectError {
                 AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED) if login::is_by_certificate(uri) => {
                     Self::CertificateLogin { peer, reason }
                 }
-                AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED) => Self::Login { peer, reason },
+                AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED) => {
+                    Self::Login { peer, reason, remedy: login::remedy(uri) }
+                }
                 // This reply code has several causes, so match on the text.
                 AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED) if reason.contains("limit") => {
                     Self::Limit { peer, reason }
@@ -136,13 +126,8 @@ impl ConnectError {
                 }
                 _ => Self::Other { peer, reason },
             },
-            ErrorKind::IOError(source) if source.to_string().contains("CertificateRequired") => {
-                let remedy = "the broker asks for a client certificate: set tls.cert_file and tls.key_file";
-                Self::Tls { peer, reason: source.to_string(), remedy }
-            }
-            ErrorKind::IOError(source) if source.to_string().contains("alert") => {
-                let remedy = "the broker does not accept tls.cert_file: check that it trusts the issuing CA";
-                Self::Tls { peer, reason: source.to_string(), remedy }
+            ErrorKind::IOError(source) if let Some(advice) = Advice::of_stream(source, &peer, "tls") => {
+                Self::Tls { peer, reason, advice }
             }
             // RabbitMQ closes the connection when it does not know the mechanism.
             ErrorKind::IOError(_) if login::is_by_certificate(uri) => Self::CertificateLogin { peer, reason },
@@ -151,7 +136,7 @@ impl ConnectError {
                 let hint = match (uri.is_tls(), with_certificate) {
                     (true, false) => "if the broker requires a client certificate, set tls.cert_file and tls.key_file",
                     (true, true) => "check that the broker accepts tls.cert_file and serves AMQP 0-9-1 on this port",
-                    (false, _) => "check that this port serves AMQP 0-9-1 without TLS",
+                    (false, _) => "write amqps:// if this port expects TLS; otherwise check that it serves AMQP 0-9-1",
                 };
                 Self::Handshake { peer, reason, hint }
             }
@@ -160,17 +145,97 @@ impl ConnectError {
     }
 }
 
+impl From<ConnectError> for Fault {
+    fn from(error: ConnectError) -> Self {
+        use ConnectError as Error;
+        use FaultKind::{Connection, Login, Permission};
+        let fault = match &error {
+            Error::Resolve { peer, .. } => {
+                Self::new(Connection, format!("the host of {peer} is unknown"), "correct the name in the URI, or DNS")
+            }
+            Error::Refused { peer } => {
+                Self::new(Connection, format!("{peer} refuses connections"), "start the broker, or correct its URI")
+            }
+            Error::Silent { peer, stage, .. } => Self::new(
+                Connection,
+                format!("{peer} does not answer {stage}"),
+                "check the broker's load, and the port in the URI",
+            ),
+            Error::Certificates(error) => {
+                let Advice { cause, remedy, .. } = Advice::of_files(error, "tls");
+                Self::new(Connection, cause, remedy)
+            }
+            Error::Tls { advice, .. } => Self::new(Connection, &advice.cause, &advice.remedy),
+            Error::Login { peer, remedy, .. } => Self::new(Login, format!("{peer} refuses the login"), *remedy),
+            Error::CertificateLogin { peer, .. } => Self::new(
+                Login,
+                format!("{peer} does not accept login by certificate"),
+                "enable rabbitmq_auth_mechanism_ssl on the broker, add EXTERNAL to its auth_mechanisms, and use a \
+                 certificate that names an existing user",
+            ),
+            Error::VirtualHost { name, .. } => Self::new(
+                Permission,
+                format!("no access to virtual host {name:?}"),
+                "create it, grant access, or correct the URI",
+            ),
+            Error::Limit { peer, .. } => Self::new(
+                Connection,
+                format!("{peer} has reached a connection limit"),
+                "close other connections, or raise the limit of the user, the virtual host or the node",
+            ),
+            Error::Handshake { peer, hint, .. } => {
+                Self::new(Connection, format!("{peer} aborts the AMQP handshake"), *hint)
+            }
+            Error::Unreachable { .. } | Error::LoadAborted(_) | Error::NoUri | Error::Other { .. } => {
+                Self::plain(Connection, error.to_string())
+            }
+        };
+        fault.because(error)
+    }
+}
+
+/// Classifies the error that has closed a channel or an established connection.
+pub(crate) fn fault_of(error: &lapin::Error) -> Fault {
+    let reason = describe(error);
+    let ErrorKind::ProtocolError(refusal) = error.kind() else { return Fault::plain(FaultKind::Connection, reason) };
+    let text = refusal.get_message().as_str();
+    let named = |before| Some(text.strip_prefix(before)?.split_once(" in vhost")?.0);
+    let fault = if let Some(name) = named("NOT_FOUND - no exchange ") {
+        Fault::new(FaultKind::Other, format!("the broker has no exchange {name}"), "create it, or correct to.exchange")
+    } else if let Some(name) = named("NOT_FOUND - no queue ") {
+        let fault =
+            Fault::new(FaultKind::Other, format!("the broker has no queue {name}"), "create it, or correct from.queue");
+        fault.edit(|it| it.effect = Some("the broker may drop what is published for it".to_owned()))
+    } else if let Some(access) = named("ACCESS_REFUSED - ").filter(|_| text.contains("refused")) {
+        if is_about_message(error) {
+            let denied = |access: &str| {
+                Fault::new(
+                    FaultKind::Permission,
+                    format!("the broker denies {access}"),
+                    "grant it with rabbitmqctl set_topic_permissions",
+                )
+            };
+            return Fault::quoting(access, |access| Fault::quoting(&reason, |reason| denied(access).because(reason)));
+        }
+        Fault::new(
+            FaultKind::Permission,
+            format!("the broker denies {access}"),
+            "grant it with rabbitmqctl set_permissions",
+        )
+    } else {
+        let kind = if error.is_amqp_soft_error() { FaultKind::Other } else { FaultKind::Connection };
+        return Fault::unclassified(&reason).of_kind(kind);
+    };
+    fault.because(reason)
+}
+
 /// Returns the broker's or the operating system's error text, without lapin's wrapping.
 pub(crate) fn describe(error: &lapin::Error) -> String {
     match error.kind() {
-        ErrorKind::ProtocolError(refusal) => {
-            let said = format!("{} {}", refusal.get_id(), without_user(refusal.get_message().as_str()));
-            let what = ["exchange", "queue"].into_iter().find(|what| said.contains(&format!("NOT_FOUND - no {what} ")));
-            match what {
-                Some(what) => format!("{said}; create the {what} in RabbitMQ{}", QueueDeclaration::ADVICE),
-                None => said,
-            }
-        }
+        ErrorKind::ProtocolError(refusal) => match what_is_missing(error) {
+            Some(what) => format!("{}; create the {what} in RabbitMQ{}", reply(refusal), QueueDeclaration::ADVICE),
+            None => reply(refusal),
+        },
         // lapin reports the end of the stream this way.
         ErrorKind::IOError(source) if source.kind() == io::ErrorKind::ConnectionAborted => {
             "the broker closed the connection".to_owned()
@@ -179,6 +244,23 @@ pub(crate) fn describe(error: &lapin::Error) -> String {
         ErrorKind::MissingHeartbeatError => "no heartbeat from the broker for twice the negotiated interval".to_owned(),
         _ => error.to_string(),
     }
+}
+
+/// Returns the cause, without a remedy, if the error is about a missing exchange or queue.
+pub(crate) fn absence(error: &lapin::Error) -> Option<String> {
+    let ErrorKind::ProtocolError(refusal) = error.kind() else { return None };
+    what_is_missing(error).map(|_| reply(refusal))
+}
+
+fn what_is_missing(error: &lapin::Error) -> Option<&'static str> {
+    let ErrorKind::ProtocolError(refusal) = error.kind() else { return None };
+    ["exchange", "queue"]
+        .into_iter()
+        .find(|what| refusal.get_message().as_str().contains(&format!("NOT_FOUND - no {what} ")))
+}
+
+fn reply(refusal: &AMQPError) -> String {
+    format!("{} {}", refusal.get_id(), without_user(refusal.get_message().as_str()))
 }
 
 /// Removes the user name from a reply text such as `refused for user 'NAME'`. The name comes from the URI's

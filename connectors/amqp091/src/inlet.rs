@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::{Delivery, Inlet, InletError, InletOptions, QueueCounts, reconnect};
+use connector_api::{Delivery, Fault, FaultKind, Inlet, InletError, InletOptions, QueueCounts, Reporter, reconnect};
 use futures_util::future::BoxFuture;
 use futures_util::stream::Peekable;
 use futures_util::{FutureExt, StreamExt};
@@ -22,7 +22,7 @@ use crate::closing_inlets::ClosingInlets;
 use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
 use crate::deliveries::{ChannelDeliveries, ConsumedQueue};
-use crate::error::describe;
+use crate::error::fault_of;
 use crate::pool::OpenError;
 use crate::route_failures::RouteFailures;
 use crate::{CONNECTION_LOST, entity_checks, large_properties};
@@ -36,6 +36,7 @@ pub(crate) async fn inlet(
     link: Arc<BrokerConnection>,
     options: InletOptions,
     routes: Arc<RouteFailures>,
+    reporter: Arc<Reporter>,
     departures: Arc<ClosingInlets>,
 ) -> Result<Box<dyn Inlet>, OpenError> {
     let mut lost = link.lost.subscribe();
@@ -48,6 +49,7 @@ pub(crate) async fn inlet(
         route,
         queue,
         routes,
+        reporter,
         steady: Box::pin(sleep(reconnect::STEADY)),
         took: false,
         state: InletState::Opening,
@@ -62,7 +64,7 @@ pub(crate) async fn inlet(
                 departures,
             });
         }
-        Err(SubscribeError::Refused(reason)) => drop(inlet.fail(reason)),
+        Err(SubscribeError::Refused(fault)) => drop(inlet.fail(fault)),
         Err(SubscribeError::NotOpened(reason)) => return Err(reason),
     }
     Ok(Box::new(inlet))
@@ -71,13 +73,13 @@ pub(crate) async fn inlet(
 /// The reason why `basic.consume` did not succeed.
 enum SubscribeError {
     /// The broker refused the consumer, or the queue is unsuitable.
-    Refused(String),
+    Refused(Fault),
     NotOpened(OpenError),
 }
 
 impl From<lapin::Error> for SubscribeError {
     fn from(error: lapin::Error) -> Self {
-        if error.is_amqp_soft_error() { Self::Refused(describe(&error)) } else { Self::NotOpened(error.into()) }
+        if error.is_amqp_soft_error() { Self::Refused(fault_of(&error)) } else { Self::NotOpened(error.into()) }
     }
 }
 
@@ -92,7 +94,8 @@ type ActiveSubscription = (Arc<ChannelDeliveries>, Peekable<Consumer>);
 async fn subscribe(link: &BrokerConnection, options: &InletOptions) -> Result<ActiveSubscription, SubscribeError> {
     let InletOptions { route, address, prefetch } = options;
     let queue = ShortString::try_new(address.as_str()).map_err(|_| {
-        SubscribeError::Refused(format!("the queue name has {} bytes, but AMQP allows at most 255", address.len()))
+        let cause = format!("the queue name has {} bytes, but AMQP allows at most 255", address.len());
+        SubscribeError::Refused(Fault::new(FaultKind::Other, cause, "correct from.queue"))
     })?;
     let _request = link.backlog().request();
     let (channel, place) = link.channel().await?;
@@ -161,6 +164,7 @@ struct AmqpInlet {
     route: String,
     queue: String,
     routes: Arc<RouteFailures>,
+    reporter: Arc<Reporter>,
     /// Elapses once the inlet has been open long enough for a failure to reset the route's backoff.
     steady: Pin<Box<Sleep>>,
     /// Whether a delivery was received, which also resets the backoff.
@@ -190,7 +194,7 @@ impl Inlet for AmqpInlet {
                     }
                     Ok(Delivery { message: incoming(delivery), receipt })
                 }
-                Err(SubscriptionEnd::Channel(reason)) => Err(self.fail(reason)),
+                Err(SubscriptionEnd::Channel(fault)) => Err(self.fail(fault)),
                 Err(SubscriptionEnd::Cancelled) => {
                     // Since RabbitMQ 4.3 a consumer timeout also cancels the consumer. It can only occur with an
                     // unsettled delivery.
@@ -199,12 +203,8 @@ impl Inlet for AmqpInlet {
                     } else {
                         ", or a delivery may have exceeded the broker's consumer_timeout"
                     };
-                    let queue = &self.queue;
-                    let reason = format!(
-                        "the broker cancelled the consumer of queue {queue:?}; the queue may have been \
-                         deleted{or}"
-                    );
-                    Err(self.fail(reason))
+                    let cause = format!("the broker cancelled the consumer of queue {:?}", self.queue);
+                    Err(self.fail(Fault::new(FaultKind::Other, cause, format!("the queue may have been deleted{or}"))))
                 }
                 Err(SubscriptionEnd::Connection(reason)) => Err(self.end(reason)),
             }
@@ -264,13 +264,13 @@ impl Inlet for AmqpInlet {
 
 impl AmqpInlet {
     /// Records and logs a failure of the queue or its consumer while the connection is up.
-    fn fail(&mut self, reason: String) -> InletError {
+    fn fail(&mut self, fault: Fault) -> InletError {
         if self.steady.as_mut().now_or_never().is_some() {
             self.routes.reset_backoff(&self.route);
         }
         self.routes.failed(&self.route);
-        let (route, queue) = (self.route.as_str(), self.queue.as_str());
-        tracing::warn!(event = "inlet_failed", route, queue, reason, "cannot consume from the queue");
+        let reason = self.reporter.report(fault);
+        self.reporter.inlet_failed(&self.route, &self.queue, &reason);
         self.end(reason)
     }
 
@@ -290,7 +290,7 @@ impl fmt::Debug for AmqpInlet {
 /// The reason why a subscription ended.
 enum SubscriptionEnd {
     /// The broker closed the channel.
-    Channel(String),
+    Channel(Fault),
     /// The broker cancelled the consumer.
     Cancelled,
     Connection(String),
@@ -328,7 +328,7 @@ impl Subscription {
                 Some(Ok(_)) if !is_open => self.deliveries.account.release_oldest(),
                 Some(Ok(delivery)) => return Ok(delivery),
                 Some(Err(error)) if error.is_amqp_soft_error() => {
-                    return Err(SubscriptionEnd::Channel(describe(&error)));
+                    return Err(SubscriptionEnd::Channel(fault_of(&error)));
                 }
                 None if is_open => return Err(SubscriptionEnd::Cancelled),
                 Some(Err(_)) | None => {

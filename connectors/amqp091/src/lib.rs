@@ -63,8 +63,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{
-    BrokerConfig, BrokerEntity, Connector, CredentialSource, Inlet, InletError, InletOptions, Outlet, OutletOptions,
-    QueueCounts, QueueDeclaration, Status, StreamReader,
+    BrokerConfig, BrokerEntity, Connector, CredentialSource, Fault, Inlet, InletError, InletOptions, Outlet,
+    OutletOptions, QueueCounts, QueueDeclaration, Status, StreamReader,
 };
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join4};
@@ -155,7 +155,7 @@ impl Amqp091Connector {
         for uri in uris {
             match BrokerConnection::open(uri, &self.settings, ConnectionPurpose::Probing, share).await {
                 Ok(link) => return Ok(link),
-                Err(error) => reasons.push(error.to_string()),
+                Err(error) => reasons.push(self.settings.reporter.report(error.into())),
             }
         }
         Err(reasons.join("; "))
@@ -236,6 +236,10 @@ impl Connector for Amqp091Connector {
         for_channel.or_else(|| self.declarations.held_up(route))
     }
 
+    fn fault(&self, reason: &str) -> Fault {
+        self.settings.reporter.fault(reason)
+    }
+
     fn outlet(&self, options: OutletOptions) -> BoxFuture<'_, Box<dyn Outlet>> {
         self.publishing.start();
         async move {
@@ -269,7 +273,8 @@ impl Connector for Amqp091Connector {
             let options = &options;
             let open = |link: Arc<BrokerConnection>, _| async move {
                 self.declarations.declare(&options.route, &link).await?;
-                let inlet = inlet::inlet(link, options.clone(), Arc::clone(&lane.routes), Arc::clone(&self.departures));
+                let (routes, reporter) = (Arc::clone(&lane.routes), Arc::clone(&lane.settings.reporter));
+                let inlet = inlet::inlet(link, options.clone(), routes, reporter, Arc::clone(&self.departures));
                 opening::cancel_safe(inlet.boxed(), &options.address, &self.departures).await
             };
             lane.open(&options.route, open).await
@@ -322,7 +327,10 @@ impl Connector for Amqp091Connector {
         wanted: &'a [BrokerEntity],
         limit: Duration,
     ) -> BoxFuture<'a, Result<Vec<String>, String>> {
-        self.ask(limit, "whether the exchanges and queues exist", |link| entity_checks::missing(link, wanted)).boxed()
+        self.ask(limit, "whether the exchanges and queues exist", |link| {
+            entity_checks::missing(link, &self.settings.reporter, wanted)
+        })
+        .boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

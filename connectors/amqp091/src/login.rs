@@ -1,5 +1,6 @@
 //! Converts a broker URI to lapin's connection parameters.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use connector_api::{BrokerUri, Mechanism, Secret};
@@ -11,6 +12,16 @@ const DEFAULT_LOGIN: &str = "guest";
 /// Returns whether the URI selects login by client certificate (SASL EXTERNAL).
 pub(crate) fn is_by_certificate(uri: &BrokerUri) -> bool {
     uri.mechanism() == Some(Mechanism::External)
+}
+
+/// Returns what to do about a refused password.
+pub(crate) fn remedy(uri: &BrokerUri) -> &'static str {
+    let is_local = uri.host() == "localhost" || uri.host().parse::<IpAddr>().is_ok_and(|it| it.is_loopback());
+    if uri.user().unwrap_or(DEFAULT_LOGIN) == DEFAULT_LOGIN && !is_local {
+        "put another user into the URI, because RabbitMQ admits guest only from its own machine"
+    } else {
+        "correct the user name and password"
+    }
 }
 
 /// Returns the URI to pass to lapin. Its scheme is always `amqp`, because this crate sets up TLS itself.
@@ -46,6 +57,13 @@ pub(crate) fn told(uri: &BrokerUri, heartbeat: Duration) -> AMQPUri {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn guest_is_the_likely_cause_only_on_another_machine() {
+        let blames_guest = |uri: &str| remedy(&uri.parse().unwrap()).contains("guest");
+        let uris = ["amqp://mq", "amqp://guest:guest@mq", "amqp://bridge:x@mq", "amqp://localhost", "amqp://[::1]"];
+        assert_eq!(uris.map(blames_guest), [true, true, false, false, false]);
+    }
 
     #[test]
     fn the_uri_overrides_settings_and_defaults() {

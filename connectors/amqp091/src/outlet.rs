@@ -57,8 +57,9 @@ impl OutletOpener {
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Box<dyn ChannelOutlet>, OpenError> {
         let (channel, place) = open_channel(link).await?;
-        let routes = Arc::clone(&self.pool.routes);
-        let publisher = Arc::new(Publisher::new(channel, write, route.to_owned(), routes, link.lost.subscribe()));
+        let (routes, reporter) = (Arc::clone(&self.pool.routes), Arc::clone(&self.pool.settings.reporter));
+        let publisher =
+            Arc::new(Publisher::new(channel, write, route.to_owned(), routes, reporter, link.lost.subscribe()));
         // The task ends when the outlet is dropped and everything is settled, when the connection is lost, or on a
         // confirm timeout.
         let confirm_wait = ConfirmTimeout { limit: self.confirm_timeout, blocked: link.blocked.subscribe() };

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use connector_api::{Status, reconnect};
+use connector_api::{Fault, FaultKind, Status, reconnect};
 use futures_util::future::join_all;
 use lapin::ErrorKind;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -54,7 +54,7 @@ impl fmt::Display for OpenError {
 /// A channel that the broker has refused is retried on the last connection: see [`ChannelLimiter`](crate::channels).
 pub(crate) struct ConnectionPool {
     purpose: ConnectionPurpose,
-    settings: Arc<Settings>,
+    pub(crate) settings: Arc<Settings>,
     pub(crate) routes: Arc<RouteFailures>,
     status: Arc<PoolStatus>,
     state: Mutex<PoolState>,
@@ -145,10 +145,10 @@ impl ConnectionPool {
         let mut has_skipped = false;
         loop {
             let lane = self.lane(number);
-            let refusal = lane.refusal().map(|limit| limit.sentence());
+            let refusal = lane.refusal().map(|limit| limit.fault());
             let is_refused = refusal.is_some();
-            if let Some(reason) = refusal {
-                self.hold_up(route, reason);
+            if let Some(fault) = refusal {
+                self.hold_up(route, fault);
             }
             let link = if number == 0 {
                 has_skipped = false;
@@ -163,7 +163,7 @@ impl ConnectionPool {
                 link
             } else {
                 if !is_refused {
-                    self.hold_up(route, no_connection_reason(number, &lane.present_status()));
+                    self.hold_up(route, self.no_further_connection(number, &lane.present_status()));
                 }
                 number = 0;
                 continue;
@@ -227,7 +227,20 @@ impl ConnectionPool {
         lane
     }
 
-    fn hold_up(&self, route: &str, reason: String) {
+    /// Returns the fault to report when `full` connections have no free channel and the next one is not up.
+    fn no_further_connection(&self, full: usize, next: &Status) -> Fault {
+        let cause = format!(
+            "all channels of {full} connection(s) to the broker are in use, and an additional connection could not \
+             be opened"
+        );
+        let Status::Connecting { reason: Some(reason), .. } = next else {
+            return Fault::plain(FaultKind::Connection, cause);
+        };
+        self.settings.reporter.fault(reason).within(&cause)
+    }
+
+    fn hold_up(&self, route: &str, fault: Fault) {
+        let reason = self.settings.reporter.report(fault);
         self.log_retry(route, &reason);
         self.reasons().insert(route.to_owned(), reason);
     }
@@ -252,18 +265,6 @@ impl ConnectionPool {
     fn reasons(&self) -> MutexGuard<'_, HashMap<String, String>> {
         self.held_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Returns the reason to report when `full` connections have no free channel and the next one is not up.
-fn no_connection_reason(full: usize, next: &Status) -> String {
-    let why = match next {
-        Status::Connecting { reason: Some(reason), .. } => format!(": {reason}"),
-        _ => String::new(),
-    };
-    format!(
-        "all channels of {full} connection(s) to the broker are in use, and an additional connection could not \
-         be opened{why}"
-    )
 }
 
 /// A guard that clears a route's wait reason when the route stops waiting, on success or cancellation.

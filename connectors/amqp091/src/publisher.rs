@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use connector_api::DeliveryError;
+use connector_api::{DeliveryError, Fault, FaultKind, Reporter};
 use lapin::Channel;
 use lapin::options::BasicPublishOptions;
 use lapin::types::ShortString;
@@ -18,7 +18,7 @@ use crate::confirm::ConfirmFuture;
 use crate::connection::loss;
 use crate::direct_reply::is_direct_reply;
 use crate::encode::Publish;
-use crate::error::{describe, is_about_message, is_follow_on_error};
+use crate::error::{fault_of, is_about_message, is_follow_on_error};
 use crate::in_flight::InFlight;
 use crate::route_failures::RouteFailures;
 
@@ -29,11 +29,21 @@ struct PendingPublish {
     address: Arc<Address>,
 }
 
-/// A message's destination, kept for the error text of a negative confirm.
+/// A message's destination, kept for the fault if the broker does not take it.
 #[derive(Debug)]
 struct Address {
     exchange: ShortString,
     routing_key: ShortString,
+}
+
+impl Address {
+    /// `make` gets the exchange and the routing key, which may come from a message.
+    fn fault(&self, make: impl Fn(&str) -> Fault) -> Fault {
+        Fault::quoting(self.routing_key.as_str(), |key| {
+            let address = format!("exchange {:?}, routing key {key:?}", self.exchange.as_str());
+            make(&address).edit(|it| it.subject.clone_from(&address))
+        })
+    }
 }
 
 impl PendingPublish {
@@ -72,6 +82,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
         write: fn(Arc<Channel>, Publish) -> W,
         route: String,
         routes: Arc<RouteFailures>,
+        reporter: Arc<Reporter>,
         lost: watch::Receiver<Option<String>>,
     ) -> Self {
         let cautious = routes.cautious(&route);
@@ -83,6 +94,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
             handler: ConfirmHandler {
                 route,
                 routes,
+                reporter,
                 answered: false,
                 cautious,
                 succeeded: false,
@@ -256,10 +268,13 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
             "the broker has neither confirmed nor refused anything for {} s; a quorum queue may have no leader",
             limit.as_secs()
         );
-        if self.handler.close_reason.is_none() {
-            let route = self.handler.route.as_str();
-            self.handler.routes.failed(route);
-            tracing::warn!(event = "outlet_failed", route, reason, "confirm timeout; abandoning the channel");
+        let ConfirmHandler { route, routes, reporter, close_reason, .. } = &self.handler;
+        let remedy = "check its disk, and the leaders of its quorum queues";
+        let reason =
+            reporter.report(Fault::new(FaultKind::Other, "the broker confirms nothing", remedy).because(reason));
+        if close_reason.is_none() {
+            routes.failed(route);
+            reporter.outlet_failed(route, &reason);
         }
         self.give_up(reason);
     }
@@ -280,6 +295,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
 struct ConfirmHandler {
     route: String,
     routes: Arc<RouteFailures>,
+    reporter: Arc<Reporter>,
     /// Whether the broker has confirmed any message, positively or negatively. That shows that this user may publish to
     /// the exchange.
     answered: bool,
@@ -330,13 +346,23 @@ impl ConfirmHandler {
                 }
                 Ok(())
             }
-            PublishOutcome::Unroutable(reason) => Err(DeliveryError::Unroutable { reason }),
+            PublishOutcome::Unroutable(reply) => {
+                let fault = ticket.address.fault(|address| {
+                    let remedy = "bind a queue, or correct to.routing_key";
+                    Fault::new(FaultKind::Other, format!("no queue matches {address}"), remedy)
+                        .because(format!("{reply}, {address}"))
+                });
+                Err(DeliveryError::Unroutable { reason: self.reporter.report(fault) })
+            }
             PublishOutcome::Nacked => {
-                let (exchange, routing_key) = (ticket.address.exchange.as_str(), ticket.address.routing_key.as_str());
-                Err(DeliveryError::retry(format!(
-                    "negative confirm: the broker did not accept the message, exchange {exchange:?}, routing \
-                     key {routing_key:?}"
-                )))
+                let fault = ticket.address.fault(|address| {
+                    let remedy = format!(
+                        "let its consumers catch up, or raise its limit; start broker nodes that are down; it is bound to {address}"
+                    );
+                    Fault::new(FaultKind::Other, "a queue in the broker is full or has no leader", remedy)
+                        .because(format!("negative confirm: the broker did not accept the message, {address}"))
+                });
+                Err(DeliveryError::retry(self.reporter.report(fault)))
             }
         };
         ticket.settle(outcome);
@@ -346,10 +372,10 @@ impl ConfirmHandler {
     /// and counted once. A message identified as the cause is refused instead of retried.
     fn fail(&mut self, ticket: PendingPublish, error: &lapin::Error, in_flight: usize) {
         if self.close_reason.is_none() && !is_follow_on_error(error) {
-            let reason = describe(error);
+            let reason = self.reporter.report(fault_of(error));
             if error.is_amqp_soft_error() {
                 self.routes.failed(&self.route);
-                tracing::warn!(event = "outlet_failed", route = self.route, reason, "the broker closed the channel");
+                self.reporter.outlet_failed(&self.route, &reason);
             }
             self.close_reason = Some(reason.clone());
             if is_about_message(error)

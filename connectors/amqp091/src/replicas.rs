@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use connector_api::{InletError, StreamReader};
+use connector_api::{Fault, FaultKind, InletError, StreamReader};
 use futures_util::future::join_all;
 
 use crate::connection::BrokerConnection;
@@ -50,7 +50,7 @@ impl ReadingPools {
     ) -> Result<Box<dyn StreamReader>, InletError> {
         let open = |link: Arc<BrokerConnection>, _| async move {
             declarations.declare(route, &link).await?;
-            Ok((link.peer.clone(), stream::open(link, route, name, start).await?))
+            Ok((link.peer.clone(), stream::open(link, &self.settings.reporter, route, name, start).await?))
         };
         let count = self.settings.broker.uris.current().uris.len();
         let first = self.state().by_stream.get(name).copied().unwrap_or(0);
@@ -75,10 +75,9 @@ impl ReadingPools {
                 }
             }
         }
-        Err(InletError::new(format!(
-            "no node that the connector reaches has a running replica of the stream; {remedy}, or add a node that has one \
-             to uris"
-        )))
+        let cause = "no node that the connector reaches has a running replica of the stream";
+        let fault = Fault::new(FaultKind::Other, cause, format!("{remedy}, or add a node that has one to uris"));
+        Err(InletError::new(self.settings.reporter.report(fault)))
     }
 
     /// Closes all connections permanently.

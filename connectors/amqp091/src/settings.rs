@@ -1,7 +1,7 @@
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use connector_api::{BrokerConfig, Credentials, SharedCredentials};
+use connector_api::{BrokerConfig, Credentials, Reporter, SharedCredentials};
 
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -14,12 +14,17 @@ pub(crate) struct Settings {
     pub(crate) broker: BrokerConfig<Arc<SharedCredentials>>,
     /// Timeout for one attempt to connect and log in, unless the URI sets its own.
     pub(crate) connect_timeout: Duration,
+    pub(crate) reporter: Arc<Reporter>,
 }
 
 impl Settings {
     pub(crate) fn new(name: String, broker: BrokerConfig, connect_timeout: Duration) -> Self {
         let BrokerConfig { uris, tls, heartbeat, confirm_timeout, connection_name } = broker;
         let uris = Arc::new(SharedCredentials::new(Credentials::new(uris, None)));
-        Self { name, broker: BrokerConfig { uris, tls, heartbeat, confirm_timeout, connection_name }, connect_timeout }
+        // The time only words a fault, and the released settings have no clock.
+        let clock = || UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as i64);
+        let reporter = Arc::new(Reporter::new(&name, Arc::clone(&uris), clock));
+        let broker = BrokerConfig { uris, tls, heartbeat, confirm_timeout, connection_name };
+        Self { name, broker, connect_timeout, reporter }
     }
 }

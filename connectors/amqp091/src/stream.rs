@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::{IncomingMessage, InletError, StreamReader, Value};
+use connector_api::{Fault, FaultKind, IncomingMessage, InletError, Reporter, StreamReader, Value};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use lapin::message::Delivery;
@@ -21,7 +21,7 @@ use crate::CONNECTION_LOST;
 use crate::channels::ChannelPermit;
 use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
-use crate::error::describe;
+use crate::error::{absence, describe, fault_of};
 use crate::inlet::consumer_tag;
 use crate::pool::OpenError;
 use crate::replicas::lacks_replica;
@@ -51,6 +51,7 @@ pub(crate) enum Start {
 
 pub(crate) async fn open(
     link: Arc<BrokerConnection>,
+    reporter: &Arc<Reporter>,
     route: &str,
     name: &str,
     start: Start,
@@ -58,7 +59,7 @@ pub(crate) async fn open(
     let Ok(name) = ShortString::try_new(name) else {
         return Ok(Err(InletError::new("the name is longer than the 255 bytes that AMQP allows")));
     };
-    let stream = Stream { link, name, tag: consumer_tag(route) };
+    let stream = Stream { link, reporter: Arc::clone(reporter), name, tag: consumer_tag(route) };
     let subscribed = stream.subscribe(start, None).await?;
     let reader =
         |subscription| Reader { stream, subscription: Some(subscription), renewal: None, oldest: None, last: None };
@@ -72,6 +73,7 @@ fn offset_of(entry: &IncomingMessage) -> Option<i64> {
 #[derive(Clone)]
 struct Stream {
     link: Arc<BrokerConnection>,
+    reporter: Arc<Reporter>,
     name: ShortString,
     tag: ShortString,
 }
@@ -148,7 +150,17 @@ impl Stream {
                 _permit: permit,
             })),
             Err(error) if error.is_amqp_soft_error() || lacks_replica(&describe(&error)) => {
-                Ok(Err(InletError::new(describe(&error))))
+                let reason = describe(&error);
+                let fault = match absence(&error) {
+                    Some(_) => Fault::new(
+                        FaultKind::Other,
+                        "it does not exist",
+                        "create it as a stream, or set declare = true",
+                    )
+                    .because(reason),
+                    None => Fault::plain(fault_of(&error).kind(), reason),
+                };
+                Ok(Err(InletError::new(self.reporter.report(fault))))
             }
             Err(error) => Err(error.into()),
         }

@@ -3,8 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use connector_api::reconnect::{self, FailedAttempt};
-use connector_api::{Credentials, Status};
+use connector_api::{Credentials, Fault, FaultKind, Status, reconnect};
 use futures_util::{Stream, StreamExt};
 use lapin::Event;
 use tokio::sync::watch;
@@ -13,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::channels::{ChannelLimit, ChannelLimiter};
 use crate::connection::BrokerConnection;
-use crate::error::describe;
+use crate::error::fault_of;
 use crate::pool_status::PoolStatus;
 use crate::settings::Settings;
 use crate::supervised::ConnectionPurpose;
@@ -59,7 +58,7 @@ pub(crate) struct Supervisor {
 
 /// The reason why the supervisor stopped monitoring a connection.
 enum ConnectionEnd {
-    Lost(String),
+    Lost(Fault),
     Stop,
 }
 
@@ -67,6 +66,7 @@ impl Supervisor {
     pub(crate) async fn run(self) {
         let mut reason = None;
         let mut failures = 0;
+        let (reporter, purpose) = (&self.settings.reporter, self.purpose.word());
         while let Some(mut link) = self.connect(reason.take(), &mut failures).await {
             let limit = self.board.limit().clone();
             // A route that waits for a channel retries on a new connection each time; do not log those connections.
@@ -75,18 +75,23 @@ impl Supervisor {
             let link = Arc::new(link);
             // Subscribe before anyone can publish: lapin discards events that have no listener.
             let events = link.connection.events_listener();
-            self.show_up(&link.peer, is_news);
+            self.board.set_status(Status::Up { peer: link.peer.clone() });
+            if is_news {
+                reporter.up(purpose, &link.peer, None);
+            }
             self.board.link.send_replace(Some(Arc::clone(&link)));
             let end = self.watch(&link, events, &mut failures).await;
             self.board.link.send_replace(None);
             match end {
-                ConnectionEnd::Lost(why) => {
+                ConnectionEnd::Lost(fault) => {
+                    let why = reporter.report(fault.clone());
                     let limit = ChannelLimit::of(&why, link.channels.peak());
                     let is_news = is_news || limit.as_ref().is_none_or(|limit| limit.most > 0);
                     *self.board.limit() = limit;
-                    link.give_up(&format!("connection to {} lost: {why}", link.peer));
+                    let lost = fault.edit(|it| it.reason = format!("connection to {} lost: {}", link.peer, it.reason));
+                    link.give_up(&reporter.report(lost));
                     if is_news {
-                        self.log_down(&link.peer, &why);
+                        reporter.down(purpose, &link.peer, &why);
                     }
                     reason = Some(why);
                 }
@@ -98,26 +103,21 @@ impl Supervisor {
             }
         }
         self.board.set_status(Status::Closed);
-        let (connector, purpose) = self.subject();
-        tracing::info!(event = "connector_closed", connector, purpose, "connector closed");
+        reporter.closed(purpose);
     }
 
     /// Tries the URIs in turn until one connects. Returns `None` if the supervisor is stopped first.
     async fn connect(&self, reason: Option<String>, failures: &mut u32) -> Option<BrokerConnection> {
         self.board.set_status(Status::Connecting { attempt: 0, reason });
         let settings = self.settings.as_ref();
-        let tell = |failed: FailedAttempt| {
-            self.log_retry(&failed);
-            self.board.set_status(Status::Connecting { attempt: failed.number, reason: Some(failed.reason) });
-        };
         let first = if let ConnectionPurpose::Reading(first) = self.purpose { first } else { 0 };
         let open = |uri, credentials: Arc<Credentials>| async move {
             let index = credentials.uris.iter().position(|listed| *listed == uri).unwrap_or(0);
             let uri = credentials.uris.iter().cycle().nth(first + index).unwrap_or(&uri);
-            BrokerConnection::open(uri, settings, self.purpose, settings.connect_timeout).await
+            BrokerConnection::open(uri, settings, self.purpose, settings.connect_timeout).await.map_err(Fault::from)
         };
         tokio::select! {
-            link = settings.broker.uris.connect(failures, open, tell) => Some(link),
+            link = settings.reporter.connect(self.purpose.word(), failures, open, |status| self.board.set_status(status)) => Some(link),
             () = self.stop.cancelled() => None,
         }
     }
@@ -143,10 +143,10 @@ impl Supervisor {
             tokio::select! {
                 () = self.stop.cancelled() => return ConnectionEnd::Stop,
                 event = events.next() => match event {
-                    Some(Event::ConnectionBlocked(why)) => self.show_blocked(link, why),
+                    Some(Event::ConnectionBlocked(why)) => self.show_blocked(link, &why),
                     Some(Event::ConnectionUnblocked) => self.show_unblocked(link),
                     // Channel errors raise this event too, so check the connection's state.
-                    Some(Event::Error(error)) if !connection.status().connected() => return ConnectionEnd::Lost(describe(&error)),
+                    Some(Event::Error(error)) if !connection.status().connected() => return ConnectionEnd::Lost(fault_of(&error)),
                     _ => {}
                 },
                 why = &mut renewal => return ConnectionEnd::Lost(why),
@@ -162,74 +162,32 @@ impl Supervisor {
                 let error = async {
                     loop {
                         match events.next().await {
-                            Some(Event::Error(error)) => return Some(describe(&error)),
+                            Some(Event::Error(error)) => return Some(fault_of(&error)),
                             Some(_) => {}
                             None => return None,
                         }
                     }
                 };
                 let why = timeout(STATE_POLL_INTERVAL, error).await.ok().flatten();
-                return ConnectionEnd::Lost(why.unwrap_or_else(|| "closed by the broker".to_owned()));
+                return ConnectionEnd::Lost(
+                    why.unwrap_or_else(|| Fault::plain(FaultKind::Connection, "closed by the broker")),
+                );
             }
         }
     }
 
-    fn show_up(&self, peer: &str, is_news: bool) {
-        self.board.set_status(Status::Up { peer: peer.to_owned() });
-        let (connector, purpose) = self.subject();
-        if is_news {
-            tracing::info!(event = "connector_up", connector, purpose, peer, "connected");
-        }
-    }
-
-    fn show_blocked(&self, link: &BrokerConnection, reason: String) {
+    fn show_blocked(&self, link: &BrokerConnection, why: &str) {
         link.blocked.send_replace(true);
-        let peer = link.peer.as_str();
-        let (connector, purpose) = self.subject();
-        tracing::warn!(
-            event = "connector_blocked",
-            connector,
-            purpose,
-            peer,
-            reason,
-            "the broker has blocked publishing"
-        );
-        self.board.set_status(Status::Blocked { peer: peer.to_owned(), reason });
+        let reporter = &self.settings.reporter;
+        let reason =
+            reporter.report(Fault::new(FaultKind::Other, why, "free memory or disk on the broker").because(why));
+        reporter.blocked(self.purpose.word(), &link.peer, &reason);
+        self.board.set_status(Status::Blocked { peer: link.peer.clone(), reason });
     }
 
     fn show_unblocked(&self, link: &BrokerConnection) {
         link.blocked.send_replace(false);
-        let peer = link.peer.as_str();
-        let (connector, purpose) = self.subject();
-        tracing::info!(event = "connector_unblocked", connector, purpose, peer, "the broker has unblocked publishing");
-        self.board.set_status(Status::Up { peer: peer.to_owned() });
-    }
-
-    fn log_down(&self, peer: &str, reason: &str) {
-        let (connector, purpose) = self.subject();
-        tracing::warn!(event = "connector_down", connector, purpose, peer, reason, "connection lost");
-    }
-
-    /// Logs a failed attempt; at debug level if the same reason was already logged.
-    fn log_retry(&self, failed: &FailedAttempt) {
-        let FailedAttempt { number: attempt, reason, is_news } = failed;
-        let (connector, purpose) = self.subject();
-        if *is_news {
-            tracing::warn!(
-                event = "connector_retry",
-                connector,
-                purpose,
-                attempt,
-                reason,
-                "cannot connect to the broker"
-            );
-        } else {
-            tracing::debug!(event = "connector_retry", connector, purpose, attempt, reason, "still can't connect");
-        }
-    }
-
-    /// Returns the connector name and the connection's purpose, for log fields.
-    fn subject(&self) -> (&str, &str) {
-        (&self.settings.name, self.purpose.word())
+        self.settings.reporter.unblocked(self.purpose.word(), &link.peer);
+        self.board.set_status(Status::Up { peer: link.peer.clone() });
     }
 }

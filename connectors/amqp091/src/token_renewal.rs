@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use connector_api::{BrokerUri, Secret};
+use connector_api::{BrokerUri, Fault, FaultKind, Secret};
 use tokio::time::{sleep, timeout};
 
 use crate::connection::BrokerConnection;
@@ -14,9 +14,9 @@ use crate::settings::Settings;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Gives the broker each new token for the connection's node. Resolves, with the reason, only if the connection must be
+/// Gives the broker each new token for the connection's node. Resolves, with the fault, only if the connection must be
 /// replaced instead.
-pub(crate) async fn keep_current(link: &BrokerConnection, settings: &Settings) -> String {
+pub(crate) async fn keep_current(link: &BrokerConnection, settings: &Settings) -> Fault {
     let Some(mut in_use) = token(&link.login).cloned() else { return std::future::pending().await };
     let credentials = &settings.broker.uris;
     loop {
@@ -27,7 +27,10 @@ pub(crate) async fn keep_current(link: &BrokerConnection, settings: &Settings) -
         }
         let latest = credentials.current();
         let Some(next) = latest.uri_for(&link.login).and_then(token) else {
-            return "the connection's token has been removed from the configured URIs".to_owned();
+            return Fault::plain(
+                FaultKind::Connection,
+                "the connection's token has been removed from the configured URIs",
+            );
         };
         // A blocked broker reads nothing, and would not answer.
         if *next == in_use || *link.blocked.borrow() {
@@ -36,13 +39,17 @@ pub(crate) async fn keep_current(link: &BrokerConnection, settings: &Settings) -
         let update = link.connection.update_secret(next.expose().into(), "the token was renewed".into());
         match timeout(settings.connect_timeout, update).await {
             Ok(Ok(())) => in_use = next.clone(),
-            Ok(Err(error)) => return format!("the broker did not accept the new token: {}", describe(&error)),
-            Err(_) => return "the broker did not answer the new token".to_owned(),
+            Ok(Err(error)) => {
+                return Fault::plain(
+                    FaultKind::Login,
+                    format!("the broker did not accept the new token: {}", describe(&error)),
+                );
+            }
+            Err(_) => return Fault::plain(FaultKind::Connection, "the broker did not answer the new token"),
         }
     }
 }
 
-/// Returns the password if it is a JSON Web Token: three parts, of which the first encodes `{"`.
 fn token(uri: &BrokerUri) -> Option<&Secret> {
-    uri.password().filter(|secret| secret.expose().starts_with("eyJ") && secret.expose().split('.').count() == 3)
+    uri.password().filter(|secret| secret.is_token())
 }

@@ -1,7 +1,7 @@
 //! Creates the exchanges, queues and bindings that are missing. An exchange or queue that exists is never declared actively, so
 //! its type and arguments do not matter, and neither does the permission to configure it.
 
-use connector_api::{BrokerEntity, QueueDeclaration};
+use connector_api::{BrokerEntity, Fault, FaultKind, QueueDeclaration};
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
 use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
@@ -9,24 +9,34 @@ use lapin::{Channel, Connection, ErrorKind, ExchangeKind};
 use tokio::sync::Mutex;
 
 use crate::entity_checks::{look, refuses_access};
-use crate::error::describe;
+use crate::error::{describe, fault_of};
 
 /// An error while declaring a route's topology.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 pub(crate) enum DeclareError {
-    #[error("{0}")]
-    Connection(String),
-    #[error("{0:?} is longer than the 255 bytes that AMQP allows")]
+    Connection(Fault),
     TooLong(String),
-    #[error("{what} can't be created: {}{}", describe(.error), remedy(.error))]
     Refused { what: String, error: lapin::Error },
 }
 
-fn remedy(error: &lapin::Error) -> &'static str {
-    if refuses_access(error) {
-        "; grant the bridge's user the configure, write and read permissions for it, or create it yourself"
-    } else {
-        ""
+impl From<DeclareError> for Fault {
+    fn from(error: DeclareError) -> Self {
+        match error {
+            DeclareError::Connection(fault) => fault,
+            DeclareError::TooLong(name) => {
+                Self::plain(FaultKind::Other, format!("{name:?} is longer than the 255 bytes that AMQP allows"))
+            }
+            DeclareError::Refused { what, error } => {
+                let cause = format!("{what} can't be created: {}", describe(&error));
+                let remedy =
+                    "grant the bridge's user the configure, write and read permissions for it, or create it yourself";
+                if refuses_access(&error) {
+                    Self::new(FaultKind::Permission, cause, remedy)
+                } else {
+                    Self::plain(FaultKind::Other, cause)
+                }
+            }
+        }
     }
 }
 
@@ -175,7 +185,7 @@ impl<'a> Declarer<'a> {
     async fn channel(&mut self) -> Result<Channel, DeclareError> {
         match self.channel.take() {
             Some(channel) => Ok(channel),
-            None => self.connection.create_channel().await.map_err(|error| DeclareError::Connection(describe(&error))),
+            None => self.connection.create_channel().await.map_err(|error| DeclareError::Connection(fault_of(&error))),
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Converts between the names in routes and the addresses of a broker.
 
-use connector_api::Address;
+use connector_api::{Address, FaultKind};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::dialect::{Addresses, Dialect};
-use crate::error::{BrokerError, UNAUTHORIZED};
+use crate::error::{BrokerError, UNAUTHORIZED, one_line};
 
 const IN_NAME: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const IN_PATH: &AsciiSet = &IN_NAME.remove(b'/').remove(b'%');
@@ -143,11 +143,8 @@ impl Dialect {
     }
 
     pub(crate) fn topic_as_source(&self) -> BrokerError {
-        BrokerError::new(format!(
-            "it is a topic, so messages that are published while the bridge is stopped would never arrive; receive \
-             from {}",
-            self.subscription
-        ))
+        let cause = "it is a topic, so messages that are published while the bridge is stopped would never arrive";
+        BrokerError::with_remedy(FaultKind::Other, cause, format!("receive from {}", self.subscription))
     }
 }
 
@@ -161,6 +158,6 @@ pub(crate) fn forbids_topic(error: &BrokerError, to: &str) -> bool {
         return false;
     };
     let [exchange, key] = [exchange, key].map(|name| percent_decode_str(name).decode_utf8_lossy());
-    let words = BrokerError::new(format!("access to topic '{key}' in exchange '{exchange}'")).text;
-    error.condition == UNAUTHORIZED && error.text.contains(&words)
+    let words = one_line(&format!("access to topic '{key}' in exchange '{exchange}'"));
+    error.condition == UNAUTHORIZED && error.text().contains(&words)
 }

@@ -69,7 +69,7 @@ impl<'a> Management<'a> {
             }
             (None, Some(NodeKind::Topic)) => (!has("MULTICAST")).then(|| wrong_kind(address, NodeKind::Topic)),
             (None, Some(NodeKind::Queue)) if !has("ANYCAST") && is_source => {
-                Some(self.connection.dialect.topic_as_source().text)
+                Some(self.connection.dialect.topic_as_source().to_string())
             }
             (None, Some(NodeKind::Queue)) if !has("ANYCAST") => Some(wrong_kind(address, NodeKind::Queue)),
             _ if !bindings.is_empty() => None,

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use connector_api::{Fault, FaultKind};
 use fe2o3_amqp::frames::amqp::FrameBody;
 use fe2o3_amqp::types::performatives::Attach;
 
@@ -154,7 +155,7 @@ impl Cbs {
         if error.condition == NOT_FOUND {
             self.claims.retain(|_, claim| claim.request != Some(request));
         } else {
-            self.token.report_failure(&error.text);
+            self.token.report_failure(&error);
             self.token.retry_soon();
             self.claims
                 .values_mut()
@@ -179,10 +180,16 @@ impl Cbs {
 
 fn refusal(node: &str, status: i64, description: &str) -> BrokerError {
     let (condition, remedy) = match status {
-        401 | 403 => (UNAUTHORIZED, "; check the tenant, and that the identity has a Service Bus data role for it"),
-        404 => (NOT_FOUND, "; this connector does not create queues or topics: create it in the broker"),
-        _ => ("", ""),
+        401 | 403 => (UNAUTHORIZED, Some("check the tenant, and that the identity has a Service Bus data role for it")),
+        404 => (NOT_FOUND, Some("this connector does not create queues or topics: create it in the broker")),
+        _ => ("", None),
     };
-    let text = format!("the broker refused the token for {node:?}: {status} ({description}){remedy}");
-    BrokerError { condition: condition.to_owned(), ..BrokerError::new(text) }
+    let fault = Fault::quoting(&format!("{node:?}: {status} ({description})"), |answer| {
+        let cause = format!("the broker refused the token for {answer}");
+        remedy.map_or_else(
+            || Fault::plain(FaultKind::Other, &cause),
+            |remedy| Fault::new(FaultKind::Other, &cause, remedy),
+        )
+    });
+    BrokerError { condition: condition.to_owned(), ..fault.into() }
 }

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use connector_api::BrokerUri;
+use connector_api::{BrokerUri, Fault, FaultKind};
 use fe2o3_amqp::frames::amqp::FrameBody;
 use fe2o3_amqp::types::definitions::Fields;
 use fe2o3_amqp::types::performatives::{Attach, ChannelMax, Detach, MaxFrameSize, Open};
 use fe2o3_amqp::types::primitives::Value;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use crate::cbs::Cbs;
@@ -54,7 +54,8 @@ impl Connection {
         };
         let limit = uri.connection_timeout().unwrap_or(CONNECT_TIMEOUT);
         let opened = within(limit, Box::pin(Self::handshake(uri, settings, options, token, purpose))).await;
-        opened.map_err(|error| BrokerError::new(format!("{}: {error}", uri.endpoint())))
+        // No message has been sent yet.
+        opened.map_err(|error| error.fault.without_content().within(&uri.endpoint()).into())
     }
 
     async fn handshake(
@@ -191,11 +192,9 @@ pub(crate) async fn within<T>(
     work: impl Future<Output = Result<T, BrokerError>>,
 ) -> Result<T, BrokerError> {
     timeout(limit, work).await.unwrap_or_else(|_| {
-        let seconds = limit.as_secs_f32();
-        Err(BrokerError::new(format!(
-            "no answer within {seconds} s; the broker may be overloaded, or another service may be listening on \
-             this port"
-        )))
+        let cause = format!("no answer within {} s", limit.as_secs_f32());
+        let remedy = "the broker may be overloaded, or another service may be listening on this port";
+        Err(BrokerError::with_remedy(FaultKind::Connection, cause, remedy))
     })
 }
 
@@ -209,7 +208,17 @@ async fn exchange_opens(
 ) -> Result<(FrameStream, Open, &'static Dialect), BrokerError> {
     let socket = match options.connect_to {
         Some(address) => TcpStream::connect(address).await?,
-        None => TcpStream::connect((uri.host(), uri.port())).await?,
+        None => {
+            let unknown = |error| {
+                Fault::new(
+                    FaultKind::Connection,
+                    format!("the host is unknown ({error})"),
+                    "correct the name in the URI, or DNS",
+                )
+            };
+            let addresses: Vec<_> = lookup_host((uri.host(), uri.port())).await.map_err(unknown)?.collect();
+            TcpStream::connect(addresses.as_slice()).await?
+        }
     };
     socket.set_nodelay(true)?;
     let mut stream: Stream = if uri.is_tls() {
@@ -225,10 +234,9 @@ async fn exchange_opens(
     // If access is denied, RabbitMQ closes the socket without an error frame.
     let answer = wire.next().await.map_err(|error| {
         let host = uri.virtual_host();
-        BrokerError::new(format!(
-            "{error} after the login; check that the user may use virtual host {host:?} and has not reached \
-                 a connection limit"
-        ))
+        let remedy =
+            format!("check that the user may use virtual host {host:?} and has not reached a connection limit");
+        BrokerError::with_remedy(FaultKind::Permission, format!("{error} after the login"), remedy)
     })?;
     let FrameBody::Open(open) = unless_ended(answer)? else { return Err(malformed("no open")) };
     let detected = BrokerKind::of(&open, &mechanisms)?;

@@ -1,5 +1,6 @@
 //! What differs between brokers where AMQP 1.0 leaves a choice, in one table.
 
+use connector_api::FaultKind;
 use fe2o3_amqp::types::performatives::Open;
 use fe2o3_amqp::types::primitives::{Symbol, Value};
 
@@ -46,10 +47,13 @@ impl BrokerKind {
     /// Identifies a broker by its `open` frame and the SASL mechanisms that it offered.
     pub(crate) fn of(open: &Open, mechanisms: &[String]) -> Result<Self, BrokerError> {
         match (property(open, "product"), property(open, "version")) {
-            (Some("RabbitMQ"), Some(version)) if version.starts_with("3.") => Err(BrokerError::new(format!(
-                "this is RabbitMQ {version}, whose plugin rabbitmq_amqp1_0 accepts unroutable messages, so they \
-                 would be lost; set type = \"amqp091\", or upgrade to RabbitMQ 4"
-            ))),
+            (Some("RabbitMQ"), Some(version)) if version.starts_with("3.") => Err(BrokerError::with_remedy(
+                FaultKind::Connection,
+                format!(
+                    "this is RabbitMQ {version}, whose plugin rabbitmq_amqp1_0 accepts unroutable messages, so they would be lost"
+                ),
+                "set type = \"amqp091\", or upgrade to RabbitMQ 4",
+            )),
             (Some("RabbitMQ"), _) => Ok(Self::RabbitMq),
             (Some("apache-activemq-artemis"), _) => Ok(Self::Artemis),
             (Some("ActiveMQ"), _) => Ok(Self::ActiveMq),

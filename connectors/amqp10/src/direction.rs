@@ -4,8 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 
-use connector_api::reconnect::{self, FailedAttempt};
-use connector_api::{BrokerUri, Credentials, SharedCredentials, Status};
+use connector_api::{BrokerUri, Credentials, Fault, Reporter, SharedCredentials, Status, reconnect};
 use tokio::sync::watch;
 use tokio::task;
 use tokio::time::{Duration, sleep, timeout};
@@ -25,7 +24,7 @@ const LEAST_IDLE: Duration = Duration::from_secs(1);
 /// The reason why the broker's flow control is blocking an outlet.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct FlowControlReason {
-    pub(crate) reason: String,
+    pub(crate) fault: Fault,
     pub(crate) concerns_all: bool,
 }
 
@@ -34,6 +33,7 @@ pub(crate) struct Direction {
     pub(crate) settings: Arc<Settings>,
     pub(crate) options: Options,
     credentials: Arc<SharedCredentials>,
+    pub(crate) reporter: Arc<Reporter>,
     /// Cancelled when the connector is closed or dropped.
     pub(crate) stop: CancellationToken,
     /// All tasks of the connector, which `close` waits for.
@@ -61,6 +61,7 @@ impl Direction {
         settings: &Arc<Settings>,
         options: &Options,
         credentials: &Arc<SharedCredentials>,
+        reporter: &Arc<Reporter>,
         stop: &CancellationToken,
         tasks: &TaskTracker,
     ) -> Arc<Self> {
@@ -69,6 +70,7 @@ impl Direction {
             settings: Arc::clone(settings),
             options: options.clone(),
             credentials: Arc::clone(credentials),
+            reporter: Arc::clone(reporter),
             stop: stop.clone(),
             tasks: tasks.clone(),
             purpose,
@@ -100,7 +102,7 @@ impl Direction {
         };
         Err(match self.credentials.reload().await {
             Ok(()) => fault,
-            Err(why) => BrokerError::new(format!("{fault}; {why}")),
+            Err(why) => why.added_to(fault.fault).into(),
         })
     }
 
@@ -141,7 +143,8 @@ impl Direction {
 
     pub(crate) fn held_up(&self, route: &str) -> Option<String> {
         let state = self.state();
-        state.outlets.values().filter(|(name, _)| name == route).find_map(|(_, hold)| Some(hold.clone()?.reason))
+        let hold = state.outlets.values().filter(|(name, _)| name == route).find_map(|(_, hold)| hold.clone())?;
+        Some(self.reporter.report(hold.fault))
     }
 
     /// Records whether the calling task's outlet is blocked.
@@ -160,28 +163,15 @@ impl Direction {
         let all_wait = state.outlets.values().all(|(_, hold)| hold.is_some());
         let hold =
             state.outlets.values().filter_map(|(_, hold)| hold.as_ref()).find(|hold| all_wait || hold.concerns_all);
-        let (connector, purpose) = self.subject();
         self.status.send_if_modified(|status| {
             *status = match (&*status, hold) {
-                (Status::Up { peer }, Some(FlowControlReason { reason, .. })) => {
-                    tracing::warn!(
-                        event = "connector_blocked",
-                        connector,
-                        purpose,
-                        peer,
-                        reason,
-                        "the broker has blocked publishing"
-                    );
-                    Status::Blocked { peer: peer.clone(), reason: reason.clone() }
+                (Status::Up { peer }, Some(hold)) => {
+                    let reason = self.reporter.report(hold.fault.clone());
+                    self.reporter.blocked(self.purpose, peer, &reason);
+                    Status::Blocked { peer: peer.clone(), reason }
                 }
                 (Status::Blocked { peer, .. }, None) => {
-                    tracing::info!(
-                        event = "connector_unblocked",
-                        connector,
-                        purpose,
-                        peer,
-                        "the broker has unblocked publishing"
-                    );
+                    self.reporter.unblocked(self.purpose, peer);
                     Status::Up { peer: peer.clone() }
                 }
                 _ => return false,
@@ -211,22 +201,19 @@ impl Direction {
             connection.close().await;
         }
         self.show(Status::Closed);
-        let (connector, purpose) = self.subject();
-        tracing::info!(event = "connector_closed", connector, purpose, "connector closed");
+        self.reporter.closed(self.purpose);
     }
 
     async fn keep(&self, slot: &mut Option<Connection>) {
-        let ((connector, purpose), mut failures) = (self.subject(), 0);
+        let (purpose, mut failures) = (self.purpose, 0);
         loop {
             let open = |uri, credentials: Arc<Credentials>| async move {
-                self.open(&uri, &credentials, purpose).await.map(|opened| (uri, opened))
+                self.open(&uri, &credentials, purpose).await.map(|opened| (uri, opened)).map_err(|error| error.fault)
             };
-            let tell = |failed| self.show_attempt(failed);
-            let (uri, opened) = self.credentials.connect(&mut failures, open, tell).await;
+            let (uri, opened) = self.reporter.connect(purpose, &mut failures, open, |status| self.show(status)).await;
             let peer = uri.to_string();
             self.state().uri = Some(uri.clone());
-            let dialect = opened.dialect.kind.name();
-            tracing::info!(event = "connector_up", connector, purpose, peer, dialect, "connected");
+            self.reporter.up(purpose, &peer, Some(opened.dialect.kind.name()));
             self.show(Status::Up { peer: peer.clone() });
             self.show_holds();
             let mut watching = Box::pin(async {
@@ -236,15 +223,17 @@ impl Direction {
                 }
             });
             failures = failures.saturating_add(1);
-            let reason = if let Ok(fault) = timeout(reconnect::STEADY, &mut watching).await {
-                fault.text
+            let error = if let Ok(error) = timeout(reconnect::STEADY, &mut watching).await {
+                error
             } else {
                 failures = 0;
-                (&mut watching).await.text
+                (&mut watching).await
             };
             drop(watching);
             *slot = None;
-            tracing::warn!(event = "connector_down", connector, purpose, peer, reason, "connection lost");
+            // This connection carries no messages.
+            let reason = self.reporter.report(error.fault.without_content());
+            self.reporter.down(purpose, &peer, &reason);
             self.show(Status::Connecting { attempt: 0, reason: Some(reason) });
         }
     }
@@ -263,27 +252,6 @@ impl Direction {
             let Ok(next) = self.open_another(uri, self.purpose).await else { return fault };
             *connection = next;
         }
-    }
-
-    fn show_attempt(&self, FailedAttempt { number: attempt, reason, is_news }: FailedAttempt) {
-        let (connector, purpose) = self.subject();
-        if is_news {
-            tracing::warn!(
-                event = "connector_retry",
-                connector,
-                purpose,
-                attempt,
-                reason,
-                "cannot connect to the broker"
-            );
-        } else {
-            tracing::debug!(event = "connector_retry", connector, purpose, attempt, reason, "still can't connect");
-        }
-        self.show(Status::Connecting { attempt, reason: Some(reason) });
-    }
-
-    fn subject(&self) -> (&str, &str) {
-        (&self.settings.name, self.purpose)
     }
 
     fn state(&self) -> MutexGuard<'_, DirectionState> {

@@ -1,9 +1,11 @@
-//! The connector's error type: a one-line description with the broker's error condition.
+//! The connector's error type: a fault with the broker's error condition.
 
-use std::io;
+use std::{fmt, io};
 
+use connector_api::{Fault, FaultKind};
 use fe2o3_amqp::types::definitions::{Error, ErrorCondition};
 use fe2o3_amqp::types::primitives::{Symbol, Value};
+use mqbridge_tls::Advice;
 
 pub(crate) const NOT_FOUND: &str = "amqp:not-found";
 pub(crate) const UNAUTHORIZED: &str = "amqp:unauthorized-access";
@@ -35,20 +37,32 @@ const TRANSIENT_CONDITIONS: [&str; 14] = [
 
 const MOST_CHARACTERS: usize = 1000;
 
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{text}")]
+/// Following one would send the password to a host that is not configured.
+const NO_REDIRECTS: &str = "the bridge does not follow redirects: put the new location into the configuration";
+
+#[derive(Clone, Debug)]
 pub(crate) struct BrokerError {
     /// The broker's error condition; empty if there is none.
     pub(crate) condition: String,
-    pub(crate) text: String,
+    /// Its reason is one line of limited length.
+    pub(crate) fault: Fault,
     /// The handle of a link that was refused, if the connection is still usable.
     pub(crate) refused_link: Option<u32>,
 }
 
 impl BrokerError {
+    /// Creates an error without a known remedy. The text may quote an address.
     pub(crate) fn new(text: impl AsRef<str>) -> Self {
-        let one_line = text.as_ref().chars().map(|letter| if letter.is_control() { ' ' } else { letter });
-        Self { condition: String::new(), text: one_line.take(MOST_CHARACTERS).collect(), refused_link: None }
+        Fault::unclassified(text.as_ref()).into()
+    }
+
+    /// Creates an error whose texts quote no address.
+    pub(crate) fn with_remedy(kind: FaultKind, cause: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Fault::new(kind, cause, remedy).into()
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        &self.fault.reveal().reason
     }
 
     /// Creates an error from a description of the broker's action and the AMQP error that it sent.
@@ -61,16 +75,24 @@ impl BrokerError {
             ErrorCondition::LinkError(known) => known.into(),
             ErrorCondition::Custom(other) => other.clone(),
         };
-        let remedy = match condition.as_str() {
-            NOT_FOUND => "; this connector does not create queues or exchanges: create it in the broker".to_owned(),
-            UNAUTHORIZED => "; check the user's permissions".to_owned(),
-            BUSY => "; the broker is throttling its clients".to_owned(),
-            "amqp:connection:redirect" | "amqp:link:redirect" => redirect(error),
-            _ => String::new(),
+        let (kind, remedy) = match condition.as_str() {
+            NOT_FOUND => {
+                (FaultKind::Other, Some("this connector does not create queues or exchanges: create it in the broker"))
+            }
+            UNAUTHORIZED => (FaultKind::Permission, Some("check the user's permissions")),
+            BUSY => (FaultKind::Other, Some("the broker is throttling its clients")),
+            "amqp:connection:redirect" | "amqp:link:redirect" => (FaultKind::Other, Some(NO_REDIRECTS)),
+            _ => (FaultKind::Other, None),
         };
         let words = error.description.as_deref().map(|words| format!(" ({})", without_user(words))).unwrap_or_default();
-        let text = Self::new(format!("{what}: {condition}{words}{remedy}")).text;
-        Self { condition, text, refused_link: None }
+        let place = if remedy == Some(NO_REDIRECTS) { new_location(error) } else { String::new() };
+        let fault = Fault::quoting(what, |what| {
+            Fault::quoting(&format!("{words}{place}"), |details| {
+                let cause = format!("{what}: {condition}{details}");
+                remedy.map_or_else(|| Fault::plain(kind, &cause), |remedy| Fault::new(kind, &cause, remedy))
+            })
+        });
+        Self { condition, ..fault.into() }
     }
 
     pub(crate) fn is_transient(&self) -> bool {
@@ -78,29 +100,48 @@ impl BrokerError {
     }
 }
 
-impl From<io::Error> for BrokerError {
-    fn from(error: io::Error) -> Self {
-        match error.kind() {
-            io::ErrorKind::UnexpectedEof => Self::new("the broker closed the connection"),
-            io::ErrorKind::ConnectionRefused => {
-                Self::new("connection refused; check that the broker is running and listens on this port")
-            }
-            _ => Self::new(error.to_string()),
-        }
+impl From<Fault> for BrokerError {
+    fn from(fault: Fault) -> Self {
+        let fault = fault.edit(|it| (it.cause, it.reason) = (one_line(&it.cause), one_line(&it.reason)));
+        Self { condition: String::new(), fault, refused_link: None }
     }
 }
 
-/// Describes a redirect. Redirects are not followed, because that would send the password to a host that is not
-/// configured.
-fn redirect(error: &Error) -> String {
+impl fmt::Display for BrokerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.text())
+    }
+}
+
+impl From<io::Error> for BrokerError {
+    fn from(error: io::Error) -> Self {
+        if let Some(Advice { cause, remedy, .. }) = Advice::of_stream(&error, "the broker", "tls") {
+            return Self::with_remedy(FaultKind::Connection, cause, format!("{remedy} ({error})"));
+        }
+        Self::from(match error.kind() {
+            io::ErrorKind::UnexpectedEof => Fault::plain(FaultKind::Connection, "the broker closed the connection"),
+            io::ErrorKind::ConnectionRefused => Fault::new(
+                FaultKind::Connection,
+                "connection refused",
+                "check that the broker is running and listens on this port",
+            ),
+            _ => Fault::plain(FaultKind::Connection, error.to_string()),
+        })
+    }
+}
+
+pub(crate) fn one_line(text: &str) -> String {
+    text.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).take(MOST_CHARACTERS).collect()
+}
+
+fn new_location(error: &Error) -> String {
     let field = |name: &str| match error.info.as_ref()?.get(&Symbol::from(name))? {
         Value::String(text) => Some(format!(", {name} {text}")),
         Value::Ushort(port) => Some(format!(", {name} {port}")),
         Value::Int(port) => Some(format!(", {name} {port}")),
         _ => None,
     };
-    let place: String = ["network-host", "port", "address"].into_iter().filter_map(field).collect();
-    format!("{place}; the bridge does not follow redirects: put the new location into the configuration")
+    ["network-host", "port", "address"].into_iter().filter_map(field).collect()
 }
 
 /// Removes the user name, which is part of the credentials, from the end of a RabbitMQ refusal.

@@ -176,9 +176,10 @@ impl InletTask {
         };
         if let Err(fault) = outcome {
             let InletOptions { route, address: queue, .. } = &self.options;
-            let reason = failure.get_or_init(|| format!("{queue:?}: {fault}"));
+            let reporter = &self.direction.reporter;
+            let reason = failure.get_or_init(|| reporter.report(fault.fault.within(&format!("{queue:?}"))));
             if self.direction.failed(route, reason) {
-                tracing::warn!(event = "inlet_failed", route, queue, reason, "cannot consume from the queue");
+                reporter.inlet_failed(route, queue, reason);
             }
             receiver.take_if(|receiver| !receiver.holds_locks());
         } else {

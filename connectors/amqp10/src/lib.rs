@@ -41,7 +41,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{
-    BrokerEntity, Connector, CredentialSource, Inlet, InletOptions, Outlet, OutletOptions, SharedCredentials, Status,
+    BrokerEntity, Connector, CredentialSource, Fault, Inlet, InletOptions, Outlet, OutletOptions, Reporter,
+    SharedCredentials, Status,
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -67,6 +68,7 @@ pub struct Amqp10Connector {
     settings: Arc<Settings>,
     options: Options,
     credentials: Arc<SharedCredentials>,
+    reporter: Arc<Reporter>,
     publishing: Arc<Direction>,
     consuming: Arc<Direction>,
     inlets: InletTasks,
@@ -85,16 +87,19 @@ impl Amqp10Connector {
         settings.check()?;
         let settings = Arc::new(settings);
         let credentials = Arc::new(SharedCredentials::new(settings.to_credentials()));
+        let reporter = Arc::new(Reporter::new(&settings.name, Arc::clone(&credentials), settings.clock));
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let [publishing, consuming] = ["publishing", "consuming"]
-            .map(|purpose| Direction::new(purpose, &settings, &options, &credentials, &stop, &tasks));
+            .map(|purpose| Direction::new(purpose, &settings, &options, &credentials, &reporter, &stop, &tasks));
         let (inlets, stop) = (InletTasks::default(), stop.drop_guard());
-        Ok(Self { settings, options, credentials, publishing, consuming, inlets, stop, tasks })
+        Ok(Self { settings, options, credentials, reporter, publishing, consuming, inlets, stop, tasks })
     }
 
     async fn ask(&self, questions: Vec<NodeCheck<'_>>, limit: Duration) -> Result<Vec<String>, String> {
         let settings = self.settings.with_credentials(&self.credentials.current());
-        node_checks::ask(&settings, &self.options, questions, limit).await.map_err(|error| error.text)
+        node_checks::ask(&settings, &self.options, &self.reporter, questions, limit)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Waits for the route's backoff to end and for the broker to be connected.
@@ -146,6 +151,10 @@ impl Connector for Amqp10Connector {
 
     fn held_up(&self, route: &str) -> Option<String> {
         self.publishing.held_up(route)
+    }
+
+    fn fault(&self, reason: &str) -> Fault {
+        self.reporter.fault(reason)
     }
 
     fn outlet(&self, options: OutletOptions) -> BoxFuture<'_, Box<dyn Outlet>> {

@@ -4,7 +4,7 @@ mod streams;
 
 use std::time::Duration;
 
-use connector_api::{Address, BrokerUri};
+use connector_api::{Address, BrokerUri, Reporter};
 use tokio::time::timeout;
 
 pub(crate) use self::streams::refuse_stream;
@@ -34,10 +34,11 @@ pub(crate) enum NodeCheck<'a> {
 pub(crate) async fn ask(
     settings: &Settings,
     options: &Options,
+    reporter: &Reporter,
     questions: Vec<NodeCheck<'_>>,
     limit: Duration,
 ) -> Result<Vec<String>, BrokerError> {
-    let uri = find_broker(settings, options, limit).await?;
+    let uri = find_broker(settings, options, reporter, limit).await?;
     let mut sentences = Vec::new();
     for question in questions {
         let asking = async { answer(Connection::open(uri, settings, options, PURPOSE).await?, question).await };
@@ -49,6 +50,7 @@ pub(crate) async fn ask(
 async fn find_broker<'a>(
     settings: &'a Settings,
     options: &Options,
+    reporter: &Reporter,
     limit: Duration,
 ) -> Result<&'a BrokerUri, BrokerError> {
     let (share, mut reasons) = (limit / settings.broker.uris.len() as u32, Vec::new());
@@ -58,7 +60,7 @@ async fn find_broker<'a>(
                 connection.close().await;
                 return Ok(uri);
             }
-            Ok(Err(fault)) => reasons.push(fault.text),
+            Ok(Err(error)) => reasons.push(reporter.report(error.fault)),
             Err(_) => reasons.push(format!("{}: no answer within {} s", uri.endpoint(), share.as_secs_f32())),
         }
     }
@@ -101,7 +103,7 @@ async fn answer(mut connection: Connection, question: NodeCheck<'_>) -> Result<O
             problem
         }
         Err(error) if error.condition.is_empty() => return Err(error),
-        Err(error) => Some(error.text),
+        Err(error) => Some(error.to_string()),
     };
     let verb = if is_source { "receive from" } else { "send to" };
     Ok(problem.map(|problem| format!("can't {verb} {name:?}: {problem}")))

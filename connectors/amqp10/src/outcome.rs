@@ -1,6 +1,6 @@
 //! The meaning of the outcomes with which a broker settles a message.
 
-use connector_api::DeliveryError;
+use connector_api::{DeliveryError, Fault, FaultKind, Reporter};
 use fe2o3_amqp::types::definitions::Error;
 use fe2o3_amqp::types::messaging::DeliveryState;
 use fe2o3_amqp::types::primitives::{Symbol, Value};
@@ -10,32 +10,45 @@ use crate::error::{BrokerError, NOT_FOUND};
 
 impl Dialect {
     /// Maps a delivery state to a settlement; `None` if the state is not terminal.
-    pub(crate) fn outcome(&self, state: &DeliveryState, to: &str) -> Option<Result<(), DeliveryError>> {
+    pub(crate) fn outcome(
+        &self,
+        state: &DeliveryState,
+        to: &str,
+        reporter: &Reporter,
+    ) -> Option<Result<(), DeliveryError>> {
+        let report = |cause: fn(&str) -> String, remedy| {
+            reporter.report(Fault::quoting(to, |to| Fault::new(FaultKind::Other, cause(to), remedy).because(cause(to))))
+        };
         Some(Err(match state {
             DeliveryState::Received(_) => return None,
             DeliveryState::Accepted(_) => return Some(Ok(())),
-            DeliveryState::Released(_) if self.routes_by_bindings => {
-                DeliveryError::Unroutable { reason: format!("no queue is bound to {to:?}") }
-            }
-            DeliveryState::Released(_) | DeliveryState::Modified(_) => {
-                DeliveryError::retry(format!("the broker released the message for {to:?}"))
-            }
+            DeliveryState::Released(_) if self.routes_by_bindings => DeliveryError::Unroutable {
+                reason: report(|to| format!("no queue is bound to {to:?}"), "bind a queue, or correct to.address"),
+            },
+            DeliveryState::Released(_) | DeliveryState::Modified(_) => DeliveryError::retry(report(
+                |to| format!("the broker released the message for {to:?}"),
+                "check the queue, and the broker's log",
+            )),
             DeliveryState::Rejected(rejected) if self.routes_by_bindings && rejected.error.is_none() => {
-                DeliveryError::retry(format!("a destination queue of {to:?} is full or not available"))
+                let remedy = "let its consumers catch up, or raise its limit; start broker nodes that are down";
+                DeliveryError::retry(report(
+                    |to| format!("a destination queue of {to:?} is full or not available"),
+                    remedy,
+                ))
             }
             DeliveryState::Rejected(rejected) => {
                 let fault =
                     BrokerError::told(&format!("the broker rejected the message for {to:?}"), rejected.error.as_ref());
                 let is_generic = fault.condition == "failed";
-                let meant = self.failures.iter().find(|(text, _)| is_generic && fault.text.contains(text));
+                let meant = self.failures.iter().find(|(text, _)| is_generic && fault.text().contains(text));
                 if meant.is_some_and(|(_, condition)| *condition == NOT_FOUND) || (is_generic && self.is_temporary(to))
                 {
-                    DeliveryError::Unroutable { reason: fault.text }
+                    DeliveryError::Unroutable { reason: reporter.report(fault.fault) }
                 } else if meant.is_some() || fault.is_transient() || rejected.error.as_ref().is_some_and(is_unavailable)
                 {
-                    DeliveryError::retry(fault.text)
+                    DeliveryError::retry(reporter.report(fault.fault))
                 } else {
-                    DeliveryError::Refused { reason: fault.text }
+                    DeliveryError::Refused { reason: fault.to_string() }
                 }
             }
         }))

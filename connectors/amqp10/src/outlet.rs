@@ -4,7 +4,7 @@ use std::future::ready;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use connector_api::{DeliveryError, Message, Outlet, Settlement};
+use connector_api::{DeliveryError, Fault, FaultKind, Message, Outlet, Settlement};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
@@ -80,8 +80,9 @@ impl OutletTask {
         };
         self.direction.forget_outlet();
         if let Err(fault) = outcome {
-            let (route, reason) = (self.route.as_str(), failure.get_or_init(|| fault.text.clone()));
-            tracing::warn!(event = "outlet_failed", route, reason, "cannot publish the route's messages");
+            let (route, reporter) = (self.route.as_str(), &self.direction.reporter);
+            let reason = failure.get_or_init(|| reporter.report(fault.fault.clone()));
+            reporter.outlet_failed(route, reason);
             if !sender.is_some_and(|sender| sender.refuse_culprits(&fault)) {
                 self.direction.failed(route, reason);
             }
@@ -97,7 +98,8 @@ impl OutletTask {
             *first = burst;
             let connection = self.direction.connect(&self.route).await?;
             let limit = self.direction.address_limit(&self.route);
-            let sender = slot.insert(Sender::new(connection, self.route.clone(), limit));
+            let sender =
+                slot.insert(Sender::new(connection, self.route.clone(), limit, Arc::clone(&self.direction.reporter)));
             sender.is_replacement = std::mem::replace(&mut is_replacement, true);
             sender.push(std::mem::take(first));
             match self.serve(sender).await {
@@ -115,10 +117,9 @@ impl OutletTask {
         let outcome = if let Ok(outcome) = timeout(LOOKUP_HELD_AFTER, &mut attaching).await {
             outcome
         } else {
-            let reason =
-                "the broker does not answer the lookup of an address; check whether it is low on memory or disk"
-                    .to_owned();
-            self.direction.note_outlet(&self.route, Some(FlowControlReason { reason, concerns_all: false }));
+            let cause = "the broker does not answer the lookup of an address";
+            let fault = Fault::new(FaultKind::Other, cause, "check whether it is low on memory or disk");
+            self.direction.note_outlet(&self.route, Some(FlowControlReason { fault, concerns_all: false }));
             within(LOOKUP_TIMEOUT, attaching).await
         };
         self.direction.note_outlet(&self.route, None);
@@ -160,8 +161,9 @@ impl OutletTask {
                 _ = ticks.tick(), if !is_idle => {
                     sender.pass(TICK);
                     if sender.unanswered > limit {
-                        let seconds = limit.as_secs_f32();
-                        return Err(BrokerError::new(format!("the broker has confirmed nothing for {seconds} s (confirm_timeout)")));
+                        let cause = format!("the broker has confirmed nothing for {} s (confirm_timeout)", limit.as_secs_f32());
+                        let fault = Fault::new(FaultKind::Other, &cause, "check its disk, and the state of the queue");
+                        return Err(fault.because(cause).into());
                     }
                 }
             }

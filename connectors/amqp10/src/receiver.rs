@@ -86,7 +86,7 @@ impl Receiver {
             Err(error)
                 if dialect.addresses == Addresses::RoutingTypes
                     && error.condition == ILLEGAL_STATE
-                    && error.text.contains("queue support") =>
+                    && error.text().contains("queue support") =>
             {
                 return Err(dialect.topic_as_source());
             }
@@ -322,7 +322,7 @@ impl Receiver {
             backout.start(id);
             return Ok(());
         }
-        let description = BrokerError::new(reason.unwrap_or("see the log of mqbridge")).text;
+        let description = crate::error::one_line(reason.unwrap_or("see the log of mqbridge"));
         // Service Bus copies these two entries to the dead letter. With any other condition it delivers the message again.
         let info = Fields::from_iter([
             ("DeadLetterReason".into(), Value::String("RefusedByMqbridge".to_owned())),

@@ -1,7 +1,7 @@
 //! The protocol header exchange and the SASL login (AMQP 1.0, 5.3).
 
 use bytes::BytesMut;
-use connector_api::{BrokerUri, Mechanism};
+use connector_api::{BrokerUri, FaultKind, Mechanism};
 use fe2o3_amqp::frames::sasl::{Frame, FrameCodec};
 use fe2o3_amqp::types::sasl::{SaslCode, SaslInit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -31,17 +31,18 @@ pub(crate) async fn log_in(
         }
         _ => ("ANONYMOUS", String::new(), "set user and password"),
     };
-    exchange_headers(stream, SASL_HEADER).await.map_err(|fault| {
-        let hint = if uri.is_tls() { "and that the broker accepts tls.cert_file" } else { "without TLS" };
-        BrokerError::new(format!("{fault}; check that this port serves AMQP 1.0 {hint}"))
+    exchange_headers(stream, SASL_HEADER).await.map_err(|error| {
+        error.fault.or_remedy(if uri.is_tls() {
+            "check that this port serves AMQP 1.0 and that the broker accepts tls.cert_file"
+        } else {
+            "write amqps:// if this port expects TLS; otherwise check that it serves AMQP 1.0"
+        })
     })?;
     let Frame::Mechanisms(offer) = read(stream).await? else { return Err(malformed("no SASL mechanisms")) };
     let offered: Vec<_> = offer.sasl_server_mechanisms.0.into_iter().map(|name| name.0).collect();
     if offered.iter().all(|name| name != mechanism) {
-        let offered = offered.join(", ");
-        return Err(BrokerError::new(format!(
-            "the broker offers the SASL mechanisms {offered}, not {mechanism}; {remedy}"
-        )));
+        let cause = format!("the broker offers the SASL mechanisms {}, not {mechanism}", offered.join(", "));
+        return Err(BrokerError::with_remedy(FaultKind::Connection, cause, remedy));
     }
     let is_policy = mechanism == "PLAIN" && offered.iter().any(|name| name == "MSSBCBS");
     let remedy = if is_policy { "check the name and the key of the shared access policy" } else { remedy };
@@ -53,11 +54,13 @@ pub(crate) async fn log_in(
     match read(stream).await {
         Ok(Frame::Outcome(outcome)) => match outcome.code {
             SaslCode::Ok => exchange_headers(stream, AMQP_HEADER).await.map(|()| offered),
-            SaslCode::Auth => Err(BrokerError::new(format!("the broker refuses the login; {remedy}"))),
-            _ => Err(BrokerError::new("the broker can't check the login; see its log")),
+            SaslCode::Auth => Err(BrokerError::with_remedy(FaultKind::Login, "the broker refuses the login", remedy)),
+            _ => {
+                Err(BrokerError::with_remedy(FaultKind::Connection, "the broker can't check the login", "see its log"))
+            }
         },
         Ok(_) => Err(malformed("no SASL outcome")),
-        Err(fault) => Err(BrokerError::new(format!("{fault} during the login; {remedy}"))),
+        Err(error) => Err(BrokerError::with_remedy(FaultKind::Login, format!("{error} during the login"), remedy)),
     }
 }
 
@@ -67,10 +70,14 @@ async fn exchange_headers(stream: &mut Stream, ours: [u8; 8]) -> Result<(), Brok
     stream.read_exact(&mut theirs).await?;
     match &theirs {
         _ if theirs == ours => Ok(()),
-        b"AMQP\0\0\x09\x01" => {
-            Err(BrokerError::new("the broker answers in AMQP 0-9-1, which needs type = \"amqp091\""))
+        b"AMQP\0\0\x09\x01" => Err(BrokerError::with_remedy(
+            FaultKind::Connection,
+            "the broker answers in AMQP 0-9-1",
+            "set type = \"amqp091\"",
+        )),
+        &AMQP_HEADER => {
+            Err(BrokerError::with_remedy(FaultKind::Connection, "the broker has SASL disabled", "enable it there"))
         }
-        &AMQP_HEADER => Err(BrokerError::new("the broker has SASL disabled")),
         _ => Err(BrokerError::new("the peer answered with another protocol")),
     }
 }

@@ -3,10 +3,11 @@
 mod links;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::{DeliveryError, Message};
+use connector_api::{DeliveryError, Fault, FaultKind, Message, Reporter};
 use fe2o3_amqp::frames::amqp::FrameBody;
 use fe2o3_amqp::types::definitions::Role;
 use fe2o3_amqp::types::messaging::DeliveryState;
@@ -60,6 +61,7 @@ pub(crate) struct Sender {
     /// a time and none after a rejection, because RabbitMQ can reject the first of a session and accept the next.
     pub(crate) is_replacement: bool,
     route: String,
+    reporter: Arc<Reporter>,
     address_limit: Option<AddressLimit>,
     /// The links, by local handle.
     links: BTreeMap<u32, Link>,
@@ -73,7 +75,12 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    pub(crate) const fn new(connection: Connection, route: String, address_limit: Option<AddressLimit>) -> Self {
+    pub(crate) const fn new(
+        connection: Connection,
+        route: String,
+        address_limit: Option<AddressLimit>,
+        reporter: Arc<Reporter>,
+    ) -> Self {
         Self {
             connection,
             unanswered: Duration::ZERO,
@@ -81,6 +88,7 @@ impl Sender {
             has_succeeded: false,
             is_replacement: false,
             route,
+            reporter,
             address_limit,
             links: BTreeMap::new(),
             waiting: VecDeque::new(),
@@ -159,15 +167,21 @@ impl Sender {
     /// Returns the flow control that blocks sending, if the sender is not waiting for a reply instead.
     pub(crate) fn hold(&self) -> Option<FlowControlReason> {
         if self.connection.session.window == 0 && (self.partial.is_some() || !self.waiting.is_empty()) {
-            let reason =
-                "the broker has closed the session window; check whether it is low on memory or disk".to_owned();
-            return Some(FlowControlReason { reason, concerns_all: true });
+            let cause = "the broker has closed the session window";
+            let fault = Fault::new(FaultKind::Other, cause, "check whether it is low on memory or disk");
+            return Some(FlowControlReason { fault, concerns_all: true });
         }
         let (next, _) = self.waiting.front()?;
         let owes_nothing =
             self.unsettled.is_empty() && self.links.values().all(|link| link.phase == LinkPhase::Attached);
-        let reason = format!("the broker gives no credit for {:?}; check whether the queue is full", next.to);
-        owes_nothing.then_some(FlowControlReason { reason, concerns_all: false })
+        let no_credit = |to: &str| {
+            Fault::new(
+                FaultKind::Other,
+                format!("the broker gives no credit for {to:?}"),
+                "check whether the queue is full",
+            )
+        };
+        owes_nothing.then(|| FlowControlReason { fault: Fault::quoting(&next.to, no_credit), concerns_all: false })
     }
 
     pub(crate) fn pass(&mut self, time: Duration) {
@@ -218,7 +232,7 @@ impl Sender {
         Disposition { first, last, settled, state, .. }: Disposition,
     ) -> Result<(), BrokerError> {
         let (last, dialect) = (last.unwrap_or(first), self.connection.dialect);
-        let state = state.filter(|state| dialect.outcome(state, "").is_some());
+        let state = state.filter(|state| !matches!(state, DeliveryState::Received(_)));
         if state.is_none() && !settled {
             return Ok(());
         }
@@ -236,7 +250,7 @@ impl Sender {
         let ranges = if first <= last { [Some(first..=last), None] } else { [Some(first..=u32::MAX), Some(0..=last)] };
         for range in ranges.into_iter().flatten() {
             for (_, ticket) in self.unsettled.extract_if(range, |_, _| true) {
-                let outcome = state.as_ref().and_then(|state| dialect.outcome(state, &ticket.to));
+                let outcome = state.as_ref().and_then(|state| dialect.outcome(state, &ticket.to, &self.reporter));
                 let outcome = outcome
                     .unwrap_or_else(|| Err(DeliveryError::retry("the broker settled the message without an outcome")));
                 if is_too_large {
@@ -248,7 +262,7 @@ impl Sender {
                     && self.is_replacement
                     && !self.has_succeeded
                 {
-                    return Err(BrokerError::new(reason.clone()));
+                    return Err(self.reporter.fault(reason).into());
                 }
                 ticket.settle(outcome);
             }
@@ -267,7 +281,7 @@ impl Sender {
             && let Some(ticket) = largest.and_then(|id| self.unsettled.remove(&id))
         {
             self.too_large = ticket.size;
-            ticket.settle(Err(DeliveryError::Refused { reason: fault.text.clone() }));
+            ticket.settle(Err(DeliveryError::Refused { reason: fault.to_string() }));
         }
     }
 
@@ -275,7 +289,7 @@ impl Sender {
     pub(crate) fn refuse_culprits(self, fault: &BrokerError) -> bool {
         let mut found = fault.condition == TOO_LARGE && self.too_large > 0;
         for ticket in self.unsettled.into_values().filter(|ticket| forbids_topic(fault, &ticket.to)) {
-            ticket.settle(Err(DeliveryError::Refused { reason: fault.text.clone() }));
+            ticket.settle(Err(DeliveryError::Refused { reason: fault.to_string() }));
             found = true;
         }
         found
@@ -283,6 +297,6 @@ impl Sender {
 }
 
 pub(crate) fn log_idle(route: &str, fault: &BrokerError) {
-    let reason = fault.text.as_str();
+    let reason = fault.text();
     tracing::info!(event = "link_closed", route, reason, "an idle link was closed; it is reopened when needed");
 }

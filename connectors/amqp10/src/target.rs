@@ -38,7 +38,7 @@ pub(crate) async fn attach(
             let hazard = management.hazard(node.address).await?;
             management.close()?;
             if let Some(reason) = hazard {
-                return Ok(TargetLink::Unroutable(BrokerError::new(reason).text));
+                return Ok(TargetLink::Unroutable(crate::error::one_line(&reason)));
             }
         }
         match connection.attach(link::receiver_from(probe, browser(node))).await {

@@ -1,5 +1,5 @@
-use connector_api::TlsFiles;
-use mqbridge_tls::TlsStream;
+use connector_api::{Fault, FaultKind, TlsFiles};
+use mqbridge_tls::{Advice, TlsStream};
 use tokio::net::TcpStream;
 
 use crate::error::BrokerError;
@@ -11,11 +11,14 @@ pub(crate) async fn secure(
     files: TlsFiles,
 ) -> Result<TlsStream<TcpStream>, BrokerError> {
     let load = move || mqbridge_tls::client_config(files.ca_file.as_deref(), files.identity());
-    let config = tokio::task::spawn_blocking(load).await.map_err(failed)?;
-    let config = config.map_err(|error| BrokerError::new(error.to_string()))?;
-    mqbridge_tls::handshake(stream, host, config).await.map_err(failed)
-}
-
-fn failed(error: impl std::error::Error) -> BrokerError {
-    BrokerError::new(format!("TLS failed: {error}; check tls.ca_file, the host name in the URI, and the port"))
+    let config = tokio::task::spawn_blocking(load).await.map_err(|error| BrokerError::new(error.to_string()))?;
+    let config = config.map_err(|error| {
+        let Advice { cause, remedy, .. } = Advice::of_files(&error, "tls");
+        Fault::new(FaultKind::Connection, cause, remedy).because(error)
+    })?;
+    mqbridge_tls::handshake(stream, host, config).await.map_err(|error| {
+        let Advice { cause, remedy, .. } = Advice::of_handshake(&error, "the broker", "tls");
+        let reason = format!("TLS failed: {cause}; {remedy} ({error})");
+        Fault::new(FaultKind::Connection, cause, remedy).because(reason).into()
+    })
 }

@@ -4,8 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::Secret;
+use connector_api::{Fault, FaultKind, Secret};
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -24,6 +25,11 @@ pub trait TokenSource: Send + Sync + fmt::Debug {
     /// remaining lifetime or five minutes have passed, so the source should cache. The error is logged, and must not
     /// contain a secret.
     fn token(&self) -> BoxFuture<'_, Result<AccessToken, String>>;
+
+    /// Like [`token`](Self::token), for a source that knows the remedy of its errors. The connector calls this method.
+    fn token_or_fault(&self) -> BoxFuture<'_, Result<AccessToken, Fault>> {
+        self.token().map_err(|reason| Fault::plain(FaultKind::Connection, reason)).boxed()
+    }
 }
 
 /// A token and its expiry.
@@ -58,13 +64,13 @@ pub(crate) struct RenewedToken {
     clock: fn() -> i64,
     current: AccessToken,
     /// A separate task, so that the source makes progress while the connection is busy.
-    next: AbortOnDropHandle<Result<AccessToken, String>>,
+    next: AbortOnDropHandle<Result<AccessToken, Fault>>,
     has_failed: bool,
 }
 
 impl RenewedToken {
     pub(crate) async fn fetch(source: &Arc<dyn TokenSource>, settings: &Settings) -> Result<Self, BrokerError> {
-        let current = fetch(source.as_ref()).await.map_err(BrokerError::new)?;
+        let current = fetch(source.as_ref()).await?;
         let next = fetch_after(source, interval(&current, settings.clock, MAX_INTERVAL));
         let (connector, source) = (settings.name.clone(), Arc::clone(source));
         Ok(Self { connector, source, clock: settings.clock, current, next, has_failed: false })
@@ -88,7 +94,10 @@ impl RenewedToken {
 
     /// Waits until the source has been asked again. Returns whether the token has changed. Cancel safe.
     pub(crate) async fn renewed(&mut self) -> bool {
-        match (&mut self.next).await.unwrap_or_else(|_| Err("the token source failed".to_owned())) {
+        match (&mut self.next)
+            .await
+            .unwrap_or_else(|_| Err(Fault::plain(FaultKind::Connection, "the token source failed")))
+        {
             Ok(token) => {
                 let has_changed = token.secret != self.current.secret;
                 self.has_failed &= !has_changed;
@@ -96,8 +105,8 @@ impl RenewedToken {
                 self.next = fetch_after(&self.source, interval(&self.current, self.clock, MAX_INTERVAL));
                 has_changed
             }
-            Err(reason) => {
-                self.report_failure(&reason);
+            Err(fault) => {
+                self.report_failure(&fault.into());
                 self.retry_soon();
                 false
             }
@@ -109,16 +118,17 @@ impl RenewedToken {
     }
 
     /// Logs the first failure since the token last changed.
-    pub(crate) fn report_failure(&mut self, reason: &str) {
+    pub(crate) fn report_failure(&mut self, error: &BrokerError) {
         if !std::mem::replace(&mut self.has_failed, true) {
-            let (connector, reason) = (&self.connector, BrokerError::new(reason).text);
+            let (connector, reason) = (&self.connector, error.text());
             let expires_in_s = self.current.expires_at.saturating_sub((self.clock)()).max(0) / 1000;
             tracing::warn!(
                 event = "token_renewal_failed",
                 connector,
                 expires_in_s,
                 reason,
-                "cannot renew the access token; retrying"
+                "cannot renew the access token: {}",
+                error.fault.reveal()
             );
         }
     }
@@ -129,7 +139,7 @@ fn interval(token: &AccessToken, clock: fn() -> i64, longest: Duration) -> Durat
     Duration::from_millis(remaining / 2).clamp(MIN_INTERVAL, longest)
 }
 
-fn fetch_after(source: &Arc<dyn TokenSource>, delay: Duration) -> AbortOnDropHandle<Result<AccessToken, String>> {
+fn fetch_after(source: &Arc<dyn TokenSource>, delay: Duration) -> AbortOnDropHandle<Result<AccessToken, Fault>> {
     let source = Arc::clone(source);
     AbortOnDropHandle::new(tokio::spawn(async move {
         sleep(delay).await;
@@ -137,7 +147,7 @@ fn fetch_after(source: &Arc<dyn TokenSource>, delay: Duration) -> AbortOnDropHan
     }))
 }
 
-async fn fetch(source: &dyn TokenSource) -> Result<AccessToken, String> {
-    let seconds = FETCH_TIMEOUT.as_secs();
-    timeout(FETCH_TIMEOUT, source.token()).await.unwrap_or_else(|_| Err(format!("no access token within {seconds} s")))
+async fn fetch(source: &dyn TokenSource) -> Result<AccessToken, Fault> {
+    let late = |_| Fault::plain(FaultKind::Connection, format!("no access token within {} s", FETCH_TIMEOUT.as_secs()));
+    timeout(FETCH_TIMEOUT, source.token_or_fault()).await.map_err(late)?
 }

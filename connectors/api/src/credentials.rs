@@ -4,12 +4,13 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::reconnect::{self, FailedAttempt};
-use crate::{BrokerUri, Secret};
+use crate::{BrokerUri, Fault, FaultKind, Secret};
 
 /// Timeout for reading the credentials; a file on a network volume may block indefinitely.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,6 +59,19 @@ pub enum ReloadError {
     /// The source panicked, or the runtime is shutting down.
     #[error("{KEPT}: {0}")]
     Aborted(#[from] tokio::task::JoinError),
+}
+
+impl ReloadError {
+    /// Adds this error to the fault of an attempt that has used the previous credentials.
+    pub fn added_to(&self, fault: Fault) -> Fault {
+        let is_refused = fault.kind() == FaultKind::Login;
+        fault.edit(|it| {
+            it.reason = format!("{}; {self}", it.reason);
+            if is_refused {
+                it.remedy = Some(format!("correct the file of the login; {self}"));
+            }
+        })
+    }
 }
 
 /// The credentials that all connections of one connector share.
@@ -118,34 +132,44 @@ impl SharedCredentials {
         E: ToString,
         F: Future<Output = Result<C, E>>,
     {
+        let open = |uri, credentials| open(uri, credentials).map_err(|error| Fault::unclassified(&error.to_string()));
+        let report = |number, fault: Fault, is_news| {
+            report(FailedAttempt { number, reason: fault.reveal().reason.clone(), is_news });
+        };
+        self.try_in_turn(failures, open, report).await
+    }
+
+    /// `report` gets the number of each failed attempt, its fault, and whether that differs from the node's last one.
+    pub(crate) async fn try_in_turn<C, F: Future<Output = Result<C, Fault>>>(
+        &self,
+        failures: &mut u32,
+        open: impl Fn(BrokerUri, Arc<Credentials>) -> F,
+        mut report: impl FnMut(u32, Fault, bool),
+    ) -> C {
         let (mut reported, mut number) = (Vec::new(), 0_u32);
         loop {
             if *failures > 0 {
                 sleep(reconnect::delay(*failures)).await;
             }
-            let mut reload_error =
-                if number > 0 { self.reload().await.err().map(|error| error.to_string()) } else { None };
+            let mut reload_error = if number > 0 { self.reload().await.err() } else { None };
             let credentials = self.current();
             reported.resize(credentials.uris.len(), None);
             for (index, (uri, reported)) in credentials.uris.iter().zip(&mut reported).enumerate() {
                 if index > 0 {
-                    reload_error = self.reload().await.err().map(|error| error.to_string());
+                    reload_error = self.reload().await.err();
                     // Don't try an outdated password on the remaining nodes.
                     if self.current() != credentials {
                         break;
                     }
                 }
-                let error = match open(uri.clone(), Arc::clone(&credentials)).await {
-                    Ok(connection) => return connection,
-                    Err(error) => error.to_string(),
-                };
-                let reason = match &reload_error {
-                    Some(why) => format!("{error}; {why}"),
-                    None => error,
+                let fault = match (open(uri.clone(), Arc::clone(&credentials)).await, &reload_error) {
+                    (Ok(connection), _) => return connection,
+                    (Err(fault), Some(error)) => error.added_to(fault),
+                    (Err(fault), None) => fault,
                 };
                 number = number.saturating_add(1);
-                let is_news = reported.replace(reason.clone()).as_ref() != Some(&reason);
-                report(FailedAttempt { number, reason, is_news });
+                let is_news = reported.replace(fault.clone()).as_ref() != Some(&fault);
+                report(number, fault, is_news);
             }
             *failures = failures.saturating_add(1);
         }

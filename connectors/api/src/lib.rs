@@ -8,17 +8,21 @@
 //! checks any connector against this contract; `connectors/README.md` explains how to write one.
 //!
 //! Connectors share their URI type ([`BrokerUri`]), their settings ([`BrokerConfig`]) and their retry policy
-//! ([`reconnect`]). [`SharedCredentials`] lets them pick up a rotated password.
+//! ([`reconnect`]). [`SharedCredentials`] lets them pick up a rotated password, and a [`Reporter`] logs their
+//! connection events and remembers each [`Fault`].
 
 mod broker;
 mod compat;
 pub mod conformance;
 mod credentials;
+mod fault;
 mod incoming;
 pub mod memory;
 mod message;
 pub mod reconnect;
+mod reporter;
 mod secret;
+mod token;
 mod topology;
 mod uri;
 
@@ -33,8 +37,10 @@ use tokio::sync::watch;
 
 pub use broker::{BrokerConfig, ClientCertificate, TlsFiles};
 pub use credentials::{CredentialSource, Credentials, ReloadError, SharedCredentials};
+pub use fault::{Description, Fault, FaultKind};
 pub use incoming::{Delivery, Disposition, IncomingMessage, MAX_DEPTH, MAX_VALUES, Receipt};
 pub use message::{Address, Body, GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_PRIORITY, Value};
+pub use reporter::Reporter;
 pub use secret::Secret;
 pub use topology::QueueDeclaration;
 pub use uri::{BrokerUri, Mechanism, UriError};
@@ -97,6 +103,12 @@ pub trait Connector: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Returns the fault behind a reason that this connector has just reported in a [`Status`], an error or
+    /// [`held_up`](Self::held_up). Those carry only text. By default nothing is known about it.
+    fn fault(&self, reason: &str) -> Fault {
+        Fault::unclassified(reason)
+    }
+
     /// Opens an outlet, waiting while the broker is unreachable; never resolves after [`close`](Self::close). Backs off
     /// when outlets of the same route fail repeatedly without a successful settlement, so the caller can reopen
     /// immediately. Starts the connection like [`status`](Self::status). Cancel safe.
@@ -146,7 +158,8 @@ pub trait Connector: Send + Sync + fmt::Debug {
     fn probe(&self, timeout: Duration) -> BoxFuture<'_, Result<(), String>>;
 
     /// Connects like [`probe`](Self::probe) and checks that the exchanges and queues exist, without declaring them.
-    /// Returns a description of each missing or unusable one, in order. Fails like `probe`.
+    /// Returns a description of each missing or unusable one, in order. The [fault](Self::fault) behind that of a missing
+    /// one may have the entity as its subject. Fails like `probe`.
     fn missing<'a>(
         &'a self,
         wanted: &'a [BrokerEntity],

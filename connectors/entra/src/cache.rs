@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use connector_amqp10::AccessToken;
+use connector_api::Fault;
 
 /// The least time between requests. Connections that waited for a request share its result, even a failure.
 const LEAST_PAUSE: Duration = Duration::from_secs(1);
@@ -13,14 +14,14 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(2);
 #[derive(Default)]
 pub(crate) struct TokenCache {
     token: Option<AccessToken>,
-    failure: Option<String>,
+    failure: Option<Fault>,
     /// No request is made in this period. It has a start, so that setting the clock back does not extend it.
     pause: Range<i64>,
 }
 
 impl TokenCache {
     /// Returns `None` if a request is due.
-    pub(crate) fn answer(&self, now: i64) -> Option<Result<AccessToken, String>> {
+    pub(crate) fn answer(&self, now: i64) -> Option<Result<AccessToken, Fault>> {
         self.pause.contains(&now).then(|| self.valid(now).map(Ok).or_else(|| self.failure.clone().map(Err)))?
     }
 
@@ -31,12 +32,7 @@ impl TokenCache {
     }
 
     /// Returns the previous token if it is still valid.
-    pub(crate) fn store_failure(
-        &mut self,
-        why: String,
-        retry_after: Option<Duration>,
-        now: i64,
-    ) -> Option<AccessToken> {
+    pub(crate) fn store_failure(&mut self, why: Fault, retry_after: Option<Duration>, now: i64) -> Option<AccessToken> {
         let pause = retry_after.unwrap_or_default().clamp(LEAST_PAUSE, LONGEST_PAUSE);
         self.failure = Some(why);
         self.pause = now..now.saturating_add(milliseconds(pause));
@@ -77,8 +73,8 @@ mod tests {
     fn a_failure_shows_only_when_the_previous_token_has_expired() {
         let (mut cache, token) = with_token_for_an_hour();
         let end = token.expires_at();
-        assert_eq!(cache.store_failure("down".to_owned(), None, end - 500), Some(token.clone()));
-        let expected = [Some(Ok(token)), Some(Err("down".to_owned())), None];
+        assert_eq!(cache.store_failure(Fault::unclassified("down"), None, end - 500), Some(token.clone()));
+        let expected = [Some(Ok(token)), Some(Err(Fault::unclassified("down"))), None];
         assert_eq!([end - 1, end, end + 500].map(|now| cache.answer(now)), expected);
     }
 
@@ -86,7 +82,7 @@ mod tests {
     fn retry_after_is_honoured_up_to_a_limit() {
         for (seconds, pause) in [(0, 1000), (30, 30_000), (u64::MAX, 2 * MINUTE)] {
             let mut cache = TokenCache::default();
-            cache.store_failure("throttled".to_owned(), Some(Duration::from_secs(seconds)), 0);
+            cache.store_failure(Fault::unclassified("throttled"), Some(Duration::from_secs(seconds)), 0);
             assert!(cache.answer(pause - 1).is_some() && cache.answer(pause).is_none(), "{seconds}");
         }
     }

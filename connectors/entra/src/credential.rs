@@ -13,6 +13,7 @@ use azure_identity::{
 };
 use connector_amqp10::AccessToken;
 use connector_api::Secret;
+use mqbridge_tls::Advice;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use url::Url;
@@ -94,10 +95,14 @@ impl Credential {
         let reading = Arc::clone(&self.reading).lock_owned().await;
         let read = spawn_blocking(move || {
             let _reading = reading;
-            let tls = mqbridge_tls::client_config(ca_file.as_deref(), None);
-            Ok((source()?, tls.map_err(|error| error.to_string().replace("tls.ca_file", "entra.ca_file"))?))
+            let tls = mqbridge_tls::client_config(ca_file.as_deref(), None).map_err(|error| {
+                let Advice { cause, remedy, .. } = Advice::of_files(&error, "entra");
+                TokenError::new(cause, remedy)
+            });
+            Ok::<_, TokenError>((source().map_err(|why| TokenError::new(why, "correct the file"))?, tls?))
         });
-        let (secret, tls) = read.await.unwrap_or_else(|error| Err(error.to_string())).map_err(TokenError::File)?;
+        let (secret, tls) =
+            read.await.map_err(|error| TokenError::new(error.to_string(), "wait for the next attempt"))??;
         let mut cloud = CustomConfiguration::default();
         cloud.authority_host.clone_from(&application.authority_host);
         let options = client_options(Client { destination: self.destination.clone(), tls: Some(tls) });

@@ -22,31 +22,23 @@ pub enum SettingsError {
     ManagedIdentity(String),
 }
 
-/// Why a request gave no token. The messages follow the name of the issuer.
+/// Why a request gave no token.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum TokenError {
-    #[error("{0}")]
-    File(String),
-    #[error("{0}; {1}")]
-    Network(String, &'static str),
-    #[error("no answer within {0:?}; {1}")]
-    TimedOut(Duration, &'static str),
-    #[error("{cause}; {remedy}")]
-    Refused { cause: String, remedy: &'static str, retry_after: Option<Duration> },
-    #[error("the answer is not a token; check the host's name, and whether a proxy answers in its place")]
-    Malformed,
-    #[error("the new token has already expired; check this machine's clock")]
-    Expired,
-    #[error("{0}")]
-    Library(String),
+#[error("{cause}; {remedy}")]
+pub(crate) struct TokenError {
+    /// Worded to follow the name of the issuer.
+    pub(crate) cause: String,
+    pub(crate) remedy: String,
+    pub(crate) retry_after: Option<Duration>,
 }
 
 impl TokenError {
-    pub(crate) const fn retry_after(&self) -> Option<Duration> {
-        match self {
-            Self::Refused { retry_after, .. } => *retry_after,
-            _ => None,
-        }
+    pub(crate) fn new(cause: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { cause: cause.into(), remedy: remedy.into(), retry_after: None }
+    }
+
+    pub(crate) fn malformed() -> Self {
+        Self::new("the answer is not a token", "check the host's name, and whether a proxy answers in its place")
     }
 }
 
@@ -57,9 +49,9 @@ impl From<azure_core::Error> for TokenError {
         }
         // A parser's message may quote the answer.
         if causes(&error).any(<dyn Error>::is::<serde_json::Error>) {
-            return Self::Malformed;
+            return Self::malformed();
         }
-        Self::Library(error.to_string().lines().next().unwrap_or_default().to_owned())
+        Self::new(error.to_string().lines().next().unwrap_or_default(), "check the keys in entra")
     }
 }
 

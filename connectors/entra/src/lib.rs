@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_amqp10::{AccessToken, TokenSource};
+use connector_api::{Fault, FaultKind};
 use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -49,44 +50,52 @@ impl EntraTokens {
 
 impl TokenSource for EntraTokens {
     fn token(&self) -> BoxFuture<'_, Result<AccessToken, String>> {
+        Box::pin(async { self.token_or_fault().await.map_err(|fault| fault.reveal().reason.clone()) })
+    }
+
+    fn token_or_fault(&self) -> BoxFuture<'_, Result<AccessToken, Fault>> {
         // A task, so that the request survives its caller: other connections may be waiting for the result.
-        Box::pin(async { tokio::spawn(Arc::clone(&self.0).token()).await.map_err(|error| error.to_string())? })
+        let request = async { tokio::spawn(Arc::clone(&self.0).token()).await };
+        Box::pin(async { request.await.map_err(|error| Fault::plain(FaultKind::Connection, error.to_string()))? })
     }
 }
 
 impl Shared {
-    async fn token(self: Arc<Self>) -> Result<AccessToken, String> {
+    async fn token(self: Arc<Self>) -> Result<AccessToken, Fault> {
         let mut cache = self.cache.lock().await;
         if let Some(answer) = cache.answer((self.clock)()) {
             return answer;
         }
-        let error = match self.request().await {
+        let TokenError { cause, remedy, retry_after } = match self.request().await {
             Ok(token) => {
                 cache.store(token.clone(), (self.clock)());
                 return Ok(token);
             }
             Err(error) => error,
         };
-        let reason = format!("no token from {}: {error}", self.credential.issuer());
+        let fault =
+            Fault::new(FaultKind::Connection, format!("no token from {}: {cause}", self.credential.issuer()), remedy);
         let now = (self.clock)();
-        let Some(token) = cache.store_failure(reason.clone(), error.retry_after(), now) else { return Err(reason) };
+        let Some(token) = cache.store_failure(fault.clone(), retry_after, now) else { return Err(fault) };
         // New connections can still use the previous token, so the connector does not learn of the failure.
         tracing::warn!(
             event = "token_renewal_failed",
             connector = self.connector,
             expires_in_s = (token.expires_at() - now) / 1000,
-            reason,
-            "cannot renew the access token; retrying"
+            reason = fault.reveal().reason,
+            "cannot renew the access token: {}",
+            fault.reveal()
         );
         Ok(token)
     }
 
     async fn request(&self) -> Result<AccessToken, TokenError> {
         let requested = timeout(REQUEST_TIMEOUT, self.credential.request()).await;
-        let token =
-            requested.map_err(|_| TokenError::TimedOut(REQUEST_TIMEOUT, self.credential.network_remedy()))??;
+        let token = requested.map_err(|_| {
+            TokenError::new(format!("no answer within {REQUEST_TIMEOUT:?}"), self.credential.network_remedy())
+        })??;
         if token.expires_at() <= (self.clock)() {
-            return Err(TokenError::Expired);
+            return Err(TokenError::new("the new token has already expired", "check this machine's clock"));
         }
         Ok(token)
     }

@@ -35,7 +35,7 @@ pub(crate) fn check(
             }
             Destination::MetadataService { .. } => json["expires_on"].is_string(),
         };
-        return if has_token && has_expiry { Ok(answer.into_body()) } else { Err(TokenError::Malformed) };
+        return if has_token && has_expiry { Ok(answer.into_body()) } else { Err(TokenError::malformed()) };
     }
     // App Service has `message`.
     let cause = match json["error_description"].as_str().or(json["message"].as_str()) {
@@ -44,7 +44,7 @@ pub(crate) fn check(
     };
     let seconds = answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
     let remedy = remedy(json["error_codes"][0].as_u64(), status, destination);
-    Err(TokenError::Refused { cause, remedy, retry_after: seconds.map(Duration::from_secs) })
+    Err(TokenError { retry_after: seconds.map(Duration::from_secs), ..TokenError::new(cause, remedy) })
 }
 
 /// The codes are those of "Microsoft Entra authentication and authorization error codes".

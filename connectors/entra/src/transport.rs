@@ -12,7 +12,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use mqbridge_http::{BoxError, exchange};
-use mqbridge_tls::ClientConfig;
+use mqbridge_tls::{Advice, ClientConfig};
 use tokio::net::TcpStream;
 use tower_service::Service;
 use url::{Position, Url};
@@ -78,10 +78,10 @@ impl HttpClient for Client {
 
 impl Client {
     async fn send(&self, request: &Request) -> Result<Response<Bytes>, TokenError> {
-        let failed = |error: BoxError, remedy| {
-            TokenError::Network(causes(&*error).map(ToString::to_string).collect::<Vec<_>>().join(": "), remedy)
+        let unreachable = |error: BoxError| {
+            let cause = causes(&*error).map(ToString::to_string).collect::<Vec<_>>().join(": ");
+            TokenError::new(cause, self.destination.network_remedy())
         };
-        let unreachable = |error| failed(error, self.destination.network_remedy());
         let host = match &self.destination {
             Destination::MetadataService { host: Some(host) } => host,
             _ => request.url(),
@@ -91,7 +91,11 @@ impl Client {
         let Some(tls) = &self.tls else { return exchange(socket, message, MAX_RESPONSE).await.map_err(unreachable) };
         let name = host.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let stream = mqbridge_tls::handshake(socket, name, Arc::clone(tls)).await.map_err(|error| {
-            failed(format!("TLS failed: {error}").into(), "if a proxy inspects TLS, set entra.ca_file to its CA")
+            let Advice { cause, .. } = Advice::of_handshake(&error, name, "entra");
+            TokenError::new(
+                format!("TLS failed: {cause} ({error})"),
+                "if a proxy inspects TLS, set entra.ca_file to its CA",
+            )
         })?;
         exchange(stream, message, MAX_RESPONSE).await.map_err(unreachable)
     }

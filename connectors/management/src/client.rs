@@ -2,15 +2,15 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
-use connector_api::{Secret, TlsFiles};
+use connector_api::{Fault, FaultKind, Secret, TlsFiles};
 use mqbridge_http::header::{ACCEPT, AUTHORIZATION, HOST};
 use mqbridge_http::{BoxError, Request, Response, StatusCode, exchange};
-use mqbridge_tls::ClientConfig;
+use mqbridge_tls::{Advice, ClientConfig};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
@@ -91,6 +91,8 @@ pub struct Client {
     virtual_host: String,
     login: Login,
     tls: Option<Arc<ClientConfig>>,
+    /// For the last failure of TLS. The released error has only its text.
+    advice: Mutex<Option<Advice>>,
 }
 
 impl Client {
@@ -98,7 +100,7 @@ impl Client {
     pub fn new(url: ApiUrl, virtual_host: &str, login: Login, files: &TlsFiles) -> Result<Self, ReadError> {
         let tls = url.is_tls().then(|| mqbridge_tls::client_config(files.ca_file.as_deref(), files.identity()));
         let tls = tls.transpose().map_err(|error| ReadError::Tls(error.to_string()))?;
-        Ok(Self { url, virtual_host: virtual_host.to_owned(), login, tls })
+        Ok(Self { url, virtual_host: virtual_host.to_owned(), login, tls, advice: Mutex::default() })
     }
 
     /// Reads the topology within `timeout`. That takes seven requests, and one more for each further 500 queues or
@@ -107,6 +109,17 @@ impl Client {
         let responses =
             tokio::time::timeout(timeout, self.responses()).await.map_err(|_| ReadError::Timeout(timeout))??;
         off_thread(move || Ok(Topology::from(responses))).await
+    }
+
+    /// Returns the fault behind the last error of [`read`](Self::read).
+    pub fn fault(&self, error: &ReadError) -> Fault {
+        match (error, self.advice.lock().unwrap_or_else(PoisonError::into_inner).clone()) {
+            (ReadError::Tls(_), Some(Advice { cause, remedy, .. })) => {
+                Fault::new(FaultKind::Connection, format!("TLS failed: {cause}"), remedy)
+            }
+            (ReadError::Refused(_), _) => Fault::new(FaultKind::Login, error.to_string(), error.remedy()),
+            _ => Fault::new(FaultKind::Connection, error.to_string(), error.remedy()),
+        }
     }
 
     async fn responses(&self) -> Result<Responses, ReadError> {
@@ -197,10 +210,12 @@ impl Client {
         let socket =
             TcpStream::connect((host, url.port_or_known_default().unwrap_or_default())).await.map_err(network)?;
         let Some(tls) = &self.tls else { return exchange(socket, request, MAX_RESPONSE).await.map_err(network) };
-        let stream = mqbridge_tls::handshake(socket, host, Arc::clone(tls)).await;
-        exchange(stream.map_err(|error| ReadError::Tls(error.to_string()))?, request, MAX_RESPONSE)
-            .await
-            .map_err(network)
+        let stream = mqbridge_tls::handshake(socket, host, Arc::clone(tls)).await.map_err(|error| {
+            let advice = Advice::of_handshake(&error, host, "management.tls");
+            *self.advice.lock().unwrap_or_else(PoisonError::into_inner) = Some(advice);
+            ReadError::Tls(error.to_string())
+        })?;
+        exchange(stream, request, MAX_RESPONSE).await.map_err(network)
     }
 }
 

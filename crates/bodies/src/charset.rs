@@ -103,7 +103,7 @@ impl Charset {
             Encoding::for_bom(body).map_or((self, body), |(encoding, length)| (Self::new(encoding), &body[length..]));
         let text = charset.encoding.decode_without_bom_handling_and_without_replacement(body);
         text.filter(|text| charset.alias != Some(Alias::Ascii) || text.is_ascii())
-            .ok_or_else(|| BodyEncodeError::new(format!("it is not valid {} text", charset.name())))
+            .ok_or_else(|| BodyEncodeError::about_form(format!("it is not valid {} text", charset.name())))
     }
 }
 

@@ -43,7 +43,7 @@ impl<'a> JsonIndex<'a> {
     pub(crate) fn read(json: &'a str) -> Result<Self, BodyEncodeError> {
         // Validate first, so that the scan below can assume well-formed JSON.
         serde_json::from_str::<IgnoredAny>(json)
-            .map_err(|error| BodyEncodeError::new(format!("it is not JSON: {error}")))?;
+            .map_err(|error| BodyEncodeError::about_form(format!("it is not JSON: {error}")))?;
         if u32::try_from(json.len()).is_err() {
             return Err(BodyEncodeError::new("it is larger than 4 GiB"));
         }

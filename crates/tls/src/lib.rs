@@ -2,17 +2,27 @@
 //!
 //! Callers build a configuration for each connection, so that renewed certificates need no restart.
 
+mod advice;
+pub mod key_file;
+mod verifier;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
 pub use rustls::ClientConfig;
 use rustls::RootCertStore;
-use rustls_pki_types::pem::{self, PemObject};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::client::WebPkiServerVerifier;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls_pki_types::{CertificateDer, ServerName, pem};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 pub use tokio_rustls::client::TlsStream;
+use zeroize::Zeroizing;
+
+pub use crate::advice::Advice;
+use crate::key_file::{Content, certificates, private_key};
+use crate::verifier::Verifier;
 
 /// Why a TLS configuration could not be built.
 #[derive(Debug, thiserror::Error)]
@@ -21,7 +31,7 @@ pub use tokio_rustls::client::TlsStream;
 pub enum TlsError {
     #[error("{} can't be read: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
-    #[error("{} contains no usable {what}: {source}", path.display())]
+    #[error("{} contains no usable {what}: {}", path.display(), pem_defect(source))]
     Pem { path: PathBuf, what: &'static str, source: pem::Error },
     #[error("{} contains no usable certificate: it has no BEGIN CERTIFICATE line", path.display())]
     NoCertificate { path: PathBuf },
@@ -33,25 +43,49 @@ pub enum TlsError {
     Identity { key_file: PathBuf, source: rustls::Error },
     #[error("TLS can't be set up: {0}")]
     Setup(#[source] rustls::Error),
+    #[error("{} {}; {remedy}", path.display(), content.in_words())]
+    Format { path: PathBuf, content: Content, remedy: String },
+}
+
+impl TlsError {
+    /// Returns the file that the error is about.
+    pub fn path(&self) -> Option<&Path> {
+        match self {
+            Self::Read { path, .. }
+            | Self::Pem { path, .. }
+            | Self::NoCertificate { path }
+            | Self::InvalidAuthority { path, .. }
+            | Self::Identity { key_file: path, .. }
+            | Self::Format { path, .. } => Some(path),
+            Self::NoSystemAuthorities | Self::Setup(_) => None,
+        }
+    }
+}
+
+fn pem_defect(error: &pem::Error) -> &'static str {
+    match error {
+        pem::Error::NoItemsFound => "it has no BEGIN line of one",
+        pem::Error::MissingSectionEnd { .. } => "it is not valid PEM, because an END line is missing",
+        _ => "it is not valid PEM, because a block is not Base64",
+    }
 }
 
 /// Builds a configuration that trusts the CAs in `ca_file`, or else those of the system. Invalid CA certificates are
 /// skipped if there is a valid one. `identity` has the files of a client certificate and its key. Blocks on file I/O.
 pub fn client_config(ca_file: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Arc<ClientConfig>, TlsError> {
-    let roots = match ca_file {
-        Some(path) => match authorities(path, &read(path)?)? {
-            (roots, Some(invalid)) if roots.is_empty() => return Err(invalid),
-            (roots, _) => roots,
-        },
-        None => system_authorities()?,
-    };
-    build(roots, identity)
+    let Some(path) = ca_file else { return build(system_authorities()?, Vec::new(), identity) };
+    let listed = certificates(path, &read(path)?)?;
+    match authorities(path, &listed) {
+        (roots, Some(invalid)) if roots.is_empty() => Err(invalid),
+        (roots, _) => build(roots, listed, identity),
+    }
 }
 
 /// Builds a configuration that trusts the CAs in `pem`, the contents of `path`. All of them must be valid.
 pub fn client_config_from_pem(path: &Path, pem: &[u8]) -> Result<Arc<ClientConfig>, TlsError> {
-    let (roots, invalid) = authorities(path, pem)?;
-    invalid.map_or_else(|| build(roots, None), Err)
+    let listed = certificates(path, pem)?;
+    let (roots, invalid) = authorities(path, &listed);
+    invalid.map_or_else(|| build(roots, listed, None), Err)
 }
 
 /// Performs the TLS handshake with `host`, a DNS name or IP address.
@@ -63,29 +97,42 @@ where
     TlsConnector::from(config).connect(name, stream).await
 }
 
-fn build(roots: RootCertStore, identity: Option<(&Path, &Path)>) -> Result<Arc<ClientConfig>, TlsError> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().map_err(TlsError::Setup)?.with_root_certificates(roots);
+fn build(
+    roots: RootCertStore,
+    listed: Vec<CertificateDer<'static>>,
+    identity: Option<(&Path, &Path)>,
+) -> Result<Arc<ClientConfig>, TlsError> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
+    let chains = chains.map_err(|error| TlsError::Setup(rustls::Error::General(error.to_string())))?;
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
+    let builder = builder.with_safe_default_protocol_versions().map_err(TlsError::Setup)?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier { chains, listed }));
     let Some((cert_file, key_file)) = identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
-    let chain = certificates(cert_file, &read(cert_file)?)?;
-    let key = PrivateKeyDer::from_pem_slice(&read(key_file)?).map_err(|source| TlsError::Pem {
-        path: key_file.to_owned(),
-        what: "private key",
-        source,
-    })?;
-    let config = builder.with_client_auth_cert(chain, key);
-    config.map(Arc::new).map_err(|source| TlsError::Identity { key_file: key_file.to_owned(), source })
+    let mut chain = certificates(cert_file, &read(cert_file)?)?;
+    let unusable = |source| TlsError::Identity { key_file: key_file.to_owned(), source };
+    let key = provider.key_provider.load_private_key(private_key(key_file, &read(key_file)?)?).map_err(unusable)?;
+    // A file that was converted from PFX may have its authorities first.
+    let is_own =
+        |it: &CertificateDer<'static>| CertifiedKey::new(vec![it.clone()], Arc::clone(&key)).keys_match().is_ok();
+    if let Some(own) = chain.iter().position(is_own) {
+        let own = chain.remove(own);
+        chain.insert(0, own);
+    }
+    let identity = CertifiedKey::new(chain, key);
+    identity.keys_match().map_err(unusable)?;
+    Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))))
 }
 
 /// Returns the valid CA certificates of a file, and the error of the first invalid one.
-fn authorities(path: &Path, pem: &[u8]) -> Result<(RootCertStore, Option<TlsError>), TlsError> {
+fn authorities(path: &Path, listed: &[CertificateDer<'static>]) -> (RootCertStore, Option<TlsError>) {
     let (mut roots, mut invalid) = (RootCertStore::empty(), None);
-    for certificate in certificates(path, pem)? {
-        if let Err(source) = roots.add(certificate) {
+    for certificate in listed {
+        if let Err(source) = roots.add(certificate.clone()) {
             invalid.get_or_insert(TlsError::InvalidAuthority { path: path.to_owned(), source });
         }
     }
-    Ok((roots, invalid))
+    (roots, invalid)
 }
 
 fn system_authorities() -> Result<RootCertStore, TlsError> {
@@ -94,15 +141,8 @@ fn system_authorities() -> Result<RootCertStore, TlsError> {
     if roots.is_empty() { Err(TlsError::NoSystemAuthorities) } else { Ok(roots) }
 }
 
-fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    match CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>() {
-        Ok(found) if found.is_empty() => Err(TlsError::NoCertificate { path: path.to_owned() }),
-        found => found.map_err(|source| TlsError::Pem { path: path.to_owned(), what: "certificate", source }),
-    }
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    fs::read(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })
+fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
+    fs::read(path).map(Zeroizing::new).map_err(|source| TlsError::Read { path: path.to_owned(), source })
 }
 
 #[cfg(test)]

@@ -28,13 +28,14 @@ pub use self::history::{EVERY, History, HistoryExcerpt, KEPT, MAX_SERIES, Sample
 pub use self::host::Hosts;
 use super::read_gate::BlockingReadGate;
 use crate::bridge::{
-    BridgeView, Disclosure, FullStatus, Problem, PullStatus, RecentRefusal, RouteBalance, SetAsideQueue, SharedRoutes,
-    StatusReport, explain_refusal,
+    Audience, BridgeView, Disclosure, FullStatus, Problem, PullStatus, RecentRefusal, RouteBalance, SetAsideQueue,
+    SharedRoutes, StatusReport,
 };
 use crate::config::{HttpConfig, QueueManagerConfig};
 use crate::mqqb::Moment;
 use crate::net::{Clock, Stop};
 use crate::telemetry::millis;
+use crate::telemetry::refusal_causes::explain_refusal;
 
 #[doc(hidden)]
 pub use crate::compat::names::admin_page::*;
@@ -169,7 +170,7 @@ impl Page {
     }
 
     fn status(&self) -> StatusJson {
-        let FullStatus { report, problems, pulls, balances, bridges } = self.view.concealed_status();
+        let FullStatus { report, problems, pulls, balances, bridges } = self.view.full_status(Audience::Anyone);
         let outcomes = report.refusals.iter().map(|refusal| &refusal.outcome);
         let refusal_causes =
             outcomes.filter_map(|outcome| Some((outcome.clone(), explain_refusal(outcome)?.0))).collect();

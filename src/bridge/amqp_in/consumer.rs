@@ -16,7 +16,7 @@ mod window;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use connector_api::{Delivery, IncomingMessage, Receipt};
+use connector_api::{Delivery, Fault, FaultKind, IncomingMessage, Receipt};
 
 use self::admission::Inflow;
 use self::lookahead::Lookahead;
@@ -95,9 +95,9 @@ pub(crate) enum Event<P> {
         bytes: usize,
     },
     StoreFailed(PreparedMessage<P>),
-    ChannelLost(String),
+    ChannelLost(Fault),
     /// The destination of a "confirmed" route can't be reached.
-    Unreachable(String),
+    Unreachable(Fault),
     /// The broker has answered a round trip.
     RoundTrip,
     Sharing(SharingEvent),
@@ -132,8 +132,8 @@ pub(crate) enum Action<P> {
 #[derive(Debug)]
 pub(crate) enum CloseReason {
     Stopped,
-    Lost(String),
-    Unreachable(String),
+    Lost(Fault),
+    Unreachable(Fault),
     /// The destination accepts sessions but acknowledges nothing.
     Stalled,
     /// The route is blocked. Consume again only once the cause is gone: each requeue counts against a quorum queue's
@@ -363,8 +363,8 @@ impl<P> Consumer<P> {
                 self.blockage.failed.insert(prepared_message.number, prepared_message);
                 (self.was_full, self.healthy_at) = (true, Some(now + PROBATION_AFTER_FULL));
             }
-            Event::ChannelLost(reason) => self.drain(CloseReason::Lost(reason), tracker, now),
-            Event::Unreachable(reason) => self.drain(CloseReason::Unreachable(reason), tracker, now),
+            Event::ChannelLost(fault) => self.drain(CloseReason::Lost(fault), tracker, now),
+            Event::Unreachable(fault) => self.drain(CloseReason::Unreachable(fault), tracker, now),
             Event::RoundTrip => {
                 self.is_in_round_trip = false;
                 if self.backlog.inflow == Inflow::Paused {
@@ -380,7 +380,7 @@ impl<P> Consumer<P> {
             }
             Event::Sharing(event) => {
                 if let Some(Err(reason)) = self.sharing.as_mut().map(|it| it.handle(event, tracker, now)) {
-                    self.drain(CloseReason::Lost(reason), tracker, now);
+                    self.drain(CloseReason::Lost(Fault::plain(FaultKind::Other, reason)), tracker, now);
                 }
             }
             Event::ResendDeferred(job) => self.drain(CloseReason::Blocked(BlockReason::Deferred(job)), tracker, now),
@@ -390,8 +390,8 @@ impl<P> Consumer<P> {
     }
 
     /// Requeues all deliveries at once, even while messages are being stored. The channel then counts as lost.
-    pub(crate) fn abandon(&mut self, reason: String, tracker: &mut DeliveryTracker, now: Moment) {
-        self.drain(CloseReason::Lost(reason), tracker, now);
+    pub(crate) fn abandon(&mut self, fault: Fault, tracker: &mut DeliveryTracker, now: Moment) {
+        self.drain(CloseReason::Lost(fault), tracker, now);
         self.admit_rest(tracker, now);
         tracker.abandon_channel(self.channel);
     }
@@ -453,7 +453,7 @@ impl<P> Consumer<P> {
         match self.sharing.as_mut()?.poll(has_delivery, tracker, now) {
             Ok(action) => action.map(Action::Sharing),
             Err(reason) => {
-                self.drain(CloseReason::Lost(reason), tracker, now);
+                self.drain(CloseReason::Lost(Fault::plain(FaultKind::Other, reason)), tracker, now);
                 None
             }
         }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use connector_api::{Connector, Inlet, InletOptions};
+use connector_api::{Connector, Fault, FaultKind, Inlet, InletOptions};
 use futures_util::future::BoxFuture;
 use tokio::sync::OnceCell;
 
@@ -27,10 +27,9 @@ use self::burst::StoreCompletion;
 pub(crate) use self::factory::ConsumerFactory;
 use self::prefetch::Prefetch;
 use self::preparation::Packet;
-use self::returns::{NO_ACKNOWLEDGMENT, Returns};
+use self::returns::{Returns, no_acknowledgment};
 use self::rivals::Rivals;
 use self::shared_ledger::LedgerLink;
-use self::unblocking::describe;
 use super::consumer::{CloseReason, ConsumerOptions, Event, Sharing};
 use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::deliveries::tracker::ChannelOptions;
@@ -50,10 +49,10 @@ use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::routes::sharing::SharingView;
 use crate::bridge::services::Services;
 use crate::bridge::services::backoff::Backoff;
-use crate::bridge::services::disk_watch::DISK_HUNG;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::route_state::RouteState;
+use crate::bridge::services::store_fault::store_fault;
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Stop;
@@ -133,13 +132,13 @@ impl ConsumerTask {
             self.route.counters.wait.begin(Some(Awaited::Answer), self.services.clock.now());
         }
         let (cause, mut has_waited) = match &last_end {
-            Some(CloseReason::Lost(reason)) => (Some(reason.as_str()), reason == DISK_HUNG),
-            Some(CloseReason::Unreachable(reason)) => (Some(reason.as_str()), true),
-            Some(CloseReason::Stalled) => (Some(NO_ACKNOWLEDGMENT), false),
+            Some(CloseReason::Lost(fault)) => (Some(fault.clone()), fault.kind() == FaultKind::Disk),
+            Some(CloseReason::Unreachable(fault)) => (Some(fault.clone()), true),
+            Some(CloseReason::Stalled) => (Some(no_acknowledgment()), false),
             _ => (None, false),
         };
-        if let Some(cause) = cause {
-            self.fail(cause.to_owned());
+        if let Some(cause) = &cause {
+            self.fail(cause.clone());
         }
         match &last_end {
             None => self.services.states.set(&config.name, RouteState::Waiting),
@@ -147,7 +146,8 @@ impl ConsumerTask {
             Some(CloseReason::Overflow(shortfall)) => self.wait_for_space(*shortfall).await,
             Some(_) => {}
         }
-        self.wait_for_evidence(returns, cause.unwrap_or("they could not be stored"), has_waited).await;
+        let cause = cause.as_ref().map_or("they could not be stored", |fault| &fault.redacted().reason);
+        self.wait_for_evidence(returns, cause, has_waited).await;
         self.services.disk.until(false).await;
         let wanted = match last_end {
             Some(CloseReason::Resized(wanted)) => Some(wanted),
@@ -164,7 +164,7 @@ impl ConsumerTask {
             if matches!(last_end, Some(CloseReason::Unreachable(_) | CloseReason::Stalled | CloseReason::Blocked(_))) {
                 self.outgoing.wait_for_progress(destination).await;
             }
-            self.connections.wait_until_reachable(destination, |reason| self.fail(reason)).await;
+            self.connections.wait_until_reachable(destination, |fault| self.fail(fault)).await;
         }
         let opening = async {
             match self.route.ledger().zip(self.required_destination()) {
@@ -187,7 +187,7 @@ impl ConsumerTask {
     async fn ask_broker<T>(&self, last_end: Option<&CloseReason>, mut request: impl Future<Output = T> + Unpin) -> T {
         let (Services { states, clock, .. }, name) = (&*self.services, &self.route.config.name);
         let (state, asked) = (states.of(name), clock.now());
-        let has_broker_failed = matches!(last_end, Some(CloseReason::Lost(reason)) if reason != DISK_HUNG);
+        let has_broker_failed = matches!(last_end, Some(CloseReason::Lost(fault)) if fault.kind() != FaultKind::Disk);
         tokio::select! {
             biased;
             answer = &mut request => return answer,
@@ -237,7 +237,7 @@ impl ConsumerTask {
         probe.spawn(Arc::clone(&self.connections).wait_until_unreachable(destination.clone()));
         tokio::select! {
             () = stop.requested() => Event::Stop,
-            Some(Ok(reason)) = probe.join_next() => Event::Unreachable(reason),
+            Some(Ok(fault)) = probe.join_next() => Event::Unreachable(fault),
         }
     }
 
@@ -265,7 +265,7 @@ impl ConsumerTask {
         };
         self.route.counters.held();
         if error != StoreError::Interrupted {
-            self.fail(describe(&error));
+            self.fail(store_fault(&error));
         }
         Event::StoreFailed(prepared_message)
     }
@@ -278,10 +278,14 @@ impl ConsumerTask {
         );
     }
 
-    fn fail(&self, reason: String) {
-        let since = self.services.clock.unix_now();
-        self.services.states.set(&self.route.config.name, RouteState::Failing { reason, since });
+    fn fail(&self, fault: Fault) {
+        self.services.states.fail(&self.route.config.name, fault, self.services.clock.unix_now());
     }
+}
+
+/// Returns the fault behind an error of an inlet or a ledger, whose addresses come from the configuration.
+fn broker_fault(connector: &dyn Connector, error: &dyn std::error::Error) -> Fault {
+    connector.fault(&error.to_string()).without_content()
 }
 
 /// Waits for a future, and then removes it. Never resolves without one. Cancel safe.

@@ -50,7 +50,7 @@ impl DryRun {
         match preparer.prepare(DecodedMessage::new(stored, None), false).await {
             Ok((message, _)) => DryOutcome::Published(Box::new(message)),
             Err(PrepareError::Undeliverable(message, _)) => DryOutcome::Refused(message.reason),
-            Err(PrepareError::Later(reason)) => DryOutcome::Held(reason),
+            Err(PrepareError::Later(fault)) => DryOutcome::Held(fault.reveal().reason.clone()),
         }
     }
 }

@@ -8,7 +8,7 @@ mod tests;
 
 use std::time::Duration;
 
-use connector_api::{Message, Value};
+use connector_api::{Fault, FaultKind, Message, Value};
 
 use super::in_flight::PublishTicket;
 use super::pulled::{NotForwarded, PulledAdmission, PulledRefusal};
@@ -55,7 +55,7 @@ pub(super) enum PrepareError<'a> {
     /// The message is undeliverable, and goes to the given queue or exchange.
     Undeliverable(UndeliverableMessage, &'a FailureDestination),
     /// The directory, decryption or re-encryption is unavailable. The message and those behind it stay in the queue.
-    Later(String),
+    Later(Fault),
 }
 
 /// The failure of one step. [`PublishPreparer::prepare`] adds the message, to make a [`PrepareError`].
@@ -66,7 +66,7 @@ enum StepError<'a> {
         destination: &'a FailureDestination,
         refusal: Option<Box<PulledRefusal>>,
     },
-    Later(String),
+    Later(Fault),
 }
 
 impl<'a> StepError<'a> {
@@ -125,7 +125,7 @@ impl<'a> PublishPreparer<'a> {
                 let message = UndeliverableMessage { refusal, ..undeliverable(&stored, Some(packet), class, reason) };
                 Err(PrepareError::Undeliverable(message, destination))
             }
-            Err(StepError::Later(reason)) => Err(PrepareError::Later(reason)),
+            Err(StepError::Later(fault)) => Err(PrepareError::Later(fault)),
         }
     }
 
@@ -141,7 +141,7 @@ impl<'a> PublishPreparer<'a> {
             // Boxed, so that its size does not add to the future of every other message.
             Some(pulled) => Box::pin(self.pulled.admit(pulled, route)).await.map_err(|why| self.not_forwarded(why))?,
         };
-        let (contents, conversion) = self.process_body(stored, message).await?;
+        let (contents, conversion) = self.process_body(stored, packet).await?;
         let (body, queued) =
             (ProcessedBody { contents, marks }, queue_time(route, self.clock, self.now, stored, message));
         let mut translated = forwarded(message, route, queued, is_repeat, body, &conversion, &mut self.destination)
@@ -171,8 +171,9 @@ impl<'a> PublishPreparer<'a> {
     async fn process_body(
         &self,
         stored: &StoredMessage,
-        message: &UserMessage,
+        packet: &StoredPacket,
     ) -> Result<(ForwardedBody, ConversionResult), StepError<'a>> {
+        let message = packet.message();
         let body = match &self.route.handling {
             BodyHandling::Transparent => return Ok((ForwardedBody::AsItCame, ConversionResult::AsIs)),
             BodyHandling::NonTransparent { opener: decryptor, ciphers, .. } => {
@@ -183,11 +184,12 @@ impl<'a> PublishPreparer<'a> {
                 }
             }
         };
-        let conversion = self.convert(&body, message.properties.body_type).await;
+        let is_secret = packet.was_encrypted() || self.reencryption.is_some();
+        let conversion = self.convert(&body, message.properties.body_type, is_secret).await;
         let Some((reencryptor, key)) = &self.reencryption else { return Ok((ForwardedBody::Clear(body), conversion)) };
         match reencryptor.encrypt(key, message, &body, conversion.body()).await {
             Ok(reencrypted) => Ok((ForwardedBody::Resealed(reencrypted), conversion)),
-            Err(why) => Err(StepError::Later(why.to_string())),
+            Err(why) => Err(StepError::Later(why.into())),
         }
     }
 
@@ -205,7 +207,9 @@ impl<'a> PublishPreparer<'a> {
         let mut body = match decryptor.decrypt(&encrypted, ciphers, DecryptionRequester::Route).await {
             Ok(body) => body,
             Err(DecryptFailure::Invalid(why)) => return Err(invalid(why.to_string())),
-            Err(DecryptFailure::Interrupted(why)) => return Err(StepError::Later(why.to_string())),
+            Err(DecryptFailure::Interrupted(why)) => {
+                return Err(StepError::Later(Fault::plain(FaultKind::Other, why.to_string())));
+            }
         };
         if message.is_signed() {
             // Already verified on arrival. Verifying again selects the right plaintext where two are possible.
@@ -218,10 +222,10 @@ impl<'a> PublishPreparer<'a> {
         Ok(body)
     }
 
-    async fn convert(&self, body: &ClearBody, body_type: u32) -> ConversionResult {
+    async fn convert(&self, body: &ClearBody, body_type: u32, is_secret: bool) -> ConversionResult {
         let Some(wanted) = self.route.config.to.body else { return ConversionResult::AsIs };
         let (plaintext, reading) = (body.plaintext().clone(), self.route.body_reading().clone());
-        ConversionResult::run(plaintext, body_type, wanted.form, reading, self.cpu_pool).await
+        ConversionResult::run(plaintext, body_type, wanted.form, reading, is_secret, self.cpu_pool).await
     }
 
     /// The error for a message that goes where `on_failure.refused` says.
@@ -231,7 +235,7 @@ impl<'a> PublishPreparer<'a> {
 
     fn not_forwarded(&self, why: NotForwarded) -> StepError<'a> {
         match why {
-            NotForwarded::Later(reason) => StepError::Later(reason),
+            NotForwarded::Later(reason) => StepError::Later(Fault::plain(FaultKind::Other, reason)),
             NotForwarded::Refused(refusal) => StepError::Undeliverable {
                 class: refusal.terms.class,
                 reason: refusal.diagnosis.reason.clone(),

@@ -73,10 +73,11 @@ impl PulledRefusal {
         let Self { terms, diagnosis, id, sender } = self;
         counters.refusal_causes.note(&route.config.name, &diagnosis.cause, None, Fate::Kept);
         counters.rejected(&route.config.name, terms.reason, terms.class);
+        let (cause, remedy) = diagnosis.cause.in_words();
         tracing::warn!(
             event = "message_refused", route = %route.config.name, queue = %route.queue_name, source_machine = %id.source,
             message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
-            reason = %diagnosis.reason, "pulled message refused"
+            reason = %diagnosis.reason, "pulled message refused: {cause} -> {remedy}"
         );
     }
 }

@@ -2,7 +2,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use connector_api::DeliveryError;
+use connector_api::{DeliveryError, Fault, FaultKind};
 use tracing::field::DisplayValue;
 
 use super::machine::SetAsideOutcome;
@@ -13,6 +13,7 @@ use crate::bridge::routes::RouteEntry;
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::pulled::PulledPacket;
+use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::services::stored_packet::{SessionMessage, StoredPacket};
 use crate::config::Acknowledge;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId};
@@ -127,7 +128,7 @@ impl SetAsideHandler {
         tracing::warn!(
             event = "message_dead_lettered", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), class = %undeliverable.class, reason = %undeliverable.reason,
-            replay, "cannot forward a message; it was dead-lettered"
+            replay, "cannot forward a message, and keeps it in {name}: {}", undeliverable.reason
         );
     }
 
@@ -158,7 +159,7 @@ impl SetAsideHandler {
         tracing::warn!(
             event = "message_set_aside", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), class = %undeliverable.class, reason = %undeliverable.reason,
-            replay = %self.services.replay.of(name), "cannot forward a message; it was set aside"
+            replay = %self.services.replay.of(name), "cannot forward a message, and keeps it in {name}: {}", undeliverable.reason
         );
     }
 
@@ -179,14 +180,24 @@ impl SetAsideHandler {
         self.services.store.move_one(self.route.queue, to, item, Reason::Set(why), quota)
     }
 
-    /// Logs a failed move, and returns the reason for the route's state.
-    fn note_failure(&self, undeliverable: &UndeliverableMessage, name: &str, error: &StoreError) -> String {
+    /// Logs a failed move, and returns the fault for the route's state.
+    fn note_failure(&self, undeliverable: &UndeliverableMessage, name: &str, error: &StoreError) -> Fault {
         tracing::warn!(
             event = "dead_letter_failed", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), reason = %error,
             replay = %self.services.replay.of(name), "cannot forward a message or set it aside; it stays in its queue and blocks the route"
         );
-        format!("cannot forward a message ({}), and cannot move it to {name}: {error}", undeliverable.reason)
+        let fault = match error {
+            StoreError::QueueFull { .. } => Fault::new(
+                FaultKind::Other,
+                format!("{name} has no room for a failed message"),
+                "replay or purge its messages, or raise its quota",
+            ),
+            error => store_fault(error),
+        };
+        Fault::quoting(&undeliverable.reason, |why| {
+            fault.clone().because(format!("cannot forward a message ({why}), and cannot move it to {name}: {error}"))
+        })
     }
 }
 

@@ -1,5 +1,7 @@
 use std::sync::{Arc, PoisonError, RwLock};
 
+use connector_api::{Fault, FaultKind};
+
 use super::decryptor::Interrupted;
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::cpu_pool::CpuPool;
@@ -40,11 +42,11 @@ pub(crate) struct Inner {
 #[derive(Debug)]
 pub(crate) enum ProtectError {
     /// A permanent error caused by the message itself.
-    Refused(String),
+    Refused(Fault),
     /// The destination lacks an entry or key in the configuration or the directory.
-    Lacking(String),
+    Lacking(Fault),
     /// A transient error, or the bridge's own credentials are missing.
-    Later(String),
+    Later(Fault),
 }
 
 impl ProtectError {
@@ -58,11 +60,24 @@ impl ProtectError {
         }
     }
 
-    /// Returns the reason as text.
-    pub(crate) fn into_reason(self) -> String {
+    pub(crate) fn refused(cause: impl Into<String>, remedy: &str) -> Self {
+        let cause = cause.into();
+        Self::Refused(Fault::new(FaultKind::Other, &cause, remedy).because(cause))
+    }
+
+    pub(crate) fn later(reason: impl Into<String>) -> Self {
+        Self::Later(Fault::plain(FaultKind::Other, reason))
+    }
+
+    pub(crate) fn into_fault(self) -> Fault {
         match self {
-            Self::Refused(reason) | Self::Lacking(reason) | Self::Later(reason) => reason,
+            Self::Refused(fault) | Self::Lacking(fault) | Self::Later(fault) => fault,
         }
+    }
+
+    /// Returns the reason for an operator. It may quote the message.
+    pub(crate) fn into_reason(self) -> String {
+        self.into_fault().reveal().reason.clone()
     }
 }
 
@@ -77,13 +92,13 @@ pub(crate) struct RecipientKey {
 
 impl From<Interrupted> for ProtectError {
     fn from(interrupted: Interrupted) -> Self {
-        Self::Later(interrupted.to_string())
+        Self::later(interrupted.to_string())
     }
 }
 
 impl From<Unavailable> for ProtectError {
     fn from(unavailable: Unavailable) -> Self {
-        Self::Later(unavailable.to_string())
+        Self::Later(Fault::new(FaultKind::Other, unavailable.to_string(), "check the directory").because(unavailable))
     }
 }
 
@@ -125,16 +140,17 @@ impl MessageProtector {
             }
             if let Some(receiver) = receiver {
                 inner.encrypt(&mut message, &receiver).map_err(|why| match why {
-                    EncryptError::Failed => ProtectError::Later(why.to_string()),
-                    EncryptError::NoSuchCipher { .. } => {
-                        ProtectError::Lacking(format!("cannot encrypt the message: {why}"))
-                    }
-                    EncryptError::Encrypted => ProtectError::Refused(format!("cannot encrypt the message: {why}")),
+                    EncryptError::Failed => ProtectError::later(why.to_string()),
+                    EncryptError::NoSuchCipher { .. } => ProtectError::Lacking(key_fault(&why)),
+                    EncryptError::Encrypted => ProtectError::refused(
+                        format!("cannot encrypt the message: {why}"),
+                        "use a transparent route for it",
+                    ),
                 })?;
             }
             Ok(message)
         });
-        sealed.await.unwrap_or_else(|| Err(ProtectError::Later("the bridge is stopping".to_owned())))
+        sealed.await.unwrap_or_else(|| Err(ProtectError::later("the bridge is stopping")))
     }
 
     /// Checks that a route has its signing credentials and, for a fixed destination, the recipient's key.
@@ -164,9 +180,12 @@ impl MessageProtector {
 
     async fn receiver(&self, destination: &FormatName, cipher: Cipher) -> Result<RecipientKey, ProtectError> {
         let machine = self.0.locator.machine(destination).await?.ok_or_else(|| {
-            ProtectError::Lacking(format!(
-                "cannot encrypt the message: the directory has no machine for {destination}, and so no key; the \
-                 destination must give the machine's name, not its address"
+            let cause =
+                format!("cannot encrypt the message: the directory has no machine for {destination}, and so no key");
+            ProtectError::Lacking(Fault::new(
+                FaultKind::Other,
+                cause,
+                "the destination must give the machine's name, not its address",
             ))
         })?;
         RecipientKey::of(&machine, cipher).map_err(|why| no_key(&machine, &why))
@@ -175,16 +194,19 @@ impl MessageProtector {
 
 /// Treats a missing key as transient if the machine's published keys are damaged, because it may have one.
 fn no_key(machine: &Machine, why: &NoKey) -> ProtectError {
-    let why = format!("cannot encrypt the message: {why}");
-    if machine.has_damaged_keys { ProtectError::Later(why) } else { ProtectError::Lacking(why) }
+    if machine.has_damaged_keys { ProtectError::Later(key_fault(why)) } else { ProtectError::Lacking(key_fault(why)) }
+}
+
+fn key_fault(why: &dyn std::error::Error) -> Fault {
+    let cause = format!("cannot encrypt the message: {why}");
+    Fault::new(FaultKind::Other, &cause, "correct the machine's key in the directory, or the route's cipher")
+        .because(cause)
 }
 
 impl Inner {
     fn credentials(&self) -> Result<Arc<Credentials>, ProtectError> {
         let credentials = self.credentials.read().unwrap_or_else(PoisonError::into_inner).clone();
-        credentials.ok_or_else(|| {
-            ProtectError::Later("cannot sign the message: the bridge has no signing certificate".to_owned())
-        })
+        credentials.ok_or_else(|| ProtectError::later("cannot sign the message: the bridge has no signing certificate"))
     }
 
     fn sign(&self, message: &mut UserMessage, form: SignatureForm) -> Result<(), ProtectError> {
@@ -198,10 +220,13 @@ impl Inner {
         });
         let signer = Signer { key, certificate, hash: HashAlgorithm::Sha256, form };
         signer.sign(message, SignatureVersion::V2, &mut rand::rng()).map_err(|why| match why {
-            SignError::Failed(_) => ProtectError::Later(why.to_string()),
+            SignError::Failed(_) => ProtectError::later(why.to_string()),
             // The bridge's credentials are at fault, not the message.
-            SignError::OtherKey => ProtectError::Later(format!("cannot sign the message: {why}")),
-            why => ProtectError::Refused(format!("cannot sign the message: {why}")),
+            SignError::OtherKey => ProtectError::later(format!("cannot sign the message: {why}")),
+            why => ProtectError::refused(
+                format!("cannot sign the message: {why}"),
+                "change the message, or how the route signs",
+            ),
         })
     }
 

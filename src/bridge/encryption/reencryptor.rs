@@ -1,6 +1,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use connector_api::{Fault, FaultKind};
 
 use super::protector::{MessageProtector, RecipientKey};
 use crate::config::{Reseal, ResealForm};
@@ -61,6 +62,19 @@ pub(crate) enum ReencryptError {
     /// The task was cancelled.
     #[error("cannot re-encrypt a message body: the bridge is stopping")]
     Stopping,
+}
+
+impl From<ReencryptError> for Fault {
+    fn from(error: ReencryptError) -> Self {
+        let remedy = match error {
+            ReencryptError::Unavailable(_) => "check the directory",
+            ReencryptError::NoMachine(_) | ReencryptError::NoKey(_) => {
+                "add the machine with its key to the directory, or correct security.reseal_for"
+            }
+            _ => return Self::plain(FaultKind::Other, error.to_string()),
+        };
+        Self::new(FaultKind::Other, error.to_string(), remedy).because(error)
+    }
 }
 
 impl Reencryptor {

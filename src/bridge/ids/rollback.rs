@@ -55,6 +55,13 @@ impl RollbackGuard {
                 age_s = watermark.map(|watermark| now.saturating_sub(watermark.time).as_secs()),
                 "the store is a copy or was replaced: its messages may have been delivered already, and later ones are missing"
             );
+        } else if store.follows_crash() {
+            tracing::warn!(
+                event = "crash_detected",
+                count = store.total_depth().messages,
+                "the last run crashed or was killed; no acknowledged message is lost, but the broker may get some again, \
+                 marked with msmq-redelivered"
+            );
         }
         let first_id = first_id(watermark, store.take_ordinals(0).await?, now);
         let stamp = next_stamp(clock).max(watermark.map_or(0, |watermark| watermark.life.saturating_add(1)));

@@ -178,7 +178,7 @@ impl OfferDetails {
                     route.pace.prefer_broker();
                 }
                 let reason = match route.lack_of_space(services) {
-                    Some(lack) => format!("{error}; {lack}"),
+                    Some(lack) => format!("{error}; {}", lack.reveal().reason),
                     None => error.to_string(),
                 };
                 tracing::warn!(

@@ -63,11 +63,12 @@ impl RefusalReport {
         counters.refusal_causes.note(route.unwrap_or_default(), &diagnosis.cause, Some(*peer), fate);
         counters.rejected(route.unwrap_or_default(), terms.reason, terms.class);
         counters.taps.offer(route.unwrap_or_default(), || tap::refused(*id, destination, rejection.to_string()));
+        let (cause, remedy) = diagnosis.cause.in_words();
         tracing::warn!(
             event = "message_refused", route, queue = %destination, peer = %peer, source_machine = %id.source,
             message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
             reason = %diagnosis.reason, kept_in, replay,
-            "message refused and {} ({})", if kept_in.is_some() { "kept" } else { "not kept" }, terms.reason
+            "message refused and {}: {cause} -> {remedy}", if kept_in.is_some() { "kept" } else { "not kept" }
         );
         match letter {
             LetterOutcome::NotStored => services.balances.discard(account, route, &self.identity, keeping.otherwise),

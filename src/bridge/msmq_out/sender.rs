@@ -14,14 +14,16 @@ use super::transmitter::{Action, AfterAck, MAX_IN_FLIGHT, PollContext, Transmiss
 use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::addressing::addressed;
+use crate::bridge::peers::connections::NoSession;
 use crate::bridge::peers::locator::{AddressTable, known_machine};
 use crate::bridge::peers::order_queue::is_order_queue;
 use crate::bridge::queues::outgoing::queue::OutgoingQueue;
 use crate::bridge::queues::removals::{Gathering, Removals};
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::reader_lock::asked_for;
+use crate::bridge::services::store_fault::store_fault;
 use crate::mqqb::wire::UserKind;
-use crate::net::{SendRequest, SessionChoice, SessionHandle, Stop, Unreachable};
+use crate::net::{SendRequest, SessionChoice, SessionHandle, Stop};
 use crate::store::{Position, Reader, StoreError};
 
 /// Bytes read from the store at once.
@@ -143,7 +145,7 @@ impl OutgoingSender {
         &mut self,
         session_handle: SessionHandle,
         last_ip: Option<IpAddr>,
-    ) -> Result<PauseReason, Unreachable> {
+    ) -> Result<PauseReason, NoSession> {
         let (context, queue, mut stop) = (Arc::clone(&self.context), Arc::clone(&self.queue), self.stop.clone());
         queue.session_handle().set(session_handle.clone(), last_ip);
         self.transmitter.on_session_opened(&mut queue.sequence(), context.clock.now());
@@ -171,7 +173,8 @@ impl OutgoingSender {
         let orderly = matches!(pause, PauseReason::Moved) || session.session_handle.was_idle();
         let has_failed = self.transmitter.on_session_closed(orderly, &mut queue.sequence());
         if has_failed {
-            Err(context.connections.pool.failed(&self.key, session.session_handle.reason()).await)
+            let error = context.connections.pool.failed(&self.key, session.session_handle.reason()).await;
+            Err(context.connections.explain(&self.key, error))
         } else {
             Ok(pause)
         }
@@ -273,7 +276,7 @@ impl OutgoingSender {
                 }
                 Err(error) => {
                     if error != StoreError::Closed {
-                        self.queue.state.fails(&error.to_string(), clock.unix_now(), 0);
+                        self.queue.state.fails(&store_fault(&error), clock.unix_now(), 0);
                     }
                     clock.sleep(TICK).await;
                 }
@@ -397,9 +400,9 @@ impl OutgoingSender {
     }
 
     /// Waits until the next connection attempt is due, and meanwhile expires messages.
-    async fn wait_for_retry(&mut self, unreachable: &Unreachable) {
+    async fn wait_for_retry(&mut self, unreachable: &NoSession) {
         let context = Arc::clone(&self.context);
-        self.queue.state.fails(&unreachable.reason, context.clock.unix_now(), unreachable.attempt);
+        self.queue.state.fails(&unreachable.fault, context.clock.unix_now(), unreachable.attempt);
         self.transmitter.rewind();
         let mut called = std::pin::pin!(context.connections.pool.called_by(known_machine(&self.queue.name)));
         while context.clock.now() < unreachable.again_at && !self.stop.is_requested() && !self.follow_address() {

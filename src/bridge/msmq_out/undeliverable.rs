@@ -135,7 +135,8 @@ impl SenderContext {
                 tracing::warn!(
                     event = "message_not_sent", queue = %origin, message_id = %id, class = %class, reason = %reason,
                     outcome = if keep { "dead-letter" } else { "dropped" }, replay,
-                    "a message could not be sent and was removed from its outgoing queue"
+                    "a message was not sent, because {reason}; {}",
+                    kept_in.map_or_else(|| "it is discarded, as no dead letter was requested".to_owned(), |name| format!("it is kept in {name}"))
                 );
             }
             // `dead_letter` has logged it.

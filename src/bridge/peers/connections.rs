@@ -1,10 +1,16 @@
 //! Chooses or opens the session for a destination.
 
+use std::collections::HashMap;
+use std::io::ErrorKind;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use connector_api::{Fault, FaultKind};
 use futures_util::TryFutureExt;
 
 use super::locator::{LocateError, Locator, known_machine};
 use super::order_queue::{acknowledging_computer, is_order_queue};
 use super::pulled_machines::PulledGuids;
+use crate::mqqb::Moment;
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::{Clock, PeerLocation, SessionChoice, SessionHandle, SessionPool, Unreachable};
 
@@ -22,23 +28,58 @@ pub(crate) struct Connections {
     /// The GUID of this queue manager.
     pub(crate) own: Guid,
     pub(crate) pulled_guids: PulledGuids,
+    /// The last failure to locate each machine, by session key. The pool keeps only its text.
+    pub(crate) unlocated: Mutex<HashMap<String, Fault>>,
+}
+
+/// Why there is no session with a machine.
+#[derive(Debug)]
+pub(crate) struct NoSession {
+    pub(crate) fault: Fault,
+    /// The number of failures since the last success.
+    pub(crate) attempt: u32,
+    pub(crate) again_at: Moment,
 }
 
 impl Connections {
     /// Returns a session for the queue `name`. Queues with the same `key` share connection failures.
-    pub(crate) async fn open(&self, key: &str, name: &FormatName) -> Result<SessionHandle, Unreachable> {
-        match name {
+    pub(crate) async fn open(&self, key: &str, name: &FormatName) -> Result<SessionHandle, NoSession> {
+        let note = |error: LocateError| {
+            let reason = error.to_string();
+            self.unlocated().insert(key.to_owned(), error.into());
+            reason
+        };
+        let opened = match name {
             FormatName::Private { machine, .. } => {
-                self.pool
-                    .open_as(self.local(name), key, *machine, || self.way(name).map_err(|error| error.to_string()))
-                    .await
+                self.pool.open_as(self.local(name), key, *machine, || self.way(name).map_err(note)).await
             }
-            name => {
-                self.pool
-                    .open(key, Guid::NULL, || self.locator.locate(name.clone()).map_err(|error| error.to_string()))
-                    .await
-            }
-        }
+            name => self.pool.open(key, Guid::NULL, || self.locator.locate(name.clone()).map_err(note)).await,
+        };
+        opened.map_err(|error| self.explain(key, error))
+    }
+
+    /// Finds the fault behind an error of the pool.
+    pub(crate) fn explain(&self, key: &str, Unreachable { reason, attempt, again_at }: Unreachable) -> NoSession {
+        let unlocated = self.unlocated().get(key).filter(|fault| fault.reveal().reason == reason).cloned();
+        let fault = unlocated.unwrap_or_else(|| {
+            let Some((address, error)) = self.pool.connect_error(key) else {
+                let remedy = "check the machine, its Message Queuing service and TCP port 1801";
+                return Fault::new(FaultKind::Destination, &reason, remedy);
+            };
+            let remedy = match (error, address.port()) {
+                (ErrorKind::ConnectionRefused, 1801) => "start the machine and its Message Queuing service".to_owned(),
+                (ErrorKind::ConnectionRefused, _) => {
+                    "start the machine and its Message Queuing service, or correct its port in [addresses]".to_owned()
+                }
+                (_, port) => format!("check that the machine runs and allows TCP port {port}"),
+            };
+            Fault::new(FaultKind::Machine, format!("cannot connect to {address}"), remedy)
+        });
+        NoSession { fault: fault.because(reason), attempt, again_at }
+    }
+
+    fn unlocated(&self) -> MutexGuard<'_, HashMap<String, Fault>> {
+        self.unlocated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the GUID of the queue manager that answers at the addresses of the queue `name`. A session that it has
@@ -58,6 +99,7 @@ impl Connections {
             clock: self.clock,
             own,
             pulled_guids: PulledGuids::default(),
+            unlocated: Mutex::default(),
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use connector_api::{Fault, FaultKind};
 use tokio::sync::watch;
 
 use super::return_addresses::ReturnAddresses;
@@ -30,6 +31,21 @@ pub(crate) enum LocateError {
     /// No host name that is listed for the machine resolves. Holds the resolver's last message.
     #[error("{0}")]
     ListedHost(String),
+}
+
+impl From<LocateError> for Fault {
+    fn from(error: LocateError) -> Self {
+        let (cause, remedy) = match &error {
+            LocateError::Directory(_) => (error.to_string(), "check the directory"),
+            LocateError::UnknownQueue(_) | LocateError::UnknownMachine(_) => {
+                (error.to_string(), "add it to the directory, or use a DIRECT= name")
+            }
+            LocateError::MachineName(why) | LocateError::ListedHost(why) => {
+                (why.clone(), "correct the name, or add it to DNS or [addresses]")
+            }
+        };
+        Self::new(FaultKind::Machine, cause, remedy).because(error)
+    }
 }
 
 /// Returns a key that identifies the machine of a format name.

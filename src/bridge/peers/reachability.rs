@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use connector_api::Fault;
+
 use super::connections::Connections;
 use super::locator::known_machine;
 use crate::mqqb::wire::{FormatName, Guid};
@@ -14,14 +16,14 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Connections {
     /// Resolves to the destination's machine, once a session with it is open.
-    pub(crate) async fn wait_until_reachable(&self, name: &FormatName, on_failure: impl Fn(String)) -> Peer {
+    pub(crate) async fn wait_until_reachable(&self, name: &FormatName, on_failure: impl Fn(Fault)) -> Peer {
         let mut addresses = self.locator.changes();
         loop {
             let error = match self.open(&self.locator.session_key(name), name).await {
                 Ok(session) => return session.peer(),
                 Err(error) => error,
             };
-            on_failure(unreachable(&error.reason));
+            on_failure(unreachable(error.fault));
             tokio::select! {
                 () = self.clock.sleep_until(error.again_at) => {}
                 () = self.pool.called_by(known_machine(name)) => {}
@@ -30,12 +32,12 @@ impl Connections {
         }
     }
 
-    /// Keeps a session with the destination open, and resolves to the reason when that fails.
-    pub(crate) async fn wait_until_unreachable(self: Arc<Self>, name: FormatName) -> String {
+    /// Keeps a session with the destination open, and resolves to the fault when that fails.
+    pub(crate) async fn wait_until_unreachable(self: Arc<Self>, name: FormatName) -> Fault {
         loop {
             match self.open(&self.locator.session_key(&name), &name).await {
                 Ok(session_handle) => session_handle.closed().await,
-                Err(error) => return unreachable(&error.reason),
+                Err(error) => return unreachable(error.fault),
             }
             self.clock.sleep(POLL_INTERVAL).await;
         }
@@ -49,6 +51,9 @@ impl Connections {
     }
 }
 
-pub(crate) fn unreachable(reason: &str) -> String {
-    format!("the destination is unreachable, and messages stay in the broker: {reason}")
+/// Turns the fault of a destination into that of a route which waits for it.
+pub(crate) fn unreachable(fault: Fault) -> Fault {
+    fault.edit(|it| {
+        it.reason = format!("the destination is unreachable, and messages stay in the broker: {}", it.reason)
+    })
 }

@@ -14,6 +14,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use connector_api::Fault;
+
 use self::login_queue::{LoginQueue, Turn};
 use crate::mqqb::Moment;
 use crate::net::Clock;
@@ -55,7 +57,7 @@ pub(super) struct Credential {
 /// A refused login, which stops further attempts for a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Refusal {
-    pub(super) reason: String,
+    pub(super) fault: Fault,
     pub(super) wait: Duration,
     until: Moment,
 }
@@ -82,8 +84,8 @@ struct HostHistory {
 /// What a machine made of a login.
 pub(super) enum LoginOutcome {
     Accepted,
-    Refused(String),
-    Unanswered(String),
+    Refused(Fault),
+    Unanswered(Fault),
 }
 
 /// The right to log in. Dropping it admits the next login.
@@ -131,11 +133,11 @@ impl Accounts {
     pub(super) fn record(&self, credential: &Credential, outcome: LoginOutcome, now: Moment) {
         self.with_history(credential, |history| match outcome {
             LoginOutcome::Accepted => history.accepted(&credential.host),
-            LoginOutcome::Refused(reason) => history.refused(&credential.host, reason, now),
-            LoginOutcome::Unanswered(reason) => {
+            LoginOutcome::Refused(fault) => history.refused(&credential.host, fault, now),
+            LoginOutcome::Unanswered(fault) => {
                 history.unanswered += 1;
                 if history.unanswered >= MAX_UNANSWERED + u32::from(history.has_worked()) {
-                    history.refused(&credential.host, reason, now);
+                    history.refused(&credential.host, fault, now);
                 }
             }
         });
@@ -180,18 +182,18 @@ impl History {
         self.hosts.insert(host.to_owned(), HostHistory { has_accepted: true, ..HostHistory::default() });
     }
 
-    fn refused(&mut self, host: &str, reason: String, now: Moment) {
+    fn refused(&mut self, host: &str, fault: Fault, now: Moment) {
         let host = self.hosts.entry(host.to_owned()).or_default();
         host.has_accepted = false;
         if host.is_at_fault {
-            host.refusal = Some(Refusal::after(host.refusal.as_ref(), reason, now));
+            host.refusal = Some(Refusal::after(host.refusal.as_ref(), fault, now));
             return;
         }
         self.may_recheck = self.refusal.is_none();
         // A login that was open during an earlier refusal does not prolong the wait.
         let running = self.refusal.take_if(|refusal| now < refusal.until);
         let refusal = running.unwrap_or_else(|| {
-            let refusal = Refusal::after(self.refusal.as_ref(), reason, now);
+            let refusal = Refusal::after(self.refusal.as_ref(), fault, now);
             Refusal { until: now + refusal.wait.saturating_sub(HEAD_START), ..refusal }
         });
         host.refusal = Some(Refusal { until: refusal.until + HEAD_START, ..refusal.clone() });
@@ -200,9 +202,9 @@ impl History {
 }
 
 impl Refusal {
-    fn after(earlier: Option<&Self>, reason: String, now: Moment) -> Self {
+    fn after(earlier: Option<&Self>, fault: Fault, now: Moment) -> Self {
         let last = earlier.map_or(Duration::ZERO, |earlier| earlier.wait);
         let wait = WAITS.into_iter().find(|wait| *wait > last).unwrap_or(last);
-        Self { reason, wait, until: now + wait }
+        Self { fault, wait, until: now + wait }
     }
 }

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use connector_api::{Fault, FaultKind};
+
 use crate::mqqb::remote::{Access, Ntlm, SecurityContext, SecurityError};
 use crate::net::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
 use futures_util::future::BoxFuture;
@@ -115,8 +117,35 @@ fn outcome_of(error: Option<&RemoteError>, source: &PullSource) -> Option<LoginO
     }
 }
 
-/// Describes an error with its remedy.
-pub(super) fn explain(error: &RemoteError, source: &PullSource) -> String {
+/// Returns the fault behind an error.
+pub(super) fn explain(error: &RemoteError, source: &PullSource) -> Fault {
+    let MachineConfig { name, host, .. } = &source.machine;
+    let (cause, remedy) = match error.kind() {
+        RemoteErrorKind::LoginRefused => {
+            ("refuses the login", format!("correct the user and password in [machines.{name}]"))
+        }
+        RemoteErrorKind::LoginUnanswered => {
+            ("does not answer the login", format!("check the login and the ports in [machines.{name}]"))
+        }
+        RemoteErrorKind::AccessDenied => {
+            ("denies access to the queue", "grant the account Receive Message and Peek Message".to_owned())
+        }
+        RemoteErrorKind::NotRunning => ("does not run Message Queuing", "start that service".to_owned()),
+        RemoteErrorKind::Unreachable => ("can't be reached", "check the machine and its firewall".to_owned()),
+        RemoteErrorKind::QueueNotFound => ("does not have the queue", "create it, or correct from.queue".to_owned()),
+        kind => {
+            let remedy = match kind {
+                RemoteErrorKind::LoginUnavailable => format!("correct the login in [machines.{name}]"),
+                _ => "check the machine and its Message Queuing service".to_owned(),
+            };
+            return Fault::new(FaultKind::Other, error.to_string(), remedy).because(in_detail(error, source));
+        }
+    };
+    Fault::new(FaultKind::Other, format!("{host} {cause}"), remedy).because(in_detail(error, source))
+}
+
+/// Describes an error with all that is worth checking.
+fn in_detail(error: &RemoteError, source: &PullSource) -> String {
     let PullSource { machine, queue, .. } = source;
     let user = match &machine.login {
         MachineLogin::None => "ANONYMOUS LOGON",
@@ -177,15 +206,18 @@ const fn other_logins(login: &MachineLogin) -> &'static str {
 }
 
 impl OpenError {
-    pub(super) fn explain(&self, source: &PullSource) -> String {
+    pub(super) fn explain(&self, source: &PullSource) -> Fault {
         match self {
             Self::Remote(error) => explain(error, source),
-            Self::Secret(error) => error.to_string(),
-            Self::Refused(Refusal { reason, wait, .. }) => format!(
-                "{reason}; to keep the account from being locked, the next attempt is after {}, a reload or a change of \
-                 the password file or keytab",
-                span(wait.as_secs())
-            ),
+            Self::Secret(error) => Fault::new(FaultKind::Other, error.to_string(), "correct the file").because(error),
+            Self::Refused(Refusal { fault, wait, .. }) => fault.clone().edit(|it| {
+                it.reason = format!(
+                    "{}; to keep the account from being locked, the next attempt is after {}, a reload or a change of \
+                     the password file or keytab",
+                    it.reason,
+                    span(wait.as_secs())
+                );
+            }),
         }
     }
 }
@@ -284,7 +316,9 @@ impl RemoteLogin for GuardedLogin<'_> {
             // The endpoint mapper may have needed a login before.
             self.keep(None);
             let permit = self.accounts.permit(&self.login.credential, self.login.clock).await;
-            self.keep(Some(permit.map_err(|refusal| SecurityError::Unavailable(refusal.reason))?));
+            self.keep(Some(
+                permit.map_err(|refusal| SecurityError::Unavailable(refusal.fault.redacted().reason.clone()))?,
+            ));
             let context = self.login.context().await;
             self.has_ticket.store(context.is_ok() && matches!(self.login.secret, Secret::Keytab(_)), Ordering::Relaxed);
             context.map(Some)

@@ -151,8 +151,10 @@ impl ProbeError {
         use RemoteErrorKind as Kind;
         match error.kind() {
             Kind::SharingViolation => Self::InUse,
-            Kind::Unreachable | Kind::NotRunning | Kind::LoginUnavailable => Self::Machine(explain(error, source)),
-            _ => Self::Queue(explain(error, source)),
+            Kind::Unreachable | Kind::NotRunning | Kind::LoginUnavailable => {
+                Self::Machine(explain(error, source).reveal().reason.clone())
+            }
+            _ => Self::Queue(explain(error, source).reveal().reason.clone()),
         }
     }
 }

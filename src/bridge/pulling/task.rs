@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::mqqb::remote::{EndReceive, QueuedPacket};
 use crate::net::{RemoteError, RemoteErrorKind, RemoteQueue};
-use connector_api::Status;
+use connector_api::{Fault, FaultKind, Status};
 use futures_util::future::OptionFuture;
 use tokio::sync::{mpsc, watch};
 
@@ -275,11 +275,13 @@ impl<'a> PullDriver<'a> {
     fn halt(&mut self, why: &Malformed) {
         let Puller { route, services, .. } = self.puller;
         self.machine.halt(services.clock.now());
-        self.fail(format!(
-            "{MAX_UNREADABLE_IN_A_ROW} packets in a row were unreadable, and so is the next ({why}), so the route takes no \
-             more until that packet is removed on Windows or the bridge restarts; please send us the file of \"mqbridge route rehearse {} --report FILE\"",
-            route.config.name
-        ));
+        let cause = format!("{MAX_UNREADABLE_IN_A_ROW} packets in a row were unreadable, and so is the next");
+        let effect = "the route takes no more until that packet is removed on Windows or the bridge restarts";
+        let remedy =
+            format!("please send us the file of \"mqbridge route rehearse {} --report FILE\"", route.config.name);
+        let fault =
+            Fault::new(FaultKind::Other, &cause, &remedy).because(format!("{cause} ({why}), so {effect}; {remedy}"));
+        self.fail(fault.edit(|it| it.effect = Some(effect.to_owned())));
     }
 
     fn fall_back_to_one_lock(&mut self, error: &RemoteError) {
@@ -330,7 +332,13 @@ impl<'a> PullDriver<'a> {
             Unwinding::NotStored(reason) => {
                 route.counters.held();
                 self.is_store_failing = true;
-                return self.fail(format!("cannot store a pulled message, so Windows keeps it: {reason}"));
+                let fault = Fault::new(
+                    FaultKind::Disk,
+                    "cannot store a pulled message",
+                    "check the store's quotas and its disk",
+                );
+                return self
+                    .fail(fault.because(format!("cannot store a pulled message, so Windows keeps it: {reason}")));
             }
         };
         tracing::warn!(
@@ -356,18 +364,18 @@ impl<'a> PullDriver<'a> {
     }
 
     /// Logs a failure, unless it repeats the previous one.
-    fn fail(&mut self, reason: String) {
+    fn fail(&mut self, fault: Fault) {
         let Puller { route, services, .. } = self.puller;
         let since = match &self.state {
-            PullState::Failing { reason: known, .. } if *known == reason => return,
+            PullState::Failing { fault: known, .. } if *known == fault => return,
             PullState::Failing { since, .. } => *since,
             _ => services.clock.unix_now(),
         };
         tracing::warn!(
-            event = "pull_failed", route = %route.config.name, queue = %route.queue_name, reason = %reason,
-            "cannot pull; the messages stay in the queue on Windows"
+            event = "pull_failed", route = %route.config.name, queue = %route.queue_name, reason = %fault.reveal().reason,
+            "cannot pull, so messages wait on Windows: {}", fault.reveal()
         );
-        self.state = PullState::Failing { reason, since };
+        self.state = PullState::Failing { fault, since };
     }
 
     fn publish_state(&self, obstacle: Option<Obstacle>) {

@@ -6,9 +6,10 @@ use super::naming::QueueKind;
 use super::preview::{BodyPreview, preview};
 use super::{QueueAdmin, QueueError, decode, decode_beginning, delivery, identity, time, unreadable_packet};
 use crate::bridge::routes::RouteTable;
-use crate::bridge::routes::redaction::{conceal_body, conceal_stored};
+use crate::bridge::routes::redaction::addresses_by_content;
 use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::pulled::PulledPacket;
+use crate::bridge::services::queue_names::REFUSED;
 use crate::mqqb::wire::{MessageClass, UserMessage};
 use crate::store::{SetAside, StoredMessage};
 
@@ -18,6 +19,8 @@ const NEWEST: usize = 50;
 const NEWEST_BYTES: usize = 2 << 20;
 /// The most queues whose messages are listed; the others show only their counts.
 const MAX_QUEUES_LISTED: usize = 16;
+
+const WITHHELD: &str = "the reason may quote the message, so only mqbridge queue peek shows it";
 
 /// How much message content may be shown in addition to the bridge's own metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -104,7 +107,13 @@ impl QueueAdmin {
             match self.store.latest(queue, NEWEST, NEWEST_BYTES) {
                 Ok(latest) => {
                     // Take a CPU slot only for decoding, not while waiting for the disk.
-                    let rows = || latest.messages.iter().map(|stored| row(stored, disclosure, &routes)).collect();
+                    let rows = || {
+                        latest
+                            .messages
+                            .iter()
+                            .map(|stored| row(stored, aside.name == REFUSED, disclosure, &routes))
+                            .collect()
+                    };
                     aside.newest = self.cpu_pool.run_here(rows);
                     aside.not_shown =
                         (latest.unreadable > 0).then(|| format!("{} messages can't be read", latest.unreadable));
@@ -117,7 +126,8 @@ impl QueueAdmin {
     }
 }
 
-fn row(stored: &StoredMessage, disclosure: Disclosure, routes: &RouteTable) -> SetAsideMessage {
+/// `was_refused` means that the message was refused on arrival.
+fn row(stored: &StoredMessage, was_refused: bool, disclosure: Disclosure, routes: &RouteTable) -> SetAsideMessage {
     let message = decode_beginning(stored);
     let message = message.as_ref();
     let why = stored.reason.as_ref();
@@ -128,7 +138,9 @@ fn row(stored: &StoredMessage, disclosure: Disclosure, routes: &RouteTable) -> S
     let mut row = SetAsideMessage {
         message_id: identity(stored, message).id.filter(|_| !is_delivery || disclosure != Disclosure::Nothing),
         class: why.map(|why| MessageClass(why.class)).or(own_class).map(|class| class.to_string()),
-        reason: why.map(|why| reason(why, message, encrypted, disclosure, routes)),
+        reason: why.map(|why| {
+            if was_refused { why.reason.clone() } else { reason(why, message, encrypted, disclosure, routes) }
+        }),
         origin: why.map(|why| why.origin.clone()),
         at: why.and_then(|why| time(why.at)),
         sent_at: message.and_then(|message| time(u64::from(message.user.sent_time))),
@@ -165,7 +177,8 @@ fn is_refusal_on_arrival(class: u16) -> bool {
     .contains(&MessageClass(class))
 }
 
-/// Returns why a message was set aside, with message content removed as `disclosure` requires.
+/// Returns why a message was set aside, unless the text may have content that `disclosure` does not allow. The store has
+/// only the text, so the class and the route decide.
 fn reason(
     why: &SetAside,
     message: Option<&UserMessage>,
@@ -173,16 +186,23 @@ fn reason(
     disclosure: Disclosure,
     routes: &RouteTable,
 ) -> String {
-    if disclosure == Disclosure::Nothing && !is_refusal_on_arrival(why.class) {
+    let may_show_body = disclosure != Disclosure::Nothing && message.is_some() && !encrypted;
+    let may_have_label = || {
         let label = message.and_then(|message| message.properties.label.as_ref()).map(ToString::to_string);
         let route = routes.of_path(&why.origin.to_lowercase());
-        return conceal_stored(&why.reason, label.as_deref(), route.map(|route| &route.config));
-    }
-    let mut reason = why.reason.clone();
-    if encrypted || message.is_none() {
-        conceal_body(&mut reason);
-    }
-    reason
+        // The route may have changed since, and brokers escape what they quote.
+        route.is_some_and(|route| addresses_by_content(&route.config))
+            || why.reason.contains('%')
+            || label
+                .unwrap_or_default()
+                .split(|it: char| !it.is_alphanumeric())
+                .any(|word| !word.is_empty() && why.reason.contains(word))
+    };
+    let is_withheld = match MessageClass(why.class) {
+        MessageClass::NACK_RECEIVE_REJECTED => !may_show_body,
+        _ => disclosure == Disclosure::Nothing && !is_refusal_on_arrival(why.class) && may_have_label(),
+    };
+    if is_withheld { WITHHELD.to_owned() } else { why.reason.clone() }
 }
 
 #[cfg(test)]
@@ -220,7 +240,7 @@ mod tests {
 
     #[test]
     fn label_and_body_are_hidden_unless_requested() {
-        let row = row(&stored(&message()), Disclosure::Nothing, &RouteTable::default());
+        let row = row(&stored(&message()), false, Disclosure::Nothing, &RouteTable::default());
         assert_eq!((row.label, row.body), (None, None));
         assert_eq!(row.at.as_deref(), Some("2025-11-30T05:20:00Z"));
         assert_eq!(row.reason.as_deref(), Some("312 NO_ROUTE"));
@@ -229,7 +249,7 @@ mod tests {
 
     #[test]
     fn label_and_body_prefix_are_shown_when_requested() {
-        let row = row(&stored(&message()), Disclosure::Beginning(5), &RouteTable::default());
+        let row = row(&stored(&message()), false, Disclosure::Beginning(5), &RouteTable::default());
         assert_eq!(row.label.as_deref(), Some("Mr Smith"));
         let body = row.body.expect("it is in clear");
         assert_eq!((body.shown.as_str(), body.bytes, body.is_cut), ("<sala", 9, true));
@@ -241,7 +261,7 @@ mod tests {
         let mut security = SecurityHeader::default();
         security.flags |= SecurityHeader::ENCRYPTED;
         message.security = Some(security);
-        let row = row(&stored(&message), Disclosure::Beginning(1000), &RouteTable::default());
+        let row = row(&stored(&message), false, Disclosure::Beginning(1000), &RouteTable::default());
         assert!(row.encrypted, "{row:?}");
         assert_eq!(row.body, None);
     }

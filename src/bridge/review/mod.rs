@@ -7,14 +7,15 @@ mod order;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use connector_api::Secret;
-use connector_management::{Client, Login, Queue, ReadError, Topology};
+use connector_api::{Fault, FaultKind, Secret};
+use connector_management::{Client, Login, Queue, Topology};
 
 pub(crate) use self::findings::Finding;
 use self::findings::Findings;
 use crate::config::promise::{BrokerFacts, Promise};
 use crate::config::reply_to::queue_name;
 use crate::config::{ManagementConfig, ReturnOptions, ReturnRoute, Route, RouteOptions};
+use crate::net::Clock;
 
 /// Generous, because a broker with tens of thousands of queues takes seconds to list them.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,43 +33,32 @@ pub(crate) struct Review {
     pub(crate) promises: BTreeMap<String, Promise>,
 }
 
-/// Why the management API could not be read.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ReviewError {
-    /// The text comes from public functions that report their errors as text.
-    #[error("its login can't be read: {0}")]
-    Secret(String),
-    #[error(transparent)]
-    Api(#[from] ReadError),
-    #[error(transparent)]
-    Aborted(#[from] tokio::task::JoinError),
-}
-
-impl ReviewError {
-    pub(crate) const fn remedy(&self) -> &'static str {
-        match self {
-            Self::Secret(_) => "correct the file",
-            Self::Api(error) => error.remedy(),
-            Self::Aborted(_) => "try again",
-        }
-    }
-}
-
 /// Reads the broker's topology. The files of secrets are read each time, so they can be rotated.
-pub(crate) async fn read(config: &ManagementConfig) -> Result<Topology, ReviewError> {
+pub(crate) async fn read(config: &ManagementConfig, clock: Clock) -> Result<Topology, Fault> {
     let config = config.clone();
-    Ok(tokio::task::spawn_blocking(move || client(config)).await??.read(TIMEOUT).await?)
+    let opened = tokio::task::spawn_blocking(move || client(config)).await;
+    let (client, password) = opened.map_err(|error| Fault::plain(FaultKind::Other, error.to_string()))??;
+    let now = clock.since_epoch().as_millis() as i64;
+    client.read(TIMEOUT).await.map_err(|error| password.explain_refusal(client.fault(&error), now))
 }
 
-fn client(ManagementConfig { url, login, tls, uris, .. }: ManagementConfig) -> Result<Client, ReviewError> {
-    let uris = uris.brokers().map_err(ReviewError::Secret)?;
-    let uri = uris.first().ok_or_else(|| ReviewError::Secret("the connector has no URI".to_owned()))?;
-    let login = match login {
-        Some((user, password)) => Login::new(&user, password.read().map_err(ReviewError::Secret)?.expose()),
-        None => Login::new(uri.user().unwrap_or(DEFAULT_LOGIN), uri.password().map_or(DEFAULT_LOGIN, Secret::expose)),
+/// Reads the files of a management section. Returns its client, which has not connected yet, and its password.
+pub(crate) fn client(
+    ManagementConfig { url, login, tls, uris, .. }: ManagementConfig,
+) -> Result<(Client, Secret), Fault> {
+    let unusable = |why: String| Fault::new(FaultKind::Other, why, "correct the file");
+    let no_login = |why: String| unusable(format!("its login can't be read: {why}"));
+    let uris = uris.brokers().map_err(no_login)?;
+    let uri = uris.first().ok_or_else(|| no_login("the connector has no URI".to_owned()))?;
+    let (user, password) = match &login {
+        Some((user, password)) => (user.as_str(), Secret::new(password.read().map_err(no_login)?.expose())),
+        None => {
+            (uri.user().unwrap_or(DEFAULT_LOGIN), Secret::new(uri.password().map_or(DEFAULT_LOGIN, Secret::expose)))
+        }
     };
     let virtual_host = Some(uri.virtual_host()).filter(|name| !name.is_empty()).unwrap_or("/");
-    Ok(Client::new(url, virtual_host, login, &tls)?)
+    let client = Client::new(url, virtual_host, Login::new(user, password.expose()), &tls);
+    Ok((client.map_err(|error| unusable(error.to_string()))?, password))
 }
 
 impl Review {

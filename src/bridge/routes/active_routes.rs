@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use connector_api::{Connector, Status};
+use connector_api::{Connector, Fault, Status};
 use tokio::sync::watch;
 
 use super::RouteTable;
+use super::redaction::about_addresses;
 use super::return_entry::ReturnEntry;
 use crate::config::{Acknowledge, LogOptions, ManagementConfig, Options};
 
@@ -68,6 +69,13 @@ impl ActiveRoutes {
                 route.config.from.acknowledge == Acknowledge::Confirmed
                     && !self.outlet(&route.config.to.connector).is_some_and(|status| status.is_connected())
             })
+    }
+
+    /// Returns the fault behind a reason in a connector's status.
+    pub(crate) fn fault_of(&self, connector: &str, reason: &str) -> Fault {
+        let fault = self.connectors.get(connector).map_or_else(|| Fault::unclassified(reason), |it| it.fault(reason));
+        let routes = self.routes.entries().iter().map(|route| &route.config);
+        about_addresses(fault, routes.filter(|route| route.to.connector == connector))
     }
 
     /// Returns the status of every connection, with its connector's name.

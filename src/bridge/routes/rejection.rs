@@ -317,14 +317,17 @@ fn no_directory(has_directory: bool) -> &'static str {
 }
 
 fn how_to_mean_this_machine(name: &str, host: &str) -> String {
-    let is_by_url = name.get(.."DIRECT=HTTP".len()).is_some_and(|start| start.eq_ignore_ascii_case("DIRECT=HTTP"));
-    if is_by_url {
-        "MSMQ over HTTP is not supported; let the sender use DIRECT=OS: or DIRECT=TCP:".to_owned()
-    } else if host.eq_ignore_ascii_case("private$") {
-        "the machine name is missing; use DIRECT=OS:MACHINE\\private$\\NAME".to_owned()
-    } else {
-        format!("if \"{host}\" means this machine, add it to queue_manager.accept_as and reload")
+    let unknown = || format!("if \"{host}\" means this machine, add it to queue_manager.accept_as and reload");
+    wrong_form(name, host).map_or_else(unknown, str::to_owned)
+}
+
+/// Returns the remedy for a queue name that `accept_as` can't make one of this machine.
+pub(crate) fn wrong_form(name: &str, host: &str) -> Option<&'static str> {
+    if name.get(.."DIRECT=HTTP".len()).is_some_and(|start| start.eq_ignore_ascii_case("DIRECT=HTTP")) {
+        return Some("MSMQ over HTTP is not supported; let the sender use DIRECT=OS: or DIRECT=TCP:");
     }
+    host.eq_ignore_ascii_case("private$")
+        .then_some("the machine name is missing; use DIRECT=OS:MACHINE\\private$\\NAME")
 }
 
 fn did_you_mean(name: Option<&str>) -> String {

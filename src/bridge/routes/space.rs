@@ -3,15 +3,15 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use connector_api::{Fault, FaultKind};
+
 use super::RouteEntry;
 use super::rejection::Rejection;
 use crate::bridge::services::Services;
+use crate::bridge::services::store_fault::full_store;
 use crate::config::{Acknowledge, OnQuota};
 use crate::mqqb::Moment;
 use crate::store::Store;
-
-/// How the reason begins if set-aside messages block a route. It has no text from any message.
-pub(crate) const FULL_OF_SET_ASIDE: &str = "set-aside messages fill from.quota";
 
 /// A sender that has not offered its message again for this long no longer has it.
 const RETRY_HORIZON: Duration = Duration::from_mins(15);
@@ -53,9 +53,9 @@ impl RouteEntry {
             && self.last_overflow.bytes(services.clock.now()).is_some_and(|needed| used() + needed > from.quota)
     }
 
-    /// Returns why the route has no room for messages, with the remedy. A backlog within `from.quota` is no reason,
+    /// Returns why the route has no room for messages. A backlog within `from.quota` is no reason,
     /// because it clears without an operator.
-    pub(crate) fn lack_of_space(&self, services: &Services) -> Option<String> {
+    pub(crate) fn lack_of_space(&self, services: &Services) -> Option<Fault> {
         let (from, store) = (&self.config.from, &services.store);
         if from.acknowledge == Acknowledge::Confirmed {
             return None;
@@ -65,16 +65,21 @@ impl RouteEntry {
         if set_aside > 0 && set_aside + needed.unwrap_or(1) > from.quota {
             let fate = if from.on_quota == OnQuota::Refuse { "are refused" } else { "stay on Windows" };
             let fullest = store.fullest_sub_queue(self.queue).unwrap_or_default();
-            return Some(format!(
-                "{FULL_OF_SET_ASIDE} ({} bytes), so new messages {fate}; raise the quota, or export and purge them, or \
-                 remove their cause and run: {}",
-                from.quota,
+            let (cause, effect) = ("set-aside messages fill from.quota", format!("new messages {fate}"));
+            let remedy = format!(
+                "raise the quota, or export and purge them, or remove their cause and run: {}",
                 services.replay.of(&fullest)
-            ));
+            );
+            let fault = Fault::new(FaultKind::Other, cause, &remedy)
+                .because(format!("{cause} ({} bytes), so {effect}; {remedy}", from.quota));
+            return Some(fault.edit(|it| it.effect = Some(effect.clone())));
         }
         store.check_quota(self.queue, needed?).is_err().then(|| {
-            "the store has reached [store] quota, so new messages stay on Windows; mqbridge queue list shows what fills it"
-                .to_owned()
+            full_store().edit(|it| {
+                it.effect = Some("senders keep new messages".to_owned());
+                it.reason =
+                    format!("{}, so new messages stay on Windows; mqbridge queue list shows what fills it", it.cause);
+            })
         })
     }
 }

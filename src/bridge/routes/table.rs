@@ -298,6 +298,8 @@ impl RouteTable {
         }
         let close = |name: &String| strsim::damerau_levenshtein(wanted, name);
         let name = self.by_path.keys().min_by_key(|name| close(name))?;
-        (close(name) <= 1 + wanted.len() / 6).then(|| name.clone())
+        // What all names have in common is no sign of a typing error.
+        let own = wanted.rsplit('\\').next().unwrap_or(wanted).chars().count();
+        (close(name) <= (own / 5).clamp(1, 2)).then(|| name.clone())
     }
 }

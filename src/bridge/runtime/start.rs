@@ -99,7 +99,8 @@ impl Bridge {
         let reception: Arc<dyn SessionHandler> = Arc::new(ingress);
         let pool = pool(manager, clock, &reception, &sessions, &switches.hang_up.1, guid);
         let (locator, pulled_guids) = (routing.locator.clone(), PulledGuids::default());
-        let connections = Arc::new(Connections { pool, locator, clock, own: guid, pulled_guids });
+        let connections =
+            Arc::new(Connections { pool, locator, clock, own: guid, pulled_guids, unlocated: Mutex::default() });
         ack_receiver.connections.get_or_init(|| Arc::downgrade(&connections));
         let senders = SenderTasks::start(queues.sender_context(&services, &connections, manager, drain), opened);
         let outbound = OutboundTasks { senders, connections, ack_receiver, timeout: manager.shutdown_timeout };

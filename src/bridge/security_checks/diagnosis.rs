@@ -1,6 +1,6 @@
 //! Identifies the setting that caused a refusal, where the [`Rejection`] alone does not show it.
 
-use crate::bridge::routes::rejection::Rejection;
+use crate::bridge::routes::rejection::{Rejection, wrong_form};
 use crate::config::{CipherChoice, Route, SecurityMode, ciphers_line};
 use crate::mqqb::wire::UserMessage;
 use crate::security::{BadSignature, Cipher, DecryptError, Provider, WrongOwner};
@@ -25,7 +25,7 @@ impl RefusalDiagnosis {
         };
         let cause = RefusalCause {
             outcome: rejection.terms().reason,
-            advice: brief(rejection, advice),
+            advice: brief(rejection, advice, route),
             setting: route.and_then(|route| setting(rejection, route)),
             dependency: dependency(rejection, message, route),
         };
@@ -34,27 +34,28 @@ impl RefusalDiagnosis {
 }
 
 /// Returns the advice for the list of problems, which has room for few words.
-fn brief(rejection: &Rejection, advice: Option<RefusalAdvice>) -> Option<RefusalAdvice> {
+fn brief(rejection: &Rejection, advice: Option<RefusalAdvice>, route: Option<&Route>) -> Option<RefusalAdvice> {
     let name_of = |name: &str| name.chars().take(160).collect::<String>();
     let (cause, remedy) = match (rejection, advice) {
         (Rejection::UnknownQueue { name, nearest, registered }, _) => {
             let remedy = match (registered, nearest) {
                 (Some((path, guid)), _) => format!("set from.guid = \"{guid}\" in the route of {path}"),
-                (None, Some(nearest)) => format!("let the sender use {nearest}, or add a route"),
-                (None, None) => "correct the sender's queue name, or add a route".to_owned(),
+                (None, Some(nearest)) => format!("add a route, or did the sender mean {nearest}?"),
+                (None, None) => "add a route, or correct the sender's queue name".to_owned(),
             };
             (format!("no route has the queue {}", name_of(name)), remedy)
         }
-        (Rejection::OtherHost { host, .. }, _) => {
-            let text = rejection.to_string();
-            let remedy = match text.rsplit_once("is not a queue of this machine; ") {
-                Some((_, remedy)) if !text.ends_with("accept_as and reload") => remedy,
-                _ => "if it means the bridge, add the name to accept_as",
-            };
+        (Rejection::OtherHost { name, host }, _) => {
+            let remedy = wrong_form(name, host).unwrap_or("if it means the bridge, add the name to accept_as");
             (format!("the bridge does not know the host name {}", name_of(host)), remedy.to_owned())
         }
-        (Rejection::Unopened(DecryptError::Cipher(cipher)), Some(advice)) if advice.cause == rejection.to_string() => {
-            (format!("the cipher {cipher} is not allowed"), advice.remedy.replacen("to allow it,", "use AES, or", 1))
+        (Rejection::Unopened(DecryptError::Cipher(cipher)), _)
+            if let Some(route) = route.filter(|it| !it.from.ciphers.contains(&CipherChoice::of(*cipher))) =>
+        {
+            (
+                format!("the cipher {cipher} is not allowed"),
+                format!("use AES, or set {}", ciphers_with(route, CipherChoice::of(*cipher))),
+            )
         }
         (_, advice) => return advice,
     };
@@ -130,11 +131,12 @@ pub(crate) fn ambiguous_body(cipher: Cipher, provider: Provider, route: &str) ->
     }
 }
 
+fn ciphers_with(route: &Route, choice: CipherChoice) -> String {
+    ciphers_line(route.from.ciphers.iter().copied().chain([choice]))
+}
+
 fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option<RefusalAdvice> {
-    let allow = |choice| {
-        let line = ciphers_line(route.from.ciphers.iter().copied().chain([choice]));
-        format!("to allow it, set {line} in route {}", route.name)
-    };
+    let allow = |choice| format!("to allow it, set {} in route {}", ciphers_with(route, choice), route.name);
     let lower = |key: &str, value: String| {
         format!("change the sender's setting, or set from.{key} = \"{value}\" in route {}", route.name)
     };

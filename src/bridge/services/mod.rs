@@ -15,6 +15,7 @@ pub(super) mod reader_lock;
 pub(super) mod renumbering;
 pub(super) mod replay_command;
 pub(super) mod route_state;
+pub(super) mod store_fault;
 pub(super) mod stored;
 pub(super) mod stored_packet;
 

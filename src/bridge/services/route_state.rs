@@ -1,7 +1,9 @@
 //! Tracks and logs the operating state of each route.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use connector_api::Fault;
 
 /// The operating state of a route.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,29 +46,41 @@ impl RouteState {
 
 /// The states of all routes, for `status` and `/readyz`. Changes are logged here, once each.
 #[derive(Clone, Debug, Default)]
-pub struct RouteStates(Arc<Mutex<BTreeMap<String, RouteState>>>);
+pub struct RouteStates(Arc<Mutex<BTreeMap<String, Entry>>>);
+
+/// A state, with the fault of a failing route.
+type Entry = (RouteState, Option<Fault>);
 
 impl RouteStates {
-    /// Returns the state of a route.
+    /// Returns the state of a route. The reason of a failing one may quote a message.
     pub fn of(&self, route: &str) -> RouteState {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(route).cloned().unwrap_or(RouteState::Waiting)
+        self.with_fault(route).0
+    }
+
+    pub(crate) fn with_fault(&self, route: &str) -> Entry {
+        self.locked().get(route).cloned().unwrap_or_default()
     }
 
     /// Clears the state of a route that was removed or is restarting.
     pub(crate) fn forget(&self, route: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(route);
+        self.locked().remove(route);
     }
 
-    /// Records a state, and logs it if it has changed.
+    /// Records that a route fails, and logs it unless only `since` has changed.
+    pub(crate) fn fail(&self, route: &str, fault: Fault, since: u64) {
+        let mut board = self.locked();
+        if board.get(route).is_some_and(|(_, known)| known.as_ref() == Some(&fault)) {
+            return;
+        }
+        let reason = fault.reveal().reason.clone();
+        tracing::warn!(event = "route_failing", route = %route, reason = %reason, "cannot forward: {}", fault.reveal());
+        board.insert(route.to_owned(), (RouteState::Failing { reason, since }, Some(fault)));
+    }
+
+    /// Records any other state, and logs it if it has changed.
     pub(crate) fn set(&self, route: &str, state: RouteState) {
-        let mut board = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = board.get(route);
-        // A new reason counts as a change; a new `since` does not.
-        let same = match (before, &state) {
-            (Some(RouteState::Failing { reason: old, .. }), RouteState::Failing { reason: new, .. }) => old == new,
-            (before, state) => before == Some(state),
-        };
-        if same {
+        let mut board = self.locked();
+        if board.get(route).is_some_and(|(before, _)| *before == state) {
             return;
         }
         match &state {
@@ -76,12 +90,16 @@ impl RouteStates {
             RouteState::Forwarding => {
                 tracing::info!(event = "route_forwarding", route = %route, "the route is ready to forward");
             }
-            RouteState::Failing { reason, .. } => tracing::warn!(
-                event = "route_failing", route = %route, reason = %reason,
-                "the route cannot forward, and retries"
-            ),
             RouteState::Stopped => tracing::info!(event = "route_stopped", route = %route, "the route has stopped"),
+            RouteState::Failing { reason, since } => {
+                drop(board);
+                return self.fail(route, Fault::unclassified(reason), *since);
+            }
         }
-        board.insert(route.to_owned(), state);
+        board.insert(route.to_owned(), (state, None));
+    }
+
+    fn locked(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use connector_api::{Fault, FaultKind};
 use futures_util::future::join_all;
 
 use super::BridgeView;
-use crate::bridge::review::{self, Finding, Review, ReviewError};
+use crate::bridge::review::{self, Finding, Review};
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::order_gate::OrderGate;
 use crate::config::ManagementConfig;
-use crate::net::Stop;
+use crate::net::{Clock, Stop};
 
 const INTERVAL: Duration = Duration::from_mins(1);
 /// The second reading follows sooner, because the first comes before the routes have connected and declared.
@@ -29,8 +30,8 @@ pub(super) struct BrokerReview {
     pub(super) findings: Arc<[Finding]>,
     /// What the API did not show.
     unseen: Vec<String>,
-    /// Why the last reading failed, and the remedy.
-    pub(super) failure: Option<(String, &'static str)>,
+    /// Why the last reading failed.
+    pub(super) failure: Option<Fault>,
 }
 
 impl BrokerReviews {
@@ -77,7 +78,7 @@ async fn read_once(view: &BridgeView, active: &Arc<ActiveRoutes>, connector: &st
     let is_connected =
         || active.outlet(connector).or_else(|| active.inlet(connector)).is_some_and(|it| it.is_connected());
     let was_connected = is_connected();
-    let mut result = read(Arc::clone(active), connector.to_owned(), config).await;
+    let mut result = read(Arc::clone(active), connector.to_owned(), config, view.clock).await;
     for (route, start) in routes {
         let why_wait = result.as_mut().ok().and_then(|review| review.waits.remove(&route.config.name));
         route.order.end_reading(start, why_wait.unwrap_or_else(|| Some("the management API can't be read".to_owned())));
@@ -96,14 +97,19 @@ async fn read_once(view: &BridgeView, active: &Arc<ActiveRoutes>, connector: &st
             }
             *last = BrokerReview { findings: findings.into(), unseen, failure: None };
         }
-        Err(error) if was_connected && is_connected() => last.failure = Some((error.to_string(), error.remedy())),
+        Err(fault) if was_connected && is_connected() => last.failure = Some(fault),
         // A broker that is down is a problem of its own.
         Err(_) => {}
     }
 }
 
-async fn read(active: Arc<ActiveRoutes>, connector: String, config: &ManagementConfig) -> Result<Review, ReviewError> {
-    let (topology, ignore_queues) = (review::read(config).await?, config.ignore_queues.clone());
+async fn read(
+    active: Arc<ActiveRoutes>,
+    connector: String,
+    config: &ManagementConfig,
+    clock: Clock,
+) -> Result<Review, Fault> {
+    let (topology, ignore_queues) = (review::read(config, clock).await?, config.ignore_queues.clone());
     let compare = move || {
         let from_msmq = active.routes.entries().iter().filter(|route| route.config.to.connector == connector);
         let to_msmq = active.return_routes.iter().filter(|route| route.config.from.connector == connector);
@@ -114,5 +120,5 @@ async fn read(active: Arc<ActiveRoutes>, connector: String, config: &ManagementC
             to_msmq.map(|route| (&route.config, &route.options)),
         )
     };
-    Ok(tokio::task::spawn_blocking(compare).await?)
+    tokio::task::spawn_blocking(compare).await.map_err(|error| Fault::plain(FaultKind::Other, error.to_string()))
 }

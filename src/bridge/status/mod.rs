@@ -8,7 +8,6 @@ mod monitor;
 pub(super) mod problems;
 pub(super) mod pulls;
 pub(super) mod reconnects;
-mod redaction;
 pub(super) mod refusals;
 pub(super) mod report;
 mod route_health;
@@ -32,6 +31,7 @@ use crate::bridge::queue_admin::{QueueAdmin, QueueKind};
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::routes::admission::Admission;
+use crate::bridge::routes::redaction::Audience;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::route_state::{RouteState, RouteStates};
@@ -202,22 +202,9 @@ impl BridgeView {
         self.heartbeat.clone().run(self.clock, look, stop).await;
     }
 
-    /// Takes a snapshot with message content redacted from its reasons, for serving over HTTP.
-    fn concealed_figures(&self) -> BridgeSnapshot {
-        // A reload may happen meanwhile, so redact according to both the old and the new route table.
-        let before = self.admission.routes();
-        let mut figures = self.figures();
-        figures.conceal(&before);
-        let after = self.admission.routes();
-        if !Arc::ptr_eq(&before, &after) {
-            figures.conceal(&after);
-        }
-        figures
-    }
-
     /// Whether every required route can forward. The reasons have no message content.
     pub fn readiness(&self) -> Readiness {
-        let BridgeSnapshot { is_ready, not_ready, .. } = self.concealed_figures();
+        let BridgeSnapshot { is_ready, not_ready, .. } = self.figures_for(Audience::Anyone);
         if is_ready { Readiness::Ready } else { Readiness::NotReady(not_ready) }
     }
 

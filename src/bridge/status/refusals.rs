@@ -1,4 +1,4 @@
-//! Tracks when each kind of refusal last occurred, which cumulative counters do not show, and explains each kind.
+//! Tracks when each kind of refusal last occurred, which cumulative counters do not show.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,36 +10,6 @@ use crate::telemetry::Refusal;
 
 /// How long a refusal counts as a problem. It matches the range of the charts on the status page.
 pub(super) const RECENT: Duration = Duration::from_hours(1);
-
-/// Outcome, cause and remedy. docs/troubleshooting.md has more.
-#[rustfmt::skip]
-const EXPLANATIONS: [(&str, &str, &str); 20] = [
-    ("no-destination", "no destination queue", "name a queue in the sending program"),
-    ("unknown-queue", "no route has the queue", "correct the queue name in the sending program, or add a route"),
-    ("other-host", "the queue name is for another host", "if that host is this machine, add its name to accept_as"),
-    ("other-queue-manager", "addressed to another queue manager", "if the bridge lost its state, restore it or run mqbridge init --id"),
-    ("not-a-destination", "addressed to a journal, dead-letter queue or sub-queue", "send to the queue itself"),
-    ("not-transactional-queue", "messages come in a transaction", "set from.transactional to true or \"both\""),
-    ("not-transactional-message", "messages come without a transaction", "send in one, or set from.transactional = \"both\""),
-    ("hop-count", "routing loop", "check the routing links"),
-    ("expired", "messages expire before they arrive", "synchronise the sender's clock and the bridge's, or raise TimeToReachQueue"),
-    ("too-large", "larger than max_message", "raise max_message, up to 4 MiB"),
-    ("bad-signature", "invalid signature", "see message_refused in the log"),
-    ("wrong-owner", "the certificate is not registered for the sender", "if the sender is genuine, register the certificate"),
-    ("untrusted", "from.trust rejects the certificate", "renew the certificate, or add its authority"),
-    ("unproven", "not signed by a known sender", "sign the messages, or set from.authenticate = \"optional\""),
-    ("access-denied", "the sender has no permission", "add its SID to from.senders, or to the queue's access list"),
-    ("unopened", "bodies are encrypted for another key", "give the sender the current key; see mqbridge status --keys"),
-    ("not-encrypted", "encryption is required", "encrypt the messages, or change from.privacy"),
-    ("privacy", "encryption is forbidden", "send without encryption, or change from.privacy"),
-    ("queue-full", "the queue has no room within from.quota", "raise the quota, or find out why the queue does not drain"),
-    ("unsendable", "deliveries are too large for a quota, or have no MSMQ form", "delivery_refused in the log has the reason"),
-];
-
-/// Returns the cause and the remedy for a refusal's `outcome` value.
-pub(crate) fn explain_refusal(outcome: &str) -> Option<(&'static str, &'static str)> {
-    EXPLANATIONS.iter().find(|(known, ..)| *known == outcome).map(|&(_, cause, remedy)| (cause, remedy))
-}
 
 /// The count of each kind of refusal, and when it last rose.
 #[derive(Debug, Default)]
@@ -81,6 +51,7 @@ mod tests {
     use super::*;
     use crate::bridge::routes::rejection::RefusalCode;
     use crate::mqqb::wire::MessageClass;
+    use crate::telemetry::refusal_causes::explain_refusal;
 
     #[test]
     fn a_refusal_is_recent_for_an_hour() {

@@ -1,19 +1,23 @@
 //! What keeps a route from forwarding. Readiness and the list of problems both begin here.
 
-use connector_api::Status;
+use connector_api::{Fault, FaultKind, Status};
 
 use super::BridgeView;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::active_routes::ActiveRoutes;
+use crate::bridge::routes::redaction::about_addresses;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::route_state::RouteState;
+use crate::config::Route;
 use crate::telemetry::pull::PullState;
 
 #[derive(Debug)]
 pub(super) struct RouteHealth {
     pub(super) state: RouteState,
+    /// The fault behind a failing state.
+    pub(super) fault: Option<Fault>,
     /// Empty if the route is ready.
-    pub(super) obstacles: Vec<(Obstacle, String)>,
+    pub(super) obstacles: Vec<(Obstacle, Fault)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,18 +37,20 @@ pub(super) enum Obstacle {
 impl BridgeView {
     pub(super) fn health_of(&self, active: &ActiveRoutes, route: &RouteEntry) -> RouteHealth {
         let (name, connector) = (&route.config.name, &route.config.to.connector);
-        let mut health = self.health_of_link(active, name, connector, active.outlet(connector));
-        if let Some(reason) = route.lack_of_space(&self.internal.services) {
-            health.fail(Obstacle::Space, reason, self.clock.unix_now());
+        let mut health = self.health_of_link(active, name, connector, active.outlet(connector), Some(&route.config));
+        if let Some(fault) = route.lack_of_space(&self.internal.services) {
+            health.fail(Obstacle::Space, fault, self.clock.unix_now());
         }
         // A standby is ready.
         match route.is_pulling().then(|| route.counters.pull.read().state) {
-            Some(PullState::Failing { reason, since }) => health.fail(Obstacle::Pulling, reason, since),
+            Some(PullState::Failing { fault, since }) => health.fail(Obstacle::Pulling, fault, since),
             Some(state)
                 if health.obstacles.is_empty()
                     && (state == PullState::Opening || health.state == RouteState::Waiting) =>
             {
-                health.obstacles.push((Obstacle::Opening, "the queue on Windows is not open yet".to_owned()));
+                let cause = "the queue on Windows is not open yet";
+                let fault = Fault::new(FaultKind::Other, cause, "check the machine and its Message Queuing service");
+                health.obstacles.push((Obstacle::Opening, fault.because(cause)));
             }
             _ => {}
         }
@@ -53,7 +59,7 @@ impl BridgeView {
 
     pub(super) fn health_of_return(&self, active: &ActiveRoutes, route: &ReturnEntry) -> RouteHealth {
         let connector = &route.config.from.connector;
-        self.health_of_link(active, &route.config.name, connector, active.inlet(connector))
+        self.health_of_link(active, &route.config.name, connector, active.inlet(connector), None)
     }
 
     fn health_of_link(
@@ -62,29 +68,34 @@ impl BridgeView {
         name: &str,
         connector: &str,
         status: Option<Status>,
+        publishing: Option<&Route>,
     ) -> RouteHealth {
-        let state = self.states.of(name);
+        let (state, fault) = self.states.with_fault(name);
         let held_up = match status {
             Some(Status::Up { .. }) => {
-                let reason = active.connectors.get(connector).and_then(|connector| connector.held_up(name));
-                reason.map(|reason| (Obstacle::Forwarding, reason))
+                let fault = active.connectors.get(connector).and_then(|it| Some(it.fault(&it.held_up(name)?)));
+                fault.map(|fault| (Obstacle::Forwarding, about_addresses(fault, publishing)))
             }
-            Some(Status::Blocked { reason, .. }) => Some((
+            Some(Status::Blocked { reason, .. }) => {
+                let context = format!("the broker of connector {connector} is blocking publishers");
+                Some((Obstacle::Connector, active.fault_of(connector, &reason).within(&context)))
+            }
+            _ => Some((
                 Obstacle::Connector,
-                format!("the broker of connector {connector} is blocking publishers: {reason}"),
+                Fault::plain(FaultKind::Connection, format!("connector {connector} is not connected")),
             )),
-            _ => Some((Obstacle::Connector, format!("connector {connector} is not connected"))),
         };
-        let failing = state.reason().map(|reason| (Obstacle::Forwarding, reason.to_owned()));
-        RouteHealth { obstacles: held_up.into_iter().chain(failing).collect(), state }
+        let failing = fault.clone().map(|fault| (Obstacle::Forwarding, fault));
+        RouteHealth { obstacles: held_up.into_iter().chain(failing).collect(), state, fault }
     }
 }
 
 impl RouteHealth {
-    fn fail(&mut self, obstacle: Obstacle, reason: String, since: u64) {
-        if self.state.reason().is_none() {
-            self.state = RouteState::Failing { reason: reason.clone(), since };
+    fn fail(&mut self, obstacle: Obstacle, fault: Fault, since: u64) {
+        if self.fault.is_none() {
+            self.state = RouteState::Failing { reason: fault.redacted().reason.clone(), since };
+            self.fault = Some(fault.clone());
         }
-        self.obstacles.push((obstacle, reason));
+        self.obstacles.push((obstacle, fault));
     }
 }

@@ -12,6 +12,7 @@ use crate::bridge::encryption::decryptor::DecryptionStats;
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::routes::active_routes::ActiveRoutes;
+use crate::bridge::routes::redaction::Audience;
 use crate::bridge::routes::rejection::RefusalCode;
 use crate::bridge::services::queue_names::{FINAL_PREFIX, PREFIX};
 use crate::bridge::services::route_state::RouteState;
@@ -180,12 +181,16 @@ const OTHERS: &str = "*";
 impl BridgeView {
     /// Takes a snapshot of the bridge. Blocks on store reads, so avoid calling it where other tasks would wait.
     pub fn figures(&self) -> BridgeSnapshot {
+        self.figures_for(Audience::Operator)
+    }
+
+    pub(super) fn figures_for(&self, audience: Audience) -> BridgeSnapshot {
         let (now, moment) = (self.clock.unix_now(), self.clock.now());
         let active_routes = self.active_routes.now();
         let stored = self.queues();
         let refused = self.counters.refusals();
-        let routes = self.routes(&active_routes, &stored);
-        let return_routes = self.return_routes(&active_routes);
+        let routes = self.routes(&active_routes, &stored, audience);
+        let return_routes = self.return_routes(&active_routes, audience);
         let required = routes.iter().chain(&return_routes).filter(|route| route.is_required);
         let mut not_ready: Vec<_> = required.flat_map(|route| route.not_ready.iter().cloned()).collect();
         not_ready.extend(self.store.look_for_file().err().map(|error| error.to_string()));
@@ -224,7 +229,7 @@ impl BridgeView {
             out_of_sequence: self.counters.out_of_sequence.read(),
             opener: self.decryptor.figures(),
             skew: self.counters.skew.largest(now),
-            connectors: self.connector_figures(&active_routes),
+            connectors: self.connector_figures(&active_routes, audience),
             directory: self.directory.as_ref().map(|directory| {
                 let status = DirectoryStatus::new(directory.condition(), moment);
                 let cache = status.cache.as_ref().map(CacheReport::total);
@@ -258,7 +263,7 @@ impl BridgeView {
         rows.into_values().collect()
     }
 
-    fn routes(&self, active_routes: &ActiveRoutes, stored: &[QueueStatus]) -> Vec<RouteStats> {
+    fn routes(&self, active_routes: &ActiveRoutes, stored: &[QueueStatus], audience: Audience) -> Vec<RouteStats> {
         // A search of all queues for each route would take quadratic time.
         let by_name: BTreeMap<_, _> = stored.iter().map(|queue| (queue.name.as_str(), queue)).collect();
         let figures = active_routes.routes.entries().iter().map(|route| {
@@ -272,13 +277,19 @@ impl BridgeView {
                 latency: Some(route.counters.latency.read()),
                 waiting: by_name.get(path.as_str()).copied().cloned().unwrap_or_default(),
                 set_aside: messages_of(below.map(|(_, queue)| *queue), QueueKind::SubQueue),
-                ..self.route(&config.name, &config.to.connector, self.health_of(active_routes, route), &route.counters)
+                ..self.route(
+                    &config.name,
+                    &config.to.connector,
+                    self.health_of(active_routes, route),
+                    &route.counters,
+                    audience,
+                )
             }
         });
         figures.collect()
     }
 
-    fn return_routes(&self, active_routes: &ActiveRoutes) -> Vec<RouteStats> {
+    fn return_routes(&self, active_routes: &ActiveRoutes, audience: Audience) -> Vec<RouteStats> {
         let figures = active_routes.return_routes.iter().map(|route| {
             let config = &route.config;
             let health = self.health_of_return(active_routes, route);
@@ -289,16 +300,30 @@ impl BridgeView {
                     Destination::ReplyTo => "{reply_to}".to_owned(),
                 },
                 is_required: config.required,
-                ..self.route(&config.name, &config.from.connector, health, &route.counters)
+                ..self.route(&config.name, &config.from.connector, health, &route.counters, audience)
             }
         });
         figures.collect()
     }
 
     /// Collects the statistics that routes of both directions have.
-    fn route(&self, name: &str, connector: &str, health: RouteHealth, counters: &RouteCounters) -> RouteStats {
-        let RouteHealth { state, obstacles } = health;
-        let not_ready: Vec<_> = obstacles.iter().map(|(_, why)| format!("route {name}: {why}")).collect();
+    fn route(
+        &self,
+        name: &str,
+        connector: &str,
+        health: RouteHealth,
+        counters: &RouteCounters,
+        audience: Audience,
+    ) -> RouteStats {
+        let RouteHealth { state, fault, obstacles } = health;
+        let reason = |fault| &audience.describe(fault).reason;
+        let not_ready: Vec<_> = obstacles.iter().map(|(_, fault)| format!("route {name}: {}", reason(fault))).collect();
+        let state = match state {
+            RouteState::Failing { since, .. } => {
+                RouteState::Failing { reason: fault.iter().map(reason).cloned().collect(), since }
+            }
+            other => other,
+        };
         RouteStats {
             name: name.to_owned(),
             queue: String::new(),
@@ -336,18 +361,21 @@ impl BridgeView {
         }
     }
 
-    fn connector_figures(&self, active_routes: &ActiveRoutes) -> Vec<ConnectorStats> {
+    fn connector_figures(&self, active_routes: &ActiveRoutes, audience: Audience) -> Vec<ConnectorStats> {
         let mut connections = active_routes.connections();
         connections.sort_by_key(|(name, _)| *name);
         let figures = connections.iter().map(|(name, status)| {
             let states: Vec<_> =
                 [active_routes.outlet(name), active_routes.inlet(name)].into_iter().flatten().collect();
+            let mut status = ConnectorStatus::new(name, status);
+            status.reason =
+                status.reason.map(|it| audience.describe(&active_routes.fault_of(name, &it)).reason.clone());
             ConnectorStats {
                 name: (*name).to_owned(),
                 is_up: states.iter().all(Status::is_connected),
                 is_blocked: states.iter().any(|status| matches!(status, Status::Blocked { .. })),
                 reconnects: self.reconnects.of(name),
-                status: ConnectorStatus::new(name, status),
+                status,
             }
         });
         figures.collect()

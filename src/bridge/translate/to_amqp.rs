@@ -93,7 +93,8 @@ pub fn to_amqp(
 ) -> Result<Message, Untranslatable> {
     let conversion = match (&found.contents, route.config.to.body) {
         (ForwardedBody::Clear(clear), Some(body)) => {
-            ConversionResult::of(clear.plaintext(), message.properties.body_type, body.form, &route.body_reading().0)
+            let (body_type, reading) = (message.properties.body_type, &route.body_reading().0);
+            ConversionResult::of(clear.plaintext(), body_type, body.form, reading, message.is_encrypted())
         }
         _ => ConversionResult::AsIs,
     };

@@ -119,9 +119,17 @@ pub(in crate::bridge) fn returned(
 ) -> Result<Translated, Unsendable> {
     let table = route.translates_addresses().then(|| own_queues.endpoints());
     let endpoints = table.as_ref().map(|table| table.of(&route.config.from.connector));
-    let mut translated = with_endpoints(incoming, &route.config, world, endpoints)?;
     // A signature covers the label and the priority.
-    if route.config.protection != Protection::Transparent || !is_signed(incoming) {
+    let may_override = route.config.protection != Protection::Transparent || !is_signed(incoming);
+    let mut translated = match with_endpoints(incoming, &route.config, world, endpoints) {
+        Err(Unsendable::Label(_)) if may_override && route.label().is_some() => {
+            let mut incoming = incoming.clone();
+            incoming.headers.set("msmq-label", Value::Null);
+            with_endpoints(&incoming, &route.config, world, endpoints)?
+        }
+        translated => translated?,
+    };
+    if may_override {
         let message = &mut translated.message;
         if let Some(label) = route.label() {
             message.properties.label = Some(WideText::from_text(label));

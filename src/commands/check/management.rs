@@ -6,6 +6,7 @@ use crate::bridge::review::{self, Review};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::write_escaped;
 use crate::config::{Problem, Settings, Severity};
+use crate::net::Clock;
 
 /// Fails if the API can't be read, or a route can deliver nothing. Other settings may be intended, and are only
 /// warnings.
@@ -16,10 +17,10 @@ pub(super) async fn check(
     found: &mut Map<String, Value>,
 ) -> (Exit, Vec<Problem>) {
     let Some(management) = config.options.management.get(connector) else { return (Exit::Done, Vec::new()) };
-    let topology = match review::read(management).await {
+    let topology = match review::read(management, Clock::start()).await {
         Ok(topology) => topology,
-        Err(error) => {
-            let text = format!("connector {connector}: {} can't be read: {error}; {}", management.url, error.remedy());
+        Err(fault) => {
+            let text = format!("connector {connector}: {} can't be read: {}", management.url, fault.reveal().reason);
             return (report_failure(context, &text), Vec::new());
         }
     };

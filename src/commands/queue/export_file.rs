@@ -22,6 +22,7 @@ use crate::admin::socket::MAX_LINE;
 
 const FORMAT: &str = "mqbridge queue export";
 pub(super) const VERSION: u32 = 1;
+const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
 /// The header line of an export file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -188,14 +189,24 @@ impl VerifiedExport {
     }
 }
 
-/// Reads one line, including its line break. Returns `false` at the end of the file.
+/// Reads the next line that is not blank, in the form in which it was written: editors, mail and Git change line ends,
+/// and may add a byte order mark. Returns `false` at the end of the file.
 fn next(file: &mut impl BufRead, line: &mut Vec<u8>) -> Result<bool, ImportFileError> {
-    line.clear();
-    let length = file.by_ref().take(MAX_LINE + 1).read_until(b'\n', line)?;
-    if length as u64 > MAX_LINE {
-        return Err(ImportFileError::LineTooLong);
+    loop {
+        line.clear();
+        let length = file.by_ref().take(MAX_LINE + 1).read_until(b'\n', line)?;
+        if length as u64 > MAX_LINE {
+            return Err(ImportFileError::LineTooLong);
+        }
+        line.truncate(line.trim_ascii_end().len());
+        if line.starts_with(BYTE_ORDER_MARK) {
+            line.drain(..BYTE_ORDER_MARK.len());
+        }
+        if length == 0 || !line.is_empty() {
+            line.push(b'\n');
+            return Ok(length > 0);
+        }
     }
-    Ok(length > 0)
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -241,6 +252,21 @@ mod tests {
         assert_eq!(check(&path).unwrap().messages, 5, "it is still there");
         let left: Vec<_> = fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(left, ["x"], "nothing is left beside it");
+    }
+
+    #[test]
+    fn an_export_survives_other_line_ends_blank_lines_and_a_byte_order_mark() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x");
+        export(&path, 2).unwrap();
+        let whole = fs::read_to_string(&path).unwrap();
+        for saved in
+            [whole.replace('\n', "\r\n"), whole.clone() + "\n", format!("\u{FEFF}{}\r\n", whole.replace('\n', " \r\n"))]
+        {
+            fs::write(&path, saved).unwrap();
+            let lines = check(&path).unwrap().records().map(|line| serde_json::from_slice(&line.unwrap()).unwrap());
+            assert_eq!(lines.collect::<Vec<Value>>(), [record(0), record(1)]);
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use mqbridge_tls::{TlsError, key_file};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
@@ -26,6 +27,8 @@ pub(super) enum KeyFileError {
     Empty,
     #[error("is not usable: {0}")]
     Key(#[from] KeyError),
+    #[error("is not usable: {0}")]
+    Format(TlsError),
     #[error("is not the output of \"mqbridge id --json\": {0}")]
     Json(#[from] serde_json::Error),
     #[error("is not an RSA public key (PEM or PUBLICKEYBLOB), a private key, or the output of \"mqbridge id\"")]
@@ -59,11 +62,15 @@ pub(super) fn read(path: &Path, cipher: Cipher) -> Result<PublicKey, KeyFileErro
         Err(KeyError::NotAPublicKey) => {}
         blob => return Ok(blob?),
     }
+    match key_file::private_key(path, &bytes) {
+        Ok(_) => return Ok(PrivateKey::from_file(&bytes)?.public().clone()),
+        Err(error @ TlsError::Format { .. }) => return Err(KeyFileError::Format(error)),
+        Err(_) => {}
+    }
     let text = Zeroizing::new(files::text(&bytes).ok_or(KeyFileError::Unknown)?);
     let listed = match text.trim() {
         "" => return Err(KeyFileError::Empty),
         json if json.starts_with('{') => serde_json::from_str::<PublicKeyList>(json)?.public_keys,
-        pem if pem.contains("PRIVATE KEY-----") => return Ok(PrivateKey::from_pem(pem)?.public().clone()),
         text => listed_in(text),
     };
     if listed.is_empty() {

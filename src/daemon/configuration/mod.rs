@@ -1,5 +1,6 @@
 //! Reads a configuration and checks it against the directory, at startup, on reload and for `mqbridge check`.
 
+mod brokers;
 pub(crate) mod references;
 
 use std::path::Path;
@@ -28,6 +29,10 @@ pub(crate) fn read_for(
         Err(problems) => return (None, None, problems),
     };
     let mut problems = config.inspect_for(secrets);
+    if secrets.contains(&Secret::Brokers) {
+        let of_brokers = brokers::inspect(&config, &problems);
+        problems = problems.and(of_brokers);
+    }
     let path = match &config.directory {
         Some(DirectoryConfig::File(path)) => path,
         Some(DirectoryConfig::Ldap(ldap)) => {

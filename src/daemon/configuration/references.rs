@@ -36,14 +36,14 @@ pub(crate) fn of_foreign_computer(
     let name = &computer.name;
     let other_key = |entry: &Machine| {
         let file = computer.public_key_file.as_deref()?;
-        let bytes = std::fs::read(file).map_err(|error| format!("can't be read: {error}"));
-        match bytes.and_then(|bytes| material::public_key(&bytes).map_err(|error| error.to_string())) {
+        let bytes = std::fs::read(file).map_err(|error| format!("{} can't be read: {error}", file.display()));
+        match bytes.and_then(|bytes| material::public_key(file, &bytes).map_err(|error| error.to_string())) {
             Ok(key) if entry.keys.named().any(|(_, known)| *known == key) => None,
             Ok(_) => Some(format!(
                 "the directory does not have the key in {} for {name}, so senders can't encrypt for it",
                 file.display()
             )),
-            Err(why) => Some(format!("{} {why}", file.display())),
+            Err(why) => Some(why),
         }
     };
     let text = match entry {

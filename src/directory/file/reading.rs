@@ -413,7 +413,7 @@ fn read_material<T>(
     section: &Section<'_>,
     key: &'static str,
     file: &Located<String>,
-    parse: impl FnOnce(&[u8]) -> Result<T, MaterialError>,
+    parse: impl FnOnce(&Path, &[u8]) -> Result<T, MaterialError>,
 ) -> Option<T> {
     if file.value.is_empty() {
         section.error(key, file.line, "the path is empty".to_owned());
@@ -427,10 +427,9 @@ fn read_material<T>(
 /// Reads a file and parses it with `parse`.
 pub(super) fn read_file<T>(
     path: &Path,
-    parse: impl FnOnce(&[u8]) -> Result<T, MaterialError>,
-) -> Result<T, PathError<MaterialError>> {
-    let parsed = files::read_bytes(path, MAX_MATERIAL).map_err(MaterialError::Read).and_then(|bytes| parse(&bytes));
-    parsed.map_err(|error| PathError::new(path, error))
+    parse: impl FnOnce(&Path, &[u8]) -> Result<T, MaterialError>,
+) -> Result<T, MaterialError> {
+    parse(path, &files::read_bytes(path, MAX_MATERIAL).map_err(|error| PathError::new(path, error))?)
 }
 
 /// Detects duplicate values by remembering the line on which each first appeared.

@@ -12,7 +12,7 @@ use ldap3::controls::{Control, MakeCritical as _, PagedResults, RawControl};
 use ldap3::{
     DerefAliases, Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Mod, SearchOptions, StdStream,
 };
-use mqbridge_tls::ClientConfig;
+use mqbridge_tls::{Advice, ClientConfig};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
@@ -68,14 +68,16 @@ pub(super) struct LdapFailure {
 }
 
 /// Category of an LDAP failure, which determines how to retry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LdapFailureKind {
     /// The connection failed or was lost; a new one may work.
     Lost,
     /// The request timed out; avoid this server for a while.
     Slow,
-    /// The bind was refused, as it would be by the domain's other servers.
-    Login,
+    /// The TLS handshake failed; another server may work.
+    Tls(Advice),
+    /// The bind was refused, as it would be by the domain's other servers. Has the reason that Active Directory gave.
+    Login(Option<&'static str>),
     /// The request was refused; a retry does not help until the directory changes.
     Refused,
 }
@@ -272,8 +274,13 @@ async fn establish(server: LdapUri, config: Arc<LdapConfig>) -> Result<Connectio
     if server.security == LdapSecurity::StartTls {
         start_tls(&mut stream).await.map_err(broken)?;
     }
-    let stream =
-        mqbridge_tls::handshake(stream, &server.host, tls).await.map_err(|why| broken(format!("TLS: {why}")))?;
+    let stream = mqbridge_tls::handshake(stream, &server.host, tls).await.map_err(|why| {
+        let advice = Advice::of_handshake(&why, &server.host, "directory.tls");
+        LdapFailure {
+            reason: format!("TLS: {}; {} ({why})", advice.cause, advice.remedy),
+            kind: LdapFailureKind::Tls(advice),
+        }
+    })?;
     let (guard, stream) = ResponseValidator::new(stream).map_err(|error| broken(error.to_string()))?;
     // ldap3 requires an `ldapi` URL for a Unix stream; the URL itself is not used.
     let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(stream));
@@ -411,8 +418,9 @@ fn bind_failure(bind_dn: &str, result: &LdapResult) -> LdapFailure {
     /// `confidentialityRequired`, `inappropriateAuthentication`, `invalidCredentials`, `insufficientAccessRights` and
     /// `unwillingToPerform`.
     const OF_THE_LOGIN: [u32; 7] = [7, 8, 13, 48, 49, 50, 53];
-    let kind = if OF_THE_LOGIN.contains(&result.rc) { LdapFailureKind::Login } else { LdapFailureKind::Lost };
-    let meaning = meaning_of_login(&result.text).map(|meaning| format!(": {meaning}")).unwrap_or_default();
+    let meaning = meaning_of_login(&result.text);
+    let kind = if OF_THE_LOGIN.contains(&result.rc) { LdapFailureKind::Login(meaning) } else { LdapFailureKind::Lost };
+    let meaning = meaning.map(|meaning| format!(": {meaning}")).unwrap_or_default();
     LdapFailure { kind, reason: format!("login as {} was refused{meaning}: {}", Escaped(bind_dn), described(result)) }
 }
 

@@ -105,6 +105,10 @@ impl Directory for LdapDirectory {
         DirectoryHealth { kind: "ldap", reach: self.servers.reach(), cache: None }
     }
 
+    fn advice(&self) -> Option<(String, String)> {
+        self.servers.advice()
+    }
+
     fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
         Box::pin(self.find_user(filter::bytes("objectSid", sid.as_wire())))
     }

@@ -30,7 +30,7 @@ impl Registrar {
             match Connection::open(server, &config).await {
                 Ok(connection) => return Ok(Self { connection, base: config.base_dn.clone() }),
                 Err(failure) => {
-                    let is_login = failure.kind == LdapFailureKind::Login;
+                    let is_login = matches!(failure.kind, LdapFailureKind::Login(_));
                     reasons.push(failure.reason);
                     // All servers share the account, and repeated failures may lock it.
                     if is_login {

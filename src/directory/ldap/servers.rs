@@ -26,6 +26,8 @@ pub(super) struct ServerPool {
     state: Mutex<FailoverState>,
     /// Outcome of the last request. Has its own lock, so that reading it never waits for a connection attempt.
     reach: std::sync::Mutex<Reachability>,
+    /// The cause and the remedy of the last attempt to connect, if it has failed and they are known.
+    advice: std::sync::Mutex<Option<(String, String)>>,
     /// The last refused login. Locked during each attempt, because all servers share the account and a refused login
     /// must not be retried on another. Lock order: `state` first.
     logins: Mutex<Option<RefusedLogin>>,
@@ -97,6 +99,7 @@ impl ServerPool {
             clock,
             state: Mutex::new(state),
             reach: std::sync::Mutex::default(),
+            advice: std::sync::Mutex::default(),
             logins: Mutex::default(),
         }
     }
@@ -147,6 +150,10 @@ impl ServerPool {
     /// Returns the directory's reachability as of the last request.
     pub(super) fn reach(&self) -> Reachability {
         self.reach.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn advice(&self) -> Option<(String, String)> {
+        self.advice.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn reached(&self, connection: &Connection) {
@@ -245,9 +252,13 @@ impl ServerPool {
             state.failures = state.failures.saturating_add(1);
             wait
         };
+        let why = self.advice().map_or_else(
+            || "no directory server is reachable".to_owned(),
+            |(cause, remedy)| format!("{cause} -> {remedy}"),
+        );
         tracing::warn!(
             event = "directory_unreachable", reason = %reasons, wait_s = wait.as_secs(),
-            "no directory server is reachable; messages that need a sender lookup are held"
+            "messages that need a sender lookup are held: {why}"
         );
         self.missed(&reasons);
         Err(Unavailable { reason: reasons })
@@ -266,13 +277,22 @@ impl ServerPool {
         // Pass the password that was just read, in case the file changes before the bind.
         let config =
             LdapConfig { password: PasswordSource::Given(password.clone()), ..LdapConfig::clone(&self.config) };
-        match Connection::open(server, &Arc::new(config)).await {
+        let opened = Connection::open(server, &Arc::new(config)).await;
+        *self.advice.lock().unwrap_or_else(PoisonError::into_inner) = match opened.as_ref().map_err(|it| &it.kind) {
+            Err(LdapFailureKind::Tls(advice)) => Some((advice.cause.clone(), advice.remedy.clone())),
+            Err(LdapFailureKind::Login(meaning)) => Some((
+                format!("the directory refuses the login{}", meaning.map(|it| format!(": {it}")).unwrap_or_default()),
+                "correct the account, or bind_dn and its password in [directory]; then run mqbridge reload".to_owned(),
+            )),
+            _ => None,
+        };
+        match opened {
             Ok(connection) => {
                 tracing::info!(event = "directory_connected", server = %server, "connected to the directory");
                 *refused = None;
                 Ok(connection)
             }
-            Err(LdapFailure { kind: LdapFailureKind::Login, reason }) => {
+            Err(LdapFailure { kind: LdapFailureKind::Login(_), reason }) => {
                 let until = self.clock.now() + REFUSED_LOGIN_BACKOFF;
                 *refused = Some(RefusedLogin { until, reason: reason.clone(), password });
                 Err(ConnectError::Refused(reason))

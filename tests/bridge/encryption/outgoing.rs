@@ -346,3 +346,20 @@ async fn the_converted_body_is_what_is_signed_and_encrypted() {
     assert_eq!(message.properties.body_type, 8);
     assert_signed_by_the_bridge(&setup, &message);
 }
+
+#[tokio::test]
+async fn no_part_of_a_body_that_cannot_be_converted_reaches_the_log_or_the_disk() {
+    thread_log::install();
+    for (policy, event) in [("set-aside", "delivery_refused"), ("pass", "body_unwritten")] {
+        let to = format!("[to]\nbody = 'xml'\nbody_policy = '{policy}'");
+        let setup = KeyedBridge::start(&route_out(HERE, "encrypt = 'aes256'").replace("[to]", &to), ALL_KEYS).await;
+        setup.put(r#"{"Order": {"Smith's diagnosis": 1}}"#);
+        until("it is handled", || {
+            setup.system.refused("out").len() == 1 || setup.bridge.view().queues().iter().any(|it| it.messages > 0)
+        })
+        .await;
+        let lines = thread_log::take_lines("").concat();
+        assert!(lines.contains(event) && lines.contains("would quote the body") && !lines.contains("Smith"), "{lines}");
+        assert!(!contains(&setup.disk(), "Smith"));
+    }
+}

@@ -230,3 +230,17 @@ async fn a_body_is_converted_after_signature_verification_and_before_reencryptio
         }
     }
 }
+
+#[tokio::test]
+async fn no_part_of_a_decrypted_body_that_cannot_be_converted_reaches_a_header() {
+    let mut sent = to_the_bridge(b"<?xml version='1.0' encoding='Smith'?><a/>", 1);
+    (sent.security, sent.properties.body_type) = (Some(SecurityHeader::default()), 0);
+    let sealing =
+        BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, key("qm-local-2048").public(), &mut rand::rng());
+    sealing.unwrap().seal(&mut sent).unwrap();
+    let route = route("reseal_for = 'win-a'").replace("[to]", "[to]\nbody = 'json'");
+    let setup = KeyedBridge::start(&route, ALL_KEYS).await;
+    setup.send(&[sent]).await;
+    let reason = format!("{:?}", setup.arrived(1).await[0].headers.get("msmq-body-unread"));
+    assert!(reason.contains("would quote the body") && !reason.contains("Smith"), "{reason}");
+}

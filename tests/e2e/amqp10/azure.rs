@@ -105,6 +105,10 @@ mod on_proton {
         let old = connection_string(broker.port(), SECRET);
         let mut fixture = Fixture::new("connection_string_file = 'secret/login'", &old);
         let bridge = fixture.start();
+        assert_eq!(
+            bridge.wait_for_event("problem_opened")["remedy"],
+            "check the name and the key of the shared access policy"
+        );
         fixture.rotate(SECRET);
         bridge.wait_for_words("connector_retry", &["refuses the login", "stay in use", "not a connection string"]);
         fixture.rotate(&format!("\u{FEFF}{}\r\n", connection_string(broker.port(), "guest")));
@@ -164,6 +168,22 @@ mod on_proton {
             send(&fixture);
         }
         assert_eq!(DISRUPTIONS.map(|event| bridge.count(event)), [0; 4]);
+        fixture.finish(bridge);
+    }
+
+    #[test]
+    fn a_proxy_that_inspects_tls_needs_its_authority_in_the_section_entra() {
+        let (broker, other) = (service_bus(), TokenServer::start(SECRET).unwrap());
+        let (keys, wrong) =
+            (format!("uris = ['amqp://127.0.0.1:{}']\n{}", broker.port(), entra("client-secret")), other.ca_file());
+        let fixture = Fixture::new(&keys.replace("{ca}", wrong.to_str().unwrap()), SECRET);
+        let bridge = fixture.start();
+        assert_eq!(
+            bridge.wait_for_event("problem_opened")["remedy"],
+            "if a proxy inspects TLS, set entra.ca_file to its CA"
+        );
+        std::fs::copy(fixture.tokens.ca_file(), wrong).unwrap();
+        round_trip(&fixture, &bridge, 1);
         fixture.finish(bridge);
     }
 

@@ -1,5 +1,6 @@
 //! OAuth 2 tokens in `uri_file`.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use base64ct::{Base64UrlUnpadded, Encoding};
@@ -15,7 +16,13 @@ use crate::broker::QueueConsumer;
 
 const KEY: &[u8] = b"the key that signs the tokens of this test";
 /// Long enough to start the bridge on a busy machine.
-const LIFETIME: u32 = 25;
+pub(crate) const LIFETIME: u32 = 25;
+
+pub(crate) static BROKER: LazyLock<PrivateBroker> = LazyLock::new(broker);
+
+pub(crate) fn uri_with_token(expires: u32) -> String {
+    format!("amqp://bridge:{}@127.0.0.1:{}/%2f", token(expires), BROKER.port())
+}
 
 fn token(expires: u32) -> String {
     let scopes = ["rabbitmq.configure:*/*", "rabbitmq.write:*/*/*", "rabbitmq.read:*/*"];
@@ -46,9 +53,8 @@ fn broker() -> PrivateBroker {
 
 #[test]
 fn a_connection_outlives_its_first_token() {
-    let (broker, runtime) = (broker(), runtime());
-    let application = runtime.block_on(QueueConsumer::declare(&broker.uri(), "orders"));
-    let uri = |expires| format!("amqp://bridge:{}@127.0.0.1:{}/%2f", token(expires), broker.port());
+    let (runtime, uri) = (runtime(), uri_with_token);
+    let application = runtime.block_on(QueueConsumer::declare(&BROKER.uri(), "orders"));
     let expires = now() + LIFETIME;
     let (_setup, mut secret, bridge) =
         start("amqp091", URI_FILE, &route("orders", "orders", "k", "", ""), &uri(expires));

@@ -6,16 +6,14 @@ use lapin::options::{QueueBindOptions, QueuePurgeOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use test_support::process::{return_route, route, status, until};
 use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
-use testkit::{BrokerOptions, PrivateBroker, SharedBroker, Tls};
+use testkit::{PrivateBroker, SharedBroker};
 
-use super::{Drill, HTTP};
+use super::{Drill, WAIT};
 use crate::broker::{Publisher, QueueConsumer, declare_durable, unique};
 use crate::pulling::fixture::proxy_to;
 
 /// No test sends a message there.
 const REPLIES: &str = r"DIRECT=OS:win01\private$\replies";
-const WAIT: &str = "messages of route orders wait, none is lost";
 
 fn orders(exchange: &str) -> String {
     route("orders", exchange, "new", "", "")
@@ -152,20 +150,9 @@ fn a_missing_queue() {
 }
 
 #[test]
-fn an_untrusted_certificate_a_missing_permission_and_a_memory_alarm() {
-    let broker = PrivateBroker::new(BrokerOptions { tls: Tls::Plain, ..BrokerOptions::default() }).unwrap();
-    broker.start().unwrap();
+fn a_missing_permission_and_a_memory_alarm() {
+    let broker = PrivateBroker::running().unwrap();
     runtime().block_on(QueueConsumer::declare(&broker.uri(), "shop"));
-
-    let other = tempfile::tempdir().unwrap();
-    let other = testkit::Certificates::make(other.path(), "guest").map(|it| (it.authority_file(), other)).unwrap();
-    let [wrong, right] = [other.0, broker.certificates().unwrap().authority_file()].map(|it| it.display().to_string());
-    let setup = Setup::with_broker(&broker.tls_uri(), HTTP, &[("orders", &orders("shop"))]);
-    setup.edit("\n[admin]", &format!("tls.ca_file = '{wrong}'\n[admin]"));
-    let drill = Drill::on("untrusted-certificate", setup);
-    let problem = drill.expect("is not trusted", WAIT, "set tls.ca_file to its CA's file");
-    drill.correct("mqbridge.toml", &wrong, &right);
-    drill.recovers(problem, "reloaded");
 
     broker.rabbitmqctl(&["set_permissions", "guest", ".*", "^$", ".*"]).unwrap();
     let drill = Drill::start("missing-permission", &broker.uri(), &[("orders", &orders("shop"))]);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use test_support::process::route;
+use test_support::process::{BridgeProcess, route};
 use test_support::setup::Setup;
 use testkit::SharedBroker;
 
@@ -44,4 +44,17 @@ fn a_typing_error_in_a_route_file() {
     let problem = drill.expect("an error in orders.toml", "the previous configuration", "correct it and reload");
     drill.correct("routes/orders.toml", "routing_kye", "routing_key");
     drill.recovers(problem, "reloaded");
+}
+
+#[test]
+fn a_start_after_a_crash_says_so_once() {
+    let setup = setup();
+    let crashes = |end: fn(BridgeProcess)| {
+        let bridge = setup.spawn();
+        let count = bridge.count("crash_detected");
+        end(bridge);
+        count
+    };
+    let stop = |bridge: BridgeProcess| assert!(bridge.stop().success());
+    assert_eq!([crashes(BridgeProcess::kill), crashes(stop), crashes(stop)], [0, 1, 0]);
 }

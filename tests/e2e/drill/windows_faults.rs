@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use lapin::BasicProperties;
+use lapin::types::{AMQPValue, FieldTable};
 use serde_json::Value;
 use test_support::machine::FakeQueueManager;
 use test_support::process::{RETURNING, return_route, route, status, until};
@@ -25,17 +26,8 @@ fn orders(name: &'static str, from: &str) -> Drill {
 
 #[test]
 fn windows_is_off() {
-    let (uri, runtime) = (SharedBroker::uri().unwrap(), tokio::runtime::Runtime::new().unwrap());
-    let (mut machine, queue) = (FakeQueueManager::new("win01"), unique("replies"));
-    runtime.block_on(async {
-        let client = Publisher::connect(&uri).await;
-        client.declare(&queue, None).await;
-        client.publish(&queue, BasicProperties::default(), b"reply").await;
-    });
-    let replies = return_route(&queue, &machine.queue("replies"), "", "");
-    let setup = Setup::with_broker(&uri, &format!("{RETURNING}\n{HTTP}"), &[("replies", &replies)]);
-    setup.know_machine("win01", machine.guid, machine.address);
-    let drill = Drill::on("windows-off", setup);
+    let (runtime, mut machine) = (tokio::runtime::Runtime::new().unwrap(), FakeQueueManager::new("win01"));
+    let drill = replying("windows-off", &machine, BasicProperties::default());
     let problem = drill.expect(
         &format!("cannot connect to {}", machine.address),
         "1 message waiting",
@@ -77,17 +69,67 @@ fn windows_is_off_and_then_refuses_the_password_of_a_pulling_route() {
 #[test]
 fn a_wrong_queue_name() {
     let drill = orders("wrong-queue-name", "");
-    drill.send("invoices", 1);
-    let cause = r"no route has the queue DIRECT=OS:bridge01\private$\invoices";
-    let problem = drill.expect(cause, KEPT, "or add a route");
+    drill.send("errors", 1);
+    let cause = r"no route has the queue DIRECT=OS:bridge01\private$\errors";
+    let problem = drill.expect(cause, KEPT, "-> add a route");
+    assert_eq!(drill.count("did the sender mean"), 0, "orders is another word");
     let kept = drill.expect("1 refused message kept", "kept", "then run mqbridge queue replay");
     drill.correct("routes/orders.toml", "[to]", "[to]\nmax_in_flight = 7");
     assert_eq!(drill.kinds(), ["refused", "refused-kept"], "this reload has not removed the cause");
-    drill.correct("routes/orders.toml", r"$\orders", r"$\invoices");
+    drill.correct("routes/orders.toml", r"$\orders", r"$\errors");
     assert_eq!(drill.kinds(), ["refused-kept"]);
     drill.recovers(problem, "reloaded");
     drill.command(&["queue", "replay", "system$;refused", "--config", "mqbridge.toml"]);
     drill.recovers(kept, "resolved");
+}
+
+#[test]
+fn a_typing_error_in_a_queue_name() {
+    let drill = orders("mistyped-queue-name", "");
+    drill.send("ordres", 1);
+    let problem = drill.expect("no route has the queue", KEPT, "-> add a route, or did the sender mean");
+    drill.wait_for(&["event=problem_opened", r"mean private$\orders?"]);
+    drill.correct("routes/orders.toml", r"$\orders", r"$\ordres");
+    drill.recovers(problem, "reloaded");
+}
+
+/// Starts a route `replies` to a machine, and publishes one message for it.
+fn replying(name: &'static str, machine: &FakeQueueManager, properties: BasicProperties) -> Drill {
+    let (uri, queue, runtime) = (SharedBroker::uri().unwrap(), unique("replies"), runtime());
+    let client = runtime.block_on(Publisher::connect(&uri));
+    runtime.block_on(client.declare(&queue, None));
+    let replies = return_route(&queue, &machine.queue("replies"), "", "");
+    let setup = Setup::with_broker(&uri, &format!("{RETURNING}\n{HTTP}"), &[("replies", &replies)]);
+    setup.know_machine("win01", machine.guid, machine.address);
+    let drill = Drill::on(name, setup);
+    drill.wait_for(&["event=route_forwarding"]);
+    runtime.block_on(client.publish(&queue, properties, b"reply"));
+    drill
+}
+
+#[test]
+fn a_label_that_is_too_long() {
+    let (runtime, mut machine) = (tokio::runtime::Runtime::new().unwrap(), FakeQueueManager::new("win01"));
+    runtime.block_on(machine.switch_on());
+    let mut headers = FieldTable::default();
+    headers.insert("msmq-label".into(), AMQPValue::LongString("x".repeat(300).into()));
+    let drill = replying("long-label", &machine, BasicProperties::default().with_headers(headers));
+    let problem = drill.expect("its label has 300 characters; MSMQ allows 249", "kept for replay", "set to.label");
+    drill.correct("routes/replies.toml", "[to]", "[to]\nlabel = 'reply'");
+    drill.recovers(problem, "reloaded");
+    drill.command(&["queue", "replay", "system$;unsendable", "--config", "mqbridge.toml"]);
+    assert_eq!(runtime.block_on(machine.wait_for(1))[0].properties.label.as_ref().unwrap().to_string(), "reply");
+}
+
+#[test]
+fn a_message_that_expires_on_its_way_to_windows() {
+    let (machine, properties) =
+        (FakeQueueManager::new("win01"), BasicProperties::default().with_expiration("4000".into()));
+    let line = replying("expired-reply", &machine, properties).wait_for(&["event=message_not_sent"]);
+    assert!(
+        line.contains("because it expired before it reached its queue; it is kept in system$;deadletter  "),
+        "{line}"
+    );
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Recognises a RabbitMQ stream through the management node.
 
 use bytes::Bytes;
+use connector_api::FaultKind;
 use fe2o3_amqp::frames::amqp::FrameBody;
 use fe2o3_amqp::types::definitions::{Fields, SenderSettleMode};
 use fe2o3_amqp::types::messaging::{Source, Target};
@@ -27,8 +28,10 @@ pub(crate) async fn refuse_stream(mut connection: Connection, address: &str) -> 
     };
     connection.close().await;
     if is_stream {
-        return Err(BrokerError::new(
-            "it is a stream, which does not track consumed messages; use a quorum or classic queue",
+        return Err(BrokerError::with_remedy(
+            FaultKind::Other,
+            "it is a stream, which does not track consumed messages",
+            "use a quorum or classic queue",
         ));
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! One receiving link: its credit, and the reassembly of its deliveries.
 
 use bytes::BytesMut;
+use connector_api::FaultKind;
 use fe2o3_amqp::frames::amqp::FrameBody;
 use fe2o3_amqp::types::definitions::SenderSettleMode;
 use fe2o3_amqp::types::messaging::DistributionMode;
@@ -44,9 +45,11 @@ impl ReceivingLink {
         }
         if answer.source.as_ref().is_some_and(|source| matches!(source.distribution_mode, Some(DistributionMode::Copy)))
         {
-            return Err(BrokerError::new(
+            return Err(BrokerError::with_remedy(
+                FaultKind::Other,
                 "the source distributes copies, like a topic or a stream, so messages would be skipped or \
-                 duplicated after a pause; consume from a queue",
+                 duplicated after a pause",
+                "consume from a queue",
             ));
         }
         Ok(Self {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::BufMut;
+use connector_api::FaultKind;
 use fe2o3_amqp::frames::amqp::FrameBody;
 
 use crate::connection::Connection;
@@ -180,7 +181,7 @@ impl Locks {
             Some(RequestEvent::Response(response)) => return self.on_response(&response),
             Some(RequestEvent::Closed(error)) => {
                 self.links = None;
-                self.retry(None, &error.text);
+                self.retry(None, error.text());
             }
             None => {}
         }
@@ -206,10 +207,15 @@ impl Locks {
                     (renewal.request, renewal.due, renewal.is_alone) = (None, now, true);
                 }
                 _ if status == GONE => {
-                    return Err(BrokerError::new(format!(
+                    let cause = format!(
                         "a lock expired before it could be renewed ({description}), so the broker delivers the \
-                         unsettled messages again; raise the lock duration if this recurs"
-                    )));
+                         unsettled messages again"
+                    );
+                    return Err(BrokerError::with_remedy(
+                        FaultKind::Other,
+                        cause,
+                        "raise the lock duration if this recurs",
+                    ));
                 }
                 _ => {}
             }
@@ -225,7 +231,7 @@ impl Locks {
             (renewal.request, renewal.due, has_failed) = (None, renewal.due.min(due), true);
         }
         if has_failed && !std::mem::replace(&mut self.is_failing, true) {
-            let (route, queue, reason) = (&self.route, &self.address, BrokerError::new(reason).text);
+            let (route, queue, reason) = (&self.route, &self.address, crate::error::one_line(&reason));
             tracing::warn!(
                 event = "lock_renewal_failed",
                 route,

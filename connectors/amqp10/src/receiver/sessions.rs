@@ -38,7 +38,7 @@ const UNIX_EPOCH_TICKS: i64 = 621_355_968_000_000_000;
 
 /// Returns whether a link was refused because it named no session.
 pub(crate) fn requires_sessions(error: &BrokerError) -> bool {
-    error.condition == NOT_ALLOWED && error.text.contains("requires sessions")
+    error.condition == NOT_ALLOWED && error.text().contains("requires sessions")
 }
 
 /// The link that waits for the next session with messages.

@@ -137,7 +137,7 @@ impl Sender {
         if !is_temporary && ![NOT_FOUND, "amqp:invalid-field"].contains(&error.condition.as_str()) {
             return Err(error);
         }
-        self.return_waiting(link.node.as_deref(), &error.text);
+        self.return_waiting(link.node.as_deref(), &self.reporter.report(error.fault));
         Ok(())
     }
 

@@ -1,4 +1,5 @@
 use std::collections::HashMap;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,7 +9,7 @@ use mqbridge_backoff::Exponential;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use super::dialer::connect;
+use super::dialer::{DialError, connect};
 use super::driver::{ConnectionRole, SessionDriver};
 use super::ping::ask;
 use super::{Clock, LinkSettings, Peer, SessionHandle, SessionHandler, Sessions, Stop};
@@ -23,6 +24,8 @@ use crate::wire::Guid;
 pub struct SessionPool {
     parts: SessionPoolConfig,
     lines: Mutex<HashMap<String, Arc<tokio::sync::Mutex<PeerEntry>>>>,
+    /// By machine, if its last failure was that of a TCP connection.
+    connect_errors: Mutex<HashMap<String, ConnectError>>,
     links: Mutex<JoinSet<()>>,
     /// The counter for `PingCookie`.
     cookies: AtomicU32,
@@ -97,10 +100,37 @@ struct PeerEntry {
     failure: Option<Unreachable>,
 }
 
+type ConnectError = (SocketAddr, io::ErrorKind);
+
+struct CallError {
+    reason: String,
+    connect: Option<ConnectError>,
+}
+
+impl From<String> for CallError {
+    fn from(reason: String) -> Self {
+        Self { reason, connect: None }
+    }
+}
+
+impl From<DialError> for CallError {
+    fn from(error: DialError) -> Self {
+        let connect =
+            if let DialError::Connect { address, source } = &error { Some((*address, source.kind())) } else { None };
+        Self { reason: error.to_string(), connect }
+    }
+}
+
 impl SessionPool {
     /// Creates an empty pool.
     pub fn new(parts: SessionPoolConfig) -> Self {
-        Self { parts, lines: Mutex::default(), links: Mutex::default(), cookies: AtomicU32::default() }
+        Self {
+            parts,
+            lines: Mutex::default(),
+            connect_errors: Mutex::default(),
+            links: Mutex::default(),
+            cookies: AtomicU32::default(),
+        }
     }
 
     /// Creates an empty pool with the same settings, whose sessions present the queue manager `local`. They end when
@@ -143,7 +173,7 @@ impl SessionPool {
             // No address is known, so use any open session whose peer claims this identity.
             Err(reason) => self.sessions_with(known).into_iter().next().map(SessionChoice::Open).ok_or(reason),
         };
-        self.go(&mut line, self.local(), known, find).await
+        self.go(key, &mut line, self.local(), known, find).await
     }
 
     /// Returns a session with the queue manager `known`. `find` selects an open session or the addresses to dial; it
@@ -179,7 +209,7 @@ impl SessionPool {
     {
         let line = self.line(key);
         let mut line = line.lock().await;
-        self.go(&mut line, local, known, find).await
+        self.go(key, &mut line, local, known, find).await
     }
 
     const fn local(&self) -> Guid {
@@ -188,6 +218,7 @@ impl SessionPool {
 
     async fn go<F>(
         &self,
+        key: &str,
         line: &mut PeerEntry,
         local: Guid,
         known: Guid,
@@ -204,14 +235,14 @@ impl SessionPool {
             (Ok(SessionChoice::Open(session_handle)), _) => return Ok(session_handle),
             (Ok(SessionChoice::Call(_)), Some(failure)) => return Err(failure),
             (Ok(SessionChoice::Call(located)), None) => self.call(local, &located).await,
-            (Err(reason), _) => Err(reason),
+            (Err(reason), _) => Err(reason.into()),
         };
         match outcome {
             Ok(session_handle) => {
                 line.session_handle = Some(session_handle.clone());
                 Ok(session_handle)
             }
-            Err(reason) => Err(self.fail(line, reason)),
+            Err(error) => Err(self.fail(key, line, error)),
         }
     }
 
@@ -252,8 +283,13 @@ impl SessionPool {
         match &line.failure {
             // Several users of one session report the same failure; count it once.
             Some(failure) if self.parts.clock.now() < failure.again_at => failure.clone(),
-            _ => self.fail(&mut line, reason),
+            _ => self.fail(key, &mut line, reason.into()),
         }
+    }
+
+    /// Returns the address and the error if the last [`Unreachable`] of the machine `key` is a failed TCP connection.
+    pub fn connect_error(&self, key: &str) -> Option<(SocketAddr, io::ErrorKind)> {
+        self.connect_errors.lock().unwrap_or_else(PoisonError::into_inner).get(key).copied()
     }
 
     /// Records a successful send to the machine `key`, which resets the backoff.
@@ -281,7 +317,12 @@ impl SessionPool {
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn fail(&self, line: &mut PeerEntry, reason: String) -> Unreachable {
+    fn fail(&self, key: &str, line: &mut PeerEntry, CallError { reason, connect }: CallError) -> Unreachable {
+        let mut errors = self.connect_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        match connect {
+            Some(error) => errors.insert(key.to_owned(), error),
+            None => errors.remove(key),
+        };
         let attempt = line.failure.as_ref().map_or(0, |failure| failure.attempt).saturating_add(1);
         let again_at = self.parts.clock.now() + self.parts.schedule.wait(attempt);
         let failure = Unreachable { reason, attempt, again_at };
@@ -289,20 +330,20 @@ impl SessionPool {
         failure
     }
 
-    async fn call(&self, local: Guid, located: &PeerLocation) -> Result<SessionHandle, String> {
+    async fn call(&self, local: Guid, located: &PeerLocation) -> Result<SessionHandle, CallError> {
         {
             let mut links = self.links();
             while links.try_join_next().is_some() {}
             if links.len() >= self.parts.most {
-                return Err(format!("the limit of {} outgoing sessions is reached", self.parts.most));
+                return Err(format!("the limit of {} outgoing sessions is reached", self.parts.most).into());
             }
         }
-        let mut failure = "the destination has no address".to_owned();
+        let mut failure = CallError::from("the destination has no address".to_owned());
         for address in &located.addresses {
             match self.call_at(local, *address, located.server).await {
                 Ok(session_handle) => return Ok(session_handle),
                 // This address may belong to another machine by now, so try the next.
-                Err(reason) => failure = reason,
+                Err(error) => failure = error,
             }
         }
         Err(failure)
@@ -310,21 +351,24 @@ impl SessionPool {
 
     /// Opens a session at one address. If pings are enabled, first asks whether the machine accepts a session (MS-MQQB
     /// 3.1.5.2.2).
-    async fn call_at(&self, own: Guid, address: SocketAddr, server: Guid) -> Result<SessionHandle, String> {
+    async fn call_at(&self, own: Guid, address: SocketAddr, server: Guid) -> Result<SessionHandle, CallError> {
         let SessionPoolConfig { clock, settings, reception, sessions, schedule, ping_port, stop, .. } = &self.parts;
         let settings = LinkSettings { session: SessionSettings { local: own, ..settings.session }, ..*settings };
         if let Some(port) = ping_port {
             let asked = ask(SocketAddr::new(address.ip(), *port), settings.session.local, &self.cookies).await;
             asked.map_err(|error| format!("not connecting to {address}: {error}"))?;
         }
-        let (stream, address) = connect(&[address], schedule.connect).await.map_err(|error| error.to_string())?;
+        let (stream, address) = connect(&[address], schedule.connect).await?;
         let local = stream.local_addr().map_err(|error| format!("the connection was lost: {error}"))?;
         let peer = Peer { address, local, queue_manager: Guid::NULL };
         let (caller, opened) = oneshot::channel();
         let role = ConnectionRole::Initiator { server, pinged: ping_port.is_some(), caller };
         let link = SessionDriver::new(*clock, settings, Arc::clone(reception), peer, sessions, role);
         self.links().spawn(link.run(stream, stop.clone()));
-        opened.await.unwrap_or_else(|_| Err("shutting down".to_owned())).map_err(|why| format!("{address}: {why}"))
+        opened
+            .await
+            .unwrap_or_else(|_| Err("shutting down".to_owned()))
+            .map_err(|why| format!("{address}: {why}").into())
     }
 }
 

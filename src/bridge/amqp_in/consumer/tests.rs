@@ -147,7 +147,7 @@ fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_se
 fn a_lost_channel_closes_after_pending_writes_complete() {
     let mut rig = Rig::new();
     rig.submit(1);
-    assert!(rig.after(Event::ChannelLost("cut".to_owned())).is_none() && !rig.consumer.wants_delivery());
+    assert!(rig.after(Event::ChannelLost(Fault::unclassified("cut"))).is_none() && !rig.consumer.wants_delivery());
     assert_eq!(rig.consumer.deadline(&rig.tracker), None);
     assert!(matches!(rig.after(Event::Stored { count: 1, bytes: 1 }), Some(Action::Close(CloseReason::Lost(_)))));
 }

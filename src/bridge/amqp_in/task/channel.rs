@@ -12,13 +12,13 @@ use super::preparation::Packet;
 use super::queue_watch::QueueWatch;
 use super::rivals::Rivals;
 use super::shared_ledger::LedgerLink;
-use super::{ConsumerTask, OpenChannel, completion};
+use super::{ConsumerTask, OpenChannel, broker_fault, completion};
 use crate::bridge::amqp_in::consumer::{Action, CloseReason, Consumer, Event, Returned, SharingAction};
 use crate::bridge::routes::sharing::Conflict;
 use crate::bridge::services::backoff::Backoff;
-use crate::bridge::services::disk_watch::DISK_HUNG;
 use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
+use crate::bridge::services::store_fault::hung_disk;
 use crate::mqqb::Moment;
 use crate::net::Stop;
 use crate::telemetry::wait::Awaited;
@@ -166,7 +166,7 @@ impl ConsumerTask {
                 }
                 Event::Delivered(delivery, identity)
             }
-            Err(error) => Event::ChannelLost(error.to_string()),
+            Err(error) => Event::ChannelLost(broker_fault(&*self.connector, &error)),
         }
     }
 }
@@ -280,9 +280,9 @@ impl<'a> Channel<'a> {
 
     /// Ends the channel without waiting for the hung disk, so that another bridge can take over.
     async fn give_back(&mut self) {
-        self.task.deliveries.with(|tracker, now| self.consumer.abandon(DISK_HUNG.to_owned(), tracker, now));
+        self.task.deliveries.with(|tracker, now| self.consumer.abandon(hung_disk(), tracker, now));
         self.has_given_back = true;
-        self.task.fail(DISK_HUNG.to_owned());
+        self.task.fail(hung_disk());
         self.close().await;
     }
 

@@ -21,9 +21,10 @@ pub(super) async fn decrypted(
             content_type,
             ..incoming.clone()
         })),
-        Err(why) => {
-            Err(ProtectError::Refused(format!("it is encrypted for this bridge but cannot be decrypted: {why}")))
-        }
+        Err(why) => Err(ProtectError::refused(
+            format!("it is encrypted for this bridge but cannot be decrypted: {why}"),
+            "correct the publisher's encryption",
+        )),
     }
 }
 

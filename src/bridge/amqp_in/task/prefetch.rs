@@ -2,9 +2,9 @@
 //! at once.
 
 use super::ConsumerTask;
-use super::unblocking::describe;
 use crate::bridge::amqp_in::consumer::WindowLimits;
 use crate::bridge::services::backoff::Backoff;
+use crate::bridge::services::store_fault::store_fault;
 use crate::store::StoreError;
 
 /// The prefetch of one channel.
@@ -63,7 +63,7 @@ impl ConsumerTask {
             match tokio::task::spawn_blocking(move || store.prefetch_of(&key)).await.unwrap_or(Err(StoreError::Closed))
             {
                 Ok(stored) => return stored.unwrap_or_default().max(from.prefetch),
-                Err(error) => self.fail(describe(&error)),
+                Err(error) => self.fail(store_fault(&error)),
             }
             self.services.clock.sleep(backoff.step((self.services.chance)())).await;
         }

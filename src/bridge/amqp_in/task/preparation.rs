@@ -1,7 +1,7 @@
 //! Turns a delivery into the packet that is stored and sent: converts, translates, signs and encrypts it.
 
 use bytes::Bytes;
-use connector_api::IncomingMessage;
+use connector_api::{Fault, FaultKind, IncomingMessage};
 
 use super::request::ReplyError;
 use super::{ConsumerTask, jose};
@@ -96,16 +96,16 @@ impl ConsumerTask {
                 let content = Packet { id, priority, kind, frame: packet, request, _in_use: self.outgoing.hold(queue) };
                 Event::Prepared(PreparedMessage { number: job.number, queue, bytes, content })
             }
-            Err(why) if why.is_waited_for(&config.to.queue) => self.defer(job, why.into_reason()),
+            Err(why) if why.is_waited_for(&config.to.queue) => self.defer(job, why.into_fault()),
             // Boxed, so that its size does not add to the future of every other message.
-            Err(why) => Box::pin(self.refuse(job, why.into_reason())).await,
+            Err(why) => Box::pin(self.refuse(job, why.into_fault())).await,
         }
     }
 
     /// Leaves a delivery open, to be prepared again.
-    pub(super) fn defer<P>(&self, job: Box<TranslationJob>, reason: String) -> Event<P> {
+    pub(super) fn defer<P>(&self, job: Box<TranslationJob>, fault: Fault) -> Event<P> {
         self.route.counters.held();
-        self.fail(reason);
+        self.fail(fault);
         Event::Deferred(job)
     }
 
@@ -144,14 +144,10 @@ impl ConsumerTask {
             Protection::Transparent => None,
         };
         let incoming = opened.as_ref().unwrap_or(incoming);
-        let (converted, unwritten) = self.convert(incoming).await?;
+        let (converted, unwritten) = self.convert(incoming, opened.is_some()).await?;
         let incoming = converted.as_ref().unwrap_or(incoming);
         let own_request = without_copied_response_queue(incoming, config, &own_queues);
         let incoming = own_request.as_ref().unwrap_or(incoming);
-        let unsendable = |why| match why {
-            Unsendable::Destination(reason) => ProtectError::Lacking(reason),
-            why => ProtectError::Refused(why.to_string()),
-        };
         let Translated { destination, mut message } =
             returned(incoming, &self.route, &world, &own_queues).map_err(unsendable)?;
         // An id with the bridge's own GUID could collide with one that it assigns.
@@ -173,9 +169,10 @@ impl ConsumerTask {
     fn check_size(&self, size: usize) -> Result<(), ProtectError> {
         let quotas = [("to.quota", self.route.config.to.quota), ("[store] quota", self.services.store.quota())];
         match quotas.into_iter().find(|(_, quota)| size as u64 > *quota) {
-            Some((key, quota)) => Err(ProtectError::Refused(format!(
-                "it can never fit into its outgoing queue, because {key} is {quota} bytes"
-            ))),
+            Some((key, quota)) => Err(ProtectError::refused(
+                format!("it can never fit into its outgoing queue, because {key} is {quota} bytes"),
+                "raise that quota",
+            )),
             None => Ok(()),
         }
     }
@@ -202,14 +199,20 @@ impl ConsumerTask {
     async fn convert(
         &self,
         incoming: &IncomingMessage,
+        was_encrypted: bool,
     ) -> Result<(Option<IncomingMessage>, Option<String>), ProtectError> {
+        let is_secret =
+            was_encrypted || matches!(self.route.config.protection, Protection::Own { encrypt: Some(_), .. });
         let policy = self.route.body_writing().policy(&self.route.config.to);
         match (for_windows(incoming, &self.route, &self.services.cpu_pool).await, policy) {
             (Ok(converted), _) => Ok((converted, None)),
-            (Err(reason), BodyPolicy::Pass) => Ok((None, Some(reason.to_string()))),
-            (Err(reason), BodyPolicy::SetAside) => {
+            (Err(error), BodyPolicy::Pass) => Ok((None, Some(error.reason(is_secret)))),
+            (Err(error), BodyPolicy::SetAside) => {
                 self.route.counters.unread_body();
-                Err(ProtectError::Refused(format!("its body can't be converted: {reason}")))
+                let cause = format!("its body can't be converted: {}", error.reason(true));
+                let fault = Fault::new(FaultKind::Other, cause, "correct the publisher's bodies, or to.body");
+                let with_details = |why: &str| fault.clone().because(format!("its body can't be converted: {why}"));
+                Err(ProtectError::Refused(Fault::quoting(&error.reason(is_secret), with_details)))
             }
         }
     }
@@ -254,9 +257,36 @@ impl ConsumerTask {
     }
 }
 
+fn unsendable(why: Unsendable) -> ProtectError {
+    let remedy = match &why {
+        Unsendable::Destination(reason) => return no_destination(reason),
+        Unsendable::NoDestination(given) => {
+            let fault = Fault::new(
+                FaultKind::Other,
+                "it has no destination",
+                "let the publisher put a format name into reply-to",
+            );
+            let with_details = |given: &str| fault.clone().because(Unsendable::NoDestination(given.to_owned()));
+            return ProtectError::Refused(Fault::quoting(given, with_details));
+        }
+        Unsendable::Label(_) => "set to.label, or let the publisher shorten it",
+        Unsendable::Header { .. } => "let the publisher correct that header",
+        Unsendable::TooLarge { .. } => "let the publisher send smaller messages",
+        Unsendable::Wire(_) => "let the publisher correct the message's headers",
+    };
+    ProtectError::refused(why.to_string(), remedy)
+}
+
 fn no_queue(why: OutgoingQueueError) -> ProtectError {
     match why {
-        OutgoingQueueError::Never(reason) => ProtectError::Lacking(reason),
-        OutgoingQueueError::NotNow(reason) => ProtectError::Later(reason),
+        OutgoingQueueError::Never(reason) => no_destination(&reason),
+        OutgoingQueueError::NotNow(reason) => ProtectError::later(reason),
     }
+}
+
+/// `reason` may quote the message's `reply-to`.
+fn no_destination(reason: &str) -> ProtectError {
+    let fault =
+        Fault::new(FaultKind::Other, "its destination can't be used", "correct to.queue, or the publisher's reply-to");
+    ProtectError::Lacking(Fault::quoting(reason, |reason| fault.clone().because(reason)))
 }

@@ -34,7 +34,7 @@ impl TakeoverSession {
         } else {
             let key = self.connections.locator.session_key(&self.destination);
             let opened = self.connections.open(&key, &self.destination).await;
-            let session = opened.map_err(|unreachable| self.interrupt(unreachable.reason))?;
+            let session = opened.map_err(|unreachable| self.interrupt(unreachable.fault.reveal().reason.clone()))?;
             self.session.insert(session).clone()
         };
         // Only the order acknowledgment counts.
@@ -76,7 +76,7 @@ impl ConsumerTask {
             };
         let own_session =
             self.connections.open(&self.connections.locator.session_key(&destination), &destination).await;
-        let own_session = own_session.map_err(|unreachable| Event::Unreachable(unreachable.reason))?;
+        let own_session = own_session.map_err(|unreachable| Event::Unreachable(unreachable.fault))?;
         let packet = addressed(&packet, &message, Some(position), &own_session, &destination)
             .map_err(|malformed| failed(malformed.to_string()))?;
         let takeover = link.takeover.get_or_insert_with(|| {

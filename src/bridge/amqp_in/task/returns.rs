@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use connector_api::Status;
+use connector_api::{Fault, FaultKind, Status};
 
 use super::ConsumerTask;
 use crate::bridge::amqp_in::consumer::{CloseReason, MAX_BACKLOG_BYTES, Returned};
 use crate::bridge::peers::reachability::unreachable;
-use crate::bridge::services::disk_watch::DISK_HUNG;
+use crate::bridge::services::store_fault::{disk_fault, hung_disk};
 use crate::config::Destination;
 use crate::mqqb::Moment;
 
@@ -17,7 +17,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const STEADY: Duration = Duration::from_secs(5);
 const MAX_STEADY: Duration = Duration::from_mins(10);
 
-pub(super) const NO_ACKNOWLEDGMENT: &str = "the destination does not acknowledge messages";
+pub(super) fn no_acknowledgment() -> Fault {
+    let cause = "the destination does not acknowledge messages";
+    Fault::new(FaultKind::Destination, cause, "check its disk and quotas").because(cause)
+}
 
 /// The latest channels of a route that ended with deliveries.
 #[derive(Debug, Default)]
@@ -102,30 +105,33 @@ impl ConsumerTask {
             all.note(is_failing, is_up && !is_failing, now);
             if [broker, all].iter().any(|it| it.is_complete(returns.steady_time(), now)) {
                 return;
-            } else if let Some(reason) = obstacle {
-                self.fail(reason);
+            } else if let Some(fault) = obstacle {
+                self.fail(fault);
             } else if !broker.has_failed && !all.has_failed {
-                self.fail(format!(
-                    "the same messages went back to the broker {MAX_RETURNS} times ({cause}), so the route has stopped \
-                     consuming before they reach a delivery limit; remove the cause, then run mqbridge reload"
-                ));
+                let returned = format!("the same messages went back to the broker {MAX_RETURNS} times");
+                let effect = "the route has stopped consuming before they reach a delivery limit";
+                let remedy = "remove the cause, then run mqbridge reload";
+                let fault = Fault::new(FaultKind::Other, &returned, remedy)
+                    .because(format!("{returned} ({cause}), so {effect}; {remedy}"));
+                self.fail(fault.edit(|it| it.effect = Some(effect.to_owned())));
             }
             clock.sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Returns why a delivery could not get to the destination now, without taking one.
-    async fn find_obstacle(&self) -> Option<String> {
+    async fn find_obstacle(&self) -> Option<Fault> {
         if !self.services.disk.works() {
-            return Some(if self.services.disk.is_hung() { DISK_HUNG } else { "the store failed" }.to_owned());
+            return Some(if self.services.disk.is_hung() { hung_disk() } else { disk_fault("the store failed") });
         }
         if self.route.ledger().is_some() && matches!(*self.connector.status().borrow(), Status::Blocked { .. }) {
-            return Some("the shared ledger takes no entries, because the broker has a resource alarm".to_owned());
+            let cause = "the shared ledger takes no entries, because the broker has a resource alarm";
+            return Some(Fault::new(FaultKind::Other, cause, "free memory or disk on the broker").because(cause));
         }
         let Destination::Fixed(name) = &self.route.config.to.queue else { return None };
         match self.connections.open(&self.connections.locator.session_key(name), name).await {
-            Ok(_) => self.outgoing.is_silent(name).then(|| NO_ACKNOWLEDGMENT.to_owned()),
-            Err(error) => Some(unreachable(&error.reason)),
+            Ok(_) => self.outgoing.is_silent(name).then(no_acknowledgment),
+            Err(error) => Some(unreachable(error.fault)),
         }
     }
 }

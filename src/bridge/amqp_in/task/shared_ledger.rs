@@ -1,16 +1,20 @@
 //! Reads and writes the stream of a route's shared ledger.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use connector_api::{Address, Body, Headers, InletError, Message, Outlet, OutletOptions, Settlement, StreamReader};
+use connector_api::{
+    Address, Body, Connector, Fault, FaultKind, Headers, InletError, Message, Outlet, OutletOptions, Settlement,
+    StreamReader,
+};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{mpsc, watch};
 
-use super::ConsumerTask;
 use super::preparation::Packet;
 use super::resending::TakeoverSession;
+use super::{ConsumerTask, broker_fault};
 use crate::bridge::acks::takeovers::{Interest, SharedVerdict, Subscription, TakenAck};
 use crate::bridge::amqp_in::consumer::{Event, LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
 use crate::bridge::deliveries::ledger::{Presence, Tail};
@@ -40,13 +44,15 @@ pub(super) struct LedgerLink {
     verdicts: Vec<SharedVerdict>,
     given_up: watch::Receiver<Option<MessageId>>,
     destination: Peer,
+    connector: Arc<dyn Connector>,
     _subscription: Subscription,
 }
 
 impl LedgerLink {
     /// Waits for the next event. Never resolves without a link. Cancel safe.
     pub(super) async fn event(link: Option<&mut Self>) -> Event<Packet> {
-        let Some(Self { name, reader, confirms, takeover, acknowledgments, verdicts, given_up, .. }) = link else {
+        let Some(Self { name, reader, confirms, takeover, acknowledgments, verdicts, given_up, connector, .. }) = link
+        else {
             return std::future::pending().await;
         };
         let given_up = async {
@@ -63,7 +69,7 @@ impl LedgerLink {
                 })
             }
             event = TakeoverSession::interruption(takeover) => event,
-            entry = next_entry(name, reader.as_mut(), confirms) => {
+            entry = next_entry(&**connector, name, reader.as_mut(), confirms) => {
                 entry.map_or_else(Event::ChannelLost, |entry| Event::Sharing(SharingEvent::Read(entry)))
             }
             Some(id) = given_up => Event::Sharing(SharingEvent::GiveUp(id)),
@@ -98,23 +104,28 @@ impl LedgerLink {
 }
 
 async fn next_entry(
+    connector: &dyn Connector,
     name: &str,
     reader: &mut dyn StreamReader,
     confirms: &mut FuturesUnordered<Settlement>,
-) -> Result<Bytes, String> {
+) -> Result<Bytes, Fault> {
     loop {
         tokio::select! {
             biased;
             Some(confirm) = confirms.next() => {
-                confirm.map_err(|error| format!("cannot write to the shared ledger {name:?}: {error}"))?;
+                confirm.map_err(|error| {
+                    // The connector's remedies are for the address of a route.
+                    let fault = Fault::plain(broker_fault(connector, &error).kind(), error.to_string());
+                    fault.within(&format!("cannot write to the shared ledger {name:?}"))
+                })?;
             }
-            entry = reader.next() => return entry.map_err(|error| unreadable(name, &error)),
+            entry = reader.next() => return entry.map_err(|error| unreadable(connector, name, &error)),
         }
     }
 }
 
-fn unreadable(name: &str, error: &InletError) -> String {
-    format!("cannot read the shared ledger {name:?}: {error}")
+fn unreadable(connector: &dyn Connector, name: &str, error: &InletError) -> Fault {
+    broker_fault(connector, error).within(&format!("cannot read the shared ledger {name:?}"))
 }
 
 impl ConsumerTask {
@@ -129,13 +140,13 @@ impl ConsumerTask {
             match self.read_ledger(name, destination).await {
                 Ok((sharing, _)) if sharing.is_stamp_taken() => self.rollback.begin_epoch(),
                 Ok(opened) => return opened,
-                Err(reason) => self.fail(reason),
+                Err(fault) => self.fail(fault),
             }
             self.services.clock.sleep(backoff.step((self.services.chance)())).await;
         }
     }
 
-    async fn read_ledger(&self, name: &str, destination: &FormatName) -> Result<(Sharing, LedgerLink), String> {
+    async fn read_ledger(&self, name: &str, destination: &FormatName) -> Result<(Sharing, LedgerLink), Fault> {
         let mut link = self.link(name, destination).await?;
         // No message id is used twice, not even after a restore, so one can identify the writer.
         let id = self.rollback.ordinals.next().await;
@@ -154,32 +165,42 @@ impl ConsumerTask {
         link.append(hello.clone()).await;
         let mut entries = Vec::new();
         while entries.last() != Some(&hello) {
-            entries.push(self.in_time(name, next_entry(name, link.reader.as_mut(), &mut link.confirms)).await??);
+            entries.push(
+                self.in_time(name, next_entry(&*self.connector, name, link.reader.as_mut(), &mut link.confirms))
+                    .await??,
+            );
         }
         let has_rows = self.deliveries.with(|tracker, _| tracker.has_unresolved_rows(self.fingerprinter.source()));
         let mut tail = Tail::new(prefetch, has_rows.then_some(id.source));
         while !entries.is_empty() {
             tail.prepend(std::mem::take(&mut entries));
             if !tail.is_complete() {
-                entries = self.in_time(name, link.reader.earlier()).await?.map_err(|error| unreadable(name, &error))?;
+                entries = self
+                    .in_time(name, link.reader.earlier())
+                    .await?
+                    .map_err(|error| unreadable(&*self.connector, name, &error))?;
             }
         }
         for entry in tail.oldest_first() {
-            let unusable = |error| format!("the shared ledger {name:?} can't be used: {error}; {NEW_LEDGER}");
+            let unusable = |error| {
+                Fault::new(FaultKind::Other, format!("the shared ledger {name:?} can't be used: {error}"), NEW_LEDGER)
+            };
             sharing.catch_up(&entry, self.services.clock.now()).map_err(unusable)?;
         }
         if !self.deliveries.with(|tracker, _| tracker.check_ledger(self.fingerprinter.source(), sharing.ledger())) {
-            return Err(format!("the shared ledger {name:?} has lost its entries, so it was deleted; {NEW_LEDGER}"));
+            let cause = format!("the shared ledger {name:?} has lost its entries, so it was deleted");
+            return Err(Fault::new(FaultKind::Other, cause, NEW_LEDGER));
         }
         Ok((sharing, link))
     }
 
-    async fn link(&self, name: &str, destination: &FormatName) -> Result<LedgerLink, String> {
+    async fn link(&self, name: &str, destination: &FormatName) -> Result<LedgerLink, Fault> {
         let route = &self.route.config.name;
         let reader = self.connector.stream_tail(route, name).await;
-        let reader = reader.map_err(|error| crate::config::unopened_ledger(name, &error))?;
+        let reader =
+            reader.map_err(|error| crate::config::unopened_ledger(name, broker_fault(&*self.connector, &error)))?;
         let outlet = self.connector.outlet(OutletOptions { route: route.clone(), max_in_flight: 8 }).await;
-        let destination = self.connections.wait_until_reachable(destination, |reason| self.fail(reason)).await;
+        let destination = self.connections.wait_until_reachable(destination, |fault| self.fail(fault)).await;
         let (acknowledgments, interest) =
             (mpsc::channel(MAX_ACKNOWLEDGMENTS), Interest::FinalAcksExcept(self.connections.own));
         let mut given_up = self.route.sharing.given_up.subscribe();
@@ -199,16 +220,18 @@ impl ConsumerTask {
             verdicts: Vec::new(),
             given_up,
             destination,
+            connector: Arc::clone(&self.connector),
         })
     }
 
-    async fn in_time<T>(&self, name: &str, reading: impl Future<Output = T>) -> Result<T, String> {
+    async fn in_time<T>(&self, name: &str, reading: impl Future<Output = T>) -> Result<T, Fault> {
         tokio::select! {
             biased;
             read = reading => Ok(read),
-            () = self.services.clock.sleep(LEDGER_TIMEOUT) => Err(format!(
-                "the shared ledger {name:?} takes no entries; the broker may have a resource alarm, or most of the \
-                 stream's nodes may be down"
+            () = self.services.clock.sleep(LEDGER_TIMEOUT) => Err(Fault::new(
+                FaultKind::Other,
+                format!("the shared ledger {name:?} takes no entries"),
+                "the broker may have a resource alarm, or most of the stream's nodes may be down",
             )),
         }
     }

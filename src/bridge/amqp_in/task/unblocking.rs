@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use connector_api::Fault;
+
 use super::ConsumerTask;
 use crate::bridge::amqp_in::consumer::{BlockReason, DroppedDeliveries};
-
 use crate::bridge::services::backoff::Backoff;
+use crate::bridge::services::store_fault::store_fault;
 use crate::store::{QueueId, StoreError, VolumeSpace};
 
 /// The longest wait for space: unread messages may keep a queue half full forever. Equal to RabbitMQ's consumer
@@ -30,8 +32,8 @@ impl ConsumerTask {
     /// Returns whether it had to wait.
     pub(super) async fn wait_until_cleared(&self, obstacle: &BlockReason) -> bool {
         let (mut backoff, mut has_waited) = (Backoff::new(), false);
-        while let Some(reason) = self.check(obstacle).await {
-            self.fail(reason);
+        while let Some(fault) = self.check(obstacle).await {
+            self.fail(fault);
             self.services.clock.sleep(backoff.step((self.services.chance)())).await;
             has_waited = true;
         }
@@ -39,15 +41,15 @@ impl ConsumerTask {
     }
 
     /// Returns why the route is still blocked, or `None` if it is not.
-    async fn check(&self, obstacle: &BlockReason) -> Option<String> {
+    async fn check(&self, obstacle: &BlockReason) -> Option<Fault> {
         let config = &self.route.config;
         match obstacle {
             BlockReason::Deferred(job) => {
                 if let Err(lack) = self.protector.check(&config.to.queue, config.protection).await {
-                    return Some(lack.into_reason());
+                    return Some(lack.into_fault());
                 }
                 match self.translate_for_queue(job).await.err()? {
-                    why if why.is_waited_for(&config.to.queue) => Some(why.into_reason()),
+                    why if why.is_waited_for(&config.to.queue) => Some(why.into_fault()),
                     _ => self.why_not_kept(&job.message).await,
                 }
             }
@@ -56,7 +58,7 @@ impl ConsumerTask {
                     self.check_quota(*queue, *bytes)?;
                     self.check_store(*queue, *bytes).await
                 };
-                room.await.err().map(|error| describe(&error))
+                room.await.err().map(|error| store_fault(&error))
             }
         }
     }
@@ -80,19 +82,5 @@ impl ConsumerTask {
             // Only a write shows whether the disk works.
             _ => store.take_ordinals(1).await.map(drop),
         }
-    }
-}
-
-/// Describes an error without numbers that change with every attempt: each change would be logged.
-pub(super) fn describe(error: &StoreError) -> String {
-    match error {
-        StoreError::QueueFull { quota, .. } => {
-            format!("the outgoing queue is full: it has reached to.quota ({quota} bytes)")
-        }
-        StoreError::Full { quota, .. } => format!("the store is full: [store] quota allows {quota} bytes"),
-        StoreError::VolumeFull { reserve, .. } => {
-            format!("the volume of the store is nearly full: the last {reserve} bytes are reserved for removals")
-        }
-        other => other.to_string(),
     }
 }

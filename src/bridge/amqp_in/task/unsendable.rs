@@ -3,11 +3,10 @@
 //! The delivery is still rejected, for the sites that collect dead letters in the broker. But the bridge cannot know
 //! whether the broker keeps it, so its own copy is on disk first.
 
-use connector_api::IncomingMessage;
+use connector_api::{Fault, FaultKind, IncomingMessage};
 
 use super::ConsumerTask;
 use super::preparation::PreparedPacket;
-use super::unblocking::describe;
 use crate::bridge::amqp_in::consumer::{Event, TranslationJob};
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::routes::rejection::RefusalCode;
@@ -16,11 +15,14 @@ use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::DiscardReason;
 use crate::bridge::services::kept_delivery::{KeptDelivery, identity_of};
 use crate::bridge::services::queue_names::{ROUTE_PREFIX, UNSENDABLE};
+use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
 use crate::config::Protection;
 use crate::mqqb::wire::FormatName;
 use crate::store::{BrokerMessageKey, Change, Enqueued, NewMessage, Position, Requeue, SetAside, StoreError};
-use crate::telemetry::refusal_causes::{Dependency, Fate, RefusalCause};
+use crate::telemetry::refusal_causes::{Dependency, Fate, RefusalAdvice, RefusalCause};
+
+const CANNOT_KEEP: &str = "cannot keep a delivery that must be rejected";
 
 /// What became of the copy of a delivery.
 #[derive(Clone, Copy)]
@@ -33,46 +35,52 @@ enum CopyOutcome {
 
 impl ConsumerTask {
     /// Keeps a delivery, so that it can be rejected. If the store cannot take it now, the delivery waits.
-    pub(super) async fn refuse<P>(&self, job: Box<TranslationJob>, reason: String) -> Event<P> {
-        match self.keep(&job.message, &reason).await {
+    pub(super) async fn refuse<P>(&self, job: Box<TranslationJob>, fault: Fault) -> Event<P> {
+        let reason = &fault.reveal().reason;
+        match self.keep(&job.message, reason).await {
             Ok(copy) => {
-                self.report(&job.message, &reason, copy);
-                Event::Invalid(job.number, reason)
+                self.report(&job.message, &fault, copy);
+                Event::Invalid(job.number, reason.clone())
             }
-            Err(why) => self.defer(job, format!("cannot keep a delivery that must be rejected: {why}")),
+            Err(why) => self.defer(job, why.within(CANNOT_KEEP)),
         }
     }
 
     /// Returns why the store cannot take the copy of a delivery now.
-    pub(super) async fn why_not_kept(&self, incoming: &IncomingMessage) -> Option<String> {
+    pub(super) async fn why_not_kept(&self, incoming: &IncomingMessage) -> Option<Fault> {
         let bytes = incoming.body.len();
         let room = match self.unsendable.with_room_for(bytes) {
             Ok(Some(queue)) => self.check_store(queue, bytes as u64).await,
             other => other.map(drop),
         };
-        room.err().map(|error| format!("cannot keep a delivery that must be rejected: {}", describe(&error)))
+        room.err().map(|error| store_fault(&error).within(CANNOT_KEEP))
     }
 
-    async fn keep(&self, incoming: &IncomingMessage, reason: &str) -> Result<CopyOutcome, String> {
+    async fn keep(&self, incoming: &IncomingMessage, reason: &str) -> Result<CopyOutcome, Fault> {
         let (config, now) = (&self.route.config, self.services.clock.unix_now());
         let no_room = CopyOutcome::NotStored(self.unsendable.discard_reason());
-        self.unsendable.create().await.map_err(|error| describe(&error))?;
-        if self.unsendable.with_room_for(incoming.body.len()).map_err(|error| describe(&error))?.is_none() {
+        self.unsendable.create().await.map_err(|error| store_fault(&error))?;
+        if self.unsendable.with_room_for(incoming.body.len()).map_err(|error| store_fault(&error))?.is_none() {
             return Ok(no_room);
         }
         let mut message = incoming.clone();
         // A body that the route encrypts never reaches the disk as plaintext.
         let is_encrypted = matches!(config.protection, Protection::Own { encrypt: Some(_), .. });
         if is_encrypted {
-            match self.decryptor.encrypt_for_self(message.body).await.map_err(|error| error.to_string())? {
+            match self
+                .decryptor
+                .encrypt_for_self(message.body)
+                .await
+                .map_err(|error| Fault::plain(FaultKind::Other, error.to_string()))?
+            {
                 Some(jwe) => message.body = jwe,
                 None => return Ok(CopyOutcome::NotStored(DiscardReason::KeepingOff)),
             }
         }
         let (connector, queue) = (config.from.connector.clone(), config.from.queue.clone());
         let frame = KeptDelivery { connector, queue, is_encrypted, message }.into_frame();
-        let frame = frame.map_err(|error| error.to_string())?;
-        let Some(row) = self.unsendable.row(&frame, 0, now).map_err(|error| describe(&error))? else {
+        let frame = frame.map_err(|error| Fault::plain(FaultKind::Other, error.to_string()))?;
+        let Some(row) = self.unsendable.row(&frame, 0, now).map_err(|error| store_fault(&error))? else {
             return Ok(no_room);
         };
         // Without an id, an equal delivery may be another message.
@@ -86,11 +94,12 @@ impl ConsumerTask {
             Ok(Enqueued::Stored(_)) => Ok(CopyOutcome::Stored),
             Ok(_) => Ok(CopyOutcome::Duplicate),
             Err(StoreError::QueueFull { .. }) => Ok(no_room),
-            Err(error) => Err(describe(&error)),
+            Err(error) => Err(store_fault(&error)),
         }
     }
 
-    fn report(&self, incoming: &IncomingMessage, reason: &str, copy: CopyOutcome) {
+    fn report(&self, incoming: &IncomingMessage, fault: &Fault, copy: CopyOutcome) {
+        let (reason, public) = (&fault.reveal().reason, fault.redacted());
         let (config, services) = (&self.route.config, &self.services);
         let account = || Account::Route(config.name.clone());
         if !matches!(copy, CopyOutcome::Duplicate) {
@@ -100,7 +109,11 @@ impl ConsumerTask {
             services.balances.kept(account(), 1);
         }
         let RefusalCode { reason: word, class } = RefusalCode::UNSENDABLE;
-        let cause = RefusalCause { outcome: word, advice: None, setting: None, dependency: Dependency::ReturnRoute };
+        let advice = public
+            .remedy
+            .clone()
+            .map(|remedy| RefusalAdvice { cause: format!("cannot send a message: {}", public.cause), remedy });
+        let cause = RefusalCause { outcome: word, advice, setting: None, dependency: Dependency::ReturnRoute };
         let fate = if matches!(copy, CopyOutcome::NotStored(_)) { Fate::Discarded } else { Fate::Kept };
         services.counters.refusal_causes.note(&config.name, &cause, None, fate);
         services.counters.rejected(&config.name, word, class);
@@ -112,8 +125,9 @@ impl ConsumerTask {
             event = "delivery_refused", route = %config.name, queue = %config.from.queue,
             foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
             exchange, routing_key = %incoming.address.routing_key, reason = %reason, kept_in, replay,
-            "cannot send a message to MSMQ; it is rejected, and {}",
-            if kept_in.is_some() { "the bridge keeps a copy" } else { "is lost unless the broker keeps dead letters" }
+            "{}: {}",
+            if kept_in.is_some() { "cannot send a message, and keeps it" } else { "cannot send a message, which is lost unless the broker keeps dead letters" },
+            fault.reveal()
         );
         services.counters.taps.offer(&config.name, || tap::refused_delivery(incoming, reason));
         if let CopyOutcome::NotStored(why) = copy {
@@ -131,8 +145,12 @@ impl ConsumerTask {
     ) -> Result<(FormatName, Option<Requeue>), ProtectError> {
         let KeptDelivery { is_encrypted, mut message, .. } = kept;
         if is_encrypted {
-            let no_key =
-                || ProtectError::Refused("the bridge no longer has the key that its copy is encrypted for".into());
+            let no_key = || {
+                ProtectError::refused(
+                    "the bridge no longer has the key that its copy is encrypted for",
+                    "restore that key",
+                )
+            };
             message.body = self.decryptor.decrypt_own(&message.body).await?.ok_or_else(no_key)?;
         }
         let PreparedPacket { message, packet, destination, request, .. } = self.translate(&message, None).await?;
@@ -143,7 +161,7 @@ impl ConsumerTask {
         self.note_queue(to);
         if let Ok(Some(mut request)) = request {
             let written = self.services.store.note(vec![request.commit().note()]).await;
-            written.map_err(|error| ProtectError::Later(describe(&error)))?;
+            written.map_err(|error| ProtectError::Later(store_fault(&error)))?;
         }
         let row = NewMessage {
             marks: self.marks(),

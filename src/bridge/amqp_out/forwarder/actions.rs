@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use connector_api::{DeliveryError, Message, Status};
+use connector_api::{DeliveryError, Fault, Message, Status};
 
 use super::{ForwarderDriver, MANY};
 use crate::bridge::amqp_out::in_flight::{PublishTicket, SettledBatch};
-use crate::bridge::amqp_out::machine::{Action, Event, QueuedMessage, SetAsideOutcome};
+use crate::bridge::amqp_out::machine::{Action, Event, QueuedMessage, RouteFailure, SetAsideOutcome};
 use crate::bridge::amqp_out::preparation::{PrepareError, PublishPreparer, expired};
 use crate::bridge::amqp_out::reading::DecodedMessage;
 use crate::bridge::amqp_out::refusal_exchange::DivertedMessage;
@@ -14,10 +14,12 @@ use crate::bridge::amqp_out::set_aside::UndeliverableMessage;
 use crate::bridge::queues::removals::Gathering;
 use crate::bridge::routes::order_gate::OrderGate;
 use crate::bridge::routes::pace::ConfirmPace;
+use crate::bridge::routes::redaction::about_addresses;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
+use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
 use crate::config::{FailureDestination, UnroutablePolicy};
 use crate::mqqb::wire::MessageClass;
@@ -44,7 +46,7 @@ impl<'a> ForwarderDriver<'a> {
             Action::Read { rewind, limit, bytes } => {
                 let messages = self.cursors.read(rewind, limit, bytes).await;
                 let size = messages.iter().flatten().map(|message| message.size).sum();
-                self.handle(Event::Read(messages.map_err(|error| error.to_string())));
+                self.handle(Event::Read(messages.map_err(|error| store_fault(&error))));
                 // Reads from memory never suspend, so yield to other tasks here.
                 fairness::charge(size).await;
             }
@@ -80,13 +82,28 @@ impl<'a> ForwarderDriver<'a> {
             }
             Action::ReportWaiting => services.states.set(&config.name, RouteState::Waiting),
             Action::ReportForwarding => services.states.set(&config.name, RouteState::Forwarding),
-            Action::ReportFailing(reason) => {
+            Action::ReportFailing(failure) => {
                 self.route.order.failed();
-                services.states.set(&config.name, RouteState::Failing { reason, since: services.clock.unix_now() });
+                let fault = match failure {
+                    RouteFailure::Broker(error) => self.fault_of(&error),
+                    RouteFailure::Own(fault) => fault,
+                };
+                services.states.fail(&config.name, fault, services.clock.unix_now());
             }
             Action::Exit { is_settled } => return Some(is_settled),
         }
         None
+    }
+
+    fn fault_of(&self, error: &DeliveryError) -> Fault {
+        let (DeliveryError::Retry { reason }
+        | DeliveryError::Unroutable { reason }
+        | DeliveryError::Refused { reason }) = error;
+        let mut fault = about_addresses(self.connector.fault(reason), [&self.route.config]);
+        if let DeliveryError::Unroutable { .. } = error {
+            fault = fault.edit(|it| it.reason = DeliveryError::Unroutable { reason: it.reason.clone() }.to_string());
+        }
+        fault
     }
 
     fn on_scan_failed(&mut self, error: &StoreError) {
@@ -103,13 +120,13 @@ impl<'a> ForwarderDriver<'a> {
         let mut preparation =
             PublishPreparer::begin(route, services.clock, &services.cpu_pool, self.requests, self.pulled)
                 .await
-                .map_err(|why| why.to_string());
+                .map_err(Fault::from);
         let (mut burst, mut tickets) = (Vec::with_capacity(messages.len()), Vec::with_capacity(messages.len()));
         for QueuedMessage { position, is_repeat, message, .. } in messages {
             let prepared = match &mut preparation {
                 Ok(preparation) => preparation.prepare(message, is_repeat).await,
-                Err(reason) => {
-                    self.fail(position, reason.clone());
+                Err(fault) => {
+                    self.fail(position, fault.clone());
                     continue;
                 }
             };
@@ -126,13 +143,13 @@ impl<'a> ForwarderDriver<'a> {
                     tickets.push(ticket);
                 }
                 Err(PrepareError::Undeliverable(undeliverable, place)) => {
-                    if let Some(reason) = self.set_aside(vec![(undeliverable, place)]).await {
-                        preparation = Err(reason);
+                    if let Some(fault) = self.set_aside(vec![(undeliverable, place)]).await {
+                        preparation = Err(fault);
                     }
                 }
-                Err(PrepareError::Later(reason)) => {
-                    self.fail(position, reason.clone());
-                    preparation = Err(reason);
+                Err(PrepareError::Later(fault)) => {
+                    self.fail(position, fault.clone());
+                    preparation = Err(fault);
                 }
             }
         }
@@ -185,9 +202,13 @@ impl<'a> ForwarderDriver<'a> {
                     set_aside_handler.note_dead_letter(&undeliverable, &format!("exchange:{exchange}"), None);
                     self.handle(Event::Finished(position, SetAsideOutcome::Diverted));
                 }
-                Err(DeliveryError::Retry { reason }) => {
+                Err(error @ DeliveryError::Retry { .. }) => {
                     self.route.counters.retried();
-                    self.fail(position, format!("exchange {exchange:?} did not accept a refused message: {reason}"));
+                    let fault = self
+                        .fault_of(&error)
+                        .within(&format!("exchange {exchange:?} did not accept a refused message"));
+                    let remedy = "make that exchange take messages, or correct it in on_failure";
+                    self.fail(position, fault.edit(|it| it.remedy = Some(remedy.to_owned())));
                 }
                 Err(error) => {
                     set_aside_handler.note_exchange_refusal(&mut undeliverable, &exchange, &error);
@@ -296,7 +317,7 @@ impl<'a> ForwarderDriver<'a> {
     async fn set_aside(
         &mut self,
         undeliverables: Vec<(UndeliverableMessage, &'a FailureDestination)>,
-    ) -> Option<String> {
+    ) -> Option<Fault> {
         let mut moves = Vec::new();
         for (mut undeliverable, place) in undeliverables {
             undeliverable.is_repeat = self.machine.is_in_doubt(undeliverable.position);
@@ -310,7 +331,7 @@ impl<'a> ForwarderDriver<'a> {
         }
         let results = self.set_aside_handler.move_all(moves).await;
         let failure = results.iter().find_map(|(_, outcome)| match outcome {
-            SetAsideOutcome::Failed(reason) => Some(reason.clone()),
+            SetAsideOutcome::Failed(fault) => Some(fault.clone()),
             _ => None,
         });
         self.on_moved(results);
@@ -323,7 +344,7 @@ impl<'a> ForwarderDriver<'a> {
         }
     }
 
-    fn fail(&mut self, position: Position, reason: String) {
-        self.handle(Event::Finished(position, SetAsideOutcome::Failed(reason)));
+    fn fail(&mut self, position: Position, fault: Fault) {
+        self.handle(Event::Finished(position, SetAsideOutcome::Failed(fault)));
     }
 }

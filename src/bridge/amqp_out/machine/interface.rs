@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use connector_api::DeliveryError;
+use connector_api::{DeliveryError, Fault};
 
 use crate::bridge::services::reader_lock::UnconfirmedPositions;
 use crate::mqqb::wire::Guid;
@@ -71,8 +71,8 @@ pub(crate) enum SetAsideOutcome {
     Moved,
     /// A refusal exchange confirmed the message, and its removal has started.
     Diverted,
-    /// The message is still in its queue, for the given reason.
-    Failed(String),
+    /// The message is still in its queue.
+    Failed(Fault),
 }
 
 #[derive(Debug)]
@@ -89,7 +89,7 @@ pub(crate) enum Event<M, T> {
     Readable,
     /// The expiry cursor may have more messages.
     Scannable,
-    Read(Result<Vec<QueuedMessage<M>>, String>),
+    Read(Result<Vec<QueuedMessage<M>>, Fault>),
     Scanned {
         messages: Vec<QueuedMessage<M>>,
         is_end: bool,
@@ -145,9 +145,16 @@ pub(crate) enum Action<M, T> {
     ReportRetry(T, DeliveryError),
     ReportWaiting,
     ReportForwarding,
-    ReportFailing(String),
+    ReportFailing(RouteFailure),
     /// The last action. `is_settled` is false if messages were still in flight.
     Exit {
         is_settled: bool,
     },
+}
+
+/// Why a route has stopped forwarding.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum RouteFailure {
+    Broker(DeliveryError),
+    Own(Fault),
 }

@@ -17,7 +17,7 @@ use foldhash::{HashMap, HashSet};
 
 use self::expiry::ExpiryTracker;
 pub(crate) use self::interface::{
-    Action, BrokerLink, Event, OnExpiry, OnUnroutable, QueuedMessage, SetAsideOutcome, Settings,
+    Action, BrokerLink, Event, OnExpiry, OnUnroutable, QueuedMessage, RouteFailure, SetAsideOutcome, Settings,
 };
 use self::lookahead::Lookahead;
 use self::window::Window;
@@ -149,7 +149,7 @@ impl<M, T> ForwarderMachine<M, T> {
             Event::Readable => self.cursor.is_readable = true,
             Event::Scannable => self.expiry.start(now),
             Event::Read(Ok(messages)) => self.on_read(messages),
-            Event::Read(Err(reason)) => self.fail(reason),
+            Event::Read(Err(fault)) => self.fail(RouteFailure::Own(fault)),
             Event::Scanned { messages, is_end } => {
                 self.note_deadlines(now, &messages);
                 self.expiry.scanned(now, messages.len(), is_end);
@@ -165,7 +165,9 @@ impl<M, T> ForwarderMachine<M, T> {
             Event::Answered(answers) => self.on_answered(now, answers),
             Event::Finished(position, SetAsideOutcome::Moved) => self.complete(now, position),
             Event::Finished(position, SetAsideOutcome::Diverted) => self.start_removal(now, position),
-            Event::Finished(position, SetAsideOutcome::Failed(reason)) => self.retry(now, position, reason),
+            Event::Finished(position, SetAsideOutcome::Failed(fault)) => {
+                self.retry(now, position, RouteFailure::Own(fault))
+            }
             Event::Removed(positions) => {
                 for position in &positions {
                     self.removing.remove(position);
@@ -391,9 +393,8 @@ impl<M, T> ForwarderMachine<M, T> {
                     if matches!(error, DeliveryError::Retry { .. }) {
                         self.in_doubt.insert(position);
                     }
-                    let reason = error.to_string();
-                    self.actions.push_back(Action::ReportRetry(ticket, error));
-                    self.retry(now, position, reason);
+                    self.actions.push_back(Action::ReportRetry(ticket, error.clone()));
+                    self.retry(now, position, RouteFailure::Broker(error));
                 }
             }
         }
@@ -443,23 +444,23 @@ impl<M, T> ForwarderMachine<M, T> {
         }
     }
 
-    fn retry(&mut self, now: Moment, position: Position, reason: String) {
+    fn retry(&mut self, now: Moment, position: Position, failure: RouteFailure) {
         if let Some(ActiveMessage { stage: MessageStage::Expiring, size, .. }) = self.deactivate(position) {
             self.expiry.insert(now, Duration::ZERO, position, size);
             self.expiry.pause(now);
         }
-        self.fail(reason);
+        self.fail(failure);
     }
 
-    fn fail(&mut self, reason: String) {
+    fn fail(&mut self, failure: RouteFailure) {
         self.cursor.needs_rewind = true;
         self.on_may_reject(true);
-        // Only the first reason is reported.
+        // Only the first failure is reported.
         if self.phase == Phase::Forwarding {
             (self.phase, self.is_failing) = (Phase::Draining, true);
             self.window.failed();
             self.expiry.route_failed();
-            self.actions.push_back(Action::ReportFailing(reason));
+            self.actions.push_back(Action::ReportFailing(failure));
         }
     }
 

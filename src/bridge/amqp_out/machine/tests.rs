@@ -128,7 +128,10 @@ fn pipelined_messages_are_answered_before_the_route_waits_again() {
 fn after_a_nack_the_window_drains_and_reopens_from_one_message() {
     let mut it = Fixture::forwarding(SETTINGS);
     it.read([plain(1), plain(2)]);
-    assert!(it.answer(1, Err(DeliveryError::retry("full"))).contains(&Action::ReportFailing("full".into())));
+    assert!(
+        it.answer(1, Err(DeliveryError::retry("full")))
+            .contains(&Action::ReportFailing(RouteFailure::Broker(DeliveryError::retry("full"))))
+    );
     assert_eq!(it.machine.deadline(), None);
     assert_eq!(it.answer(2, Ok(())), [Action::Remove(vec![2])]);
     assert_eq!(it.next_timer(2), [Action::OpenOutlet]);

@@ -17,7 +17,7 @@ fn minute(number: u64) -> Moment {
 fn a_refusal_stops_one_account_with_one_secret_on_all_machines() {
     let accounts = Accounts::default();
     for user in [r"CORP\bridge", "local"] {
-        accounts.record(&credential(user, 1, "win01"), LoginOutcome::Refused(String::new()), minute(0));
+        accounts.record(&credential(user, 1, "win01"), LoginOutcome::Refused(Fault::unclassified("")), minute(0));
     }
     for (user, secret, host, waits) in [
         ("Bridge@corp.example", 1, "win02", true),
@@ -38,7 +38,9 @@ fn the_wait_grows_beyond_the_reset_time_of_a_lockout_policy() {
     let (accounts, credential) = (Accounts::default(), credential("a", 1, "win01"));
     let is_attempt = |now: &u64| {
         let is_permitted = accounts.check(&credential, minute(*now)).is_ok();
-        is_permitted.then(|| accounts.record(&credential, LoginOutcome::Refused(String::new()), minute(*now))).is_some()
+        is_permitted
+            .then(|| accounts.record(&credential, LoginOutcome::Refused(Fault::unclassified("")), minute(*now)))
+            .is_some()
     };
     assert_eq!((0..600).filter(is_attempt).collect::<Vec<_>>(), [0, 15, 75, 315, 555]);
 }
@@ -50,7 +52,7 @@ fn unanswered_logins_on_any_machines_count_as_a_refusal() {
         if has_worked {
             accounts.record(&till(99), LoginOutcome::Accepted, minute(0));
         }
-        let closes = |_| LoginOutcome::Unanswered(String::new());
+        let closes = |_| LoginOutcome::Unanswered(Fault::unclassified(""));
         assert_eq!(attempts(&accounts, 0..10, minute(0), closes).len(), expected);
     }
 }
@@ -60,7 +62,7 @@ fn till(number: u32) -> Credential {
 }
 
 fn refused() -> LoginOutcome {
-    LoginOutcome::Refused(String::new())
+    LoginOutcome::Refused(Fault::unclassified(""))
 }
 
 /// Tries each till that is permitted, and returns those.
@@ -112,7 +114,7 @@ async fn a_login_waits_for_the_result_of_the_one_before() {
     let first = accounts.permit(&credential, clock).await.unwrap();
     let mut second = Box::pin(accounts.permit(&credential, clock));
     assert!(second.as_mut().now_or_never().is_none());
-    accounts.record(&credential, LoginOutcome::Refused(String::new()), clock.now());
+    accounts.record(&credential, LoginOutcome::Refused(Fault::unclassified("")), clock.now());
     drop(first);
     assert!(second.await.is_err());
 }

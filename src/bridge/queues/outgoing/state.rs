@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use connector_api::Fault;
+
 use crate::net::Peer;
 
 /// The connection state of an outgoing queue.
@@ -46,6 +48,8 @@ impl OutgoingState {
 pub(crate) struct State {
     queue: String,
     now: Mutex<OutgoingState>,
+    /// The fault of the latest failure.
+    fault: Mutex<Option<Fault>>,
     /// Whether `outgoing_connected` was logged for the current session, so that it is not repeated after each idle
     /// period.
     announced: AtomicBool,
@@ -53,7 +57,7 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn new(queue: String) -> Self {
-        Self { queue, now: Mutex::default(), announced: AtomicBool::new(false) }
+        Self { queue, now: Mutex::default(), fault: Mutex::default(), announced: AtomicBool::new(false) }
     }
 
     pub(crate) fn get(&self) -> OutgoingState {
@@ -92,19 +96,26 @@ impl State {
         self.announced.store(false, Ordering::Relaxed);
     }
 
-    pub(crate) fn fails(&self, reason: &str, now: u64, attempt: u32) {
+    pub(crate) fn last_fault(&self) -> Option<Fault> {
+        self.fault.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn fails(&self, fault: &Fault, now: u64, attempt: u32) {
         self.hung_up();
+        *self.fault.lock().unwrap_or_else(PoisonError::into_inner) = Some(fault.clone());
+        // The status page shows the state.
+        let reason = &fault.redacted().reason;
         let mut state = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, is_news) = match &*state {
             OutgoingState::Failing { reason: old, since, .. } => (*since, old != reason),
             _ => (now, true),
         };
-        *state = OutgoingState::Failing { reason: reason.to_owned(), since, attempt };
+        *state = OutgoingState::Failing { reason: reason.clone(), since, attempt };
         drop(state);
         if is_news {
             tracing::warn!(
                 event = "outgoing_failing", queue = %self.queue, reason = %reason, attempt,
-                "cannot send to the destination; messages stay queued in order"
+                "messages for {} wait: {}", self.queue, fault.reveal()
             );
         } else {
             tracing::debug!(event = "outgoing_retry_failed", queue = %self.queue, reason = %reason, attempt, "still cannot send to the destination");

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use connector_api::Fault;
 use serde::{Deserialize, Serialize};
 
 use super::OutgoingQueues;
@@ -60,16 +61,21 @@ impl OutgoingQueues {
         report
     }
 
-    /// Like `report`, for the queues that are failing or that `also` selects by destination.
-    pub(crate) fn report_failing(&self, now: u64, also: impl Fn(&str) -> bool) -> Vec<OutgoingStatus> {
+    /// Like `report`, for the queues that are failing or that `also` selects by destination. Adds the faults.
+    pub(crate) fn report_failing(&self, now: u64, also: impl Fn(&str) -> bool) -> Vec<(OutgoingStatus, Option<Fault>)> {
         let mut queues = self.all();
         queues.retain(|queue| {
             matches!(queue.state.get(), OutgoingState::Failing { .. }) || also(&queue.name.to_string())
         });
-        let mut report: Vec<_> = queues.iter().map(|queue| self.status_of(queue, now)).collect();
+        let with_fault = |queue: &OutgoingQueue| {
+            let status = self.status_of(queue, now);
+            let fault = queue.state.last_fault().filter(|_| status.reason.is_some());
+            (status, fault)
+        };
+        let mut report: Vec<_> = queues.iter().map(|queue| with_fault(queue)).collect();
         // A queue may have recovered meanwhile.
-        report.retain(|queue| queue.reason.is_some() || also(&queue.destination));
-        report.sort_by_cached_key(|queue| queue.destination.to_lowercase());
+        report.retain(|(queue, fault)| fault.is_some() || also(&queue.destination));
+        report.sort_by_cached_key(|(queue, _)| queue.destination.to_lowercase());
         report
     }
 

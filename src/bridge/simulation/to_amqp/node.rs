@@ -401,7 +401,7 @@ impl Node {
 
     fn set_aside_failed(&mut self, env: &Environment) -> SetAsideOutcome {
         self.excuse(env.now + Duration::from_secs(5));
-        SetAsideOutcome::Failed("no space".into())
+        SetAsideOutcome::Failed(connector_api::Fault::unclassified("no space"))
     }
 
     fn remove(&mut self, position: Position, env: &mut Environment) {

@@ -1,6 +1,7 @@
 //! The problems that a broker's management API shows.
 
 use super::Problem;
+use super::diagnosis::Diagnosis;
 use super::observations::Observations;
 use crate::bridge::review::Finding;
 use crate::bridge::status::brokers::BrokerReview;
@@ -25,9 +26,10 @@ pub(super) fn problems(connector: &str, review: &BrokerReview, seen: &Observatio
             Problem::new(KIND, &cause, "messages can be lost or delayed", "mqbridge check --online lists them");
         problems.push(problem.about(connector).identified_by(&[connector]));
     }
-    if let Some((reason, remedy)) = &review.failure {
-        let cause = format!("the management API of connector {connector} can't be read: {reason}");
-        let problem = Problem::new("management", &cause, "messages flow, but ordered ones more slowly", remedy);
+    if let Some(fault) = &review.failure {
+        let Diagnosis { cause, remedy, .. } = Diagnosis::of(fault, seen.audience);
+        let cause = format!("the management API of connector {connector} can't be read: {cause}");
+        let problem = Problem::new("management", &cause, "messages flow, but ordered ones more slowly", &remedy);
         problems.push(problem.about(connector).identified_by(&[connector]));
     }
     problems

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::diagnosis::{Diagnosis, destination_reason};
-use super::observations::{DestinationFault, Observations, RouteFault, StoreFault, WaitingPlace};
-use super::{Problem, broker_settings, conflicts, named_routes, refusals, stalls};
+use connector_api::{Fault, FaultKind};
+
+use super::diagnosis::Diagnosis;
+use super::observations::{ConnectorFault, DestinationFault, Observations, RouteFault, StoreFault, WaitingPlace};
+use super::{Audience, Problem, broker_settings, conflicts, named_routes, refusals, stalls};
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::services::disk_watch::{DISK_HUNG, HUNG_AFTER};
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::status::refusals::RECENT;
-use crate::bridge::status::report::{ConnectorStatus, QueueStatus};
+use crate::bridge::status::report::QueueStatus;
 use crate::bridge::status::route_health::Obstacle;
 use crate::mqqb::Moment;
 use crate::telemetry::ReloadFailure;
@@ -35,15 +37,14 @@ pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     problems.extend(seen.discarded.and_then(|discarded| discarded_messages(discarded, seen.now)));
     problems.extend(seen.store.as_ref().map(store));
     problems.extend(seen.process.iter().map(|reason| process(reason)));
-    problems.extend(seen.connectors.iter().map(|status| connector(status, &seen.routes)));
+    problems.extend(seen.connectors.iter().map(|fault| connector(fault, seen)));
     problems.extend(routes(seen));
     problems.extend(seen.stalls.iter().map(|(awaited, routes)| stalls::problem(*awaited, routes, &seen.takeovers)));
     let destinations = seen.destinations.iter();
-    let destinations =
-        destinations.filter(|it| !it.queue.reason.as_ref().is_some_and(|why| follows_from_store(why, seen)));
+    let destinations = destinations.filter(|it| !it.fault.as_ref().is_some_and(|why| follows_from_store(why, seen)));
     let by_cause = grouped(destinations, destination_key);
     problems.extend(by_cause.into_iter().filter_map(|(key, faults)| destination(&key, &faults, seen)));
-    problems.extend(seen.directory.as_deref().map(directory));
+    problems.extend(seen.directory.as_ref().map(|fault| directory(fault, seen.audience)));
     problems.extend(seen.conflicts.iter().map(conflicts::problem));
     problems.extend(seen.reload.as_ref().map(reload));
     problems.extend(seen.queues.iter().filter(|queue| queue.has_no_route()).map(queue_without_route));
@@ -113,24 +114,16 @@ fn store(fault: &StoreFault) -> Problem {
 }
 
 fn process(reason: &str) -> Problem {
-    let Diagnosis { cause, remedy, .. } = Diagnosis::of(reason, "stop the program that has the port");
-    Problem::new("not-ready", &cause, SENDERS_KEEP, &remedy).because(Some(reason)).identified_by(&["process"])
+    Problem::new("not-ready", reason, SENDERS_KEEP, "stop the program that has the port").identified_by(&["process"])
 }
 
-fn connector(status: &ConnectorStatus, faults: &[RouteFault]) -> Problem {
-    let ConnectorStatus { name, state, reason, .. } = status;
-    let (cause, remedy) = match (state.as_str(), reason) {
-        ("blocked", reason) => (
-            format!("is blocked: {}", reason.as_deref().unwrap_or("the broker has an alarm")),
-            "free memory or disk on the broker".to_owned(),
-        ),
-        (_, Some(reason)) => {
-            let Diagnosis { cause, remedy, .. } = Diagnosis::of_connection(reason);
-            (format!("is not connected: {cause}"), remedy)
-        }
-        (_, None) => ("is not connected yet".to_owned(), "if this lasts, check the broker and the network".to_owned()),
+fn connector(ConnectorFault { name, is_blocked, fault }: &ConnectorFault, seen: &Observations) -> Problem {
+    let state = if *is_blocked { "is blocked" } else { "is not connected" };
+    let (cause, remedy, reason) = match fault.as_ref().map(|fault| Diagnosis::of(fault, seen.audience)) {
+        Some(Diagnosis { cause, remedy, reason, .. }) => (format!("{state}: {cause}"), remedy, Some(reason)),
+        None => (format!("{state} yet"), "if this lasts, check the broker and the network".to_owned(), None),
     };
-    let waiting = faults.iter().filter(|fault| fault.obstacle == Obstacle::Connector && fault.connector == *name);
+    let waiting = seen.routes.iter().filter(|fault| fault.obstacle == Obstacle::Connector && fault.connector == *name);
     let routes: Vec<_> = waiting.clone().map(|fault| fault.route.clone()).collect();
     let full = waiting.filter(|fault| fault.waiting == WaitingPlace::BridgeAndWindows);
     let full: Vec<_> = full.map(|fault| fault.route.clone()).collect();
@@ -153,34 +146,28 @@ fn connector(status: &ConnectorStatus, faults: &[RouteFault]) -> Problem {
 fn routes(seen: &Observations) -> impl Iterator<Item = Problem> {
     let is_own = |fault: &&RouteFault| {
         fault.obstacle != Obstacle::Connector
-            && !follows_from_store(&fault.reason, seen)
+            && !follows_from_store(&fault.fault, seen)
             && !seen.destinations.iter().any(|destination| explains(destination, fault))
     };
     let groups = grouped(seen.routes.iter().filter(is_own), |fault| {
-        // Two queues can be full, and then only the remedies tell them apart.
-        let Diagnosis { cause, remedy, .. } = diagnose(fault);
-        let is_unnamed = fault.reason.starts_with("negative confirm");
-        without_numbers(if is_unnamed { &remedy } else { &cause })
+        let words = fault.fault.redacted();
+        // A machine that can't be reached is the same problem whether its messages wait in an outgoing queue or in the broker.
+        unreachable_machine(&fault.fault).map_or_else(
+            || format!("route\n{}\n{}", without_numbers(&words.cause), words.subject),
+            |cause| format!("destination\n{cause}"),
+        )
     });
-    groups.into_iter().filter_map(|(key, faults)| route(&key, &faults))
+    groups.into_iter().filter_map(|(key, faults)| route(key, &faults, seen.audience))
 }
 
 /// Returns whether a route or destination fails only because the store does.
-fn follows_from_store(reason: &str, seen: &Observations) -> bool {
-    seen.store.is_some()
-        && ["the volume of the store", "the store failed", DISK_HUNG].iter().any(|text| reason.contains(text))
+fn follows_from_store(fault: &Fault, seen: &Observations) -> bool {
+    seen.store.is_some() && fault.kind() == FaultKind::Disk
 }
 
-fn diagnose(fault: &RouteFault) -> Diagnosis {
-    match fault.obstacle {
-        Obstacle::Pulling | Obstacle::Opening => Diagnosis::of_pulling(&fault.reason),
-        Obstacle::Connector | Obstacle::Forwarding | Obstacle::Space => Diagnosis::of_route(&fault.reason),
-    }
-}
-
-fn route(key: &str, faults: &[&RouteFault]) -> Option<Problem> {
+fn route(key: String, faults: &[&RouteFault], audience: Audience) -> Option<Problem> {
     let first = faults.first()?;
-    let Diagnosis { cause, effect, mut remedy } = diagnose(first);
+    let Diagnosis { cause, effect, mut remedy, reason } = Diagnosis::of(&first.fault, audience);
     let fullest = faults.iter().find(|fault| fault.waiting == WaitingPlace::BridgeAndWindows).unwrap_or(first);
     let usual_effect = match fullest.waiting {
         WaitingPlace::Bridge => "messages wait in the bridge",
@@ -194,11 +181,9 @@ fn route(key: &str, faults: &[&RouteFault]) -> Option<Problem> {
     let kind = if faults.iter().any(|fault| fault.is_required) { "not-ready" } else { "route-failing" };
     let mut problem = Problem::new(kind, &cause, effect.as_deref().unwrap_or(usual_effect), &remedy)
         .of_routes(faults.iter().map(|fault| fault.route.clone()).collect())
-        .because(Some(&first.reason));
-    // The kind depends on which routes have the problem, and those can change. A machine that can't be reached is the
-    // same problem whether its messages wait in an outgoing queue or in the broker.
-    let machine = destination_reason(&first.reason).and_then(unreachable_machine);
-    problem.facts.key = machine.map_or_else(|| format!("route\n{key}"), |cause| format!("destination\n{cause}"));
+        .because(Some(&reason));
+    // The kind depends on which routes have the problem, and those can change.
+    problem.facts.key = key;
     problem.facts.queues = faults.iter().filter_map(|fault| fault.queue.clone()).collect();
     problem.facts.connector = (first.obstacle == Obstacle::Forwarding).then(|| first.connector.clone());
     (problem.facts.is_transient, problem.facts.stops_messages) = (first.obstacle == Obstacle::Opening, true);
@@ -209,41 +194,38 @@ fn route(key: &str, faults: &[&RouteFault]) -> Option<Problem> {
 fn explains(destination: &DestinationFault, fault: &RouteFault) -> bool {
     let is_its_destination =
         || fault.destination.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(&destination.queue.destination));
-    match destination_reason(&fault.reason) {
-        Some(reason) => {
-            destination.queue.reason.as_deref() == Some(reason)
-                || is_its_destination()
-                || unreachable_machine(reason).is_some_and(|cause| cause == destination_key(destination))
+    match fault.fault.kind() {
+        FaultKind::Machine => {
+            is_its_destination() || unreachable_machine(&fault.fault) == Some(&destination_key(destination))
         }
-        None => {
-            ["the outgoing queue is full", "the destination does not"].iter().any(|text| fault.reason.starts_with(text))
-                && is_its_destination()
-        }
+        FaultKind::Destination => is_its_destination(),
+        _ => false,
     }
 }
 
 /// Returns the cause if a machine can't be reached. It names the machine, so all of its queues share it.
-fn unreachable_machine(reason: &str) -> Option<String> {
-    Some(Diagnosis::of_destination(reason).cause).filter(|cause| cause.starts_with("cannot "))
+fn unreachable_machine(fault: &Fault) -> Option<&String> {
+    (fault.kind() == FaultKind::Machine).then(|| &fault.redacted().cause)
 }
 
 fn destination_key(fault: &DestinationFault) -> String {
-    let shared = fault.queue.reason.as_deref().filter(|_| !fault.is_former).and_then(unreachable_machine);
-    shared.unwrap_or_else(|| fault.queue.destination.clone())
+    let shared = fault.fault.as_ref().filter(|_| !fault.is_former).and_then(unreachable_machine);
+    shared.unwrap_or(&fault.queue.destination).clone()
 }
 
 fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> Option<Problem> {
     // The one that has waited longest, and otherwise the first.
     let first = faults.iter().rev().max_by_key(|fault| fault.stall.map(|stall| stall.duration))?;
-    let DestinationFault { queue, stall, is_former, .. } = first;
-    let Diagnosis { cause, mut remedy, .. } = match &queue.reason {
-        Some(reason) => Diagnosis::of_destination(reason),
-        None if queue.unacknowledged_messages > 0 => Diagnosis::of(
+    let DestinationFault { queue, fault, stall, is_former, .. } = first;
+    let fault = fault.clone().unwrap_or_else(|| match queue.unacknowledged_messages {
+        0 => Fault::new(FaultKind::Destination, "the machine acknowledges nothing", "check its disk and quotas"),
+        _ => Fault::new(
+            FaultKind::Destination,
             "transactional messages were sent, but no order acknowledgment came back",
             "check that the machine can reach this bridge on TCP port 1801, and that its queue exists and is transactional",
         ),
-        None => Diagnosis::of("the machine acknowledges nothing", "check its disk and quotas"),
-    };
+    });
+    let Diagnosis { cause, mut remedy, .. } = Diagnosis::of(&fault, seen.audience);
     let mut replay = Vec::new();
     if *is_former {
         "its route now has another to.queue; replay the messages to send them there".clone_into(&mut remedy);
@@ -287,10 +269,9 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
     Some(problem)
 }
 
-fn directory(reason: &str) -> Problem {
-    let remedy = "check the domain controllers, and the servers and login in [directory]";
-    Problem::new("directory", "the directory is unreachable", "senders keep messages that need a lookup", remedy)
-        .because(Some(reason))
+fn directory(fault: &Fault, audience: Audience) -> Problem {
+    let Diagnosis { cause, remedy, reason, .. } = Diagnosis::of(fault, audience);
+    Problem::new("directory", &cause, "senders keep messages that need a lookup", &remedy).because(Some(&reason))
 }
 
 fn reload(failure: &ReloadFailure) -> Problem {

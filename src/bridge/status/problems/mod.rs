@@ -2,7 +2,7 @@
 //! this list.
 //!
 //! `observations` collects what is wrong, `grouping` makes one problem of the symptoms of one cause, `diagnosis`
-//! words it, and `lifecycle` decides when the log opens, repeats and closes it.
+//! chooses the words of its fault, and `lifecycle` decides when the log opens, repeats and closes it.
 
 mod broker_settings;
 mod conflicts;
@@ -25,6 +25,7 @@ use super::pulls::PullStatus;
 use super::refusals::RecentRefusal;
 use super::report::StatusReport;
 use super::sharing::SharedRoutes;
+pub(crate) use crate::bridge::routes::redaction::Audience;
 use crate::bridge::services::balance::RouteBalance;
 use crate::bridge::services::replay_command::ReplayCommand;
 use crate::config::problem::Escaped;
@@ -88,15 +89,6 @@ pub(super) struct Facts {
     pub(super) lapses_at: Option<Moment>,
 }
 
-/// Whether reasons may show labels and parts of bodies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Audience {
-    /// The log and the control socket.
-    Operator,
-    /// HTTP, which has no authentication.
-    Anyone,
-}
-
 /// The answer to a status request: the released report, the problems, the pulled queues and the balances.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(from = "ReceivedStatus")]
@@ -133,18 +125,9 @@ impl From<ReceivedStatus> for FullStatus {
 
 impl BridgeView {
     /// Returns the status report with its problems. Reads the store.
-    pub(crate) fn full_status(&self) -> FullStatus {
-        self.with_problems(self.report(), Audience::Operator)
-    }
-
-    /// Like `full_status`, but with message content redacted from the reasons, for the status page.
-    pub(crate) fn concealed_status(&self) -> FullStatus {
-        self.with_problems(self.concealed_figures().into(), Audience::Anyone)
-    }
-
-    fn with_problems(&self, report: StatusReport, audience: Audience) -> FullStatus {
+    pub(crate) fn full_status(&self, audience: Audience) -> FullStatus {
         FullStatus {
-            report,
+            report: self.figures_for(audience).into(),
             problems: self.problems(audience),
             pulls: self.pulls(),
             balances: self.balances(),

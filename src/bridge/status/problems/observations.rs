@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use connector_api::Status;
+use connector_api::{Fault, FaultKind, Status};
 
 use super::Audience;
 use super::conflicts::{self, Conflicts};
@@ -13,7 +13,6 @@ use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::stall::Stall;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::routes::active_routes::ActiveRoutes;
-use crate::bridge::routes::redaction::{addresses_by_content, conceal, conceal_body};
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::status::BridgeView;
@@ -30,6 +29,7 @@ use crate::telemetry::wait::{Awaited, STALL_THRESHOLD};
 #[derive(Debug, Default)]
 pub(super) struct Observations {
     pub(super) now: Moment,
+    pub(super) audience: Audience,
     pub(super) is_damaged: bool,
     pub(super) store: Option<StoreFault>,
     /// How many refused messages found no room, and how long ago the last one.
@@ -37,7 +37,7 @@ pub(super) struct Observations {
     /// Other reasons why the process is not ready.
     pub(super) process: Vec<String>,
     /// The connectors that are not up.
-    pub(super) connectors: Vec<ConnectorStatus>,
+    pub(super) connectors: Vec<ConnectorFault>,
     /// What the management APIs have shown, by connector.
     pub(super) reviews: BTreeMap<String, BrokerReview>,
     pub(super) routes: Vec<RouteFault>,
@@ -47,7 +47,7 @@ pub(super) struct Observations {
     pub(super) takeovers: BTreeMap<String, String>,
     pub(super) conflicts: Conflicts,
     /// Why the directory is unreachable.
-    pub(super) directory: Option<String>,
+    pub(super) directory: Option<Fault>,
     pub(super) reload: Option<ReloadFailure>,
     pub(super) refusals: Vec<RefusalGroup>,
     /// The queues that have messages.
@@ -64,6 +64,14 @@ pub(super) enum StoreFault {
 }
 
 #[derive(Debug)]
+pub(super) struct ConnectorFault {
+    pub(super) name: String,
+    pub(super) is_blocked: bool,
+    /// `None` until the first attempt has failed.
+    pub(super) fault: Option<Fault>,
+}
+
+#[derive(Debug)]
 pub(super) struct RouteFault {
     pub(super) route: String,
     pub(super) connector: String,
@@ -74,7 +82,7 @@ pub(super) struct RouteFault {
     pub(super) destination: Option<String>,
     pub(super) waiting: WaitingPlace,
     pub(super) obstacle: Obstacle,
-    pub(super) reason: String,
+    pub(super) fault: Fault,
 }
 
 /// Where the messages of a stopped route wait.
@@ -91,6 +99,8 @@ pub(super) enum WaitingPlace {
 #[derive(Debug)]
 pub(super) struct DestinationFault {
     pub(super) queue: OutgoingStatus,
+    /// `None` if it is stalled without a failure.
+    pub(super) fault: Option<Fault>,
     pub(super) stall: Option<Stall>,
     /// Whether the route that sent there now has another destination.
     pub(super) is_former: bool,
@@ -101,11 +111,10 @@ pub(super) struct DestinationFault {
 impl BridgeView {
     pub(super) fn observe(&self, audience: Audience) -> Observations {
         let (active, now) = (self.active_routes.now(), self.clock.now());
-        let directory = self.directory.as_ref().map(|directory| DirectoryStatus::new(directory.condition(), now));
         let mut reload = self.counters.reload_failure();
         // An error can quote the configuration.
         reload.iter_mut().filter(|_| audience == Audience::Anyone).for_each(|failure| failure.reason.clear());
-        let routes = self.route_faults(&active, audience);
+        let routes = self.route_faults(&active);
         let (destinations, held): (Vec<_>, Vec<_>) = self.destination_faults(&active).into_iter().partition(|fault| {
             fault.queue.reason.is_some() || fault.stall.is_some_and(|stall| stall.on_destination >= STALL_THRESHOLD)
         });
@@ -123,19 +132,23 @@ impl BridgeView {
         }
         Observations {
             now,
+            audience,
             is_damaged: self.store.is_damaged(),
             store: self.store_fault(),
             discarded: self.internal.services.balances.overflow(),
             // Ports that are closed for want of a broker are a symptom.
             process: self.ports.now().closed.iter().filter(|_| !active.is_cut_off()).cloned().collect(),
-            connectors: connector_faults(&active, audience),
+            connectors: connector_faults(&active),
             reviews: self.reviews.all().clone(),
             routes,
             destinations,
             stalls,
             takeovers: takeover_reasons(&active, audience),
             conflicts: conflicts::observe(&active, now),
-            directory: directory.as_ref().and_then(unreachable),
+            directory: self
+                .directory
+                .as_ref()
+                .and_then(|it| unreachable(&DirectoryStatus::new(it.condition(), now), it.advice())),
             reload,
             refusals: self.open_refusals(),
             queues: self.occupied_queues(),
@@ -161,18 +174,11 @@ impl BridgeView {
         }
     }
 
-    fn route_faults(&self, active: &ActiveRoutes, audience: Audience) -> Vec<RouteFault> {
+    fn route_faults(&self, active: &ActiveRoutes) -> Vec<RouteFault> {
         let mut faults = Vec::new();
         for entry in active.routes.entries() {
             let config = &entry.config;
-            faults.extend(causes(self.health_of(active, entry)).map(|(obstacle, mut reason)| {
-                // A lack of space ends in a command, whose quotes enclose no content.
-                if audience == Audience::Anyone && obstacle != Obstacle::Space {
-                    if addresses_by_content(config) {
-                        reason = conceal(&reason, Some(config));
-                    }
-                    conceal_body(&mut reason);
-                }
+            faults.extend(causes(self.health_of(active, entry)).map(|(obstacle, fault)| {
                 let is_pulling = matches!(obstacle, Obstacle::Pulling | Obstacle::Opening);
                 let waiting = if is_pulling || config.from.acknowledge == Acknowledge::Confirmed {
                     WaitingPlace::Windows
@@ -189,16 +195,13 @@ impl BridgeView {
                     destination: None,
                     waiting,
                     obstacle,
-                    reason,
+                    fault,
                 }
             }));
         }
         for entry in &active.return_routes {
             let config = &entry.config;
-            faults.extend(causes(self.health_of_return(active, entry)).map(|(obstacle, mut reason)| {
-                if audience == Audience::Anyone {
-                    conceal_body(&mut reason);
-                }
+            faults.extend(causes(self.health_of_return(active, entry)).map(|(obstacle, fault)| {
                 let destination = Some(match &config.to.queue {
                     Destination::Fixed(name) => name.to_string(),
                     Destination::ReplyTo => String::new(),
@@ -211,7 +214,7 @@ impl BridgeView {
                     destination,
                     waiting: WaitingPlace::Broker,
                     obstacle,
-                    reason,
+                    fault,
                 }
             }));
         }
@@ -231,7 +234,7 @@ impl BridgeView {
                 by_destination.entry(name.to_string().to_lowercase()).or_default().push(config.name.clone());
             }
         }
-        let fault = |queue: OutgoingStatus| {
+        let fault = |(queue, fault): (OutgoingStatus, _)| {
             let mut routes = by_destination.get(&queue.destination.to_lowercase()).cloned().unwrap_or_default();
             // This only refines the report. A store that can't be read is a problem of its own.
             let name = format!("{PREFIX}{}", queue.destination);
@@ -240,7 +243,7 @@ impl BridgeView {
             let is_former = last.as_ref().is_some_and(|last| by_destination.values().any(|names| names.contains(last)));
             // A `{reply_to}` route has no fixed destination.
             routes.extend(last.filter(|_| !is_former));
-            DestinationFault { stall: stalls.get(&queue.destination).copied(), is_former, routes, queue }
+            DestinationFault { stall: stalls.get(&queue.destination).copied(), is_former, routes, queue, fault }
         };
         troubled.into_iter().map(fault).collect()
     }
@@ -255,7 +258,7 @@ impl BridgeView {
 }
 
 /// Leaves out a route's failure if its connector or a missing channel already explains it.
-fn causes(health: RouteHealth) -> impl Iterator<Item = (Obstacle, String)> {
+fn causes(health: RouteHealth) -> impl Iterator<Item = (Obstacle, Fault)> {
     let obstacles = health.obstacles.into_iter().enumerate();
     obstacles.filter(|(index, (obstacle, _))| *index == 0 || *obstacle != Obstacle::Forwarding).map(|(_, cause)| cause)
 }
@@ -266,33 +269,41 @@ fn takeover_reasons(active: &ActiveRoutes, audience: Audience) -> BTreeMap<Strin
     routes.filter_map(|route| Some((route.config.name.clone(), route.sharing.view().takeover.clone()?.1?))).collect()
 }
 
-fn connector_faults(active: &ActiveRoutes, audience: Audience) -> Vec<ConnectorStatus> {
+fn connector_faults(active: &ActiveRoutes) -> Vec<ConnectorFault> {
     let fault = |name: &String| {
         let connections = [active.outlet(name), active.inlet(name)].into_iter().flatten();
         let down = connections.filter(|status| !matches!(status, Status::Up { .. }));
         // Of two connections, the one that knows why it is down.
-        let mut status =
-            down.map(|status| ConnectorStatus::new(name, &status)).min_by_key(|down| down.reason.is_none())?;
-        if let (Audience::Anyone, Some(reason)) = (audience, &mut status.reason) {
-            let mut routes = active.routes.entries().iter().map(|entry| &entry.config);
-            if let Some(route) = routes.find(|route| route.to.connector == *name && addresses_by_content(route)) {
-                *reason = conceal(reason, Some(route));
-            }
-        }
-        Some(status)
+        let status = down.map(|status| ConnectorStatus::new(name, &status)).min_by_key(|down| down.reason.is_none())?;
+        Some(ConnectorFault::of(&status, |reason| active.fault_of(name, reason)))
     };
     active.connectors.keys().filter_map(fault).collect()
 }
 
-fn unreachable(directory: &DirectoryStatus) -> Option<String> {
-    (directory.state == "unreachable").then(|| directory.reason.clone().unwrap_or_default())
+impl ConnectorFault {
+    fn of(status: &ConnectorStatus, fault: impl FnOnce(&str) -> Fault) -> Self {
+        Self {
+            name: status.name.clone(),
+            is_blocked: status.state == "blocked",
+            fault: status.reason.as_deref().map(fault),
+        }
+    }
+}
+
+/// `advice` has the cause and the remedy, if the directory knows them.
+fn unreachable(directory: &DirectoryStatus, advice: Option<(String, String)>) -> Option<Fault> {
+    let reason = directory.reason.as_ref().filter(|_| directory.state == "unreachable")?;
+    let remedy = "check the domain controllers, and the servers in [directory]";
+    let (cause, remedy) = advice.unwrap_or_else(|| ("the directory is unreachable".to_owned(), remedy.to_owned()));
+    Some(Fault::new(FaultKind::Other, cause, remedy).because(reason))
 }
 
 impl Observations {
-    /// Reads the report of a bridge that lists no problems itself.
+    /// Reads the report of a bridge that lists no problems itself. It has only the texts of the faults.
     pub(super) fn of_report(report: &StatusReport) -> Self {
+        let down = report.connectors.iter().filter(|connector| connector.state != "up");
         let connectors: Vec<_> =
-            report.connectors.iter().filter(|connector| connector.state != "up").cloned().collect();
+            down.map(|it| ConnectorFault::of(it, |reason| Fault::plain(FaultKind::Connection, reason))).collect();
         let from_msmq = report.routes.iter().map(|route| (&route.name, &route.connector, None, &route.reason));
         let to_msmq = report.return_routes.iter();
         let to_msmq = to_msmq.map(|route| (&route.name, &route.connector, Some(&route.destination), &route.reason));
@@ -308,18 +319,20 @@ impl Observations {
                 destination: destination.cloned(),
                 waiting: if destination.is_some() { WaitingPlace::Broker } else { WaitingPlace::Bridge },
                 obstacle: if is_down { Obstacle::Connector } else { Obstacle::Forwarding },
-                reason: listed.or(reason.as_deref())?.to_owned(),
+                fault: Fault::plain(FaultKind::Other, listed.or(reason.as_deref())?),
             })
         });
         let failing = report.outgoing.iter().filter(|queue| queue.state == "failing").cloned();
-        let failing =
-            failing.map(|queue| DestinationFault { queue, stall: None, is_former: false, routes: Vec::new() });
+        let failing = failing.map(|queue| {
+            let fault = queue.reason.as_ref().map(|reason| Fault::plain(FaultKind::Machine, reason));
+            DestinationFault { queue, fault, stall: None, is_former: false, routes: Vec::new() }
+        });
         Self {
             process: report.not_ready.iter().filter(|reason| !reason.starts_with("route ")).cloned().collect(),
             routes: routes.collect(),
             connectors,
             destinations: failing.collect(),
-            directory: report.directory.as_ref().and_then(unreachable),
+            directory: report.directory.as_ref().and_then(|directory| unreachable(directory, None)),
             queues: report.queues.iter().filter(|queue| queue.messages > 0).cloned().collect(),
             ..Self::default()
         }

@@ -3,7 +3,7 @@
 use super::Problem;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::status::BridgeView;
-use crate::bridge::status::refusals::{RECENT, explain_refusal};
+use crate::bridge::status::refusals::RECENT;
 use crate::mqqb::Moment;
 use crate::telemetry::refusal_causes::{Dependency, RefusalGroup};
 use crate::telemetry::text::{counted, span};
@@ -55,9 +55,7 @@ impl BridgeView {
 
 pub(super) fn problem(group: &RefusalGroup, now: Moment) -> Problem {
     let RefusalGroup { route, cause, kept, discarded, left_with_sender, .. } = group;
-    let advice = cause.advice.as_ref().map(|advice| (advice.cause.as_str(), advice.remedy.as_str()));
-    let (why, remedy) =
-        advice.or(explain_refusal(cause.outcome)).unwrap_or((cause.outcome, "see message_refused in the log"));
+    let (why, remedy) = cause.in_words();
     let from = group.sender_address().map_or_else(String::new, |address| {
         format!(" from {address}{}", if group.has_other_senders { " and others" } else { "" })
     });
@@ -73,8 +71,6 @@ pub(super) fn problem(group: &RefusalGroup, now: Moment) -> Problem {
     if ago >= 60 {
         effect = format!("{effect}, the last {} ago", span(ago));
     }
-    // The text begins with the route.
-    let remedy = remedy.strip_suffix(&format!(" in route {route}")).unwrap_or(remedy);
     let routes = if route.is_empty() { Vec::new() } else { vec![route.clone()] };
     let mut problem = Problem::new("refused", why, &effect, remedy).of_routes(routes).identified_by(&[route, why]);
     problem.facts.count = Some(kept + discarded + left_with_sender);

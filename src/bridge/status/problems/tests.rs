@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use connector_api::{Fault, FaultKind};
 use serde_json::{Value, json};
 
 use super::diagnosis::Diagnosis;
@@ -29,6 +30,25 @@ fn failing(name: &str, connector: &str, reason: &str) -> Value {
         "name": name, "queue": "", "connector": connector, "destination": "", "state": "failing", "reason": reason,
         "received_messages": 0, "duplicates": 0, "rejected_messages": 0
     })
+}
+
+/// Gives the routes and destinations the faults that have these reasons, as a running bridge has them.
+fn with_faults(mut seen: Observations, faults: &[Fault]) -> Observations {
+    let own = seen
+        .routes
+        .iter_mut()
+        .map(|route| &mut route.fault)
+        .chain(seen.destinations.iter_mut().flat_map(|it| &mut it.fault));
+    for fault in own {
+        if let Some(typed) = faults.iter().find(|typed| typed.reveal().reason == fault.reveal().reason) {
+            *fault = typed.clone();
+        }
+    }
+    seen
+}
+
+fn machine_off(reason: &str, address: &str) -> Fault {
+    Fault::new(FaultKind::Machine, format!("cannot connect to {address}"), "start it").because(reason)
 }
 
 fn lines(seen: &Observations) -> Vec<String> {
@@ -69,23 +89,26 @@ fn every_kind_is_listed_once_and_in_order() {
 
 #[test]
 fn symptoms_of_one_cause_are_one_problem() {
-    let off = "cannot connect to 10.1.2.3:1801: Connection refused (os error 111)";
-    let missing = |queue| format!("404 NOT_FOUND - no queue '{queue}' in vhost '/'; create the queue");
+    let no_queue =
+        |queue| Fault::new(FaultKind::Other, format!("the broker has no queue '{queue}'"), "create it").because(queue);
+    let faults =
+        [no_queue("q1"), no_queue("q2"), machine_off("off", "10.1.2.3:1801"), machine_off("other", "10.1.2.4:1801")];
     let seen = seen(&json!({
         "connectors": [{ "name": "down", "state": "connecting", "reason": "mq:5672 refuses connections", "attempt": 3 }],
         "return_routes": [
             failing("a", "down", "connection lost"), failing("b", "down", "the channel is closed"),
-            failing("c", "up", &missing("q1")), failing("d", "up", &missing("q1")), failing("e", "up", &missing("q2")),
-            failing("f", "up", &format!("the destination is unreachable, and messages stay in the broker: {off}"))
+            failing("c", "up", "q1"), failing("d", "up", "q1"), failing("e", "up", "q2"),
+            failing("f", "up", "off")
         ],
-        "outgoing": [outgoing("one", off), outgoing("two", off), outgoing("three", &off.replace(".3:", ".4:"))]
+        "outgoing": [outgoing("one", "off"), outgoing("two", "off"), outgoing("three", "other")]
     }));
+    let seen = with_faults(seen, &faults);
     assert_eq!(
         lines(&seen),
         [
             "connector: connector down is not connected: mq:5672 refuses connections; messages of routes a and b wait, none is lost",
-            "route-failing: routes c and d: the broker has no queue 'q1'; the broker may drop what is published for it",
-            "route-failing: route e: the broker has no queue 'q2'; the broker may drop what is published for it",
+            "route-failing: routes c and d: the broker has no queue 'q1'; messages wait in the broker",
+            "route-failing: route e: the broker has no queue 'q2'; messages wait in the broker",
             "destination-failing: 2 destinations are failing, 6 messages waiting, more of route f in the broker: cannot connect to 10.1.2.3:1801",
             "destination-failing: destination three is failing, 3 messages waiting: cannot connect to 10.1.2.4:1801",
         ]
@@ -109,16 +132,19 @@ fn a_failing_destination_that_stalls_is_the_same_problem() {
 fn control_characters_are_escaped() {
     let seen = seen(&json!({ "outgoing": [outgoing("a\nb\u{202e}", "\u{1b}[2J; \n")] }));
     let problem = grouping::problems(&seen).remove(0);
-    assert_eq!(problem.text, r"destination a\nb\u{202e} is failing, 3 messages waiting: \u{1b}[2J");
+    assert_eq!(problem.text, r"destination a\nb\u{202e} is failing, 3 messages waiting: \u{1b}[2J; \n");
     assert!(!format!("{}{:?}", problem.sentence(), problem.reason).contains(['\n', '\u{1b}']));
 }
 
 #[test]
-fn an_unknown_reason_is_split_into_cause_effect_and_remedy() {
-    let found = Diagnosis::of("it broke (code (7)) again, so messages wait; mend it; or not", "ask");
-    assert_eq!((&*found.cause, found.effect.as_deref()), ("it broke again", Some("messages wait")));
-    assert_eq!(found.remedy, "mend it; or not");
-    assert_eq!(Diagnosis::of("it broke (", "ask").remedy, "ask");
+fn a_text_of_unknown_origin_is_shown_whole_to_operators_and_not_at_all_to_others() {
+    let fault = Fault::unclassified("no queue for Mr Smith; ask (him)");
+    let [operator, anyone] = [Audience::Operator, Audience::Anyone].map(|audience| Diagnosis::of(&fault, audience));
+    assert_eq!(
+        (&*operator.cause, &*operator.remedy),
+        ("no queue for Mr Smith; ask (him)", "see the troubleshooting guide")
+    );
+    assert!(!format!("{anyone:?}").contains("Smith"));
 }
 
 fn problem(remedy: &str) -> Problem {
@@ -218,9 +244,10 @@ fn a_failing_route_is_not_resolved_by_its_removal_while_its_messages_wait() {
 
 #[test]
 fn a_machine_that_is_off_is_one_problem_wherever_its_messages_wait() {
-    let route = failing("a", "mq", &format!("the destination is unreachable, and messages stay in the broker: {OFF}"));
-    let in_broker = grouping::problems(&seen(&json!({ "return_routes": [route] })));
-    let in_both = grouping::problems(&seen(&json!({ "return_routes": [route], "outgoing": [outgoing("q", OFF)] })));
+    let route = failing("a", "mq", OFF);
+    let problems = |fields| grouping::problems(&with_faults(seen(&fields), &[machine_off(OFF, "10.1.2.3:1801")]));
+    let in_broker = problems(json!({ "return_routes": [route] }));
+    let in_both = problems(json!({ "return_routes": [route], "outgoing": [outgoing("q", OFF)] }));
     assert_eq!(in_both.iter().map(|problem| &problem.facts.key).collect::<Vec<_>>(), [&in_broker[0].facts.key]);
     assert_eq!(in_both[0].effect, "3 messages waiting, more of route a in the broker");
 }

@@ -164,7 +164,7 @@ impl Source<'_> {
         self.text.clear();
         loop {
             let at = self.reader.buffer_position();
-            let malformed = || BodyEncodeError::new(format!("its XML is not well-formed at byte {at}"));
+            let malformed = || BodyEncodeError::about_form(format!("its XML is not well-formed at byte {at}"));
             match self.reader.read_event().map_err(|_| malformed())? {
                 Event::Start(start) => {
                     self.depth += 1;

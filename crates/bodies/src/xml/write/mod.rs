@@ -153,7 +153,7 @@ impl Writer<'_, '_> {
 
     fn element(&mut self, name: &str, value: usize, parent: Parent) -> Result<(), BodyEncodeError> {
         if self.xml.len() > self.limit {
-            return Err(BodyEncodeError::new(format!("its XML would be larger than {} bytes", self.limit)));
+            return Err(BodyEncodeError::about_form(format!("its XML would be larger than {} bytes", self.limit)));
         }
         self.xml.push('<');
         self.xml.push_str(name);

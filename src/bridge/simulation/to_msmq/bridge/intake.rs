@@ -157,9 +157,9 @@ impl Intake {
         }
         let Some(mut consumer) = self.consumer.take() else { return };
         if !io.world.broker.seems_open(self.channel) {
-            consumer.handle(Event::ChannelLost("cut".to_owned()), io.tracker, now);
+            consumer.handle(Event::ChannelLost(connector_api::Fault::unclassified("cut")), io.tracker, now);
         } else if is_unreachable && !consumer.is_draining() {
-            consumer.handle(Event::Unreachable("off".to_owned()), io.tracker, now);
+            consumer.handle(Event::Unreachable(connector_api::Fault::unclassified("off")), io.tracker, now);
         }
         io.world.broker.serve(self.channel, io.world.rng.random_range(0..4), &mut io.world.audit);
         loop {
