@@ -130,7 +130,7 @@ impl ReloadTask {
                     tracing::error!(
                         event = "config_not_reloaded", file = %problem.file.display(), key = problem.key.as_deref(),
                         reason = %problem,
-                        "the reload has changed nothing: {problem}"
+                        "the reload has changed nothing: {problem} -> correct it and reload"
                     );
                 }
                 return Ok(ReloadReport::faulty(&file, &problems));

@@ -727,7 +727,7 @@ impl Shared {
         if is_missing {
             let error = StoreError::Missing(self.place.to_string());
             if !was_missing {
-                tracing::error!(event = "store_missing", reason = %error, "the store file is missing; new messages stay with their senders");
+                tracing::error!(event = "store_missing", reason = %error, "the store file is missing, so new messages stay with their senders -> move the file back");
             }
             return Err(error);
         }

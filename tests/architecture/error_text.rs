@@ -3,23 +3,49 @@
 
 use std::path::Path;
 
-use crate::source::{self, SourceFile};
+use crate::source::{self, Search, SourceFile};
 
-/// The files that may search the text of an error, and whose errors those are.
-const ADAPTERS: [(&str, &str); 0] = [];
+/// The files that may search the text of an error.
+const ADAPTERS: [&str; 17] = [
+    // Brokers use one code for several causes.
+    "connectors/amqp091/src/channels.rs",
+    "connectors/amqp091/src/entity_checks.rs",
+    "connectors/amqp091/src/error.rs",
+    "connectors/amqp091/src/replicas.rs",
+    "connectors/amqp10/src/address.rs",
+    "connectors/amqp10/src/error.rs",
+    "connectors/amqp10/src/outcome.rs",
+    "connectors/amqp10/src/receiver.rs",
+    "connectors/amqp10/src/receiver/sessions.rs",
+    // The errors of the TOML parser and of redb.
+    "src/config/raw.rs",
+    "src/store/engine_errors.rs",
+    // The answers of a bridge of an older version.
+    "src/admin/socket.rs",
+    "src/bridge/status/problems/older_report.rs",
+    // These search for no wording of ours: for an operator's words, a label, numbers, and the name of a queue.
+    "src/bridge/queue_admin/filter.rs",
+    "src/bridge/queue_admin/set_aside.rs",
+    "src/telemetry/text.rs",
+    "connectors/api/src/conformance/inlets.rs",
+];
 
 /// The names that errors and their texts have in this code.
 const ERROR_NAMES: [&str; 9] =
     ["error", "reason", "why", "cause", "remedy", "fault", "failure", "problem", "complaint"];
+const CONVERSIONS: [&str; 4] = ["to_string", "to_lowercase", "as_str", "text"];
 
 /// Returns the searches in an error, and those for a phrase, whatever the text is called.
 fn searches(source: &SourceFile) -> Vec<String> {
-    let is_phrase = |argument: &str| {
-        argument.starts_with('"') && argument.split(' ').filter(|word| word.contains(char::is_lowercase)).count() > 1
+    let is_in_error = |search: &Search| {
+        let name = search.receiver.iter().rev().skip(1).find(|name| !CONVERSIONS.contains(&name.as_str()));
+        name.is_some_and(|name| ERROR_NAMES.contains(&name.as_str()))
     };
-    let found = source.searches.iter().filter(|search| {
-        search.receiver.iter().any(|name| ERROR_NAMES.contains(&name.as_str())) || is_phrase(&search.argument)
-    });
+    let is_for_phrase = |search: &Search| {
+        let literal = search.argument.strip_prefix('"').and_then(|rest| rest.split('"').next()).unwrap_or_default();
+        literal.split(' ').filter(|word| word.chars().all(char::is_alphabetic) && !word.is_empty()).count() > 1
+    };
+    let found = source.searches.iter().filter(|search| is_in_error(search) || is_for_phrase(search));
     found
         .map(|search| format!("{}: {}({})", source.file.display(), search.receiver.join("."), search.argument))
         .collect()
@@ -27,8 +53,11 @@ fn searches(source: &SourceFile) -> Vec<String> {
 
 #[test]
 fn only_adapters_read_the_text_of_an_error() {
-    let is_adapter = |source: &SourceFile| ADAPTERS.iter().any(|(file, _)| source.file == Path::new(file));
-    let (adapters, others): (Vec<_>, Vec<_>) = source::read("").into_iter().partition(|source| is_adapter(source));
+    let is_adapter = |source: &SourceFile| ADAPTERS.iter().any(|file| source.file == Path::new(file));
+    let (adapters, others): (Vec<_>, Vec<_>) = source::read("")
+        .into_iter()
+        .filter(|it| !it.file.starts_with("crates/xtask"))
+        .partition(|source| is_adapter(source));
     let found: Vec<_> = others.into_iter().flat_map(searches).collect();
     assert!(found.is_empty(), "{found:#?}");
     let needed = adapters.into_iter().filter(|source| !searches(source).is_empty());

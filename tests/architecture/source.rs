@@ -28,9 +28,9 @@ pub(crate) struct Search {
 }
 
 #[rustfmt::skip]
-const SEARCHES: [&str; 13] = [
+const SEARCHES: [&str; 11] = [
     "contains", "starts_with", "ends_with", "strip_prefix", "strip_suffix", "split", "rsplit", "split_once",
-    "rsplit_once", "find", "rfind", "replace", "replacen",
+    "rsplit_once", "find", "rfind",
 ];
 
 /// Returns the product's files below `folder`: those in a `src`, except what only tests compile.

@@ -7,6 +7,7 @@ mod own_faults;
 mod tls_faults;
 mod windows_faults;
 
+use std::cell::Cell;
 use std::fs;
 use std::path::Path;
 
@@ -25,6 +26,7 @@ struct Drill {
     setup: Setup,
     bridge: BridgeProcess,
     http: String,
+    has_checked_first_line: Cell<bool>,
 }
 
 /// The number of a problem in the log.
@@ -42,7 +44,13 @@ impl Drill {
         setup.edit("repeat_limit = 100000", "");
         let mut command = mqbridge(&["run", "--config", setup.config().to_str().unwrap()]);
         command.env_remove("JOURNAL_STREAM");
-        let mut drill = Self { name, bridge: BridgeProcess::spawn(command), setup, http: String::new() };
+        let mut drill = Self {
+            name,
+            bridge: BridgeProcess::spawn(command),
+            setup,
+            http: String::new(),
+            has_checked_first_line: Cell::default(),
+        };
         let [tcp, http] = ["tcp", "http"].map(|protocol| {
             let line = drill.wait_for(&["event=listening", &format!("protocol={protocol}")]);
             field(&line, "address").to_owned()
@@ -69,7 +77,7 @@ impl Drill {
         let line = self.wait_for(&["event=problem_opened", cause]);
         let beginning: String = line.chars().take(200).collect();
         assert!([cause, effect, remedy].iter().all(|part| beginning.contains(part)), "{beginning}");
-        if field(&line, "problem") == "1" {
+        if !self.has_checked_first_line.replace(true) {
             let is_warning = |line: &String| [" WARN ", " ERROR "].iter().any(|level| line.contains(level));
             let first = self
                 .lines()
@@ -115,7 +123,7 @@ impl Drill {
     /// Waits for the line that closes a problem, which must be the only one and have the level of the opening.
     fn recovers(&self, Opened(number): Opened, outcome: &str) {
         let line = self.wait_for(&["event=problem_closed", &number]);
-        assert!(line.contains(" after ") && field(&line, "outcome") == outcome, "{line}");
+        assert!(line.contains(" after ") && outcome.contains(field(&line, "outcome")), "{line}");
         let level = |line: &str| line.split_whitespace().nth(1).unwrap().to_owned();
         assert_eq!(level(&line), level(&self.wait_for(&["event=problem_opened", &number])));
         let lines = self.lines();

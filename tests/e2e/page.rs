@@ -54,8 +54,8 @@ fn the_page_fits_all_screen_sizes() {
     }
     // Each problem is shown with its remedy.
     let attention = text(&mut browser, "#attention");
-    let refused = "12 messages refused, the last 5 min ago: no route has the queue → correct the queue name in the \
-                   sending program, or add a route";
+    let refused = "12 messages refused, the last 5 min ago: no route has the queue → add a route, or correct the queue \
+                   name in the sending program";
     assert!(attention.contains(refused), "{attention}");
     let aside = text(&mut browser, "#set-aside");
     for command in [r"mqbridge queue replay 'private$\audit;failed'", "mqbridge queue replay 'system$;deadletter'"] {

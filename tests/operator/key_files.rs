@@ -24,7 +24,7 @@ struct Site(Setup);
 
 impl Site {
     fn new() -> Self {
-        let settings = "[keys]\nprivate_key_file = 'bodies'\n[directory]\ntype = 'file'\npath = 'directory.toml'\n\
+        let settings = "[keys]\nprivate_key_file = 'bodies'\n[directory]\nkind = 'file'\npath = 'directory.toml'\n\
              [connectors.rabbit.management]\nurl = 'https://localhost:1'\ntls.ca_file = 'api-ca'\n\
              [foreign_computers.billing]\npublic_key_file = 'foreign'";
         let orders = route("orders", "x", "k", "trust = ['trust']", "");

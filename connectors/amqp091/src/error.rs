@@ -134,8 +134,10 @@ impl ConnectError {
             ErrorKind::IOError(_) | ErrorKind::ParsingError(_) | ErrorKind::InvalidProtocolVersion(_) => {
                 // The TLS alert that gives the cause is often lost when the connection closes.
                 let hint = match (uri.is_tls(), with_certificate) {
-                    (true, false) => "if the broker requires a client certificate, set tls.cert_file and tls.key_file",
-                    (true, true) => "check that the broker accepts tls.cert_file and serves AMQP 0-9-1 on this port",
+                    (true, false) => "set tls.cert_file and tls.key_file if the broker requires a client certificate",
+                    (true, true) => {
+                        "use a tls.cert_file from a CA that it trusts, and check that this port serves AMQP 0-9-1"
+                    }
                     (false, _) => "write amqps:// if this port expects TLS; otherwise check that it serves AMQP 0-9-1",
                 };
                 Self::Handshake { peer, reason, hint }

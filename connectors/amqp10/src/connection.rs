@@ -206,20 +206,11 @@ async fn exchange_opens(
     kind: Option<BrokerKind>,
     purpose: &str,
 ) -> Result<(FrameStream, Open, &'static Dialect), BrokerError> {
-    let socket = match options.connect_to {
-        Some(address) => TcpStream::connect(address).await?,
-        None => {
-            let unknown = |error| {
-                Fault::new(
-                    FaultKind::Connection,
-                    format!("the host is unknown ({error})"),
-                    "correct the name in the URI, or DNS",
-                )
-            };
-            let addresses: Vec<_> = lookup_host((uri.host(), uri.port())).await.map_err(unknown)?.collect();
-            TcpStream::connect(addresses.as_slice()).await?
-        }
+    let addresses = match options.connect_to {
+        Some(address) => vec![address],
+        None => lookup_host((uri.host(), uri.port())).await.map_err(|error| unknown_host(&error))?.collect(),
     };
+    let socket = TcpStream::connect(addresses.as_slice()).await?;
     socket.set_nodelay(true)?;
     let mut stream: Stream = if uri.is_tls() {
         Box::new(tls::secure(socket, uri.host(), settings.broker.tls.clone()).await?)
@@ -236,12 +227,17 @@ async fn exchange_opens(
         let host = uri.virtual_host();
         let remedy =
             format!("check that the user may use virtual host {host:?} and has not reached a connection limit");
-        BrokerError::with_remedy(FaultKind::Permission, format!("{error} after the login"), remedy)
+        let fault = Fault::new(FaultKind::Permission, "disconnected after the login", &remedy);
+        fault.because(format!("{error} after the login; {remedy}"))
     })?;
     let FrameBody::Open(open) = unless_ended(answer)? else { return Err(malformed("no open")) };
     let detected = BrokerKind::of(&open, &mechanisms)?;
     let dialect = kind.unwrap_or(detected).dialect();
     Ok((wire, open, dialect))
+}
+
+fn unknown_host(error: &std::io::Error) -> Fault {
+    Fault::new(FaultKind::Connection, format!("the host is unknown ({error})"), "correct the name in the URI, or DNS")
 }
 
 fn our_open(uri: &BrokerUri, name: String, heartbeat: Duration, kind: Option<BrokerKind>) -> Open {

@@ -77,7 +77,7 @@ impl BrokerError {
         };
         let (kind, remedy) = match condition.as_str() {
             NOT_FOUND => {
-                (FaultKind::Other, Some("this connector does not create queues or exchanges: create it in the broker"))
+                (FaultKind::Other, Some("create it in the broker; this connector does not create queues or exchanges"))
             }
             UNAUTHORIZED => (FaultKind::Permission, Some("check the user's permissions")),
             BUSY => (FaultKind::Other, Some("the broker is throttling its clients")),

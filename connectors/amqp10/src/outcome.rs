@@ -23,7 +23,10 @@ impl Dialect {
             DeliveryState::Received(_) => return None,
             DeliveryState::Accepted(_) => return Some(Ok(())),
             DeliveryState::Released(_) if self.routes_by_bindings => DeliveryError::Unroutable {
-                reason: report(|to| format!("no queue is bound to {to:?}"), "bind a queue, or correct to.address"),
+                reason: report(
+                    |to| format!("no queue is bound to {to:?}"),
+                    "create or bind the queue, or correct to.address",
+                ),
             },
             DeliveryState::Released(_) | DeliveryState::Modified(_) => DeliveryError::retry(report(
                 |to| format!("the broker released the message for {to:?}"),

@@ -28,7 +28,7 @@ pub(crate) use self::sessions::requires_sessions;
 use crate::connection::Connection;
 use crate::dialect::Addresses;
 use crate::direction::Direction;
-use crate::error::{BrokerError, DEAD_LETTER, ILLEGAL_STATE};
+use crate::error::{BrokerError, DEAD_LETTER, ILLEGAL_STATE, one_line};
 use crate::frame_stream::{MAX_FRAME, ticker};
 use crate::link::{handle_in, receiver};
 use crate::request::Response;
@@ -322,7 +322,7 @@ impl Receiver {
             backout.start(id);
             return Ok(());
         }
-        let description = crate::error::one_line(reason.unwrap_or("see the log of mqbridge"));
+        let description = one_line(reason.unwrap_or("see the log of mqbridge"));
         // Service Bus copies these two entries to the dead letter. With any other condition it delivers the message again.
         let info = Fields::from_iter([
             ("DeadLetterReason".into(), Value::String("RefusedByMqbridge".to_owned())),

@@ -7,7 +7,7 @@ use crate::address::{Node, NodeKind};
 use crate::artemis::Management;
 use crate::connection::Connection;
 use crate::dialect::{Addresses, Dialect};
-use crate::error::{BrokerError, ILLEGAL_STATE, NOT_FOUND};
+use crate::error::{BrokerError, ILLEGAL_STATE, NOT_FOUND, one_line};
 use crate::link;
 
 /// What became of an attempt to attach a sender.
@@ -38,7 +38,7 @@ pub(crate) async fn attach(
             let hazard = management.hazard(node.address).await?;
             management.close()?;
             if let Some(reason) = hazard {
-                return Ok(TargetLink::Unroutable(crate::error::one_line(&reason)));
+                return Ok(TargetLink::Unroutable(one_line(&reason)));
             }
         }
         match connection.attach(link::receiver_from(probe, browser(node))).await {

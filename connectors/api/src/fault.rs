@@ -105,7 +105,8 @@ impl Fault {
     #[must_use]
     pub fn within(self, context: &str) -> Self {
         self.edit(|it| {
-            (it.cause, it.reason) = (format!("{context}: {}", it.cause), format!("{context}: {}", it.reason))
+            it.cause = format!("{context}: {}", it.cause);
+            it.reason = format!("{context}: {}", it.reason);
         })
     }
 

@@ -15,7 +15,7 @@ impl Secret {
     pub fn explain_refusal(&self, fault: Fault, now: i64) -> Fault {
         let (cause, remedy) = match fault.kind() {
             _ if !self.is_token() => return fault,
-            FaultKind::Login | FaultKind::Permission if self.expiry().is_some_and(|at| at * 1000.0 <= now as f64) => {
+            FaultKind::Login | FaultKind::Permission if self.expiry().is_some_and(|at| at <= now / 1000) => {
                 let remedy = "put a new one in its place, and find out why it was not renewed";
                 return Fault::new(FaultKind::Login, "the OAuth 2 token has expired", remedy);
             }
@@ -33,8 +33,8 @@ impl Secret {
     }
 
     /// Returns the claim `exp`, in seconds since 1970.
-    fn expiry(&self) -> Option<f64> {
+    fn expiry(&self) -> Option<i64> {
         let claims = Base64UrlUnpadded::decode_vec(self.expose().split('.').nth(1)?).ok()?;
-        serde_json::from_slice::<serde_json::Value>(&claims).ok()?.get("exp")?.as_f64()
+        serde_json::from_slice::<serde_json::Value>(&claims).ok()?.get("exp")?.as_f64().map(|seconds| seconds as i64)
     }
 }

@@ -54,6 +54,6 @@ impl Connections {
 /// Turns the fault of a destination into that of a route which waits for it.
 pub(crate) fn unreachable(fault: Fault) -> Fault {
     fault.edit(|it| {
-        it.reason = format!("the destination is unreachable, and messages stay in the broker: {}", it.reason)
+        it.reason = format!("the destination is unreachable, and messages stay in the broker: {}", it.reason);
     })
 }

@@ -13,6 +13,7 @@ use crate::security::{Cipher, KeyError, PrivateKey, Provider, PublicKey};
 
 /// Maximum file size, far more than `mqbridge id` prints.
 const MAX_BYTES: u64 = 1 << 20;
+const HEADING: &str = "public key for ";
 const BEGIN: &str = "-----BEGIN PUBLIC KEY-----";
 const END: &str = "-----END PUBLIC KEY-----";
 
@@ -90,7 +91,7 @@ fn listed_in(text: &str) -> Vec<ListedKey> {
     let (mut keys, mut providers, mut pem) = (Vec::new(), Vec::new(), None::<String>);
     // PowerShell may pad lines to the width of its console.
     for line in text.lines().map(str::trim) {
-        if let Some(heading) = line.strip_prefix("public key for ") {
+        if let Some(heading) = line.strip_prefix(HEADING) {
             providers = heading.split(',').take(1).flat_map(|names| names.split(" and ")).map(str::to_owned).collect();
         } else if line == BEGIN {
             pem = Some(String::new());

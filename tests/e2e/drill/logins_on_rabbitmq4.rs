@@ -83,10 +83,12 @@ fn a_missing_queue_over_amqp_1_0() {
         [("amqp10-missing-target", &target, route_to(&target)), ("amqp10-missing-source", &source, back)]
     {
         let drill = over_amqp10(name, &uri, &route);
-        if *queue == target {
+        let problem = if *queue == target {
             drill.send("orders", 1);
-        }
-        let problem = drill.expect(queue, "messages wait", "create it in the broker");
+            drill.expect(queue, "messages wait in the bridge", "create or bind the queue")
+        } else {
+            drill.expect("amqp:not-found", "messages wait in the broker", "create it in the broker")
+        };
         runtime().block_on(async { Publisher::connect(&uri).await.declare(queue, None).await });
         drill.recovers(problem, "resolved");
     }

@@ -133,8 +133,8 @@ fn the_page_and_the_command_show_the_same_problems() {
     let config = running.setup.config();
     let replay = |queue: &str| format!("mqbridge queue replay '{queue}' --config {}", config.display());
     let expected = [
-        "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 refused, kept for replay → correct \
-         the sender's queue name, or add a route",
+        "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 refused, kept for replay → add a \
+         route, or correct the sender's queue name",
         "1 refused message kept → fix their cause, then run mqbridge queue replay; a purge deletes them for good",
         &replay("system$;refused"),
         "1 dead letter → replay or purge the messages",

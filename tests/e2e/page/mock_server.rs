@@ -319,7 +319,7 @@ fn problems(scene: StatusScenario, status: &Value) -> Value {
         problem(
             "refused",
             "12 messages refused, the last 5 min ago: no route has the queue",
-            Some("correct the queue name in the sending program, or add a route"),
+            Some("add a route, or correct the queue name in the sending program"),
         ),
         problem("set-aside", "3 messages set aside", Some("remove the cause, then replay the messages")),
         problem("dead-letters", "2 dead letters", Some("replay or purge the messages")),

@@ -27,13 +27,10 @@ fn trust_files_must_contain_valid_authorities() {
     let ca = pki.pem("ca-2048");
     write("ca.pem", &vector("ca-2048.der"));
     write("more.pem", &ca);
-    assert_eq!(
-        files.inspected(),
-        [
-            "routes/orders.toml:3: from.trust: ca.pem contains no PEM certificate (BEGIN CERTIFICATE); convert DER: openssl \
-             x509 -inform DER -in OLD -out NEW",
-        ]
-    );
+    assert_eq!(files.inspected(), [""; 0]);
+    write("ca.pem", b"no certificate");
+    let expected = "routes/orders.toml:3: from.trust: ca.pem contains no PEM certificate (BEGIN CERTIFICATE), and is no certificate in DER";
+    assert_eq!(files.inspected(), [expected]);
     write("ca.pem", &vector("user-a-1024.pem"));
     assert_eq!(
         files.inspected(),

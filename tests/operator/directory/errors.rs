@@ -61,7 +61,7 @@ private_id = 5
                 .to_owned(),
             format!("directory.toml:11: machine.addresses: \"10.1.2.300\" is not a valid address: {address}"),
             format!("directory.toml:11: machine.addresses: \"win02:0\" is not a valid address: {address}"),
-            "directory.toml:12: machine.key_files: alice.der cannot be used: it is not an RSA public key: neither PEM (BEGIN \
+            "directory.toml:12: machine.key_files: alice.der is not usable: it is not an RSA public key: neither PEM (BEGIN \
              PUBLIC KEY) nor a PUBLICKEYBLOB"
                 .to_owned(),
             "directory.toml:12: machine.key_files: a list can hold only one key, used for all providers; for several write \

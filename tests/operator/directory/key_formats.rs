@@ -41,7 +41,7 @@ fn a_certificate_is_der_or_pem() {
         (pem("CERTIFICATE", b"no certificate").into(), "is not a certificate"),
         (pem("PRIVATE KEY", &der).into(), "holds a private key"),
         (text.repeat(2).into(), "more than one certificate"),
-        (text.replace("END", "FIN").into(), "is not PEM"),
+        (text.replace("END", "FIN").into(), "is not valid PEM"),
         (vec![0x30; (64 << 10) + 1], "is larger than the limit of 64 KiB"),
     ] {
         let error = certificates(&bytes).unwrap_err();

@@ -291,7 +291,8 @@ fn a_der_key_gets_a_conversion_hint() {
     fs::set_permissions(setup.path().join("own.der"), fs::Permissions::from_mode(0o600)).unwrap();
     let (code, _, err) = run(&setup, &["check"]);
     assert!(
-        code == 78 && err.contains("the key is in DER format; convert it: openssl pkey -inform DER -in OLD -out NEW"),
+        code == 78
+            && err.contains("in DER format; use the file that this command writes: openssl pkey -inform DER -in"),
         "{err}"
     );
 }

@@ -9,7 +9,7 @@ use fe2o3_amqp::frames::amqp::FrameBody;
 
 use crate::connection::Connection;
 use crate::encoded_value::{EncodedValue, Section, code};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, one_line};
 use crate::request::{Request, RequestEvent, RequestLinks, Response, ResponseAddress, entry, section};
 use crate::session::Session;
 
@@ -231,7 +231,7 @@ impl Locks {
             (renewal.request, renewal.due, has_failed) = (None, renewal.due.min(due), true);
         }
         if has_failed && !std::mem::replace(&mut self.is_failing, true) {
-            let (route, queue, reason) = (&self.route, &self.address, crate::error::one_line(&reason));
+            let (route, queue, reason) = (&self.route, &self.address, one_line(reason));
             tracing::warn!(
                 event = "lock_renewal_failed",
                 route,

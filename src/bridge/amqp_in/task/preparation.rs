@@ -149,14 +149,14 @@ impl ConsumerTask {
         let own_request = without_copied_response_queue(incoming, config, &own_queues);
         let incoming = own_request.as_ref().unwrap_or(incoming);
         let Translated { destination, mut message } =
-            returned(incoming, &self.route, &world, &own_queues).map_err(unsendable)?;
+            returned(incoming, &self.route, &world, &own_queues).map_err(|why| unsendable(&why))?;
         // An id with the bridge's own GUID could collide with one that it assigns.
         if message.id().source == world.fresh.source || !self.keep_id(number, incoming, &message, &destination).await {
             renumber(&mut message, world.fresh);
         }
         let request = self.track_request(incoming, &destination, &mut message, world.fresh);
         let message = Box::new(self.protector.seal(message, &destination, config.protection).await?);
-        let packet = encode(&message).map_err(unsendable)?;
+        let packet = encode(&message).map_err(|why| unsendable(&why))?;
         self.check_size(packet.len())?;
         // Only a replay may stop before it asks for the queue, which makes the same check.
         if number.is_none() {
@@ -257,8 +257,8 @@ impl ConsumerTask {
     }
 }
 
-fn unsendable(why: Unsendable) -> ProtectError {
-    let remedy = match &why {
+fn unsendable(why: &Unsendable) -> ProtectError {
+    let remedy = match why {
         Unsendable::Destination(reason) => return no_destination(reason),
         Unsendable::NoDestination(given) => {
             let fault = Fault::new(

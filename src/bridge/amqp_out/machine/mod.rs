@@ -166,7 +166,7 @@ impl<M, T> ForwarderMachine<M, T> {
             Event::Finished(position, SetAsideOutcome::Moved) => self.complete(now, position),
             Event::Finished(position, SetAsideOutcome::Diverted) => self.start_removal(now, position),
             Event::Finished(position, SetAsideOutcome::Failed(fault)) => {
-                self.retry(now, position, RouteFailure::Own(fault))
+                self.retry(now, position, RouteFailure::Own(fault));
             }
             Event::Removed(positions) => {
                 for position in &positions {

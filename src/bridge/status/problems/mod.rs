@@ -10,6 +10,7 @@ mod diagnosis;
 mod grouping;
 pub(super) mod lifecycle;
 mod observations;
+mod older_report;
 mod refusals;
 mod stalls;
 #[cfg(test)]

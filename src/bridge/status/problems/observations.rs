@@ -17,7 +17,7 @@ use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::status::BridgeView;
 use crate::bridge::status::brokers::BrokerReview;
-use crate::bridge::status::report::{ConnectorStatus, DirectoryStatus, QueueStatus, StatusReport};
+use crate::bridge::status::report::{ConnectorStatus, DirectoryStatus, QueueStatus};
 use crate::bridge::status::route_health::{Obstacle, RouteHealth};
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::Moment;
@@ -281,7 +281,7 @@ fn connector_faults(active: &ActiveRoutes) -> Vec<ConnectorFault> {
 }
 
 impl ConnectorFault {
-    fn of(status: &ConnectorStatus, fault: impl FnOnce(&str) -> Fault) -> Self {
+    pub(super) fn of(status: &ConnectorStatus, fault: impl FnOnce(&str) -> Fault) -> Self {
         Self {
             name: status.name.clone(),
             is_blocked: status.state == "blocked",
@@ -291,50 +291,9 @@ impl ConnectorFault {
 }
 
 /// `advice` has the cause and the remedy, if the directory knows them.
-fn unreachable(directory: &DirectoryStatus, advice: Option<(String, String)>) -> Option<Fault> {
+pub(super) fn unreachable(directory: &DirectoryStatus, advice: Option<(String, String)>) -> Option<Fault> {
     let reason = directory.reason.as_ref().filter(|_| directory.state == "unreachable")?;
     let remedy = "check the domain controllers, and the servers in [directory]";
     let (cause, remedy) = advice.unwrap_or_else(|| ("the directory is unreachable".to_owned(), remedy.to_owned()));
     Some(Fault::new(FaultKind::Other, cause, remedy).because(reason))
-}
-
-impl Observations {
-    /// Reads the report of a bridge that lists no problems itself. It has only the texts of the faults.
-    pub(super) fn of_report(report: &StatusReport) -> Self {
-        let down = report.connectors.iter().filter(|connector| connector.state != "up");
-        let connectors: Vec<_> =
-            down.map(|it| ConnectorFault::of(it, |reason| Fault::plain(FaultKind::Connection, reason))).collect();
-        let from_msmq = report.routes.iter().map(|route| (&route.name, &route.connector, None, &route.reason));
-        let to_msmq = report.return_routes.iter();
-        let to_msmq = to_msmq.map(|route| (&route.name, &route.connector, Some(&route.destination), &route.reason));
-        let routes = from_msmq.chain(to_msmq).filter_map(|(route, connector, destination, reason)| {
-            let prefix = format!("route {route}: ");
-            let listed = report.not_ready.iter().find_map(|reason| reason.strip_prefix(&prefix));
-            let is_down = connectors.iter().any(|down| down.name == *connector);
-            Some(RouteFault {
-                route: route.clone(),
-                connector: connector.clone(),
-                is_required: listed.is_some(),
-                queue: None,
-                destination: destination.cloned(),
-                waiting: if destination.is_some() { WaitingPlace::Broker } else { WaitingPlace::Bridge },
-                obstacle: if is_down { Obstacle::Connector } else { Obstacle::Forwarding },
-                fault: Fault::plain(FaultKind::Other, listed.or(reason.as_deref())?),
-            })
-        });
-        let failing = report.outgoing.iter().filter(|queue| queue.state == "failing").cloned();
-        let failing = failing.map(|queue| {
-            let fault = queue.reason.as_ref().map(|reason| Fault::plain(FaultKind::Machine, reason));
-            DestinationFault { queue, fault, stall: None, is_former: false, routes: Vec::new() }
-        });
-        Self {
-            process: report.not_ready.iter().filter(|reason| !reason.starts_with("route ")).cloned().collect(),
-            routes: routes.collect(),
-            connectors,
-            destinations: failing.collect(),
-            directory: report.directory.as_ref().and_then(|directory| unreachable(directory, None)),
-            queues: report.queues.iter().filter(|queue| queue.messages > 0).cloned().collect(),
-            ..Self::default()
-        }
-    }
 }
