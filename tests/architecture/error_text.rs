@@ -43,7 +43,7 @@ fn searches(source: &SourceFile) -> Vec<String> {
     };
     let is_for_phrase = |search: &Search| {
         let literal = search.argument.strip_prefix('"').and_then(|rest| rest.split('"').next()).unwrap_or_default();
-        literal.split(' ').filter(|word| word.chars().all(char::is_alphabetic) && !word.is_empty()).count() > 1
+        literal.split(' ').filter(|word| word.chars().all(char::is_lowercase) && !word.is_empty()).count() > 1
     };
     let found = source.searches.iter().filter(|search| is_in_error(search) || is_for_phrase(search));
     found

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use mqbridge::config::Settings;
+use test_support::pki::{AUTHORITY, Pki};
 use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, until};
 use test_support::projected_volume::{ProjectedVolume, create_public_dir};
 use testkit::{SharedBroker, skip};
@@ -347,6 +348,9 @@ fn every_kind_of_secret_may_belong_to_root_and_be_readable_by_the_group() {
          [directory]\nkind = 'ldap'\nuris = ['ldaps://127.0.0.1:1']\nbase_dn = 'DC=corp'\nbind_dn = 'bridge@corp'\n\
          bind_password_file = '{SECRET}/ldap'"
     ));
+    let pki = Pki::new();
+    pki.issue("client", &AUTHORITY, None);
+    let certificate = String::from_utf8(pki.pem("client")).unwrap();
     let secrets = [
         ("rabbit.uri", NO_BROKER),
         ("own.pem", KEY),
@@ -364,7 +368,7 @@ fn every_kind_of_secret_may_belong_to_root_and_be_readable_by_the_group() {
         (0o440, USER, None),
     ] {
         (pod.secret.mode, pod.secret.group) = (mode, Some(group));
-        pod.secret.publish(&[&secrets[..], &[("tls.crt", "")]].concat());
+        pod.secret.publish(&[&secrets[..], &[("tls.crt", &certificate)]].concat());
         let Some(refusal) = refusal else {
             assert_output(pod.command(&["check"]), 0, &[]);
             assert_output(pod.command_as_caller(&["check"]), 0, &[]);

@@ -9,7 +9,7 @@ use test_support::setup::Setup;
 
 /// The file of each setting, and the original that it is a copy of.
 const FILES: [(&str, &str); 9] = [
-    ("ca", "ca.pem"),
+    ("broker-ca", "ca.pem"),
     ("cert", "client.pem"),
     ("key", "client.key"),
     ("api-ca", "ca.pem"),
@@ -29,7 +29,7 @@ impl Site {
              [foreign_computers.billing]\npublic_key_file = 'foreign'";
         let orders = route("orders", "x", "k", "trust = ['trust']", "");
         let setup = Setup::with_broker("amqps://localhost:1", settings, &[("orders", &orders)]);
-        setup.edit("\n[admin]", "tls.ca_file = 'ca'\ntls.cert_file = 'cert'\ntls.key_file = 'key'\n[admin]");
+        setup.edit("\n[admin]", "tls.ca_file = 'broker-ca'\ntls.cert_file = 'cert'\ntls.key_file = 'key'\n[admin]");
         let user = "[[user]]\nsid = 'S-1-5-21-1-2-3-1104'\nname = 'alice'\ncertificates = ['user']";
         let machine =
             "[[machine]]\nname = 'win01'\nguid = '0f8fad5b-d9cb-469f-a165-70867728950e'\nkey_files = ['machine']";
@@ -99,7 +99,7 @@ fn pem_is_read_as_people_save_it() {
         assert_eq!(site.errors(), None);
     }
     site.save("cert", ca + &certificate);
-    site.shell("openssl x509 -in ca.pem -outform DER -out ca && cp ca trust");
+    site.shell("openssl x509 -in ca.pem -outform DER -out broker-ca && cp broker-ca trust");
     assert_eq!(site.errors(), None, "a chain in the wrong order, and authorities in DER");
 }
 
@@ -111,8 +111,8 @@ fn another_format_is_named_and_the_printed_command_converts_it() {
     for (files, make, words) in [
         (&["key", "bodies", "cert", "user"][..], pfx, "is a PFX file"),
         (&["key"], &format!("{pfx} -legacy"), "is a PFX file"),
-        (&["ca", "api-ca", "trust"], p7b, "is a P7B file"),
-        (&["ca"], &format!("{p7b} -outform DER"), "is a P7B file"),
+        (&["broker-ca", "api-ca", "trust"], p7b, "is a P7B file"),
+        (&["broker-ca"], &format!("{p7b} -outform DER"), "is a P7B file"),
         (&["key", "bodies"], "pkey -in client.key -aes256 -passout pass:secret", "protected by a password"),
         (&["key"], "rsa -in client.key -traditional -aes256 -passout pass:secret", "protected by a password"),
         (&["key"], "pkcs8 -topk8 -in client.key -outform DER -passout pass:secret", "protected by a password"),
@@ -138,7 +138,7 @@ fn check_loads_what_a_connection_would() {
         ("key", site.read("ca.key"), "tls.key_file: the key in"),
         ("cert", site.read("client.key"), "name the certificate instead"),
         ("api-ca", String::new(), "management.tls.ca_file: "),
-        ("ca", site.read("ca.pem")[..200].to_owned(), "an END line is missing"),
+        ("broker-ca", site.read("ca.pem")[..200].to_owned(), "an END line is missing"),
     ] {
         site.save(file, contents);
         assert!(site.errors().is_some_and(|said| said.contains(words)), "{file}: {:?}", site.errors());
@@ -147,4 +147,18 @@ fn check_loads_what_a_connection_would() {
     site.0.edit("tls.ca_file = 'api-ca'", "user = 'watcher'\npassword_file = 'api-ca'");
     site.save("api-ca", "");
     assert!(site.errors().is_some_and(|said| said.contains("api-ca is empty")), "{:?}", site.errors());
+}
+
+#[test]
+fn check_finds_the_account_in_a_keytab() {
+    let machine = "[machines.win01]\nlogin = 'kerberos'\nuser = 'bridge'\nkeytab = 'keytab'";
+    let orders = route("orders", "x", "k", "machine = 'win01'", "");
+    let site = Site(Setup::with_broker("amqp://localhost:1", machine, &[("orders", &orders)]));
+    for (name, errors) in [(b"bridge", false), (b"former", true)] {
+        // Realm and name, then their type, a time and the key's version, and an AES key of 32 bytes.
+        let entry =
+            [&b"\0\x01\0\x04CORP\0\x06"[..], name, &[0, 0, 0, 1, 0, 0, 0, 0, 1, 0, 18, 0, 32], &[7; 32]].concat();
+        site.save("keytab", [&[5, 2, 0, 0, 0, entry.len() as u8], &entry[..]].concat());
+        assert_eq!(site.errors().map(|said| said.contains("has no key for bridge")), errors.then_some(true));
+    }
 }

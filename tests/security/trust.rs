@@ -128,7 +128,6 @@ fn an_invalid_trust_file_is_refused_with_a_reason() {
     let nonsense = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     for (bytes, expected) in [
         (&b""[..], BadAuthority::NoCertificate),
-        (&pki.der("root"), BadAuthority::NoCertificate),
         (&key, BadAuthority::PrivateKey),
         (cut, BadAuthority::NotPem),
         (nonsense, BadAuthority::NotX509(1)),

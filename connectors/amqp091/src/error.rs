@@ -138,7 +138,9 @@ impl ConnectError {
                     (true, true) => {
                         "use a tls.cert_file from a CA that it trusts, and check that this port serves AMQP 0-9-1"
                     }
-                    (false, _) => "write amqps:// if this port expects TLS; otherwise check that it serves AMQP 0-9-1",
+                    (false, _) => {
+                        "write amqps:// if this port expects TLS; otherwise check that it serves AMQP 0-9-1 without TLS"
+                    }
                 };
                 Self::Handshake { peer, reason, hint }
             }

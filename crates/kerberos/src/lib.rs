@@ -27,3 +27,8 @@ pub fn login(user: &str, keytab: &Path, host: &str) -> Result<Box<dyn SecurityCo
     static SHARED: LazyLock<Client> = LazyLock::new(Client::new);
     SHARED.login(user, keytab, host)
 }
+
+/// Reads a keytab as a login does, and fails if it has no usable key for `user`. Asks no server.
+pub fn check_keytab(user: &str, keytab: &Path) -> Result<(), SecurityError> {
+    account::Account::from_keytab(user, keytab).map(drop)
+}

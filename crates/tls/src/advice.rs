@@ -51,7 +51,7 @@ impl Advice {
                 | Alert::CertificateUnknown
                 | Alert::CertificateRevoked,
             ) => (
-                format!("{peer} refuses the client certificate"),
+                format!("{peer} does not accept the client certificate"),
                 format!("use a {section}.cert_file from a CA that it trusts"),
             ),
             _ => (

@@ -119,7 +119,7 @@ fn outcome_of(error: Option<&RemoteError>, source: &PullSource) -> Option<LoginO
 
 /// Returns the fault behind an error.
 pub(super) fn explain(error: &RemoteError, source: &PullSource) -> Fault {
-    let MachineConfig { name, host, .. } = &source.machine;
+    let MachineConfig { name, host, port, mapper_port, .. } = &source.machine;
     let (cause, remedy) = match error.kind() {
         RemoteErrorKind::LoginRefused => {
             ("refuses the login", format!("correct the user and password in [machines.{name}]"))
@@ -131,7 +131,10 @@ pub(super) fn explain(error: &RemoteError, source: &PullSource) -> Fault {
             ("denies access to the queue", "grant the account Receive Message and Peek Message".to_owned())
         }
         RemoteErrorKind::NotRunning => ("does not run Message Queuing", "start that service".to_owned()),
-        RemoteErrorKind::Unreachable => ("can't be reached", "check the machine and its firewall".to_owned()),
+        RemoteErrorKind::Unreachable => {
+            let ports = port.map_or_else(|| format!("{mapper_port} and that of Message Queuing"), |it| it.to_string());
+            ("can't be reached", format!("check the machine and its firewall, for TCP port {ports}"))
+        }
         RemoteErrorKind::QueueNotFound => ("does not have the queue", "create it, or correct from.queue".to_owned()),
         kind => {
             let remedy = match kind {

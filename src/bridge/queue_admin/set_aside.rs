@@ -20,7 +20,7 @@ const NEWEST_BYTES: usize = 2 << 20;
 /// The most queues whose messages are listed; the others show only their counts.
 const MAX_QUEUES_LISTED: usize = 16;
 
-const WITHHELD: &str = "the reason may quote the message, so only mqbridge queue peek shows it";
+const WITHHELD: &str = "the whole reason may quote the message, so only mqbridge queue peek shows it";
 
 /// How much message content may be shown in addition to the bridge's own metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -202,7 +202,14 @@ fn reason(
         MessageClass::NACK_RECEIVE_REJECTED => !may_show_body,
         _ => disclosure == Disclosure::Nothing && !is_refusal_on_arrival(why.class) && may_have_label(),
     };
-    if is_withheld { WITHHELD.to_owned() } else { why.reason.clone() }
+    match MessageClass(why.class) {
+        _ if !is_withheld => why.reason.clone(),
+        MessageClass::NACK_BAD_DST_Q => format!("no queue was found for it; {WITHHELD}"),
+        MessageClass::NACK_REACH_QUEUE_TIMEOUT | MessageClass::NACK_RECEIVE_TIMEOUT => {
+            format!("it has expired; {WITHHELD}")
+        }
+        _ => format!("it was rejected; {WITHHELD}"),
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Reads a configuration and checks it against the directory, at startup, on reload and for `mqbridge check`.
 
-mod brokers;
+mod logins;
 pub(crate) mod references;
 
 use std::path::Path;
@@ -29,10 +29,8 @@ pub(crate) fn read_for(
         Err(problems) => return (None, None, problems),
     };
     let mut problems = config.inspect_for(secrets);
-    if secrets.contains(&Secret::Brokers) {
-        let of_brokers = brokers::inspect(&config, &problems);
-        problems = problems.and(of_brokers);
-    }
+    let of_logins = logins::inspect(&config, secrets, &problems);
+    problems = problems.and(of_logins);
     let path = match &config.directory {
         Some(DirectoryConfig::File(path)) => path,
         Some(DirectoryConfig::Ldap(ldap)) => {

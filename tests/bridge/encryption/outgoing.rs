@@ -353,7 +353,7 @@ async fn no_part_of_a_body_that_cannot_be_converted_reaches_the_log_or_the_disk(
     for (policy, event) in [("set-aside", "delivery_refused"), ("pass", "body_unwritten")] {
         let to = format!("[to]\nbody = 'xml'\nbody_policy = '{policy}'");
         let setup = KeyedBridge::start(&route_out(HERE, "encrypt = 'aes256'").replace("[to]", &to), ALL_KEYS).await;
-        setup.put(r#"{"Order": {"Smith's diagnosis": 1}}"#);
+        setup.put(r#"{"Order": {"@Smith": {"a": 1}}}"#);
         until("it is handled", || {
             setup.system.refused("out").len() == 1 || setup.bridge.view().queues().iter().any(|it| it.messages > 0)
         })

@@ -275,5 +275,6 @@ fn a_log_level_override_lasts_until_the_next_reload() {
     // Stop the bridge, so that the log is complete.
     bridge.signal("TERM");
     assert!(bridge.wait().success());
-    assert_eq!(bridge.log()[quiet..], [Value::Null; 0]);
+    // The problem of the absent broker may open at any time.
+    assert_eq!(bridge.log()[quiet..].iter().find(|line| line["level"] != "warn"), None);
 }

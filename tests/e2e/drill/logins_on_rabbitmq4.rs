@@ -87,7 +87,7 @@ fn a_missing_queue_over_amqp_1_0() {
             drill.send("orders", 1);
             drill.expect(queue, "messages wait in the bridge", "create or bind the queue")
         } else {
-            drill.expect("amqp:not-found", "messages wait in the broker", "create it in the broker")
+            drill.expect("amqp:not-found", "messages wait in the broker", "create it")
         };
         runtime().block_on(async { Publisher::connect(&uri).await.declare(queue, None).await });
         drill.recovers(problem, "resolved");

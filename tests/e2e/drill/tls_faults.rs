@@ -134,7 +134,7 @@ fn a_wrong_management_login(site: &Site) {
     let drill = site.drill("management-without-tls", "[admin]", &section.replace("http:", "https:"));
     let problem = drill.expect("does not speak TLS", SLOWER, "use the server's TLS port");
     drill.correct("mqbridge.toml", "https:", "http:");
-    drill.recovers(problem, "reloaded");
+    drill.recovers(problem, "resolved or reloaded");
 }
 
 fn defects_of_the_servers_certificate(site: &Site) {

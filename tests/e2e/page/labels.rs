@@ -64,7 +64,7 @@ fn labelled(queue: &str, ordinal: u32) -> UserMessage {
 }
 
 #[test]
-fn reasons_show_the_template_and_not_the_label() {
+fn reasons_show_neither_a_label_nor_a_part_of_a_body() {
     let aside = |key| route("aside", "", key, "", "[on_failure]\nunroutable = ';failed'");
     let converting = route("bodies", "", "nowhere", "", "body = 'json'\nbody_policy = 'set-aside'");
     let stuck = route("stuck", "", "orders.{label}", "", "");
@@ -74,10 +74,10 @@ fn reasons_show_the_template_and_not_the_label() {
     let mut xml = message("bodies", 3);
     xml.properties.set_body(format!("<?xml version='1.0' encoding='{SECRET}'?><a/>").into(), 0);
     deliver(bridge.address, &[labelled("stuck", 1), labelled("aside", 2), xml]);
-    served.wait_for("/readyz", r#"NO_ROUTE, exchange "", routing key "orders.{label}""#);
-    served.wait_for("/status.json", r#"routing key \"orders.{label}\""#);
-    served.wait_for("/set-aside.json", r#"routing key \"orders.{label}\""#);
-    served.wait_for("/set-aside.json", "its XML has the encoding");
+    served.wait_for("/readyz", r#"NO_ROUTE, exchange "", routing key "…""#);
+    served.wait_for("/status.json", r#"routing key \"…\""#);
+    served.wait_for("/set-aside.json", "no queue was found for it");
+    served.wait_for("/set-aside.json", "it was rejected");
     // The local `status` command does show the label.
     until("status has the key", || served.command(&["status"]).contains(SECRET));
     assert!(bridge.stop().success());
@@ -85,7 +85,7 @@ fn reasons_show_the_template_and_not_the_label() {
     // The stored reason must stay redacted after the template changes.
     fs::write(served.setup.path().join("routes/aside.toml"), aside("fixed")).unwrap();
     let _bridge = served.setup.spawn();
-    served.wait_for("/set-aside.json", r#"routing key \"…\""#);
+    served.wait_for("/set-aside.json", "no queue was found for it");
 }
 
 mod on_proton {

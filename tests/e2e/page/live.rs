@@ -213,7 +213,7 @@ fn no_message_content_is_served_unless_enabled() {
     assert_eq!(told["body_preview"], false);
     assert_eq!(told["queues"][0]["name"], "system$;deadletter");
     let message = &told["queues"][0]["newest"][0];
-    assert!(message["reason"].as_str().unwrap().contains("NO_ROUTE"), "{message}");
+    assert!(message["reason"].as_str().unwrap().contains("no queue was found"), "{message}");
     assert_eq!((&message["label"], &message["body"]), (&Value::Null, &Value::Null));
     for path in ["/", "/status.json", "/history.json", "/set-aside.json", "/metrics"] {
         let (_, _, body) = request_of(&running.http, &format!("GET {path}"), &running.http);

@@ -25,6 +25,6 @@ fn the_state_of_the_queue_on_windows_is_shown_below_that_of_the_route() {
     windows.stop();
     wait(&mut browser, &shows(" failing"));
     let port = windows.mapper_port();
-    wait(&mut browser, &format!("document.getElementById('attention').innerText.includes('127.0.0.1:{port}')"));
+    wait(&mut browser, &format!("document.getElementById('attention').innerText.includes('TCP port {port}')"));
     assert_eq!(browser.complaints(), [""; 0]);
 }

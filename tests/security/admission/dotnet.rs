@@ -18,7 +18,7 @@ async fn refusal(setup: &GuardedBridge, message: UserMessage, ordinal: u32) -> S
 
 /// Extracts the suggested `KEY = VALUE` line for `[from]` from a log line.
 fn advised_line(logged: &str) -> &str {
-    logged.split_once("set from.").and_then(|(_, rest)| rest.split_once(" in route orders")).unwrap().0
+    logged.rsplit_once("set from.").and_then(|(_, rest)| rest.split_once(" in route orders")).unwrap().0
 }
 
 #[tokio::test(flavor = "multi_thread")]

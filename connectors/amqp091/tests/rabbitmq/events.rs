@@ -39,7 +39,7 @@ impl Subscriber for CapturedLog {
     }
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() <= self.level && metadata.target().starts_with("connector_amqp091")
+        *metadata.level() <= self.level && metadata.target().starts_with("connector_")
     }
 
     fn new_span(&self, _span: &Attributes<'_>) -> Id {

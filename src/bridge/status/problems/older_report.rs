@@ -3,15 +3,18 @@
 use connector_api::{Fault, FaultKind};
 
 use super::observations::{ConnectorFault, DestinationFault, Observations, RouteFault, WaitingPlace, unreachable};
-use crate::bridge::status::report::StatusReport;
+use crate::bridge::status::report::{ConnectorStatus, StatusReport};
 use crate::bridge::status::route_health::Obstacle;
 
 impl Observations {
     /// Reads the report of a bridge that lists no problems itself. It has only the texts of the faults.
     pub(super) fn of_report(report: &StatusReport) -> Self {
         let down = report.connectors.iter().filter(|connector| connector.state != "up");
-        let connectors: Vec<_> =
-            down.map(|it| ConnectorFault::of(it, |reason| Fault::plain(FaultKind::Connection, reason))).collect();
+        let fault = |status: &ConnectorStatus, reason: &str| match status.state.as_str() {
+            "blocked" => Fault::new(FaultKind::Other, reason, "free memory or disk on the broker").because(reason),
+            _ => Fault::plain(FaultKind::Connection, reason),
+        };
+        let connectors: Vec<_> = down.map(|it| ConnectorFault::of(it, |reason| fault(it, reason))).collect();
         let from_msmq = report.routes.iter().map(|route| (&route.name, &route.connector, None, &route.reason));
         let to_msmq = report.return_routes.iter();
         let to_msmq = to_msmq.map(|route| (&route.name, &route.connector, Some(&route.destination), &route.reason));

@@ -1,23 +1,37 @@
-//! Loads the files that connectors read only when they connect, with the code that they use then.
+//! Loads the files that connectors and pulling routes read only when they connect, with the code that they use then.
 
-use connector_api::TlsFiles;
+use std::collections::BTreeMap;
+
+use connector_api::{BrokerUri, TlsFiles};
 use mqbridge_tls::{Advice, TlsError};
 
 use crate::bridge::review;
 use crate::config::entra::EntraConfig;
-use crate::config::{Problem, Problems, Settings, Severity};
+use crate::config::machines::MachineLogin;
+use crate::config::{Problem, Problems, Secret, Settings, Severity};
 
-/// Omits the connectors that already have an error in `known`, because their files may be missing, or may be pipes.
-pub(super) fn inspect(config: &Settings, known: &Problems) -> Problems {
+/// Omits the sections that already have an error in `known`, because their files may be missing, or may be pipes.
+pub(super) fn inspect(config: &Settings, secrets: &[Secret<'_>], known: &Problems) -> Problems {
+    let has_error =
+        |section: &str| known.errors().any(|it| it.key.as_ref().is_some_and(|key| key.starts_with(section)));
     let mut found = Vec::new();
+    let machines = config.options.pulling_routes().map(|(_, source)| (&source.machine.name, &source.machine.login));
+    for (name, login) in machines.filter(|_| secrets.contains(&Secret::Machines)).collect::<BTreeMap<_, _>>() {
+        let key = format!("machines.{name}.keytab");
+        if let MachineLogin::Kerberos { account, keytab } = login
+            && !has_error(&key)
+            && let Err(error) = mqbridge_kerberos::check_keytab(&account.0, keytab)
+        {
+            found.push(problem(config, key, error.to_string()));
+        }
+    }
     for (name, connector) in config.all_connectors() {
-        let section = format!("connectors.{name}");
-        let own = format!("{section}.");
-        if known.errors().any(|known| known.key.as_ref().is_some_and(|key| key.starts_with(&own))) {
+        let own = format!("connectors.{name}.");
+        if !secrets.contains(&Secret::Brokers) || has_error(&own) {
             continue;
         }
         let (broker, management) = (connector.broker(), config.options.management.get(&name));
-        let is_tls = broker.uris.brokers().is_ok_and(|uris| uris.iter().any(connector_api::BrokerUri::is_tls));
+        let is_tls = broker.uris.brokers().is_ok_and(|uris| uris.iter().any(BrokerUri::is_tls));
         let entra = match config.options.connector(&name).entra {
             Some(EntraConfig::ClientSecret { application, .. } | EntraConfig::WorkloadIdentity { application, .. }) => {
                 Some(TlsFiles { ca_file: application.ca_file, client: None })
