@@ -304,7 +304,7 @@ fn log_start(config: &Config, identity: &Identity, made: CreatedParts) {
         );
     }
     for warning in config.inspect().warnings() {
-        tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not work as intended");
+        tracing::warn!(event = "config_warning", reason = %warning, "{warning}");
     }
 }
 
@@ -351,7 +351,7 @@ fn open_directory(config: &Config, path: &Path) -> Result<FileDirectory, DaemonE
     }
     remember(config, &directory);
     for warning in problems.warnings().filter(|warning| !config.warnings.contains(warning)) {
-        tracing::warn!(event = "config_warning", reason = %warning, "the directory file may not work as intended");
+        tracing::warn!(event = "config_warning", reason = %warning, "{warning}");
     }
     Ok(directory)
 }

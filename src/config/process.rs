@@ -88,7 +88,7 @@ pub struct StoreConfig {
 /// `[keys]`: the keys that senders encrypt for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeysConfig {
-    /// The private key as PKCS#8 PEM; the one in the state directory if `None`.
+    /// The private key as PEM; the one in the state directory if `None`.
     pub private_key_file: Option<PathBuf>,
     /// Key files of the Windows cryptographic providers that use a different key.
     pub of_providers: BTreeMap<Provider, PathBuf>,

@@ -130,7 +130,7 @@ impl ReloadTask {
                     tracing::error!(
                         event = "config_not_reloaded", file = %problem.file.display(), key = problem.key.as_deref(),
                         reason = %problem,
-                        "the reload has changed nothing: {problem} -> correct it and reload"
+                        "the reload has found an error and changed nothing; correct it and reload: {problem}"
                     );
                 }
                 return Ok(ReloadReport::faulty(&file, &problems));
@@ -147,7 +147,7 @@ impl ReloadTask {
         self.view.open_refusals();
         self.keys = keys;
         for warning in warnings.warnings() {
-            tracing::warn!(event = "config_warning", reason = %warning, "the configuration may not work as intended");
+            tracing::warn!(event = "config_warning", reason = %warning, "{warning}");
         }
         if let (Some(DirectorySource::File(current)), Some(read)) = (&self.directory, &directory) {
             current.adopt(read);

@@ -5,6 +5,7 @@ use base64ct::{Base64UrlUnpadded, Encoding};
 use mqbridge_tls::TlsError;
 use mqbridge_tls::key_file::{self, Content};
 use rand::TryCryptoRng;
+use rsa::pkcs1::DecodeRsaPrivateKey;
 use rsa::pkcs1v15::Pkcs1v15Sign;
 use rsa::pkcs8::der::Decode;
 use rsa::pkcs8::spki::SubjectPublicKeyInfoOwned;
@@ -36,7 +37,7 @@ pub struct PublicKey {
 /// An error in reading, generating or encoding an RSA key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// The key is in PKCS#1 format.
+    /// The key is in PKCS#1 format. No longer returned, because such keys are read.
     #[error("the key is in the older PKCS#1 format; convert it: openssl pkcs8 -topk8 -nocrypt -in OLD -out NEW")]
     Pkcs1,
     /// The key is protected by a password.
@@ -84,7 +85,7 @@ impl PrivateKey {
         Self::new(key)
     }
 
-    /// Parses the contents of a PKCS#8 PEM file. For other formats, the error explains how to convert them.
+    /// Parses the contents of a PEM file. For other formats, the error explains how to convert them.
     pub fn from_file(bytes: &[u8]) -> Result<Self, KeyError> {
         Self::read(Path::new(""), bytes).map_err(|error| match error {
             KeyFileError::File(TlsError::Format { content: Content::EncryptedKey, .. }) => KeyError::Encrypted,
@@ -94,7 +95,7 @@ impl PrivateKey {
         })
     }
 
-    /// Reads PKCS#8 PEM.
+    /// Reads PEM.
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
         Self::from_file(text.as_bytes())
     }
@@ -103,7 +104,9 @@ impl PrivateKey {
     pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Self, KeyFileError> {
         let key = match key_file::private_key(path, bytes).map(Zeroizing::new) {
             Ok(der) => match &*der {
-                PrivateKeyDer::Pkcs1(_) => Err(KeyError::Pkcs1),
+                PrivateKeyDer::Pkcs1(der) => {
+                    rsa::PrivateKey::from_pkcs1_der(der.secret_pkcs1_der()).map_err(|_| KeyError::NotAKey)
+                }
                 der => rsa::PrivateKey::from_pkcs8_der(der.secret_der()).map_err(|_| KeyError::NotAKey),
             },
             Err(error @ TlsError::Format { .. }) => return Err(KeyFileError::File(error)),
@@ -359,7 +362,7 @@ mod tests {
     #[test]
     fn unsupported_pem_types_give_a_specific_error() {
         let begin = |kind: &str| format!("-----BEGIN {kind}-----\nMIIB\n-----END {kind}-----\n");
-        assert_eq!(PrivateKey::from_pem(&begin("RSA PRIVATE KEY")).unwrap_err(), KeyError::Pkcs1);
+        assert_eq!(PrivateKey::from_pem(&begin("RSA PRIVATE KEY")).unwrap_err(), KeyError::NotAKey);
         assert_eq!(PrivateKey::from_pem(&begin("ENCRYPTED PRIVATE KEY")).unwrap_err(), KeyError::Encrypted);
         assert_eq!(PrivateKey::from_pem(&begin("CERTIFICATE")).unwrap_err(), KeyError::NotAKey);
         assert_eq!(PrivateKey::from_pem(&begin("PRIVATE KEY")).unwrap_err(), KeyError::NotAKey);

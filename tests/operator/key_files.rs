@@ -98,9 +98,10 @@ fn pem_is_read_as_people_save_it() {
         }
         assert_eq!(site.errors(), None);
     }
+    site.shell("openssl rsa -in client.key -traditional -out key && cp key bodies");
     site.save("cert", ca + &certificate);
     site.shell("openssl x509 -in ca.pem -outform DER -out broker-ca && cp broker-ca trust");
-    assert_eq!(site.errors(), None, "a chain in the wrong order, and authorities in DER");
+    assert_eq!(site.errors(), None, "PKCS#1, a chain in the wrong order, and authorities in DER");
 }
 
 #[test]
@@ -125,7 +126,7 @@ fn another_format_is_named_and_the_printed_command_converts_it() {
             assert!(said.contains(words) && said.contains(&format!("/{file} ")), "{file}: {said}");
             let command = said.split_once("writes: ").unwrap().1.lines().next().unwrap();
             let password = if make.contains("secret") { "-passin pass:secret" } else { "" };
-            site.shell(&format!("{command} {password} && mv {file}.pem {file}"));
+            site.shell(&format!("{command} {password} && mv {file}.*.pem {file}"));
             assert_eq!(site.errors(), None, "{command}");
         }
     }
@@ -144,6 +145,15 @@ fn check_loads_what_a_connection_would() {
         assert!(site.errors().is_some_and(|said| said.contains(words)), "{file}: {:?}", site.errors());
         site.save_all(|text| text.into());
     }
+    site.0.edit("key_file = 'key'", "key_file = 'broker-ca'");
+    assert!(site.errors().is_some_and(|said| said.contains("tls.key_file: ")), "{:?}", site.errors());
+    site.0.edit("key_file = 'broker-ca'", "key_file = 'key'");
+    site.shell("openssl x509 -in client.pem -key client.key -days -1 -out cert");
+    let output = mqbridge(&["check", "--config"]).arg(site.0.config()).output().unwrap();
+    assert!(
+        output.status.success() && String::from_utf8_lossy(&output.stderr).contains("has expired at"),
+        "{output:?}"
+    );
     site.0.edit("tls.ca_file = 'api-ca'", "user = 'watcher'\npassword_file = 'api-ca'");
     site.save("api-ca", "");
     assert!(site.errors().is_some_and(|said| said.contains("api-ca is empty")), "{:?}", site.errors());

@@ -25,6 +25,8 @@ pub enum ConfigError {
     NoCertificateForLogin,
 }
 
+const GRANT_HOST: &str = "grant it with rabbitmqctl set_permissions -p, or correct the URI";
+
 /// The error of one connection attempt. The message names the peer and the remedy.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
@@ -55,6 +57,8 @@ pub(crate) enum ConnectError {
     CertificateLogin { peer: String, reason: String },
     #[error("{peer} has no virtual host {name:?} for this user; the default one is written /%2f in the URI ({reason})")]
     VirtualHost { peer: String, name: String, reason: String },
+    #[error("{peer} denies this user access to virtual host {name:?}; {GRANT_HOST} ({reason})")]
+    VirtualHostDenied { peer: String, name: String, reason: String },
     #[error(
         "{peer} has reached a connection limit ({reason}); close other connections, or raise the limit of the \
          user, the virtual host or the node"
@@ -121,6 +125,9 @@ impl ConnectError {
                 AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED) if reason.contains("frame_max") => {
                     Self::Other { peer, reason }
                 }
+                AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED) if reason.contains("refused for") => {
+                    Self::VirtualHostDenied { peer, name: uri.virtual_host().to_owned(), reason }
+                }
                 AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED | AMQPHardError::INVALIDPATH) => {
                     Self::VirtualHost { peer, name: uri.virtual_host().to_owned(), reason }
                 }
@@ -139,7 +146,7 @@ impl ConnectError {
                         "use a tls.cert_file from a CA that it trusts, and check that this port serves AMQP 0-9-1"
                     }
                     (false, _) => {
-                        "write amqps:// if this port expects TLS; otherwise check that it serves AMQP 0-9-1 without TLS"
+                        "use a port that serves AMQP 0-9-1 without TLS, usually 5672, or write amqps:// if this one expects TLS"
                     }
                 };
                 Self::Handshake { peer, reason, hint }
@@ -177,11 +184,17 @@ impl From<ConnectError> for Fault {
                 "enable rabbitmq_auth_mechanism_ssl on the broker, add EXTERNAL to its auth_mechanisms, and use a \
                  certificate that names an existing user",
             ),
-            Error::VirtualHost { name, .. } => Self::new(
-                Permission,
-                format!("no access to virtual host {name:?}"),
-                "create it, grant access, or correct the URI",
-            ),
+            Error::VirtualHost { name, .. } => {
+                let remedy = if name.is_empty() {
+                    "end the URI with /%2f for the default one"
+                } else {
+                    "create it, or correct the URI"
+                };
+                Self::new(Connection, format!("the broker has no virtual host {name:?}"), remedy)
+            }
+            Error::VirtualHostDenied { name, .. } => {
+                Self::new(Permission, format!("no access to virtual host {name:?}"), GRANT_HOST)
+            }
             Error::Limit { peer, .. } => Self::new(
                 Connection,
                 format!("{peer} has reached a connection limit"),

@@ -35,7 +35,7 @@ pub(crate) async fn log_in(
         error.fault.or_remedy(if uri.is_tls() {
             "check that this port serves AMQP 1.0 and that the broker accepts tls.cert_file"
         } else {
-            "write amqps:// if this port expects TLS; otherwise check that it serves AMQP 1.0"
+            "use a port that serves AMQP 1.0 without TLS, usually 5672, or write amqps:// if this one expects TLS"
         })
     })?;
     let Frame::Mechanisms(offer) = read(stream).await? else { return Err(malformed("no SASL mechanisms")) };

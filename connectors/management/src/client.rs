@@ -117,6 +117,12 @@ impl Client {
             (ReadError::Tls(_), Some(Advice { cause, remedy, .. })) => {
                 Fault::new(FaultKind::Connection, format!("TLS failed: {cause}"), remedy)
             }
+            // A server that wants a client certificate closes the connection only after the handshake.
+            (ReadError::Network(_), _) if self.tls.is_some() => {
+                let remedy =
+                    "check management.url, and set management.tls.cert_file if the API asks for a client certificate";
+                Fault::new(FaultKind::Connection, error.to_string(), remedy)
+            }
             (ReadError::Refused(_), _) => Fault::new(FaultKind::Login, error.to_string(), error.remedy()),
             _ => Fault::new(FaultKind::Connection, error.to_string(), error.remedy()),
         }

@@ -62,11 +62,13 @@ impl ReadError {
     /// Returns what an operator can do.
     pub const fn remedy(&self) -> &'static str {
         match self {
-            Self::Network(_) => "check management.url, and that the plugin rabbitmq_management is enabled",
+            Self::Network(_) => {
+                "check management.url, which needs the port of the plugin rabbitmq_management, usually 15672, or 15671 with https://"
+            }
             Self::Tls(_) => "check management.tls, and that the port expects TLS",
             Self::Timeout(_) | Self::Status { status: 500.., .. } => "check the broker's load and its log",
             Self::Refused(_) => {
-                "check the login; its user needs the tag monitoring and a permission for the virtual host, which may be \"^$\""
+                "check the login and its password; its user needs the tag monitoring and a permission for the virtual host, which may be \"^$\""
             }
             Self::Status { .. } | Self::Malformed { .. } => {
                 "check that management.url leads to the connector's RabbitMQ, and that the virtual host exists"

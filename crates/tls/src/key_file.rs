@@ -5,10 +5,12 @@
 //! converts them.
 
 use std::path::Path;
+use std::time::Duration;
 
 use base64ct::{Base64, Encoding};
 use rustls_pki_types::pem::{self, PemObject, SectionKind};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
+use x509_cert::Certificate;
 use x509_cert::der::asn1::AnyRef;
 use x509_cert::der::{Decode, Reader, SliceReader, Tag, Tagged};
 use zeroize::Zeroizing;
@@ -64,6 +66,11 @@ pub fn public_key(path: &Path, bytes: &[u8]) -> Result<SubjectPublicKeyInfoDer<'
 /// Checks only the outer structure of X.509: certificate body, algorithm and signature (RFC 5280 4.1).
 pub fn is_certificate(der: &[u8]) -> bool {
     is_sequence_of(der, &[Tag::Sequence, Tag::Sequence, Tag::BitString])
+}
+
+/// Returns the end of a certificate's validity, as time since 1970.
+pub fn expiry(der: &[u8]) -> Option<Duration> {
+    Some(Certificate::from_der(der).ok()?.tbs_certificate().validity().not_after.to_unix_duration())
 }
 
 /// Returns at least one object.
@@ -153,12 +160,18 @@ fn is_sequence_of(der: &[u8], tags: &[Tag]) -> bool {
 
 fn unusable(path: &Path, content: Content, is_der: bool, wanted: Wanted) -> TlsError {
     let convert = |command: &str| {
+        // A PFX may be converted for more than one setting.
+        let ending = match wanted {
+            Wanted::Certificate => ".cert.pem",
+            Wanted::PrivateKey => ".key.pem",
+            Wanted::PublicKey => ".pub.pem",
+        };
         let form = if is_der && content != Content::Pfx { " -inform DER" } else { "" };
         let quoted = |suffix| format!("'{}{suffix}'", path.display().to_string().replace('\'', r"'\''"));
         format!(
             "use the file that this command writes: openssl {command}{form} -in {} -out {}",
             quoted(""),
-            quoted(".pem")
+            quoted(ending)
         )
     };
     let (content, remedy) = match (content, wanted) {

@@ -51,13 +51,16 @@ impl TlsError {
     /// Returns the file that the error is about.
     pub fn path(&self) -> Option<&Path> {
         match self {
+            // The first has only the path of the key.
+            Self::Identity { source: rustls::Error::InvalidCertificate(_), .. }
+            | Self::NoSystemAuthorities
+            | Self::Setup(_) => None,
             Self::Read { path, .. }
             | Self::Pem { path, .. }
             | Self::NoCertificate { path }
             | Self::InvalidAuthority { path, .. }
             | Self::Identity { key_file: path, .. }
             | Self::Format { path, .. } => Some(path),
-            Self::NoSystemAuthorities | Self::Setup(_) => None,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Verifies a server's certificate as rustls does, with two additions: a certificate that is itself in the file of
 //! authorities needs no issuer, and the usual defects of home-made certificates get errors of their own.
 
+use std::fmt;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -14,7 +15,7 @@ use x509_cert::{Certificate, TbsCertificate, Version};
 
 /// Why a certificate is refused, where the error of rustls would suggest another reason. `extension` is the one that
 /// would name the server.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 pub(crate) enum Defect {
     #[error("has version 1")]
     Version1 { extension: String },
@@ -24,6 +25,13 @@ pub(crate) enum Defect {
     SelfSigned,
     #[error("is a CA certificate")]
     Authority,
+}
+
+/// rustls shows this form in its error.
+impl fmt::Debug for Defect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "it {self}")
+    }
 }
 
 #[derive(Debug)]

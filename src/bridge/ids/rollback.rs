@@ -58,7 +58,7 @@ impl RollbackGuard {
         } else if store.follows_crash() {
             tracing::warn!(
                 event = "crash_detected",
-                count = store.total_depth().messages,
+                queue_messages = store.total_depth().messages,
                 "the last run crashed or was killed; no acknowledged message is lost, but the broker may get some again, \
                  marked with msmq-redelivered"
             );

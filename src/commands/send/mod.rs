@@ -118,7 +118,7 @@ pub struct SendArgs {
     #[arg(long, value_name = "SID", value_parser = Sid::from_str)]
     pub sender: Option<Sid>,
 
-    /// Sign with this private key (PKCS#8 PEM) and its certificate (DER or PEM), with SHA-256. --sender names the user who signs
+    /// Sign with this private key (PEM) and its certificate (DER or PEM), with SHA-256. --sender names the user who signs
     #[arg(long, value_name = "KEY,CERT", value_parser = SignWith::from_str)]
     pub sign: Option<SignWith>,
 
@@ -398,7 +398,13 @@ fn credentials(args: &SendArgs) -> Result<Option<Credentials>, String> {
 fn receiver(args: &SendArgs) -> Result<Option<(Cipher, PublicKey)>, String> {
     let Some(EncryptWith { cipher, key: file }) = &args.encrypt else { return Ok(None) };
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
-    Ok(Some((*cipher, receiver_key::read(file, *cipher).map_err(|why| format!("{name} {why}"))?)))
+    Ok(Some((
+        *cipher,
+        receiver_key::read(file, *cipher).map_err(|why| match why {
+            receiver_key::KeyFileError::Format(error) => error.to_string(),
+            why => format!("{name} {why}"),
+        })?,
+    )))
 }
 
 /// Converts to whole seconds, rounded up. A time too long for the protocol means no limit.

@@ -28,7 +28,8 @@ pub(super) enum KeyFileError {
     Empty,
     #[error("is not usable: {0}")]
     Key(#[from] KeyError),
-    #[error("is not usable: {0}")]
+    /// Has the file's name itself.
+    #[error(transparent)]
     Format(TlsError),
     #[error("is not the output of \"mqbridge id --json\": {0}")]
     Json(#[from] serde_json::Error),

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use connector_api::{BrokerUri, TlsFiles};
-use mqbridge_tls::{Advice, TlsError};
+use jiff::Timestamp;
+use mqbridge_tls::{Advice, key_file};
 
 use crate::bridge::review;
 use crate::config::entra::EntraConfig;
@@ -43,28 +44,41 @@ pub(super) fn inspect(config: &Settings, secrets: &[Secret<'_>], known: &Problem
             ("management.tls", management.filter(|it| it.url.is_tls()).map(|it| &it.tls)),
             ("entra", entra.as_ref()),
         ];
-        let tls = users.into_iter().find_map(|(part, files)| {
-            let error = mqbridge_tls::client_config(files?.ca_file.as_deref(), files?.identity()).err()?;
-            Some(tls_problem(config, &own, part, &error))
-        });
+        let tls = users.into_iter().find_map(|(part, files)| tls_problem(config, &own, part, files?));
         found.extend(tls.or_else(|| {
             let fault = review::client(management?.clone()).err()?;
             Some(problem(config, format!("{own}management"), fault.reveal().cause.clone()))
         }));
+        found.extend(users.into_iter().find_map(|(part, files)| expired_certificate(config, &own, part, files?)));
     }
     Problems::sorted(found, &config.source_files)
 }
 
 /// Locates the error at the key below `section` that names its file.
-fn tls_problem(config: &Settings, section: &str, part: &str, error: &TlsError) -> Problem {
-    let Advice { cause, remedy, .. } = Advice::of_files(error, part);
+fn tls_problem(config: &Settings, section: &str, part: &str, files: &TlsFiles) -> Option<Problem> {
+    let error = mqbridge_tls::client_config(files.ca_file.as_deref(), files.identity()).err()?;
+    let Advice { cause, remedy, .. } = Advice::of_files(&error, part);
     let problem = problem(config, format!("{section}{part}"), format!("{cause}; {remedy}"));
-    match config.named_files.iter().find(|file| file.key.starts_with(section) && Some(&*file.path) == error.path()) {
+    // Two keys may name one file.
+    let is_about_authorities = mqbridge_tls::client_config(files.ca_file.as_deref(), None).is_err();
+    let is_its_key = |key: &str| key.starts_with(section) && key.ends_with("ca_file") == is_about_authorities;
+    Some(match config.named_files.iter().find(|file| is_its_key(&file.key) && Some(&*file.path) == error.path()) {
         Some(file) => {
             Problem { file: file.config_file.clone(), line: Some(file.line), key: Some(file.key.clone()), ..problem }
         }
         None => problem,
-    }
+    })
+}
+
+/// Only a warning, because a broker may not ask for the certificate, and the other connectors must still start.
+fn expired_certificate(config: &Settings, section: &str, part: &str, files: &TlsFiles) -> Option<Problem> {
+    let (path, _) = files.identity()?;
+    let chain = key_file::certificates(path, &std::fs::read(path).ok()?).ok()?;
+    let end = chain.iter().filter_map(|der| key_file::expiry(der)).min()?;
+    let end = Timestamp::from_second(end.as_secs().try_into().ok()?).ok().filter(|end| *end < Timestamp::now())?;
+    let text =
+        format!("a certificate in {} has expired at {end}, so the broker may refuse it; renew it", path.display());
+    Some(Problem { severity: Severity::Warning, ..problem(config, format!("{section}{part}.cert_file"), text) })
 }
 
 fn problem(config: &Settings, key: String, text: String) -> Problem {

@@ -17,7 +17,7 @@ pub(crate) enum MaterialError {
     File(TlsError),
     #[error("{} is not a certificate in DER or PEM (BEGIN CERTIFICATE) format", .0.display())]
     NotACertificate(PathBuf),
-    #[error("{} holds more than one certificate; write each into a file of its own", .0.display())]
+    #[error("{} holds more than one certificate; remove those of authorities, and write each other one into a file of its own", .0.display())]
     Several(PathBuf),
     #[error(transparent)]
     Key(#[from] KeyFileError),

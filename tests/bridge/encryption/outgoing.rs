@@ -354,12 +354,14 @@ async fn no_part_of_a_body_that_cannot_be_converted_reaches_the_log_or_the_disk(
         let to = format!("[to]\nbody = 'xml'\nbody_policy = '{policy}'");
         let setup = KeyedBridge::start(&route_out(HERE, "encrypt = 'aes256'").replace("[to]", &to), ALL_KEYS).await;
         setup.put(r#"{"Order": {"@Smith": {"a": 1}}}"#);
-        until("it is handled", || {
-            setup.system.refused("out").len() == 1 || setup.bridge.view().queues().iter().any(|it| it.messages > 0)
-        })
-        .await;
-        let lines = thread_log::take_lines("").concat();
-        assert!(lines.contains(event) && lines.contains("would quote the body") && !lines.contains("Smith"), "{lines}");
+        let lines = std::cell::RefCell::new(String::new());
+        let is_logged = || {
+            lines.borrow_mut().extend(thread_log::take_lines(""));
+            lines.borrow().contains(event)
+        };
+        until(event, is_logged).await;
+        let lines = lines.take();
+        assert!(lines.contains("would quote the body") && !lines.contains("Smith"), "{lines}");
         assert!(!contains(&setup.disk(), "Smith"));
     }
 }

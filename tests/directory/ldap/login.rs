@@ -58,6 +58,9 @@ async fn a_wrong_password_is_reported_and_not_retried_until_it_changes() {
     }
     // To avoid an account lockout, the password is not retried on any server.
     assert_eq!((server.logins(), second.logins()), (1, 0));
+    let (cause, remedy) = directory.advice().unwrap();
+    assert_eq!(cause, "the directory refuses the login: wrong name or password");
+    assert!(remedy.contains("password"), "{remedy}");
     write("Passw0rd.1\n");
     assert!(directory.user_by_sid(&alice()).await.unwrap().is_some());
     assert_eq!((server.logins(), second.logins()), (2, 0));

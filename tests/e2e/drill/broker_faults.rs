@@ -32,7 +32,7 @@ fn a_wrong_password() {
 fn a_wrong_virtual_host() {
     let uri = SharedBroker::uri().unwrap().replace("/%2f", "/prod");
     let drill = Drill::start("wrong-virtual-host", &uri, &[("orders", &orders("amq.topic"))]);
-    let problem = drill.expect("no access to virtual host \"prod\"", WAIT, "or correct the URI");
+    let problem = drill.expect("has no virtual host \"prod\"", WAIT, "or correct the URI");
     drill.correct("mqbridge.toml", "/prod", "/%2f");
     drill.recovers(problem, "reloaded");
 }
@@ -154,8 +154,11 @@ fn a_missing_permission_and_a_memory_alarm() {
     let broker = PrivateBroker::running().unwrap();
     runtime().block_on(QueueConsumer::declare(&broker.uri(), "shop"));
 
-    broker.rabbitmqctl(&["set_permissions", "guest", ".*", "^$", ".*"]).unwrap();
+    broker.rabbitmqctl(&["clear_permissions", "guest"]).unwrap();
     let drill = Drill::start("missing-permission", &broker.uri(), &[("orders", &orders("shop"))]);
+    let problem = drill.expect("no access to virtual host \"/\"", WAIT, "rabbitmqctl set_permissions");
+    broker.rabbitmqctl(&["set_permissions", "-p", "/", "guest", ".*", "^$", ".*"]).unwrap();
+    drill.recovers(problem, "resolved");
     drill.send("orders", 1);
     let problem =
         drill.expect("access to exchange 'shop'", "messages wait in the bridge", "rabbitmqctl set_permissions");

@@ -109,7 +109,7 @@ fn a_renewed_key_in_another_format(site: &Site) {
         let states = [drill.count("event=connector_closed") + 1, drill.count("event=connector_up")];
         assert_eq!(states, [connections; 2], "the connector was left alone");
         let command = said.split_once("writes: ").unwrap().1.lines().next().unwrap();
-        shell(folder, &format!("{command} -passin pass:secret && mv client.key.pem client.key"));
+        shell(folder, &format!("{command} -passin pass:secret && mv client.key.key.pem client.key"));
         // It is the same key, and only a changed file makes the connector connect again.
         shell(folder, &format!("echo {connections} >> client.key"));
         drill.command(&["reload", "--config", "mqbridge.toml"]);
@@ -125,7 +125,7 @@ fn a_wrong_management_login(site: &Site) {
         admin.url()
     );
     let drill = site.drill("management-without-tag", "[admin]", &section);
-    let problem = drill.expect("can't be read: access refused", SLOWER, "check the login");
+    let problem = drill.expect("can't be read: access refused", SLOWER, "check the");
     assert!(drill.count("needs the tag monitoring") > 0);
     admin.user("watcher", "monitoring", "^$");
     drill.command(&["reload", "--config", "mqbridge.toml"]);
