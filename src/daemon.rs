@@ -372,7 +372,7 @@ fn environment(name: &str) -> Option<String> {
 /// Periodically logs the counts of suppressed lines, in case nothing else is logged.
 async fn settle_log(log: LogHandle, clock: Clock) {
     loop {
-        clock.sleep(Duration::from_secs(10)).await;
+        clock.sleep(Duration::from_secs(1)).await;
         log.settle();
     }
 }

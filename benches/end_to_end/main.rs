@@ -17,6 +17,7 @@ mod backlog;
 mod backup;
 mod costs;
 mod daemon;
+mod failed;
 mod figures;
 mod flood;
 mod flow;
@@ -57,7 +58,7 @@ const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The sections, each with its default queue types.
-const SECTIONS: [(&str, &str); 28] = [
+const SECTIONS: [(&str, &str); 29] = [
     ("there", "quorum,classic"),
     ("instructions", "quorum"),
     ("costs", "quorum"),
@@ -80,6 +81,7 @@ const SECTIONS: [(&str, &str); 28] = [
     ("refusals", "quorum"),
     ("slow", "quorum"),
     ("backlog", "quorum"),
+    ("failed", "quorum"),
     ("store", "quorum"),
     ("backup", "quorum"),
     ("sessions", "quorum"),
@@ -147,6 +149,7 @@ async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Ta
         "refusals" => refusals::compare(queue, messages, table).await,
         "slow" => slow::compare(queue, messages, table).await,
         "backlog" => backlog::compare(queue, table).await,
+        "failed" => failed::commands(table).await,
         "store" => backup::commands(table).await,
         "backup" => backup::under_load(queue, messages, table).await,
         "sessions" => scale::sessions(queue, messages / 2, table).await,

@@ -7,7 +7,6 @@ pub(crate) mod pin;
 pub mod queues;
 mod read_gate;
 pub mod reload;
-pub(crate) mod replay;
 pub(crate) mod resend;
 pub mod socket;
 pub(crate) mod stored_names;

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -20,10 +21,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::pin::{self, PinRequest};
-use super::queues;
+use super::queues::{self, order::QueueOrder};
 use super::read_gate::BlockingReadGate;
 use super::reload::ReloadReply;
-use super::replay::{self, ReplayOrder};
 use super::resend::{self, ResendRequest};
 use super::stored_names::{self, NamesRequest};
 use super::tap::{self, TapRequest};
@@ -151,10 +151,11 @@ pub struct SocketError {
 
 /// The maximum length of a request line, in bytes.
 const MAX_REQUEST: u64 = 64 * 1024;
-/// The maximum length of any other line from a client: enough for a record with the largest pulled packet, 6 MiB, in base64.
-pub(crate) const MAX_LINE: u64 = 9 * 1024 * 1024;
-/// The maximum length of a line from the bridge: enough to export a kept delivery of 512 MiB, the most that RabbitMQ allows.
-const MAX_RESPONSE: u64 = 1 << 30;
+/// The maximum length of any other line, in either direction: enough for the record of a kept delivery of 512 MiB, the most
+/// that RabbitMQ allows.
+pub(crate) const MAX_LINE: u64 = 1 << 30;
+/// The line with which a client ends a running move, replay or purge, and still gets its result.
+pub(crate) const INTERRUPT: &[u8] = b"{\"interrupt\":true}\n";
 /// How long to wait for a request. Also the interval of progress lines during a reload.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for each further line to be read or written.
@@ -224,8 +225,8 @@ pub(crate) trait RequestHandler {
     /// Handles a [`TapRequest`].
     async fn tap(&self, request: TapRequest, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
-    /// Handles a [`ReplayOrder`].
-    async fn replay(&self, order: ReplayOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
+    /// Handles a [`QueueOrder`].
+    async fn order(&self, order: QueueOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()>;
 
     /// Returns the response to a [`NamesRequest`].
     async fn stored_names(&self) -> Value;
@@ -270,8 +271,8 @@ impl RequestHandler for ControlHandler {
         tap::answer(&self.view, request, self.stopping.subscribe(), lines).await
     }
 
-    async fn replay(&self, order: ReplayOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
-        replay::answer(&self.view, order, lines).await
+    async fn order(&self, order: QueueOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+        queues::carry_out(&self.view, order, lines).await
     }
 
     fn resend(&self, request: ResendRequest) -> Value {
@@ -333,27 +334,37 @@ impl ControlHandler {
 /// A connection that reads and writes lines of JSON, with timeouts.
 pub(crate) struct JsonLines<R, W> {
     reader: BufReader<R>,
+    /// The beginning of a line whose read was cancelled.
+    partial: Vec<u8>,
     writer: W,
 }
 
 impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> JsonLines<R, W> {
     pub(crate) fn new(reader: R, writer: W) -> Self {
-        Self { reader: BufReader::new(reader), writer }
+        Self { reader: BufReader::new(reader), partial: Vec::new(), writer }
     }
 
     /// Reads the next line; `None` at the end of the stream. The last line may lack its line feed. A line longer than
-    /// `most` is truncated to `most + 1` bytes.
+    /// `most` is truncated to `most + 1` bytes. Cancel safe.
     pub(crate) async fn receive(&mut self, most: u64, timeout: Duration) -> io::Result<Option<Vec<u8>>> {
-        let mut line = Vec::new();
-        let mut limited = (&mut self.reader).take(most + 1);
-        let read = tokio::time::timeout(timeout, limited.read_until(b'\n', &mut line));
-        let length = read.await.map_err(|_| too_slow(timeout))??;
-        Ok((length > 0).then_some(line))
+        let mut limited = (&mut self.reader).take((most + 1).saturating_sub(self.partial.len() as u64));
+        let read = tokio::time::timeout(timeout, limited.read_until(b'\n', &mut self.partial));
+        read.await.map_err(|_| too_slow(timeout))??;
+        Ok(Some(std::mem::take(&mut self.partial)).filter(|line| !line.is_empty()))
     }
 
     /// Reads the next line of a multi-line exchange.
     pub(crate) async fn receive_more(&mut self) -> io::Result<Option<Vec<u8>>> {
         self.receive(MAX_LINE, LINE_TIMEOUT).await
+    }
+
+    /// Returns whether the client has sent [`INTERRUPT`], without waiting for it.
+    pub(crate) fn is_interrupted(&mut self) -> bool {
+        let is_interrupted = matches!(self.reader.fill_buf().now_or_never(), Some(Ok(it)) if it.starts_with(INTERRUPT));
+        if is_interrupted {
+            self.reader.consume(INTERRUPT.len());
+        }
+        is_interrupted
     }
 
     pub(crate) async fn send(&mut self, value: &Value) -> io::Result<()> {
@@ -402,7 +413,7 @@ async fn converse(stream: UnixStream, answers: impl RequestHandler) -> io::Resul
             Err(_) if serde_json::from_slice::<NamesRequest>(&line).is_ok() => {
                 lines.send(&answers.stored_names().await).await?;
             }
-            Err(_) if let Ok(order) = serde_json::from_slice(&line) => answers.replay(order, &mut lines).await?,
+            Err(_) if let Ok(order) = serde_json::from_slice(&line) => answers.order(order, &mut lines).await?,
             Err(_) if let Ok(request) = serde_json::from_slice(&line) => lines.send(&answers.resend(request)).await?,
             Err(error) => match serde_json::from_slice(&line) {
                 Ok(request) => return answers.tap(request, &mut lines).await,
@@ -484,7 +495,7 @@ impl ControlClient {
     /// Reads the next line of the response.
     pub(crate) async fn next(&mut self) -> Result<ResponseLine, ControlError> {
         let unknown = || ControlError::Unknown { socket: self.socket.clone() };
-        let line = self.lines.receive(MAX_RESPONSE, LINE_TIMEOUT).await.map_err(|source| self.no_answer(source))?;
+        let line = self.lines.receive(MAX_LINE, LINE_TIMEOUT).await.map_err(|source| self.no_answer(source))?;
         // A line without its line feed is a truncated response, even if it parses.
         let line = line
             .filter(|line| line.ends_with(b"\n"))
@@ -531,7 +542,7 @@ mod tests {
             self.answer(Request::Status, lines).await
         }
 
-        async fn replay(&self, _: ReplayOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+        async fn order(&self, _: QueueOrder, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
             self.answer(Request::Status, lines).await
         }
 

@@ -52,7 +52,9 @@ pub use queue_admin::{
     OperationCounts, Peek, PeekRow, Purge, QueueAdmin, QueueError, Record, RecordReason, Replay, ReplayCounts,
     ReplayRequest, SetAsideMessage, SetAsideQueue,
 };
-pub(crate) use queue_admin::{PeekedMessage, ReadableBody, preview};
+pub(crate) use queue_admin::{
+    FailureGroup, Filter, PeekDetail, PeekedMessage, ReadableBody, Selector, Summary, preview,
+};
 pub use queues::outgoing::OutgoingQueues;
 pub use queues::outgoing::state::OutgoingState;
 pub use queues::outgoing::status::OutgoingStatus;

@@ -12,15 +12,15 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::init::FirstStartArgs;
 use super::key_pair::{self, KeyPairArgs};
 use super::new::{self, NewArgs};
+use super::queue::job::QueueJob;
 use super::queue::remote::RemotePeekArgs;
-use super::queue::replay::ReplayArgs;
 use super::receive::{self, ReceiveArgs};
 use super::route::{PullImportArgs, RehearseArgs, ResendArgs};
 use super::store::{self, StoreArgs};
 use super::tap::{self, TapArgs};
 use super::version::VERSION;
 use super::{
-    ABOUT, AFTER_HELP, BuiltInConnectors, Cli, Command, check, completions, decode, directory, id, init, key, man,
+    ABOUT, AFTER_HELP, BuiltInConnectors, Command, check, completions, decode, directory, help, id, init, key, man,
     queue, reload, route, run, send, status, version,
 };
 
@@ -30,13 +30,9 @@ use super::{
 pub(super) enum Action {
     #[command(flatten)]
     Released(Command),
-    #[command(display_order = beside("run"))]
     New(NewArgs),
-    #[command(display_order = beside("send"))]
     Receive(ReceiveArgs),
-    #[command(display_order = beside("status"))]
     Tap(TapArgs),
-    #[command(display_order = beside("queue"))]
     Store(StoreArgs),
 
     #[command(skip)]
@@ -48,7 +44,7 @@ pub(super) enum Action {
     #[command(skip)]
     RemotePeek(RemotePeekArgs),
     #[command(skip)]
-    Replay(ReplayArgs),
+    QueueJob(QueueJob),
     #[command(skip)]
     Rehearse(RehearseArgs),
     #[command(skip)]
@@ -84,8 +80,8 @@ const EXTENSIONS: &[Extension] = &[
     },
     Extension {
         command: "queue",
-        augment: ReplayArgs::augment,
-        parse: |queue| ReplayArgs::of(queue).map(Action::Replay),
+        augment: QueueJob::augment,
+        parse: |queue| QueueJob::of(queue).map(Action::QueueJob),
     },
     Extension {
         command: "route",
@@ -108,18 +104,13 @@ fn extensions_of(command: &str) -> impl Iterator<Item = &'static Extension> {
     EXTENSIONS.iter().filter(move |extension| extension.command == command)
 }
 
-/// Returns the position of a released command in the help. Commands that share a position are sorted by name.
-fn beside(released: &str) -> usize {
-    Cli::command().find_subcommand(released).map_or(0, clap::Command::get_display_order)
-}
-
 impl Action {
     /// Returns all commands, with their extensions.
     pub(super) fn definition() -> clap::Command {
-        Self::command().mut_subcommands(|command| {
+        help::in_groups(Self::command().mut_subcommands(|command| {
             let name = command.get_name().to_owned();
             extensions_of(&name).fold(command, |command, extension| (extension.augment)(command))
-        })
+        }))
     }
 
     /// Reads the action from a command line that matched [`Self::definition`].
@@ -146,7 +137,7 @@ impl Action {
             Self::KeyPair(args) => key_pair::run(&args, context),
             Self::PullImport(args) => args.run(context),
             Self::RemotePeek(args) => wait_for(async |world| args.run(world).await, context),
-            Self::Replay(args) => wait_for(async |world| args.run(world).await, context),
+            Self::QueueJob(args) => wait_for(async |world| args.run(world).await, context),
             Self::Rehearse(args) => wait_for(async |world| args.run(world).await, context),
             Self::Resend(args) => wait_for(async |world| args.run(world).await, context),
             Self::ReportingCheck(args) => {
@@ -197,6 +188,7 @@ fn wait_for<'a, 'w>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::Cli;
 
     fn parse(line: &str) -> Action {
         Action::of(&Action::definition().try_get_matches_from(line.split(' ')).unwrap()).unwrap()
@@ -219,13 +211,6 @@ mod tests {
     }
 
     #[test]
-    fn the_help_lists_a_command_beside_its_relative() {
-        let definition = Action::definition();
-        let position = |name| definition.find_subcommand(name).unwrap().get_display_order();
-        assert_eq!(["new", "receive", "tap", "store"].map(position), ["run", "send", "status", "queue"].map(position));
-    }
-
-    #[test]
     fn every_extension_names_a_released_command() {
         for Extension { command, .. } in EXTENSIONS {
             assert!(Cli::command().find_subcommand(command).is_some(), "{command}");
@@ -235,9 +220,9 @@ mod tests {
     #[test]
     fn an_extension_applies_only_when_it_is_used() {
         assert!(matches!(parse("mqbridge tap"), Action::Tap(_)));
-        assert!(matches!(parse("mqbridge queue peek q"), Action::Released(Command::Queue(_))));
+        assert!(matches!(parse("mqbridge queue list"), Action::Released(Command::Queue(_))));
         assert!(matches!(parse("mqbridge queue peek q --remote"), Action::RemotePeek(_)));
-        assert!(matches!(parse("mqbridge queue replay q"), Action::Replay(_)));
+        assert!(matches!(parse("mqbridge queue replay q"), Action::QueueJob(_)));
         assert!(Action::definition().try_get_matches_from(["mqbridge", "replay", "q"]).is_err());
     }
 }

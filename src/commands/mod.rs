@@ -9,6 +9,7 @@ pub(crate) mod context;
 pub(crate) mod decode;
 pub(crate) mod directory;
 mod files;
+mod help;
 pub(crate) mod id;
 pub(crate) mod init;
 mod invocation;
@@ -138,22 +139,25 @@ pub enum Command {
                             mqbridge reload --json | jq -r '.problems[].shown'\n  mqbridge reload --log-level debug")]
     Reload(ReloadArgs),
 
-    /// Show, replay, move, export and purge messages in the queues of the running bridge
+    /// Find, replay and delete failed messages, and manage the queues of the running bridge
+    ///
+    /// A failed message is one that the bridge keeps because it was refused or could not be delivered. Each has a route and a
+    /// reason. Begin with "mqbridge queue failed".
     #[command(
         arg_required_else_help = true,
-        after_help = "Examples:\n  mqbridge queue list\n  mqbridge queue peek 'private$\\orders;failed'\n  \
-                      mqbridge queue replay 'private$\\orders;failed'"
+        after_help = "Examples:\n  mqbridge queue failed\n  mqbridge queue peek orders --body\n  \
+                      mqbridge queue purge failed --where id=order-17\n  mqbridge queue replay orders"
     )]
     Queue(QueueArgs),
 
-    /// Explain where messages go, and import the queues of a Windows machine
+    /// Explain or rehearse a route, import a machine's queues, or resend after a takeover
     #[command(
         arg_required_else_help = true,
         after_help = "Example:\n  mqbridge route explain 'DIRECT=OS:bridge01\\private$\\orders' --label invoice"
     )]
     Route(RouteArgs),
 
-    /// Manage the directory of users, machines and queues, and register the bridge in Active Directory
+    /// Manage users, machines and queues, and register the bridge in Active Directory
     ///
     /// These commands need no running bridge.
     #[command(

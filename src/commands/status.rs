@@ -1,5 +1,6 @@
 //! `mqbridge status`.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
@@ -10,8 +11,8 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::output::{print_json, write_escaped};
 use crate::admin::socket::{ControlError, Request, ask};
 use crate::bridge::{
-    DirectoryStatus, FullStatus, KeyCacheStatus, PrivateKeyStatus, Problem, PullStatus, QueueStatus, RouteBalance,
-    SharedRoutes, StatusReport,
+    DirectoryStatus, FullStatus, KeyCacheStatus, OutgoingStatus, PrivateKeyStatus, Problem, PullStatus, QueueStatus,
+    RouteBalance, SharedRoutes, StatusReport,
 };
 use crate::config::problem::Escaped;
 use crate::directory::cached::CacheCounts;
@@ -180,10 +181,7 @@ fn write(
     if let Some(directory) = &report.directory {
         write_directory(directory, out)?;
     }
-    write_routes(report, out)?;
-    write_balances(balances, out)?;
-    write_pulls(pulls, out)?;
-    write_bridges(bridges, out)?;
+    write_routes(report, pulls, balances, bridges, out)?;
     writeln!(out, "\nconnectors")?;
     for connector in &report.connectors {
         let detail = match (&connector.peer, &connector.reason) {
@@ -195,9 +193,11 @@ fn write(
         write_escaped!(out, "  {:<20} {:<11} {detail}", connector.name, connector.state)?;
     }
     write_outgoing(report, out)?;
-    writeln!(out, "\nqueues")?;
-    // Omit empty outgoing queues, which are already listed under destinations.
-    let is_shown = |queue: &&QueueStatus| queue.kind != "outgoing" || queue.messages > 0;
+    // The lines of routes and destinations already say what waits for them.
+    let is_shown = |queue: &&QueueStatus| queue.messages > 0 && !["route", "outgoing"].contains(&queue.kind.as_str());
+    if report.queues.iter().any(|queue| is_shown(&queue)) {
+        writeln!(out, "\nother queues")?;
+    }
     for queue in report.queues.iter().filter(is_shown) {
         let routeless = if queue.has_no_route() { "  no route has this queue" } else { "" };
         write_escaped!(
@@ -226,53 +226,64 @@ fn write(
     Ok(())
 }
 
-fn write_routes(report: &StatusReport, out: &mut String) -> std::fmt::Result {
+/// Writes one line for each route, and below it the reason if the route has one.
+fn write_routes(
+    report: &StatusReport,
+    pulls: &[PullStatus],
+    balances: &[RouteBalance],
+    bridges: &SharedRoutes,
+    out: &mut String,
+) -> std::fmt::Result {
     writeln!(out, "\nroutes (since the start)")?;
+    let balances: BTreeMap<_, _> = balances.iter().map(|balance| (balance.route.as_str(), balance)).collect();
+    // A bare report has no balances, and neither has that of an older bridge.
+    let figures = |route: &str, counters: String| balances.get(route).map_or(counters, |balance| sum(balance));
     for route in &report.routes {
-        write_escaped!(
-            out,
-            "  {:<20} {:<11} {} -> {}: {} in, {} confirmed, {} refused, {} dead-lettered, {} set aside, {} waiting{}",
-            route.name,
-            route.state,
-            route.queue,
-            route.connector,
+        let counters = format!(
+            "{} in, {} confirmed, {} refused, {} dead-lettered, {} set aside, {} waiting",
             route.received_messages,
             route.confirmed_messages,
             route.rejected_messages,
             route.dead_lettered_messages,
             route.set_aside_messages,
             route.queue_messages,
-            match route.queue_messages {
-                0 => String::new(),
-                _ => format!(", the oldest for {}", span(route.queue_oldest_seconds)),
-            },
-        )?;
-        if let Some(reason) = &route.reason {
-            write_escaped!(out, "  {:<20} {reason}", "")?;
+        );
+        let mut text = format!("{} -> {}: {}", route.queue, route.connector, figures(&route.name, counters));
+        if route.queue_messages > 0 {
+            write!(text, "; the oldest has waited {}", span(route.queue_oldest_seconds))?;
         }
+        let pull = pulls.iter().find(|pull| pull.route == route.name);
+        if let Some(PullStatus { state, given_back_messages, repeated_messages, .. }) = pull {
+            write!(text, "; on Windows {state}, {given_back_messages} given back, {repeated_messages} repeated")?;
+        }
+        if let Some(pull) = pull.filter(|pull| pull.pulled_messages > 0) {
+            write!(text, ", the last had waited {}", span(pull.last_age_s))?;
+        }
+        // The reason of a failed pull is that of its route.
+        let of_pull = pull.filter(|pull| pull.state != "failing").and_then(|pull| pull.reason.as_ref());
+        write_route(&route.name, &route.state, &text, route.reason.iter().chain(of_pull), out)?;
     }
     for route in &report.return_routes {
-        write_escaped!(
-            out,
-            "  {:<20} {:<11} {} {} -> {}: {} accepted, {} refused",
-            route.name,
-            route.state,
-            route.connector,
-            route.queue,
-            route.destination,
-            route.received_messages,
-            route.rejected_messages,
-        )?;
-        if let Some(reason) = &route.reason {
-            write_escaped!(out, "  {:<20} {reason}", "")?;
+        let counters = format!("{} accepted, {} refused", route.received_messages, route.rejected_messages);
+        let figures = figures(&route.name, counters);
+        let mut text = format!("{} {} -> {}: {figures}", route.connector, route.queue, route.destination);
+        match bridges.get(&route.name) {
+            Some(bridges) if bridges.is_empty() => text.push_str("; bridges: unknown while the route does not run"),
+            Some(bridges) => {
+                let bridges: Vec<_> = bridges.iter().map(|bridge| format!("{} {}", bridge.name, bridge.role)).collect();
+                write!(text, "; bridges: {}", bridges.join(", "))?;
+            }
+            None => {}
         }
+        write_route(&route.name, &route.state, &text, route.reason.iter(), out)?;
     }
-    if report.rejected_without_route > 0 {
-        let (refused, whose) = match report.rejected_without_route {
-            1 => ("1 message was".to_owned(), "its"),
-            count => (format!("{count} messages were"), "their"),
-        };
-        write_escaped!(out, "  {refused} refused because no route has {whose} queue")?;
+    match balances.get("") {
+        Some(balance) if balance.accepted > 0 => writeln!(out, "  {:<32} {}", "(no route)", sum(balance))?,
+        // Transactional messages for other machines stay with their senders, and so are in no balance.
+        _ if report.rejected_without_route > 0 => {
+            writeln!(out, "  {:<32} {} refused", "(no route)", report.rejected_without_route)?;
+        }
+        _ => {}
     }
     if report.final_acks_owed > 0 {
         let owed = counted(report.final_acks_owed, "acknowledgment");
@@ -281,68 +292,29 @@ fn write_routes(report: &StatusReport, out: &mut String) -> std::fmt::Result {
     Ok(())
 }
 
-fn write_balances(balances: &[RouteBalance], out: &mut String) -> std::fmt::Result {
-    let mut balances = balances.iter().filter(|balance| !balance.route.is_empty() || balance.accepted > 0).peekable();
-    if balances.peek().is_some() {
-        writeln!(out, "\nbalance (since the start)")?;
-    }
-    for RouteBalance { route, accepted, delivered, waiting, kept, discarded } in balances {
-        let route = if route.is_empty() { "(no route)" } else { route };
-        write_escaped!(
-            out,
-            "  {route:<20} {accepted} accepted = {delivered} delivered + {waiting} waiting + {kept} kept + {discarded} \
-             discarded"
-        )?;
-    }
-    Ok(())
+fn write_route<'a>(
+    name: &str,
+    state: &str,
+    text: &str,
+    mut reasons: impl Iterator<Item = &'a String>,
+    out: &mut String,
+) -> std::fmt::Result {
+    write_escaped!(out, "  {name:<20} {state:<11} {text}")?;
+    reasons.try_for_each(|reason| write_escaped!(out, "  {:<20} {reason}", ""))
 }
 
-fn write_bridges(routes: &SharedRoutes, out: &mut String) -> std::fmt::Result {
-    if !routes.is_empty() {
-        writeln!(out, "\nbridges")?;
-    }
-    for (route, bridges) in routes {
-        let bridges: Vec<_> = bridges.iter().map(|bridge| format!("{} {}", bridge.name, bridge.role)).collect();
-        let text =
-            if bridges.is_empty() { "unknown while the route does not run".to_owned() } else { bridges.join(", ") };
-        write_escaped!(out, "  {route:<20} {text}")?;
-    }
-    Ok(())
+fn sum(RouteBalance { accepted, delivered, waiting, kept, discarded, .. }: &RouteBalance) -> String {
+    format!("{accepted} accepted = {delivered} delivered + {waiting} waiting + {kept} kept + {discarded} discarded")
 }
 
-fn write_pulls(pulls: &[PullStatus], out: &mut String) -> std::fmt::Result {
-    if !pulls.is_empty() {
-        writeln!(out, "\nqueues on Windows")?;
-    }
-    for pull in pulls {
-        write_escaped!(
-            out,
-            "  {:<20} {:<11} {}: {} pulled, {} given back, {} repeated{}",
-            pull.route,
-            pull.state,
-            pull.queue,
-            pull.pulled_messages,
-            pull.given_back_messages,
-            pull.repeated_messages,
-            match pull.pulled_messages {
-                0 => String::new(),
-                _ => format!("; the last had waited {}", span(pull.last_age_s)),
-            },
-        )?;
-        // The reason of a failure is shown with the route.
-        if let Some(reason) = pull.reason.as_ref().filter(|_| pull.state != "failing") {
-            write_escaped!(out, "  {:<20} {reason}", "")?;
-        }
-    }
-    Ok(())
-}
-
+/// Writes the destinations that fail or for which something waits.
 fn write_outgoing(report: &StatusReport, out: &mut String) -> std::fmt::Result {
-    if report.outgoing.is_empty() {
-        return Ok(());
+    let is_busy =
+        |queue: &&OutgoingStatus| queue.queue_messages + queue.final_acks_awaited > 0 || queue.reason.is_some();
+    if report.outgoing.iter().any(|queue| is_busy(&queue)) {
+        writeln!(out, "\ndestinations")?;
     }
-    writeln!(out, "\ndestinations")?;
-    for queue in &report.outgoing {
+    for queue in report.outgoing.iter().filter(is_busy) {
         write_escaped!(
             out,
             "  {:<40} {:<10} {} sent, {} expired, {} waiting{}",

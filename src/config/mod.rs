@@ -248,7 +248,7 @@ pub(crate) fn load_for(
     let Some(MainFile { process, addresses, mut connectors, .. }) = main.filter(|_| problems.is_fine()) else {
         return Err(problems);
     };
-    let config = Config {
+    let mut config = Config {
         queue_manager: process.queue_manager,
         store: process.store,
         keys: process.keys,
@@ -276,6 +276,7 @@ pub(crate) fn load_for(
         log,
         ..options
     };
+    config.warnings.extend(replies::warn_of_other_brokers(&config, &options));
     Ok(Settings { config, options })
 }
 

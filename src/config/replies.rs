@@ -1,13 +1,15 @@
 //! The keys for requests of AMQP clients: `to.response_queue` and `to.reply_timeout`.
 
+use std::cell::LazyCell;
 use std::time::Duration;
 
 use super::machines::{self, section::Machines};
+use super::problem::{Problem, Severity};
 use super::process::QueueManagerConfig;
-use super::queue_name;
 use super::queue_name_error::QueueNameError;
 use super::raw::Section;
 use super::values::Time;
+use super::{Brokers, Config, Options, ReturnRoute, Route, queue_name};
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
 /// A day more than a request may take to reach its queue by default.
@@ -75,6 +77,43 @@ impl ReplyOptions {
 }
 
 /// A direct name is kept as it is written, because Windows may know the bridge only by another name or its address.
+/// Warns of each `to.response_queue` that leads to a `{reply_to}` route of another broker or virtual host.
+pub(super) fn warn_of_other_brokers(config: &Config, options: &Options) -> Vec<Problem> {
+    let brokers = LazyCell::new(|| Brokers::of(config));
+    let warning = |route: &ReturnRoute| {
+        let ResponseQueue::Named(FormatName::Direct(name)) = options.return_route(&route.name).replies.response_queue
+        else {
+            return None;
+        };
+        let is_named = |other: &&Route| match options.pull(&other.name) {
+            Some(source) => source.is_named(&name),
+            None => {
+                let own = &config.queue_manager;
+                options.machine_of(&other.name, &own.name) == own.name
+                    && (own.is_called(&name.address) || queue_name::is_with_domain(&name.address, &own.name))
+                    && queue_name::identity(&other.from.queue) == queue_name::identity(&name.queue)
+            }
+        };
+        let other = config.routes.iter().find(is_named).filter(|other| other.to.routing_key.is_reply_to())?;
+        let (asks, answers) = (&route.from.connector, &other.to.connector);
+        let text = format!(
+            "requests come from connector {asks}, but route {} publishes their replies through connector {answers}, which \
+             has another broker or virtual host. A reply goes to the queue there that has the name of the client's \
+             reply-to; unless the clients read it there, name a queue whose route uses connector {asks}",
+            other.name
+        );
+        let (file, key) = (config.route_file(&route.name), Some("to.response_queue".to_owned()));
+        (asks != answers && !brokers.is_same(asks, answers)).then_some(Problem {
+            severity: Severity::Warning,
+            file,
+            line: None,
+            key,
+            text,
+        })
+    };
+    config.return_routes.iter().filter_map(warning).collect()
+}
+
 fn response_queue(
     text: &str,
     machine: Option<&QueueManagerConfig>,

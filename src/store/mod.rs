@@ -600,12 +600,6 @@ impl Store {
         sub_queues.iter().map(|queue| queue.depth()).fold(Depth::default(), Depth::plus)
     }
 
-    /// Returns the name of the sub-queue with the most bytes.
-    pub(crate) fn fullest_sub_queue(&self, queue: QueueId) -> Option<String> {
-        let sub_queues = self.writer.shared.queues.sub_queues(queue);
-        sub_queues.iter().max_by_key(|queue| queue.depth().bytes).map(|queue| queue.name.clone())
-    }
-
     /// Returns how many messages a queue and its sub-queues held when the store was opened or have received since. Moves
     /// among them do not count, nor does [`Store::shift`].
     pub(crate) fn entered(&self, queue: QueueId) -> u64 {

@@ -30,6 +30,7 @@ pub struct Reader {
     /// Whether the last read reached the end of the queue.
     drained: bool,
     following: Following,
+    has_frames: bool,
 }
 
 /// Whether a reader uses the [copies of the newest rows](super::recent).
@@ -52,7 +53,13 @@ impl Reader {
             last: u64::MAX,
             drained: false,
             following: Following::Never,
+            has_frames: true,
         }
+    }
+
+    /// Leaves the frames of messages on disk empty, which saves reading and checking them.
+    pub(crate) const fn skip_frames(&mut self) {
+        self.has_frames = false;
     }
 
     /// Makes [`Reader::read`] take new messages from memory while it keeps up. For one reader of a queue at a time.
@@ -127,6 +134,7 @@ impl Reader {
             repeated_below: self.shared.repeated_below,
             read_below: self.read_below,
             last: self.last,
+            has_frames: self.has_frames,
             messages: Vec::new(),
             limit: limit.max(1),
             bytes: bytes.max(1),
@@ -217,6 +225,7 @@ struct ReadState {
     repeated_below: u64,
     read_below: [u64; schema::LOWEST as usize + 1],
     last: u64,
+    has_frames: bool,
     messages: Vec<StoredMessage>,
     limit: usize,
     bytes: usize,
@@ -310,7 +319,14 @@ impl ReadState {
                 if self.is_full() {
                     return Ok(ReadEnd::Limit);
                 }
-                match read_message(transaction, self.repeated_below, key.value(), value.value()) {
+                let (key, value) = (key.value(), value.value());
+                let read = if self.has_frames {
+                    read_message(transaction, self.repeated_below, key, value)
+                } else {
+                    let row = Row::decode(key, value).map_err(ReadFailure::Row);
+                    row.and_then(|row| with_frame(&row, position, self.repeated_below, Bytes::new()))
+                };
+                match read {
                     Ok(message) => self.give(message),
                     Err(damage) => return Ok(ReadEnd::Damaged(position, damage)),
                 }
@@ -396,6 +412,15 @@ pub(super) fn read_message(
     if crc32fast::hash(&frame) != row.head.checksum {
         return Err(ReadFailure::Row("the checksum of the frame is wrong"));
     }
+    with_frame(&row, position, repeated_below, frame)
+}
+
+fn with_frame(
+    row: &Row<'_>,
+    position: Position,
+    repeated_below: u64,
+    frame: Bytes,
+) -> Result<StoredMessage, ReadFailure> {
     Ok(StoredMessage {
         position,
         frame,

@@ -27,6 +27,8 @@
 //! DEBUG lines, nor the lines that open and close problems. In the readable style, a warning that each retry repeats is
 //! logged once, unless the level is `debug`.
 //!
+//! Some events are the only record of a message. The line with their count also lists the ids, as `message_ids`.
+//!
 //! # Cost
 //! A line is formatted by the thread that logs it, and written by a dedicated thread. If stderr blocks until 4 MiB of
 //! lines are waiting, further lines are dropped and counted; the caller never blocks.
@@ -180,7 +182,8 @@ impl LogHandle {
     pub fn settle(&self) {
         let now = (self.0.clock)();
         let due = self.0.limiter().take_over(now);
-        self.0.show_suppressed(due, now);
+        let lists = self.0.limiter().take_lists();
+        self.0.show_suppressed(due.into_iter().chain(lists).collect(), now);
     }
 
     /// Logs all pending counts and waits up to two seconds for all lines to be written. Call it before the process
@@ -292,15 +295,21 @@ impl Log {
     fn put(&self, line: &LogLine) {
         let now = (self.clock)();
         let mut limiter = self.limiter();
-        let due = limiter.take_over(now);
+        let mut due = limiter.take_over(now);
         let is_info = line.level == Level::INFO;
         // Each problem has few lines, and its last one must never be lost.
         let is_warning = line.level <= Level::WARN && !line.event.starts_with(PROBLEM_EVENTS);
-        let is_limited = is_warning || (is_info && PEER_TRIGGERED_EVENTS.contains(&line.event.as_str()));
+        let names_message = MESSAGE_EVENTS.contains(&line.event.as_str());
+        let is_limited =
+            is_warning || (is_info && (names_message || PEER_TRIGGERED_EVENTS.contains(&line.event.as_str())));
         let is_shown = !is_limited || {
             let route = line.text("route").map(str::to_owned);
-            let subject = RateLimitKey { event: line.event.clone(), route, is_info };
-            limiter.admit(now, line.level, subject)
+            let listed_as = names_message.then(|| line.text("reason").unwrap_or_default().to_owned());
+            let subject = RateLimitKey { event: line.event.clone(), route, is_info, listed_as };
+            let is_admitted = limiter.admit(now, line.level, subject.clone());
+            let id = line.text("message_id").filter(|_| names_message && !is_admitted);
+            due.extend(id.and_then(|id| limiter.list(&subject, id)));
+            is_admitted
         };
         drop(limiter);
         self.show_suppressed(due, now);
@@ -310,11 +319,19 @@ impl Log {
     }
 
     fn show_suppressed(&self, suppressed: Vec<SuppressedLines>, now: Timestamp) {
-        for SuppressedLines { subject, level, count } in suppressed {
-            let route = subject.route.map(|route| ("route".to_owned(), Value::Text(route)));
-            let count = ("suppressed".to_owned(), Value::Number(count.to_string()));
-            let fields = route.into_iter().chain([count]).collect();
-            let message = "similar lines were suppressed".to_owned();
+        for SuppressedLines { subject, level, count, ids } in suppressed {
+            let text = |name: &str, text: Option<String>| {
+                Some((name.to_owned(), Value::Text(text.filter(|it| !it.is_empty())?)))
+            };
+            let count = Some(("suppressed".to_owned(), Value::Number(count.to_string())));
+            let fields = [
+                text("route", subject.route),
+                text("reason", subject.listed_as),
+                count,
+                text("message_ids", Some(ids)),
+            ];
+            let (fields, message) =
+                (fields.into_iter().flatten().collect(), "similar lines were suppressed".to_owned());
             self.show(&LogLine { level, event: subject.event, fields, message }, now);
         }
     }
@@ -362,6 +379,10 @@ const AT_EVERY_LEVEL: [&str; 2] = ["heartbeat", "starting"];
 
 /// The INFO events that a peer can trigger without limit, and that are therefore rate-limited.
 const PEER_TRIGGERED_EVENTS: [&str; 2] = ["session_opened", "session_closed"];
+
+/// The events whose every message id must reach the log. Their `reason`, if any, is a fixed label.
+const MESSAGE_EVENTS: [&str; 4] =
+    ["message_discarded", "message_in_doubt", "message_not_delivered", "possible_duplicate"];
 
 /// Whether an event is the bridge's own: those of libraries have no `event` field.
 fn is_ours(metadata: &Metadata<'_>) -> bool {

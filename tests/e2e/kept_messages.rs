@@ -65,15 +65,18 @@ impl Site {
 
     /// Returns the replay command for `queue` as the log, `status` and the page print it.
     fn printed_commands(&self, queue: &str) -> [String; 3] {
-        let logged = self.bridge.wait_for(|line| line["replay"].as_str().is_some_and(|text| text.contains(queue)));
+        let logged = self.bridge.wait_for(|line| line["kept_in"] == queue);
         let output = mqbridge(&["status", "--config", self.setup.config().to_str().unwrap()]).output().unwrap();
         let output = String::from_utf8(output.stdout).unwrap();
-        let in_status = output.lines().find(|line| line.trim().starts_with("mqbridge") && line.contains(queue));
+        let command = format!("mqbridge queue replay {} ", queue.trim_start_matches("system$;"));
+        let in_status = output.lines().find(|line| line.trim().starts_with(&command));
         let on_page = eventually("the page lists the queue", || {
             let page: Value = serde_json::from_str(&self.get("/set-aside.json").1).unwrap();
             page["replay"][queue].as_str().map(str::to_owned)
         });
-        [logged["replay"].as_str().unwrap().to_owned(), in_status.expect(&output).to_owned(), on_page]
+        let commands = [logged["replay"].as_str().unwrap().to_owned(), in_status.expect(&output).to_owned(), on_page];
+        assert!(!commands.concat().contains(['$', ';', '\'']), "{commands:?}");
+        commands
     }
 }
 
@@ -209,7 +212,7 @@ fn messages_that_a_full_quota_discards_are_a_problem() {
     let (code, output) = paste(bridge.wait_for_event("message_refused")["replay"].as_str().unwrap());
     assert_eq!(code, 1, "{output}");
     let command = output.split_once("yourself: ").and_then(|(_, rest)| rest.split_once(")\n")).expect(&output).0;
-    let command = command.replace("QUEUE", r"'private$\orders'");
+    let command = command.replace("ROUTE", "orders");
     let (code, output) = paste(&format!("{command} --config {}", setup.config().display()));
     assert!(code == 0 && output.starts_with("2 messages"), "{output}");
 }
@@ -250,7 +253,7 @@ fn status_prints_the_command_for_messages_that_wait_for_a_former_destination() {
 fn an_oversized_delivery_from_a_queue_without_a_dead_letter_exchange_still_exists() {
     let (uri, queue, runtime) = (SharedBroker::uri().unwrap(), unique("oversized"), runtime());
     let publisher = runtime.block_on(Publisher::connect(&uri));
-    let body: Vec<u8> = (0..4_300_000_u32).map(|index| (index % 251) as u8).collect();
+    let body: Vec<u8> = (0..7_000_000_u32).map(|index| (index % 251) as u8).collect();
     runtime.block_on(async {
         publisher.declare(&queue, None).await;
         publisher.publish(&queue, BasicProperties::default(), &body).await;
@@ -266,12 +269,16 @@ fn an_oversized_delivery_from_a_queue_without_a_dead_letter_exchange_still_exist
     let _bridge = setup.spawn();
     let (code, output) = paste(refused["replay"].as_str().unwrap());
     assert!(code == 1 && output.contains("because"), "{output}");
-    // The commands of docs/queues.md.
-    let manual = std::fs::read_to_string("docs/queues.md").unwrap();
-    let mut commands = manual.lines().filter(|line| line.contains("unsendable.jsonl"));
-    let (export, extract) = (commands.next().unwrap(), commands.next().unwrap());
-    let (code, output) =
-        paste(&format!("cd {} && {export} --config mqbridge.toml && {extract}", setup.path().display()));
-    assert_eq!(code, 0, "{output}");
+    let run = |line: &str| {
+        let (code, output) = paste(&format!("cd {} && {line} --config mqbridge.toml", setup.path().display()));
+        assert_eq!(code, 0, "{line}: {output}");
+        output
+    };
+    run("mqbridge queue export replies large.jsonl");
+    // The publisher has set no message-id.
+    let id = run("mqbridge queue peek replies").split(' ').next().unwrap().to_owned();
+    assert!(run(&format!("mqbridge queue purge failed --where id={id} --yes")).starts_with("1 message"), "{id}");
+    assert!(run("mqbridge queue import replies large.jsonl").starts_with("1 message"));
+    run("mqbridge queue peek replies --save-body body.bin");
     assert!(std::fs::read(setup.path().join("body.bin")).unwrap() == body);
 }

@@ -369,6 +369,29 @@ fn counts_are_shown_on_request_and_at_the_end() {
 }
 
 #[test]
+fn events_that_are_the_only_record_of_a_message_list_every_id() {
+    let log = TestLog::json();
+    let ids: Vec<_> = (0..3000).map(|number| format!(r"c778ca24-7c5a-4060-80c0-aeee428d53ae\{number}")).collect();
+    let mut lines = log.lines(|| {
+        for id in &ids {
+            tracing::warn!(event = "possible_duplicate", route = "back", message_id = %id);
+            tracing::warn!(event = "message_discarded", route = "back", message_id = %id, reason = "expired");
+            tracing::info!(event = "message_discarded", route = "back", message_id = %id, reason = "purged");
+        }
+    });
+    // The last lists do not wait for the end of their ten seconds.
+    log.handle.settle();
+    lines.extend(log.taken());
+    assert!(lines.len() < 1100 && lines.iter().all(|line| line.len() < 8000), "{} lines", lines.len());
+    let lines: Vec<Value> = lines.iter().map(|line| serde_json::from_str(line).unwrap()).collect();
+    for reason in [Value::Null, json!("expired"), json!("purged")] {
+        let lines = lines.iter().filter(|line| line["reason"] == reason);
+        let logged = lines.map(|line| line["message_id"].as_str().or(line["message_ids"].as_str()).unwrap());
+        assert!(logged.flat_map(|ids| ids.split(' ')).eq(&ids), "{reason}");
+    }
+}
+
+#[test]
 fn session_events_are_rate_limited_and_hide_no_warning() {
     let log = TestLog::new(LogConfig { repeat_limit: 2, ..LogConfig::default() });
     let lines = log.lines(|| {

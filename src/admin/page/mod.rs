@@ -201,8 +201,7 @@ impl Page {
         }
         let disclosure = self.options.disclosure;
         let queues = self.view.internal().set_aside(disclosure);
-        let replay =
-            queues.iter().map(|queue| (queue.name.clone(), self.view.replay_command().of(&queue.name))).collect();
+        let replay = queues.iter().map(|queue| (queue.name.clone(), self.view.replay_command(&queue.name))).collect();
         let set_aside = SetAside { body_preview: disclosure != Disclosure::Nothing, queues };
         let bytes = Bytes::from(serde_json::to_vec(&SetAsideJson { set_aside, replay })?);
         *kept = Some((now, bytes.clone()));

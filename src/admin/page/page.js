@@ -383,10 +383,7 @@ function drawAge() {
   document.title = isStale ? `✕ ${who}: no answer` : !status ? who : status.ready ? who : `▲ ${who}: not ready`;
 }
 
-const asideTotals = () => {
-  const of = (kind) => status.queues.filter((queue) => queue.kind === kind).reduce((sum, queue) => sum + queue.messages, 0);
-  return { aside: of('sub-queue'), dead: of('dead-letter') };
-};
+const failedTotal = () => total(status.queues.filter((queue) => ['sub-queue', 'dead-letter'].includes(queue.kind)), 'messages');
 
 // The bridge supplies the list of problems and their text, the same as for mqbridge status.
 function drawAttention() {
@@ -422,19 +419,23 @@ function drawFigures() {
   const waiting = routes.concat(outgoing);
   const messages = waiting.reduce((sum, queue) => sum + queue.queue_messages, 0);
   const oldest = Math.max(0, ...waiting.map((queue) => queue.queue_oldest_seconds));
-  const { aside, dead } = asideTotals();
-  const refused = routes.concat(returning).reduce((sum, route) => sum + route.rejected_messages, status.rejected_without_route);
+  const failed = failedTotal();
   fill(byId('figures'),
     figure('To the broker', rate(into), into === null ? '' : '/s', false, total(routes, 'confirmed_messages')),
     figure('To MSMQ', rate(back), back === null ? '' : '/s', false, total(outgoing, 'sent_messages')),
     figure('Waiting', count(messages)),
     figure('Oldest waiting', messages ? span(oldest) : '–'),
-    figure('Set aside', count(aside), '', aside > 0),
-    figure('Dead letters', count(dead), '', dead > 0),
-    figure('Refused since start', count(refused)),
+    figure('Failed messages', count(failed), '', failed > 0),
     figure('Unsent final acks', count(status.final_acks_owed)),
     figure('Sessions', count(sessions.length)));
 }
+
+// The same words and figures as in the route's line of mqbridge status.
+const ofBalance = (route, term) => better0(status.balances.find((balance) => balance.route === route.name)?.[term] ?? 0);
+const failureColumns = [
+  { head: 'Kept', title: 'failed messages since startup that can be replayed', cls: 'num', cell: (route) => ofBalance(route, 'kept') },
+  { head: 'Discarded', title: 'since startup', cls: 'num', cell: (route) => ofBalance(route, 'discarded') },
+];
 
 const named = (title, ...below) => [name(title), el('span', { class: 'sub' }, below)];
 
@@ -454,9 +455,7 @@ function drawRoutes() {
     { head: 'Waiting', cls: 'num', cell: (route) => [count(route.queue_messages), el('span', { class: 'sub' }, route.queue_messages ? bytes(route.queue_bytes) : '')] },
     { head: 'Oldest', cls: 'num', cell: (route) => (route.queue_messages ? span(route.queue_oldest_seconds) : '–') },
     { head: 'Backlog', cls: 'chart backlog', cell: (route) => curve(hourOf('route', route.name, 2), null, 'messages waiting', '') },
-    { head: 'Refused', cls: 'num', cell: (route) => count(route.rejected_messages) },
-    { head: 'Set aside', cls: 'num', cell: (route) => better0(route.set_aside_messages) },
-    { head: 'Dead', title: 'dead letters since startup', cls: 'num', cell: (route) => count(route.dead_lettered_messages) },
+    ...failureColumns,
   ];
   if (status.routes.length) {
     table(byId('routes'), 'Routes from MSMQ to the broker', columns, status.routes, (route) => route.name, (route) => (route.reason ? reasonLine(route.reason) : null));
@@ -475,7 +474,7 @@ function drawReturnRoutes() {
     { head: 'Received per second', cls: 'chart', cell: (route) => curve(hourOf('return-route', route.name, 0), null, 'messages received per second', '/s') },
     { head: 'Destination', cls: 'text', cell: (route) => code(route.destination === '{reply_to}' ? 'reply-to of each message' : route.destination) },
     { head: 'Duplicates', title: 'duplicate deliveries since startup', cls: 'num', cell: (route) => count(route.duplicates) },
-    { head: 'Refused', cls: 'num', cell: (route) => count(route.rejected_messages) },
+    ...failureColumns,
   ];
   if (status.return_routes.length) {
     table(byId('return-routes'), 'Routes from the broker to MSMQ', columns, status.return_routes, (route) => route.name, (route) => (route.reason ? reasonLine(route.reason) : null));
@@ -529,7 +528,7 @@ function drawSetAside() {
     columns.push({ head: 'Label', cls: 'text', cell: (message) => (message.label ? el('bdi', null, message.label) : '–') });
     columns.push({ head: 'Body', cls: 'text body', cell: bodyOf });
   }
-  fill(section.querySelector(':scope > .empty'), setAside.queues.length ? '' : '● Nothing is set aside, and there are no dead letters.');
+  fill(section.querySelector(':scope > .empty'), setAside.queues.length ? '' : '● There are no failed messages.');
   const before = new Map([...section.querySelectorAll('.queue')].map((place) => [place.dataset.key, place]));
   const wanted = setAside.queues.map((queue) => {
     const id = `aside ${queue.name}`;
@@ -662,9 +661,8 @@ async function askHistory() {
 
 // Fetches set-aside.json when the message counts have changed, and otherwise at the slow interval.
 async function askSetAside() {
-  const { aside, dead } = asideTotals();
   const known = setAside && setAside.queues.reduce((sum, queue) => sum + queue.messages, 0);
-  if (known === aside + dead && Date.now() - setAsideAt < SLOW_EVERY_MS) return;
+  if (known === failedTotal() && Date.now() - setAsideAt < SLOW_EVERY_MS) return;
   try {
     setAside = await ask('set-aside.json');
     setAsideAt = Date.now();

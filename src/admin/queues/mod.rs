@@ -1,5 +1,7 @@
-//! Control socket handlers for the queue commands: peek, move, purge, export and import.
+//! Control socket handlers for the queue commands.
 
+mod import;
+pub(crate) mod order;
 pub(crate) mod record;
 
 use std::io;
@@ -7,176 +9,177 @@ use std::io;
 use serde_json::{Value, json};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-use super::socket::{JsonLines, MAX_LINE, Request};
+use self::order::{QueueAction, QueueOrder};
+use super::socket::{JsonLines, Request};
 pub(crate) use crate::bridge::PeekedMessage;
-use crate::bridge::{BridgeView, Condition, Export, Import, MoveRequest, QueueAdmin, QueueError, Record};
+use crate::bridge::{BridgeView, Export, Move, Peek, PeekDetail, Purge, QueueError, Replay, Summary};
 
 type Socket = JsonLines<OwnedReadHalf, OwnedWriteHalf>;
 
-/// The most records, and bytes, imported in one batch.
-const BATCH: usize = 64;
-const BATCH_BYTES: usize = 4 << 20;
+/// Why a request ends without a result.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Socket(#[from] io::Error),
+    #[error(transparent)]
+    Queue(#[from] QueueError),
+    #[error("{0}")]
+    Other(String),
+}
 
-/// Handles a request about one queue. If the client disconnects, the operation ends; completed steps are not undone.
+/// Handles a released request about a queue.
 pub(in crate::admin) async fn answer(view: &BridgeView, request: Request, lines: &mut Socket) -> io::Result<()> {
-    let queues = view.internal();
     let end = match request {
-        Request::QueuePeek { queue, limit } => peek(queues, &queue, limit, lines).await?,
-        Request::QueuePeekBodies { queue, limit } => peek_bodies(queues, &queue, limit, lines).await?,
-        Request::QueueMove { from, to, conditions, limit, rate, dry_run } => {
-            match conditions.iter().map(|text| text.parse::<Condition>()).collect() {
-                Ok(conditions) => {
-                    let order = MoveRequest { from, to, conditions, limit, rate, dry_run };
-                    shift(queues, order, lines).await?
-                }
-                Err(error) => Err(error.to_string()),
-            }
-        }
-        Request::QueuePurge { queue } => purge(queues, &queue, lines).await?,
-        Request::QueueExport { queue } => match queues.begin_export(&queue) {
-            Ok(export) => self::export(view, export, lines).await?,
-            Err(error) => Err(error.to_string()),
+        Request::QueueImport { queue } => import::run(view.internal(), &queue, lines).await,
+        request => match QueueOrder::of_released(request) {
+            Some(order) => run(view, order, lines).await,
+            None => Err(Failure::Other("not a queue request".to_owned())),
         },
-        Request::QueueImport { queue } => match queues.begin_import(&queue) {
-            Ok(import) => self::import(import, lines).await?,
-            Err(error) => Err(error.to_string()),
-        },
-        Request::Status | Request::QueueList | Request::Reload | Request::LogLevel { .. } => {
-            Err("not a queue request".to_owned())
-        }
     };
-    let end = match end {
-        Ok(end) => json!({ "ok": end }),
-        Err(why) => json!({ "error": why }),
-    };
-    lines.send(&end).await
+    finish(end, lines).await
 }
 
-/// The final line of a response: the result, or an error message.
-type FinalResponse = Result<Value, String>;
-
-async fn peek(queues: &QueueAdmin, queue: &str, limit: u64, lines: &mut Socket) -> io::Result<FinalResponse> {
-    let mut peek = match queues.peek(queue) {
-        Ok(peek) => peek,
-        Err(error) => return Ok(Err(error.to_string())),
-    };
-    let mut left = usize::try_from(limit).unwrap_or(usize::MAX);
-    while left > 0 {
-        let rows = match peek.next_messages(left) {
-            Ok(rows) if rows.is_empty() => break,
-            Ok(rows) => rows,
-            Err(error) => return Ok(Err(error.to_string())),
-        };
-        left -= rows.len().min(left);
-        for shown in rows {
-            lines.send(&json!({ "item": shown })).await?;
-        }
-    }
-    Ok(Ok(json!({ "left": peek.left() })))
+/// Handles an order. If the client disconnects, the operation ends; completed steps are not undone.
+pub(in crate::admin) async fn carry_out(view: &BridgeView, order: QueueOrder, lines: &mut Socket) -> io::Result<()> {
+    finish(run(view, order, lines).await, lines).await
 }
 
-async fn peek_bodies(queues: &QueueAdmin, queue: &str, limit: u64, lines: &mut Socket) -> io::Result<FinalResponse> {
-    let mut peek = match queues.peek(queue) {
-        Ok(peek) => peek,
-        Err(error) => return Ok(Err(error.to_string())),
-    };
-    for _ in 0..limit {
-        let shown = match peek.next_with_body().await {
-            Ok(Some(shown)) => shown,
-            Ok(None) => break,
-            Err(error) => return Ok(Err(error.to_string())),
-        };
-        lines.send(&json!({ "item": shown })).await?;
-    }
-    Ok(Ok(json!({ "left": peek.left() })))
-}
-
-async fn shift(queues: &QueueAdmin, order: MoveRequest, lines: &mut Socket) -> io::Result<FinalResponse> {
-    let mut shift = match queues.begin_move(order) {
-        Ok(shift) => shift,
-        Err(error) => return Ok(Err(error.to_string())),
-    };
-    loop {
-        match shift.step().await {
-            Ok(true) => lines.send(&json!({ "progress": shift.tally() })).await?,
-            Ok(false) => return Ok(Ok(json!(shift.tally()))),
-            Err(error) => return Ok(Err(so_far(&error, shift.tally().messages, "moved"))),
-        }
+async fn finish(end: Result<Value, Failure>, lines: &mut Socket) -> io::Result<()> {
+    match end {
+        Ok(end) => lines.send(&json!({ "ok": end })).await,
+        Err(Failure::Socket(error)) => Err(error),
+        Err(why) => lines.send(&json!({ "error": why.to_string() })).await,
     }
 }
 
-async fn purge(queues: &QueueAdmin, queue: &str, lines: &mut Socket) -> io::Result<FinalResponse> {
-    let mut purge = match queues.begin_purge(queue) {
-        Ok(purge) => purge,
-        Err(error) => return Ok(Err(error.to_string())),
-    };
-    loop {
-        match purge.step().await {
-            Ok(true) => lines.send(&json!({ "progress": purge.tally() })).await?,
-            Ok(false) => return Ok(Ok(json!(purge.tally()))),
-            Err(error) => return Ok(Err(so_far(&error, purge.tally().messages, "removed"))),
-        }
+async fn run(view: &BridgeView, order: QueueOrder, lines: &mut Socket) -> Result<Value, Failure> {
+    let (queues, name) = (view.internal(), &order.queue);
+    let selector = order.selector().map_err(|error| Failure::Other(error.to_string()))?;
+    match order.action {
+        QueueAction::Summarize => drive(queues.begin_summary(name, &selector)?, "counted", lines).await,
+        QueueAction::Peek { body } => peek(queues.peek_selected(name, &selector)?, order.limit, body, lines).await,
+        QueueAction::Export => export(view, queues.export_selected(name, &selector)?, lines).await,
+        QueueAction::Move { to } => drive(queues.move_selected(name, &to, selector)?, "moved", lines).await,
+        QueueAction::Replay => drive(queues.replay_selected(name, selector)?, "replayed", lines).await,
+        QueueAction::Purge => drive(queues.purge_selected(name, selector)?, "removed", lines).await,
     }
 }
 
-async fn export(view: &BridgeView, mut export: Export, lines: &mut Socket) -> io::Result<FinalResponse> {
+async fn peek(mut peek: Peek, limit: Option<u64>, body: PeekDetail, lines: &mut Socket) -> Result<Value, Failure> {
+    while let Some(found) = peek.step(limit.unwrap_or(u64::MAX), body).await? {
+        match found {
+            Some(message) => lines.send(&json!({ "item": message })).await?,
+            None => searching(lines).await?,
+        }
+    }
+    Ok(json!({ "left": peek.left() }))
+}
+
+async fn export(view: &BridgeView, mut export: Export, lines: &mut Socket) -> Result<Value, Failure> {
     let guid = view.guid().to_string();
     lines.send(&json!({ "begin": { "queue": export.queue(), "queue_manager": guid } })).await?;
-    loop {
-        let records = match export.some() {
-            Ok(records) => records,
-            Err(error) => return Ok(Err(error.to_string())),
-        };
+    while let Some((queue, records)) = export.step()? {
         if records.is_empty() {
-            return Ok(Ok(json!({ "unreadable": export.unreadable() })));
+            searching(lines).await?;
         }
         for record in &records {
-            lines.send(&json!({ "item": record::write(record) })).await?;
+            lines.send(&json!({ "item": record::write_from(record, queue.clone()) })).await?;
         }
+    }
+    Ok(json!({ "unreadable": export.unreadable() }))
+}
+
+/// Keeps the client, and the routes on this thread, going while no message matches.
+async fn searching(lines: &mut Socket) -> io::Result<()> {
+    tokio::task::yield_now().await;
+    lines.send(&json!({ "progress": "searching" })).await
+}
+
+/// An operation that reports only counts.
+trait Operation {
+    async fn advance(&mut self) -> Result<bool, QueueError>;
+
+    /// Returns an object with the key `messages`.
+    fn progress(&self) -> Value;
+
+    fn result(&self) -> Value {
+        self.progress()
     }
 }
 
-async fn import(mut import: Import, lines: &mut Socket) -> io::Result<FinalResponse> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+/// Runs an operation until it ends or the client interrupts it. It is dropped, and so logged, before the client returns.
+async fn drive(mut operation: impl Operation, done: &str, lines: &mut Socket) -> Result<Value, Failure> {
     loop {
-        let line = lines.receive_more().await?;
-        let next = match line.as_deref() {
-            None => return Ok(Err(cut_off(&import))),
-            Some(line) if line.len() as u64 > MAX_LINE => return Ok(Err("a record is too long".to_owned())),
-            Some(line) if is_end(line) => None,
-            Some(line) => match record::read(line) {
-                Ok(record) => Some(record),
-                Err(why) => return Ok(Err(format!("a line {why}"))),
-            },
-        };
-        let is_last = next.is_none();
-        bytes += next.as_ref().map_or(0, |record: &Record| record.frame.len());
-        batch.extend(next);
-        if is_last || batch.len() >= BATCH || bytes >= BATCH_BYTES {
-            bytes = 0;
-            if let Err(error) = import.put(std::mem::take(&mut batch)).await {
-                return Ok(Err(so_far(&error, import.imported().messages, "imported")));
-            }
+        match operation.advance().await {
+            Ok(true) => lines.send(&json!({ "progress": operation.progress() })).await?,
+            Ok(false) => return Ok(operation.result()),
+            Err(error) => return Err(so_far(&error, operation.progress()["messages"].as_u64().unwrap_or(0), done)),
         }
-        if is_last {
-            return Ok(Ok(json!(import.imported())));
+        // A step in which nothing matches waits for nothing.
+        tokio::task::yield_now().await;
+        if lines.is_interrupted() {
+            let mut result = operation.result();
+            result["interrupted"] = true.into();
+            return Ok(result);
         }
     }
 }
 
-fn is_end(line: &[u8]) -> bool {
-    serde_json::from_slice::<Value>(line).is_ok_and(|value| value == json!({ "end": true }))
+impl Operation for Summary {
+    async fn advance(&mut self) -> Result<bool, QueueError> {
+        self.step()
+    }
+
+    fn progress(&self) -> Value {
+        json!({ "messages": self.messages })
+    }
+
+    fn result(&self) -> Value {
+        json!({ "messages": self.messages, "groups": self.groups(), "unreadable": self.unreadable() })
+    }
 }
 
-fn cut_off(import: &Import) -> String {
-    format!("the end marker is missing; {} messages were imported", import.imported().messages)
+impl Operation for Move {
+    async fn advance(&mut self) -> Result<bool, QueueError> {
+        self.step().await
+    }
+
+    fn progress(&self) -> Value {
+        let mut tally = json!(self.tally());
+        tally["expired"] = self.expired().into();
+        tally
+    }
 }
 
-pub(super) fn so_far(error: &QueueError, count: u64, done: &str) -> String {
-    match count {
+impl Operation for Replay {
+    async fn advance(&mut self) -> Result<bool, QueueError> {
+        self.step().await
+    }
+
+    fn progress(&self) -> Value {
+        json!({ "messages": self.counts().messages })
+    }
+
+    fn result(&self) -> Value {
+        json!(self.counts())
+    }
+}
+
+impl Operation for Purge {
+    async fn advance(&mut self) -> Result<bool, QueueError> {
+        self.step().await
+    }
+
+    fn progress(&self) -> Value {
+        json!(self.tally())
+    }
+}
+
+fn so_far(error: &dyn std::fmt::Display, count: u64, done: &str) -> Failure {
+    Failure::Other(match count {
         0 => error.to_string(),
         count => format!("{error}; {count} messages were {done} before that"),
-    }
+    })
 }
 
 #[doc(hidden)]

@@ -15,6 +15,9 @@ struct RecordLine {
     reason: Option<RecordReason>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pulled: Option<PulledFrom>,
+    /// The queue that held the message, in an export of several queues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    queue: Option<String>,
     /// CRC-32 of the frame, hexadecimal.
     crc32: String,
     /// The packet as it was received, in base64.
@@ -54,6 +57,11 @@ pub(crate) enum RecordError {
 
 /// Encodes a record as JSON.
 pub(crate) fn write(record: &Record) -> serde_json::Value {
+    write_from(record, None)
+}
+
+/// Encodes a record with the name of its queue.
+pub(super) fn write_from(record: &Record, queue: Option<String>) -> serde_json::Value {
     let Record { priority, received_at, marks, reason, frame } = record;
     let (pulled, frame) = match PulledPacket::from_frame(frame) {
         Ok(PulledPacket { origin, lookup_id, arrived, packet }) => {
@@ -67,6 +75,7 @@ pub(crate) fn write(record: &Record) -> serde_json::Value {
         marks: *marks,
         reason: reason.clone(),
         pulled,
+        queue,
         crc32: format!("{:08x}", crc32fast::hash(&frame)),
         frame: Base64::encode_string(&frame),
     };
@@ -76,8 +85,12 @@ pub(crate) fn write(record: &Record) -> serde_json::Value {
 
 /// Decodes and validates a record.
 pub(crate) fn read(line: &[u8]) -> Result<Record, RecordError> {
+    read_with_queue(line).map(|(record, _)| record)
+}
+
+pub(super) fn read_with_queue(line: &[u8]) -> Result<(Record, Option<String>), RecordError> {
     let line: RecordLine = serde_json::from_slice(line)?;
-    let RecordLine { priority, received_at, marks, reason, pulled, crc32, frame } = line;
+    let RecordLine { priority, received_at, marks, reason, pulled, queue, crc32, frame } = line;
     let frame = Base64::decode_vec(&frame).map_err(|_| RecordError::Base64)?;
     if format!("{:08x}", crc32fast::hash(&frame)) != crc32 {
         return Err(RecordError::Checksum);
@@ -98,7 +111,7 @@ pub(crate) fn read(line: &[u8]) -> Result<Record, RecordError> {
             PulledPacket { origin, lookup_id, arrived, packet: frame.into() }.to_frame()
         }
     };
-    Ok(Record { priority, received_at, marks, reason, frame })
+    Ok((Record { priority, received_at, marks, reason, frame }, queue))
 }
 
 #[cfg(test)]

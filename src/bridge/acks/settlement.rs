@@ -296,7 +296,8 @@ impl AckReceiver {
             log_read(queue, body, peer, fate);
         } else {
             let is_kept = fate == FinalAckAction::DeadLetter;
-            let replay = is_kept.then(|| self.system_queues.replay.of(TRANSACTIONAL_DEAD_LETTERS));
+            let route = self.balances.sender_of(queue.id);
+            let replay = is_kept.then(|| self.system_queues.replay.of(route.as_deref(), TRANSACTIONAL_DEAD_LETTERS));
             tracing::warn!(
                 event = "message_not_delivered", queue = %queue.name, message_id = %body.message, class = %class, peer = %peer,
                 source_machine = %peer.queue_manager, outcome = fate.word(), replay,

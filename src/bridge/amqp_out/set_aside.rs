@@ -98,7 +98,7 @@ impl SetAsideHandler {
                 async { submitted?.await }.await.map_err(|error| self.note_failure(&undeliverable, &name, &error));
             match result {
                 Ok(()) if is_sub_queue => self.note_set_aside(&undeliverable, &name),
-                Ok(()) => self.note_dead_letter(&undeliverable, &name, Some(&self.services.replay.of(&name))),
+                Ok(()) => self.note_dead_letter(&undeliverable, &name, Some(&self.replay_command(&name))),
                 Err(_) => {}
             }
             results.push((
@@ -107,6 +107,10 @@ impl SetAsideHandler {
             ));
         }
         results
+    }
+
+    fn replay_command(&self, queue: &str) -> String {
+        self.services.replay.of(Some(&self.route.config.name), queue)
     }
 
     /// Returns how far a message may fill a sub-queue. Other routes have checked `from.quota` on arrival.
@@ -159,7 +163,7 @@ impl SetAsideHandler {
         tracing::warn!(
             event = "message_set_aside", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), class = %undeliverable.class, reason = %undeliverable.reason,
-            replay = %self.services.replay.of(name), "cannot forward a message, and keeps it in {name}: {}", undeliverable.reason
+            replay = %self.replay_command(name), "cannot forward a message, and keeps it in {name}: {}", undeliverable.reason
         );
     }
 
@@ -185,7 +189,7 @@ impl SetAsideHandler {
         tracing::warn!(
             event = "dead_letter_failed", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), reason = %error,
-            replay = %self.services.replay.of(name), "cannot forward a message or set it aside; it stays in its queue and blocks the route"
+            replay = %self.replay_command(name), "cannot forward a message or set it aside; it stays in its queue and blocks the route"
         );
         let fault = match error {
             StoreError::QueueFull { .. } => Fault::new(

@@ -57,7 +57,7 @@ impl RefusalReport {
             services.balances.kept(account.clone(), 1);
         }
         let kept_in = (letter != LetterOutcome::NotStored).then_some(keeping.queue);
-        let replay = kept_in.map(|queue| services.replay.of(queue));
+        let replay = kept_in.map(|queue| services.replay.of(route, queue));
         let counters = &services.counters;
         let fate = if kept_in.is_some() { Fate::Kept } else { Fate::Discarded };
         counters.refusal_causes.note(route.unwrap_or_default(), &diagnosis.cause, Some(*peer), fate);

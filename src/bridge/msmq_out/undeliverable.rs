@@ -100,12 +100,12 @@ impl SenderContext {
         };
         match result {
             Ok(kept_in) => {
-                let replay = kept_in.map(|name| self.system_queues.replay.of(name));
+                let route = self.balances.sender_of(queue.id);
+                let replay = kept_in.map(|name| self.system_queues.replay.of(route.as_deref(), name));
                 if keep {
                     self.balances.kept(Account::Queue(queue.id), 1);
                 } else {
                     let identity = message.as_deref().map(MessageIdentity::of).unwrap_or_default();
-                    let route = self.balances.sender_of(queue.id);
                     self.balances.discard(
                         Account::Queue(queue.id),
                         route.as_deref(),

@@ -7,10 +7,12 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::naming::{QueueKind, ResolvedQueue};
-use super::{QueueAdmin, QueueError, QueueSnapshot, STEP, decode};
+use super::planning::Candidate;
+use super::selection::{Purpose, Selection};
+use super::{QueueAdmin, QueueError, Selector, decode};
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::mqqb::wire::{MessageClass, MessageId};
-use crate::store::{Enqueued, NewMessage, SetAside, StoredMessage, Stream};
+use crate::store::{Enqueued, NewMessage, Position, SetAside, StoredMessage, Stream};
 
 /// An exported message, with all the metadata that the store has for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +42,13 @@ pub struct RecordReason {
     pub at: u64,
 }
 
+impl RecordReason {
+    fn into_stored(self) -> SetAside {
+        let Self { origin, class, reason, at } = self;
+        SetAside { origin, class, reason, at }
+    }
+}
+
 impl Record {
     fn of(stored: StoredMessage) -> Self {
         Self {
@@ -59,29 +68,37 @@ impl Record {
 
 /// An export in progress. The messages stay in their queue.
 pub struct Export {
-    queue: ResolvedQueue,
-    messages: QueueSnapshot,
+    selection: Selection,
+    /// How many more messages the limit allows.
+    wanted: u64,
 }
 
 impl QueueAdmin {
     /// Starts exporting the messages that are currently in a queue.
     pub fn begin_export(&self, queue: &str) -> Result<Export, QueueError> {
-        let queue = self.find(queue)?;
-        Ok(Export { messages: QueueSnapshot::of(self, &queue)?, queue })
+        self.export_selected(queue, &Selector::default())
+    }
+
+    pub(crate) fn export_selected(&self, name: &str, selector: &Selector) -> Result<Export, QueueError> {
+        let selection = self.select(name, selector, Purpose::General)?;
+        Ok(Export { selection, wanted: selector.limit.unwrap_or(u64::MAX) })
+    }
+
+    /// Returns whether a name means failed messages of several queues.
+    pub(crate) fn is_group(&self, name: &str) -> bool {
+        self.select(name, &Selector::default(), Purpose::General).is_ok_and(|selection| selection.is_group)
     }
 
     /// Starts importing previously exported messages into a queue.
     pub fn begin_import(&self, queue: &str) -> Result<Import, QueueError> {
         let queue = self.find_or_make(queue)?;
         let mut known = KnownIds::default();
-        let mut messages = QueueSnapshot::of(self, &queue)?;
-        while known.has_room() {
-            let some = messages.next(STEP)?;
-            if some.is_empty() {
-                break;
-            }
-            for packet in some.iter().filter_map(decode) {
-                known.note(packet.message().id());
+        let mut messages = self.select_in(queue.clone(), Vec::new())?;
+        while known.has_room() && messages.read()?.is_some() {
+            while let Some(stored) = messages.pop(&queue)? {
+                if let Some(packet) = decode(&stored) {
+                    known.note(packet.message().id());
+                }
             }
         }
         let (quota, stream) = (self.quota(&queue), Stream::new());
@@ -92,17 +109,35 @@ impl QueueAdmin {
 impl Export {
     /// Returns the queue's name in the store.
     pub fn queue(&self) -> &str {
-        &self.queue.name
+        &self.selection.name
     }
 
     /// Returns the next batch of messages; empty at the end.
     pub fn some(&mut self) -> Result<Vec<Record>, QueueError> {
-        Ok(self.messages.next(STEP)?.into_iter().map(Record::of).collect())
+        while let Some((_, records)) = self.step()? {
+            if !records.is_empty() {
+                return Ok(records);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Returns the selected messages of one read, and their queue if the export is of several. `None` at the end.
+    pub(crate) fn step(&mut self) -> Result<Option<(Option<String>, Vec<Record>)>, QueueError> {
+        let Some(queue) = self.selection.read()?.filter(|_| self.wanted > 0) else { return Ok(None) };
+        let mut records = Vec::new();
+        while self.wanted > 0
+            && let Some(stored) = self.selection.pop(&queue)?
+        {
+            records.push(Record::of(stored));
+            self.wanted -= 1;
+        }
+        Ok(Some((self.selection.is_group.then_some(queue.name), records)))
     }
 
     /// Returns the number of unreadable messages that were skipped.
     pub const fn unreadable(&self) -> u64 {
-        self.messages.unreadable
+        self.selection.unreadable
     }
 }
 
@@ -199,16 +234,18 @@ impl Import {
 
     /// Decodes a record and checks that it may be put into the queue that the operator chose. Also returns its marks.
     async fn fitting(&self, record: &Record) -> Result<(Option<StoredPacket>, u8), String> {
-        let packet = StoredPacket::read(&record.frame).ok();
-        self.queues
-            .fits(None, &record.frame, packet.as_ref(), None, &self.queue, &[])
-            .map_err(|why| why.to_string())?;
-        let class = record.reason.as_ref().map(|why| why.class);
-        let marks = self
-            .queues
-            .marks_in(&self.queue, packet.as_ref().and_then(StoredPacket::session), record.marks & 0xF, class)
-            .await?;
-        Ok((packet, marks))
+        let stored = StoredMessage {
+            position: Position::of_lowest_priority(0),
+            frame: record.frame.clone(),
+            received_at: record.received_at,
+            may_be_repeated: true,
+            marks: record.marks & 0xF,
+            reason: record.reason.clone().map(RecordReason::into_stored),
+        };
+        let selector = Selector::default();
+        let candidate = Candidate::new(None, &stored, &selector);
+        let marks = self.queues.admit(&candidate, &self.queue).await.map_err(|why| why.to_string())?;
+        Ok((candidate.packet, marks))
     }
 
     /// Returns the set-aside reason to store: sub-queues and dead-letter queues always have one, other queues never.
@@ -220,7 +257,7 @@ impl Import {
         match self.queue.kind {
             QueueKind::Route | QueueKind::Outgoing | QueueKind::Sent | QueueKind::NoRoute | QueueKind::Journal => None,
             QueueKind::SubQueue | QueueKind::DeadLetter => Some(match reason {
-                Some(RecordReason { origin, class, reason, at }) => SetAside { origin, class, reason, at },
+                Some(reason) => reason.into_stored(),
                 None => SetAside {
                     origin: route_queue().unwrap_or_else(|| self.queue.whole().to_owned()),
                     class: MessageClass::NORMAL.0,

@@ -1,9 +1,10 @@
-//! The `--where` conditions that select messages to move.
+//! The `--where` conditions that select messages.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use super::naming::ResolvedQueue;
 use super::{identity, message_id};
 use crate::config::parse_time;
 use crate::mqqb::wire::{Guid, MessageClass, MessageId, UserMessage};
@@ -61,7 +62,7 @@ impl FromStr for Condition {
             _ => {
                 return Err(bad(format!(
                     "unknown field {field:?}; use message_id, label, class, reason, origin, source_machine or \
-                     older_than"
+                     older_than; the commands also know id, route and newer_than"
                 )));
             }
         })
@@ -96,7 +97,7 @@ impl fmt::Display for Condition {
 
 impl Condition {
     /// Whether a message meets the condition. `message` is `None` if the packet cannot be decoded.
-    pub(super) fn holds(&self, stored: &StoredMessage, message: Option<&UserMessage>, now: u64) -> bool {
+    fn holds(&self, stored: &StoredMessage, message: Option<&UserMessage>, now: u64) -> bool {
         let why = stored.reason.as_ref();
         match self {
             Self::MessageId(id) => identity(stored, message).id.is_some_and(|own| own == *id),
@@ -113,9 +114,107 @@ impl Condition {
     }
 }
 
+/// A `--where` condition of the commands. The released [`Condition`] cannot get further variants.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Filter {
+    Condition(Condition),
+    /// Matches the id that `queue peek` shows. The second value is the text as an MSMQ id, if it is one.
+    Id(String, Option<MessageId>),
+    /// Matches the name of the message's route; empty for messages without a route.
+    Route(String),
+    NewerThan(Duration),
+}
+
+impl FromStr for Filter {
+    type Err = BadCondition;
+
+    fn from_str(text: &str) -> Result<Self, BadCondition> {
+        let id = |value: &str| Self::Id(value.to_owned(), msmq_id(value));
+        match text.split_once('=') {
+            Some(("id", value)) => Ok(id(value)),
+            // The message-id of a delivery can be any text.
+            Some(("message_id", value)) => Ok(text.parse().map_or_else(|_| id(value), Self::Condition)),
+            Some(("route", value)) => Ok(Self::Route(value.to_owned())),
+            Some(("newer_than", value)) => {
+                parse_time(value).map(Self::NewerThan).map_err(|error| BadCondition(error.to_string()))
+            }
+            _ => text.parse().map(Self::Condition),
+        }
+    }
+}
+
+/// Reads an MSMQ id, also one whose backslash a shell has removed or JSON has doubled.
+fn msmq_id(text: &str) -> Option<MessageId> {
+    const GUID_LENGTH: usize = 36;
+    let bare = text.replace(['{', '}', '\\'], "");
+    let (source, ordinal) = bare.split_at_checked(GUID_LENGTH)?;
+    format!("{source}\\{ordinal}").parse().ok()
+}
+
+/// Returns an id for a stored message that has none: many publishers set no `message-id`.
+pub(super) fn stored_id(queue: &ResolvedQueue, stored: &StoredMessage) -> String {
+    format!("stored-{}-{}", queue.id.number(), stored.position.arrival())
+}
+
+impl fmt::Display for Filter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Condition(condition) => condition.fmt(f),
+            Self::Id(id, _) => write!(f, "id={id}"),
+            Self::Route(route) => write!(f, "route={route}"),
+            Self::NewerThan(age) => write!(f, "newer_than={}ms", age.as_millis()),
+        }
+    }
+}
+
+impl Filter {
+    pub(super) const fn needs_frame(&self) -> bool {
+        !matches!(
+            self,
+            Self::Route(_)
+                | Self::NewerThan(_)
+                | Self::Condition(Condition::Reason(_) | Condition::Origin(_) | Condition::OlderThan(_))
+        )
+    }
+
+    /// Whether a message passes, apart from [its routes](Self::permits_routes).
+    pub(super) fn holds(
+        &self,
+        queue: &ResolvedQueue,
+        stored: &StoredMessage,
+        message: Option<&UserMessage>,
+        now: u64,
+    ) -> bool {
+        match self {
+            Self::Condition(condition) => condition.holds(stored, message, now),
+            Self::Id(_, Some(id)) if message_id(stored, message) == Some(*id) => true,
+            Self::Id(text, _) => identity(stored, message).id.unwrap_or_else(|| stored_id(queue, stored)) == *text,
+            Self::Route(_) => true,
+            Self::NewerThan(age) => !Condition::OlderThan(*age).holds(stored, message, now),
+        }
+    }
+
+    pub(super) fn permits_routes(&self, routes: &[String]) -> bool {
+        match self {
+            Self::Route(name) if name.is_empty() => routes.is_empty(),
+            Self::Route(name) => routes.iter().any(|route| route.eq_ignore_ascii_case(name)),
+            _ => true,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_id_is_understood_however_a_shell_has_treated_its_backslash() {
+        let id = r"c778ca24-7c5a-4060-80c0-aeee428d53ae\17";
+        for typed in [id.to_owned(), id.replace('\\', ""), id.replace('\\', r"\\"), id.to_uppercase()] {
+            assert_eq!(msmq_id(&typed), id.parse().ok(), "{typed}");
+        }
+        assert_eq!(["order-17", &id[..36], &"é".repeat(40)].map(msmq_id), [None; 3]);
+    }
 
     #[test]
     fn a_condition_round_trips_through_text() {

@@ -7,21 +7,26 @@
 mod accounting;
 mod export_import;
 mod filter;
-mod move_checks;
+mod move_refusal;
 mod moving;
 mod naming;
+mod origin;
+mod peek;
 mod peeked;
+mod planning;
 mod preview;
 mod purging;
 mod readable;
-mod readmission;
+mod relocation;
 mod replay;
+mod selection;
 mod set_aside;
+mod summary;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::naming::ResolvedQueue;
+use self::naming::{CALLED, ResolvedQueue};
 use crate::bridge::acks::Acknowledger;
 use crate::bridge::amqp_in::task::ConsumerFactory;
 use crate::bridge::deliveries::Deliveries;
@@ -39,19 +44,23 @@ use crate::bridge::services::reader_lock::OperatorLockGuard;
 use crate::bridge::services::stored_packet::{StoredPacket, pulled_id};
 use crate::mqqb::wire::{Frame, MessageClass, MessageId, UserMessage};
 use crate::net::{Clock, Stop};
-use crate::store::{Reader, Store, StoreError, StoredMessage};
-use serde::{Deserialize, Serialize};
+use crate::store::{NewMessage, Store, StoreError, StoredMessage};
 
 pub use self::export_import::{Export, Import, ImportCounts, Record, RecordReason};
+pub(crate) use self::filter::Filter;
 pub use self::filter::{BadCondition, Condition};
 pub use self::moving::{Move, MoveRequest};
+pub(crate) use self::peek::PeekDetail;
+pub use self::peek::{Peek, PeekRow};
 pub(crate) use self::peeked::PeekedMessage;
 pub(crate) use self::preview::preview;
 pub use self::preview::{BodyForm, BodyPreview};
 pub use self::purging::Purge;
 pub(crate) use self::readable::ReadableBody;
 pub use self::replay::{Replay, ReplayCounts, ReplayRequest};
+pub(crate) use self::selection::Selector;
 pub use self::set_aside::{Disclosure, SetAsideMessage, SetAsideQueue};
+pub(crate) use self::summary::{FailureGroup, Summary};
 
 pub(super) use self::naming::QueueKind;
 
@@ -133,18 +142,16 @@ pub struct OperationCounts {
 
 /// How long an operation waits for messages in flight to be settled.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
-/// The most messages, and bytes, that one step reads.
+/// The most messages that one step reads.
 const STEP: usize = 128;
-const STEP_BYTES: usize = 4 << 20;
 /// How many bytes of an undecodable packet are shown. This covers the headers of most packets.
 const PACKET_SHOWN: usize = 256;
 
 impl QueueAdmin {
-    /// Starts reading a queue from its head, without removing anything.
-    pub fn peek(&self, queue: &str) -> Result<Peek, QueueError> {
-        let queue = self.find(queue)?;
-        let messages = QueueSnapshot::of(self, &queue)?;
-        Ok(Peek { messages, cpu_pool: self.cpu_pool.clone(), left: self.store.depth(queue.id).messages })
+    /// Returns the acknowledgments of this class to send for a message.
+    fn answers(&self, packet: Option<&StoredPacket>, class: MessageClass) -> Vec<NewMessage> {
+        let message = packet.and_then(StoredPacket::session);
+        message.map(|message| self.acknowledger.all(message, class, CALLED)).unwrap_or_default()
     }
 
     /// Takes the reader lock of a queue that messages are sent from. A queue without a route is locked too: its old
@@ -176,134 +183,6 @@ impl QueueAdmin {
 
     fn check_not_stopping(&self) -> Result<(), QueueError> {
         if self.stop.is_requested() { Err(QueueError::Stopping) } else { Ok(()) }
-    }
-}
-
-/// Returns how many messages the next step may move, after `done` have been moved.
-fn step_size(done: u64, limit: Option<u64>, rate: Option<u32>) -> usize {
-    let left = limit.map_or(u64::MAX, |limit| limit.saturating_sub(done));
-    // Ten steps a second, so that the rate is even.
-    let by_rate = rate.map_or(STEP, |rate| (rate as usize).div_ceil(10));
-    STEP.min(by_rate).min(usize::try_from(left).unwrap_or(usize::MAX))
-}
-
-/// An ordered snapshot of the messages in a queue.
-struct QueueSnapshot {
-    reader: Reader,
-    unreadable: u64,
-}
-
-impl QueueSnapshot {
-    fn of(queues: &QueueAdmin, queue: &ResolvedQueue) -> Result<Self, StoreError> {
-        Ok(Self { reader: queues.store.snapshot(queue.id)?, unreadable: 0 })
-    }
-
-    /// Returns the next messages; empty at the end. Damaged ones are skipped and counted.
-    fn next(&mut self, limit: usize) -> Result<Vec<StoredMessage>, StoreError> {
-        loop {
-            match self.reader.next(limit, STEP_BYTES) {
-                Err(StoreError::Unreadable { position, .. }) => {
-                    self.unreadable += 1;
-                    self.reader.skip(position);
-                }
-                result => return result,
-            }
-        }
-    }
-}
-
-/// One message in a queue: a `queue peek --json` row.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PeekRow {
-    /// The message id. Like the other fields taken from the packet, it is `None` if the packet cannot be decoded.
-    pub message_id: Option<String>,
-    /// The message label.
-    pub label: Option<String>,
-    /// The class that the message was set aside with, or else its own class.
-    pub class: Option<String>,
-    /// Why it was set aside.
-    pub reason: Option<String>,
-    /// The queue that it was set aside from.
-    pub origin: Option<String>,
-    /// When it was set aside (RFC 3339).
-    pub set_aside_at: Option<String>,
-    /// The packet size in bytes.
-    pub bytes: u64,
-    /// When it was sent, by its sender's clock (RFC 3339).
-    pub sent_at: Option<String>,
-    /// `express`, `recoverable` or `transactional`.
-    pub delivery: Option<String>,
-}
-
-/// A read-only cursor over the messages of a queue.
-pub struct Peek {
-    messages: QueueSnapshot,
-    cpu_pool: CpuPool,
-    left: u64,
-}
-
-impl Peek {
-    /// Returns up to `limit` rows; empty at the end.
-    pub fn next(&mut self, limit: usize) -> Result<Vec<PeekRow>, QueueError> {
-        Ok(self.next_with_packets(limit)?.into_iter().map(|(row, _)| row).collect())
-    }
-
-    /// Like `next`, but also returns the start of each packet that cannot be decoded.
-    pub fn next_with_packets(&mut self, limit: usize) -> Result<Vec<(PeekRow, Option<BodyPreview>)>, QueueError> {
-        Ok(self.next_messages(limit)?.into_iter().map(|peeked| (peeked.row, peeked.packet)).collect())
-    }
-
-    /// Like `next`, with everything that `queue peek` shows but the bodies.
-    pub(crate) fn next_messages(&mut self, limit: usize) -> Result<Vec<PeekedMessage>, QueueError> {
-        let messages = self.messages.next(limit.clamp(1, STEP))?;
-        self.left = self.left.saturating_sub(messages.len() as u64);
-        Ok(messages.iter().map(PeekedMessage::of).collect())
-    }
-
-    /// Returns the next message with its body. One at a time, because a decoded body may be far larger than its packet.
-    pub(crate) async fn next_with_body(&mut self) -> Result<Option<PeekedMessage>, QueueError> {
-        let Some(stored) = self.messages.next(1)?.pop() else { return Ok(None) };
-        self.left = self.left.saturating_sub(1);
-        let readable_body = match decode(&stored) {
-            Some(packet) if packet.message().is_encrypted() => Some(ReadableBody::unread("it is encrypted")),
-            Some(packet) => {
-                let read = move || {
-                    let properties = &packet.message().properties;
-                    ReadableBody::or_raw(&properties.body, properties.body_type)
-                };
-                Some(self.cpu_pool.run(read).await.ok_or(QueueError::Stopping)?)
-            }
-            None => match KeptDelivery::from_frame(&stored.frame) {
-                Ok(kept) if kept.is_encrypted => Some(ReadableBody::unread("it is encrypted")),
-                Ok(kept) => self.cpu_pool.run(move || ReadableBody::or_raw(&kept.message.body, 0)).await,
-                Err(_) => None,
-            },
-        };
-        Ok(Some(PeekedMessage { readable_body, ..PeekedMessage::of(&stored) }))
-    }
-
-    /// Returns how many messages of the snapshot have not been read yet.
-    pub const fn left(&self) -> u64 {
-        self.left.saturating_sub(self.messages.unreadable)
-    }
-}
-
-fn row(stored: &StoredMessage) -> PeekRow {
-    let message = decode_beginning(stored);
-    let message = message.as_ref();
-    let why = stored.reason.as_ref();
-    let own_class = message.map(|message| message.properties.class).filter(|class| *class != MessageClass::NORMAL);
-    let MessageIdentity { id, label } = identity(stored, message);
-    PeekRow {
-        message_id: id,
-        label,
-        class: why.map(|why| MessageClass(why.class)).or(own_class).map(|class| class.to_string()),
-        reason: why.map(|why| why.reason.clone()),
-        origin: why.map(|why| why.origin.clone()),
-        set_aside_at: why.and_then(|why| time(why.at)),
-        bytes: stored.frame.len() as u64,
-        sent_at: message.and_then(|message| time(u64::from(message.user.sent_time))),
-        delivery: message.map(|message| delivery(message).to_owned()),
     }
 }
 

@@ -11,6 +11,7 @@ use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::queue_names::{
     DEAD_LETTERS, FINAL_PREFIX, JOURNAL, PREFIX, REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE,
+    system_queue,
 };
 use crate::config::check_sub_queue;
 use crate::config::machines::PULL_PREFIX;
@@ -60,6 +61,16 @@ impl QueueKind {
         }
     }
 
+    /// Whether its messages wait for an operator.
+    pub(in crate::bridge) const fn holds_failed_messages(self) -> bool {
+        matches!(self, Self::SubQueue | Self::DeadLetter)
+    }
+
+    /// Whether the senders of its messages have yet to learn what becomes of them.
+    pub(super) const fn owes_acknowledgments(self) -> bool {
+        matches!(self, Self::Route | Self::SubQueue | Self::NoRoute)
+    }
+
     /// Returns the name used in `--json` output.
     pub(in crate::bridge) const fn word(self) -> &'static str {
         match self {
@@ -74,8 +85,8 @@ impl QueueKind {
     }
 }
 
-/// Placeholder for the local address of a connection: names typed by an operator come with none.
-const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+/// Placeholder for the local address of a connection: typed names come with none, and the store has none.
+pub(super) const CALLED: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// A queue name from an operator, resolved to a queue in the store.
 #[derive(Clone, Debug)]
@@ -109,9 +120,15 @@ impl QueueAdmin {
         }
     }
 
-    /// Like `find`, but creates a missing sub-queue of a route, outgoing queue or dead-letter queue.
+    /// Like `find`, but creates a missing sub-queue of a route, outgoing queue or dead-letter queue. The name of a route
+    /// means its queue.
     pub(super) fn find_or_make(&self, text: &str) -> Result<ResolvedQueue, QueueError> {
-        let name = self.canonical(text)?;
+        let mut name = self.canonical(text)?;
+        if self.store.find(&name).is_none() {
+            let routes = self.admission.routes();
+            let route = || routes.entries().iter().find(|route| route.config.name.eq_ignore_ascii_case(&name));
+            name = system_queue(&name).map(str::to_owned).or_else(|| Some(route()?.path())).unwrap_or(name);
+        }
         let kind = QueueKind::of(&name, &self.admission);
         // Also if the queue exists: a sender or an older version may have created it.
         if let Some(destination) = name.strip_prefix(PREFIX) {
@@ -238,7 +255,7 @@ impl QueueAdmin {
             if messages > 0 && waits {
                 tracing::warn!(
                     event = "queue_without_route", queue = %name, count = messages,
-                    replay = %self.services.replay.of(&name), "a queue holds messages but has no route; they stay until a route for it is configured"
+                    replay = %self.services.replay.of(None, &name), "a queue holds messages but has no route; they stay until a route for it is configured"
                 );
             }
         }
@@ -257,8 +274,16 @@ impl QueueAdmin {
         let _ = join_all(dropped).await;
     }
 
+    /// Returns the names of the routes of both directions.
+    pub(super) fn route_names(&self) -> Vec<String> {
+        let active = self.active_routes.now();
+        let names = active.routes.entries().iter().map(|route| route.config.name.clone());
+        names.chain(active.return_routes.iter().map(|route| route.config.name.clone())).collect()
+    }
+
     fn unknown(&self, text: &str, name: &str) -> QueueError {
         let mut names: Vec<String> = self.store.queues().into_iter().map(|(name, _)| name).collect();
+        names.extend(self.route_names());
         names.sort_by_cached_key(|other| strsim::damerau_levenshtein(&name.to_lowercase(), &other.to_lowercase()));
         let nearest = names.into_iter().next();
         let near = |other: &String| strsim::damerau_levenshtein(name, other) <= 2 + name.len() / 6;
@@ -270,6 +295,16 @@ impl QueueAdmin {
 pub(super) fn destination(name: &str) -> Result<FormatName, QueueError> {
     let text = name.get(PREFIX.len()..).unwrap_or_default();
     text.parse().map_err(|error| unreadable(&error))
+}
+
+/// Returns the destination if the name is that of an outgoing queue, or of the queue for its sent messages.
+pub(super) fn outgoing_destination(name: &str) -> Option<Result<FormatName, QueueError>> {
+    let text = name.strip_prefix(PREFIX).or_else(|| name.strip_prefix(FINAL_PREFIX))?;
+    Some(text.parse().map_err(|error| unreadable(&error)))
+}
+
+pub(super) fn is_same_name(one: &FormatName, other: &FormatName) -> bool {
+    one.to_text().to_lowercase() == other.to_text().to_lowercase()
 }
 
 fn unreadable(error: &FormatNameError) -> QueueError {

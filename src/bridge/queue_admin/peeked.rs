@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{BodyPreview, PACKET_SHOWN, PeekRow, ReadableBody, row, time, unreadable_packet};
+use super::peek::row;
+use super::{BodyPreview, PACKET_SHOWN, PeekRow, ReadableBody, time, unreadable_packet};
 use crate::bridge::services::pulled::PulledPacket;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::store::{Position, StoredMessage};
@@ -13,6 +14,21 @@ use crate::store::{Position, StoredMessage};
 pub(crate) struct PeekedMessage {
     #[serde(flatten)]
     pub(crate) row: PeekRow,
+    /// What `--where id=` takes for a failed message that has no id of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stored_id: Option<String>,
+    /// The route of a failed message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) route: Option<String>,
+    /// The queue that holds the message, if the command has read several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) queue: Option<String>,
+    /// The body for `--save-body`. The command does not print it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) body_base64: Option<String>,
+    /// Whether that body is encrypted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not", rename = "encrypted")]
+    pub(crate) is_encrypted: bool,
     /// The machine and queue that the message was pulled from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pulled_from: Option<String>,

@@ -1,17 +1,17 @@
-//! Removes all messages from a queue for `queue purge`.
+//! Removes messages for `queue purge`.
 
-use super::naming::{QueueKind, ResolvedQueue};
-use super::{OperationCounts, QueueAdmin, QueueError, QueueSnapshot, STEP, decode};
+use super::naming::QueueKind;
+use super::selection::{Purpose, Selection};
+use super::{OperationCounts, QueueAdmin, QueueError, Selector, decode};
 use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
-use crate::bridge::services::stored_packet::StoredPacket;
 use crate::mqqb::wire::MessageClass;
 
 /// A purge in progress. Dropping it ends the purge; messages already removed are not restored.
 pub struct Purge {
     queues: QueueAdmin,
-    queue: ResolvedQueue,
-    messages: QueueSnapshot,
+    selection: Selection,
+    selector: Selector,
     tally: OperationCounts,
 }
 
@@ -19,9 +19,12 @@ impl QueueAdmin {
     /// Starts removing the messages that are currently in a queue. Senders of waiting messages get `NACK_Q_PURGED`
     /// (MS-MQMQ 2.2.18.1.6); dead letters, journal copies and pulled messages cause no acknowledgment.
     pub fn begin_purge(&self, queue: &str) -> Result<Purge, QueueError> {
-        let queue = self.find(queue)?;
-        let messages = QueueSnapshot::of(self, &queue)?;
-        Ok(Purge { queues: self.clone(), queue, messages, tally: OperationCounts::default() })
+        self.purge_selected(queue, Selector::default())
+    }
+
+    pub(crate) fn purge_selected(&self, name: &str, selector: Selector) -> Result<Purge, QueueError> {
+        let selection = self.select(name, &selector, Purpose::Purge)?;
+        Ok(Purge { queues: self.clone(), selection, selector, tally: OperationCounts::default() })
     }
 }
 
@@ -34,54 +37,54 @@ impl Purge {
     /// Removes the next batch, and returns whether there may be more.
     pub async fn step(&mut self) -> Result<bool, QueueError> {
         self.queues.check_not_stopping()?;
-        let mut reader_lock = self.queues.reader_lock(&self.queue).await?;
-        let messages = self.messages.next(STEP)?;
-        self.tally.unreadable = self.messages.unreadable;
-        if messages.is_empty() {
+        let (most, is_dry_run) = (self.selector.step_size(self.tally.messages), self.selector.dry_run);
+        if most == 0 {
             return Ok(false);
         }
-        let waited = matches!(self.queue.kind, QueueKind::Route | QueueKind::SubQueue | QueueKind::NoRoute);
-        let (mut positions, mut companions, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let mut purged = Vec::new();
-        for stored in &messages {
-            let message = decode(stored).and_then(StoredPacket::into_session);
-            let is_transactional = message.as_ref().is_some_and(|message| message.transaction().is_some());
-            if self.queue.kind == QueueKind::Outgoing && is_transactional {
+        let mut reader_lock = if is_dry_run { None } else { self.selection.lock().await? };
+        let queue = self.selection.read()?;
+        self.tally.unreadable = self.selection.unreadable;
+        let Some(queue) = queue else { return Ok(false) };
+        let (mut purged, mut companions) = (Vec::new(), Vec::new());
+        while purged.len() < most
+            && let Some(stored) = self.selection.pop(&queue)?
+        {
+            let packet = decode(&stored);
+            let is_transactional = packet.as_ref().is_some_and(|packet| packet.message().transaction().is_some());
+            if queue.kind == QueueKind::Outgoing && is_transactional {
                 self.tally.unfit += 1;
                 let why =
                     || format!("it is transactional; move it to {TRANSACTIONAL_DEAD_LETTERS}, and purge it there");
                 self.tally.unfit_reason.get_or_insert_with(why);
                 continue;
             }
-            if waited {
-                companions.extend(self.queues.answers(message.as_ref(), MessageClass::NACK_Q_PURGED));
+            if queue.kind.owes_acknowledgments() && !is_dry_run {
+                companions.extend(self.queues.answers(packet.as_ref(), MessageClass::NACK_Q_PURGED));
             }
-            bytes += stored.frame.len() as u64;
-            positions.push(stored.position);
             purged.push(stored);
         }
-        let count = positions.len() as u64;
-        self.queues.store.remove_with(self.queue.id, positions.clone(), companions).await?;
-        if let Some(reader_lock) = &mut reader_lock {
-            for position in &positions {
-                reader_lock.published.remove(position);
+        if !is_dry_run && !purged.is_empty() {
+            let positions: Vec<_> = purged.iter().map(|stored| stored.position).collect();
+            self.queues.store.remove_with(queue.id, positions.clone(), companions).await?;
+            if let Some(reader_lock) = &mut reader_lock {
+                for position in &positions {
+                    reader_lock.published.remove(position);
+                }
             }
+            self.queues.deliveries.removed(queue.id, &positions, SendOutcome::Removed);
+            purged.iter().for_each(|stored| self.queues.count_purged(&queue, stored));
         }
-        self.queues.deliveries.removed(self.queue.id, &positions, SendOutcome::Removed);
-        for stored in purged {
-            self.queues.count_purged(&self.queue, stored);
-        }
-        self.tally.messages += count;
-        self.tally.bytes += bytes;
+        self.tally.messages += purged.len() as u64;
+        self.tally.bytes += purged.iter().map(|stored| stored.frame.len() as u64).sum::<u64>();
         Ok(true)
     }
 }
 
 impl Drop for Purge {
     fn drop(&mut self) {
-        if self.tally.messages > 0 {
+        if self.tally.messages > 0 && !self.selector.dry_run {
             tracing::warn!(
-                event = "queue_purged", queue = %self.queue.name, count = self.tally.messages, bytes = self.tally.bytes,
+                event = "queue_purged", queue = %self.selection.name, count = self.tally.messages, bytes = self.tally.bytes,
                 "an operator purged a queue"
             );
         }

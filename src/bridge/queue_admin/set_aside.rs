@@ -84,7 +84,7 @@ impl QueueAdmin {
         let (routes, mut looked_into) = (self.admission.routes(), 0);
         for (name, queue) in self.store.queues() {
             let kind = QueueKind::of(&name, &self.admission);
-            if !matches!(kind, QueueKind::SubQueue | QueueKind::DeadLetter) {
+            if !kind.holds_failed_messages() {
                 continue;
             }
             let depth = self.store.depth(queue);

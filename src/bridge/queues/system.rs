@@ -68,7 +68,7 @@ impl SystemQueues {
             self.warn_queue_full(
                 name,
                 "undeliverable messages stay in their current queue",
-                Some(&self.replay.of(name)),
+                Some(&self.replay.of(None, name)),
             );
         }
         moved

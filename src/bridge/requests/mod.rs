@@ -64,13 +64,14 @@ impl Requests {
     }
 
     /// Adds `message` as a request. A service may reply with either of its ids, so one that identifies the request of
-    /// another client is replaced by `unique`, an id that no other message has.
+    /// another client is replaced by `unique`, an id that no other message has. If `message` is itself a reply to
+    /// Windows, its correlation id stays, because the requester there knows it by nothing else.
     pub(crate) fn add(
         &self,
         message: &mut UserMessage,
         requester: Requester,
         unique: MessageId,
-        is_by_reply_to: bool,
+        (is_by_reply_to, is_reply): (bool, bool),
         expires: u64,
     ) -> PendingRequest {
         let mut table = self.table();
@@ -82,7 +83,8 @@ impl Requests {
         // The bridge's ids can be predicted, and a later request would get this one.
         let named = MessageId::from_wire(*correlation);
         let is_future_id = named.source == unique.source && named.ordinal > unique.ordinal;
-        if *correlation == NO_CORRELATION || is_future_id || table.is_taken(correlation, &requester, is_by_reply_to) {
+        let is_taken = !is_reply && table.is_taken(correlation, &requester, is_by_reply_to);
+        if *correlation == NO_CORRELATION || is_future_id || is_taken {
             *correlation = unique.to_wire();
         }
         let record = table.add([id, *correlation], requester, is_by_reply_to, expires);

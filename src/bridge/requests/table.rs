@@ -24,8 +24,10 @@ pub(super) struct Forgotten {
 pub(super) struct RequestTable {
     limits: Limits,
     records: BTreeMap<u64, RequestRecord>,
-    /// Requests share a key only if the same reply suits them all.
+    /// Requests share a key only if the same reply suits them all, or if they are replies to one request from Windows.
     by_key: BTreeSet<(CorrelationKey, u64)>,
+    /// The keys that requests with different addresses have shared, until the last of them is gone.
+    ambiguous: BTreeSet<CorrelationKey>,
     by_expiry: BTreeSet<(u64, u64)>,
     unanswered: BTreeSet<u64>,
     /// In the order of their first replies. May list records that have expired since.
@@ -43,6 +45,7 @@ impl RequestTable {
             limits,
             records: BTreeMap::new(),
             by_key: BTreeSet::new(),
+            ambiguous: BTreeSet::new(),
             by_expiry: BTreeSet::new(),
             unanswered: BTreeSet::new(),
             answered: VecDeque::new(),
@@ -63,6 +66,9 @@ impl RequestTable {
     /// requests count, because a service may reply again.
     pub(super) fn is_taken(&self, key: &CorrelationKey, requester: &Requester, is_by_reply_to: bool) -> bool {
         self.find(key).is_some_and(|record| {
+            if is_by_reply_to && self.is_ambiguous(key) {
+                return true;
+            }
             let other = &record.requester;
             match (record.is_by_reply_to, is_by_reply_to) {
                 (true, true) => other != requester,
@@ -96,9 +102,7 @@ impl RequestTable {
 
     /// Returns whether the requests with this key may have different addresses.
     pub(super) fn is_ambiguous(&self, key: &CorrelationKey) -> bool {
-        let mut records = self.with_key(key);
-        let latest_two = records.next().zip(records.next());
-        latest_two.is_some_and(|(latest, earlier)| !earlier.is_by_reply_to || earlier.requester != latest.requester)
+        self.ambiguous.contains(key)
     }
 
     fn with_key(&self, key: &CorrelationKey) -> impl Iterator<Item = &RequestRecord> {
@@ -142,6 +146,12 @@ impl RequestTable {
     fn insert(&mut self, record: RequestRecord) {
         let number = record.number;
         self.next_number = self.next_number.max(number.saturating_add(1));
+        for key in record.keys {
+            let differs = |other: &RequestRecord| !other.is_by_reply_to || other.requester != record.requester;
+            if self.find(&key).is_some_and(differs) {
+                self.ambiguous.insert(key);
+            }
+        }
         self.by_key.extend(record.keys.map(|key| (key, number)));
         self.by_expiry.insert((record.expires, number));
         if record.is_answered {
@@ -179,6 +189,9 @@ impl RequestTable {
         self.unanswered.remove(&number);
         for key in record.keys {
             self.by_key.remove(&(key, number));
+            if self.find(&key).is_none() {
+                self.ambiguous.remove(&key);
+            }
         }
     }
 }

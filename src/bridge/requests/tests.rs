@@ -74,7 +74,7 @@ proptest! {
                 ..Requester::new(Some(&request.client.to_string()), text.as_deref()).unwrap()
             };
             let expires = u64::from(now) + request.lifetime;
-            let mut pending = requests.add(&mut outgoing, requester.clone(), unique, request.is_by_reply_to, expires);
+            let mut pending = requests.add(&mut outgoing, requester.clone(), unique, (request.is_by_reply_to, false), expires);
             if !request.is_withdrawn {
                 pending.commit();
                 sent.push((request, requester, outgoing, expires));

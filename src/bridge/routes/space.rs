@@ -64,11 +64,10 @@ impl RouteEntry {
         let set_aside = store.sub_queue_depth(self.queue).bytes;
         if set_aside > 0 && set_aside + needed.unwrap_or(1) > from.quota {
             let fate = if from.on_quota == OnQuota::Refuse { "are refused" } else { "stay on Windows" };
-            let fullest = store.fullest_sub_queue(self.queue).unwrap_or_default();
             let (cause, effect) = ("set-aside messages fill from.quota", format!("new messages {fate}"));
             let remedy = format!(
                 "raise the quota, or export and purge them, or remove their cause and run: {}",
-                services.replay.of(&fullest)
+                services.replay.of(Some(&self.config.name), &self.queue_name)
             );
             let fault = Fault::new(FaultKind::Other, cause, &remedy)
                 .because(format!("{cause} ({} bytes), so {effect}; {remedy}", from.quota));

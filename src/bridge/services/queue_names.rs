@@ -20,3 +20,18 @@ pub(crate) const PREFIX: &str = "outgoing:";
 pub(crate) const FINAL_PREFIX: &str = "sent:";
 /// The prefix of the origin of a message that comes from a route to MSMQ and not from a queue.
 pub(crate) const ROUTE_PREFIX: &str = "route:";
+/// What commands call the messages of all sub-queues and dead-letter queues together.
+pub(crate) const FAILED: &str = "failed";
+
+/// The queues of failed messages that all routes share.
+const SHARED: [&str; 5] = [REFUSED, UNSENDABLE, UNREADABLE, DEAD_LETTERS, TRANSACTIONAL_DEAD_LETTERS];
+
+/// Returns the name of a queue without `system$;`, which a shell would interpret, if commands accept it so.
+pub(crate) fn short_name(queue: &str) -> &str {
+    queue.strip_prefix("system$;").filter(|_| SHARED.contains(&queue)).unwrap_or(queue)
+}
+
+/// Returns the queue that has this [`short_name`].
+pub(crate) fn system_queue(short: &str) -> Option<&'static str> {
+    SHARED.into_iter().find(|queue| short_name(queue).eq_ignore_ascii_case(short))
+}

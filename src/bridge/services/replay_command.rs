@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use super::queue_names::{FAILED, short_name, system_queue};
 use crate::telemetry::text::shell_quoted;
 
 /// The file that commands use without `--config`.
@@ -23,8 +24,19 @@ impl ReplayCommand {
         Self { config: config.unwrap_or_default().into() }
     }
 
-    pub(crate) fn of(&self, queue: &str) -> String {
-        format!("mqbridge queue replay {}{}", shell_quoted(queue), self.config)
+    /// Returns the command for the failed messages of a route, or without one for those of the queue.
+    pub(crate) fn of(&self, route: Option<&str>, queue: &str) -> String {
+        let selection = match route {
+            // These words have their own meaning.
+            Some(route)
+                if route.eq_ignore_ascii_case(FAILED) || system_queue(route).is_some() || route.starts_with('-') =>
+            {
+                format!("{FAILED} --where route={route}")
+            }
+            Some(route) => route.to_owned(),
+            None => shell_quoted(short_name(queue)),
+        };
+        format!("mqbridge queue replay {selection}{}", self.config)
     }
 }
 
@@ -33,9 +45,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_command_names_the_route_unless_its_name_means_something_else() {
+        let command = |route| ReplayCommand::default().of(Some(route), "system$;refused");
+        assert_eq!(command("orders"), "mqbridge queue replay orders");
+        assert_eq!(command("deadletter"), "mqbridge queue replay failed --where route=deadletter");
+    }
+
+    #[test]
     fn the_command_names_every_configuration_but_the_default() {
-        let command = |file, queue| ReplayCommand::new(Some(Path::new(file))).of(queue);
-        assert_eq!(command(SYSTEM_FILE, "system$;refused"), "mqbridge queue replay 'system$;refused'");
+        let command = |file, queue| ReplayCommand::new(Some(Path::new(file))).of(None, queue);
+        assert_eq!(command(SYSTEM_FILE, "system$;refused"), "mqbridge queue replay refused");
         assert_eq!(command("/srv/a.toml", "orders"), "mqbridge queue replay orders --config /srv/a.toml");
         assert_eq!(
             command("/srv/my site/a.toml", r"private$\it's;failed"),

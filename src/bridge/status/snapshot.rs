@@ -1,7 +1,7 @@
 //! A snapshot of the state of a running bridge. It is the source of the figures in `/metrics`, `mqbridge status` and
 //! the status page.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use connector_api::Status;
 
@@ -415,7 +415,12 @@ fn queue_figures(active_routes: &ActiveRoutes, stored: &[QueueStatus]) -> Vec<Qu
     let mut rows: BTreeMap<_, _> = destinations.chain(together).map(|name| row(name, None)).collect();
     let quotas: BTreeMap<_, _> =
         active_routes.routes.entries().iter().map(|route| (route.path(), route.config.from.quota)).collect();
-    for queue in stored {
+    let removed: BTreeSet<_> = stored.iter().filter(|queue| queue.has_no_route()).map(|queue| &*queue.name).collect();
+    // The store keeps the empty queues of a removed route until the next start.
+    let is_gone = |queue: &QueueStatus| {
+        queue.messages == 0 && queue.name.split(';').next().is_some_and(|whole| removed.contains(whole))
+    };
+    for queue in stored.iter().filter(|queue| !is_gone(queue)) {
         let mut identity = queue.name.to_lowercase();
         if queue.kind == QueueKind::Sent.word() {
             identity = format!("{FINAL_PREFIX}{OTHERS}");

@@ -4,6 +4,8 @@ use connector_api::{Headers, IncomingMessage, Value};
 
 use super::signed_headers::text;
 use crate::bridge::services::stored_packet::PulledMessage;
+use crate::config::machines::split_origin;
+use crate::mqqb::wire::{QueuePath, SystemQueue};
 
 const PULLED_FROM: &str = "msmq-pulled-from";
 
@@ -18,4 +20,10 @@ pub(in crate::bridge) fn add_pulled_headers(pulled: &PulledMessage, headers: &mu
 /// Returns the machine and queue that a delivery was once pulled from.
 pub(in crate::bridge) fn pulled_from(incoming: &IncomingMessage) -> Option<&str> {
     text(&incoming.headers, PULLED_FROM)
+}
+
+/// Returns whether a delivery was pulled from a dead-letter queue. Its class is then the reason for its failure.
+pub(super) fn is_pulled_dead_letter(incoming: &IncomingMessage) -> bool {
+    let queue = pulled_from(incoming).and_then(split_origin).map(|(_, queue)| queue);
+    matches!(queue, Some(QueuePath::System(SystemQueue::DeadLetter | SystemQueue::TransactionalDeadLetter)))
 }

@@ -237,6 +237,10 @@ fn translate(
         u16::try_from(integer(headers, "msmq-class")?.unwrap_or(0))
             .map_err(|_| Unsendable::Header { name: "msmq-class", what: "beyond 65535" })?,
     );
+    // With a negative class, Windows would take a returned dead letter for an acknowledgment.
+    if properties.class.is_negative() && super::pulled::is_pulled_dead_letter(incoming) {
+        properties.class = MessageClass::NORMAL;
+    }
     properties.correlation_id = correlation_id(incoming);
     properties.extension = extension(incoming, route)?;
     properties.app_specific = integer(headers, "msmq-app-specific")?.unwrap_or(0);

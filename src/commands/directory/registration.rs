@@ -31,7 +31,8 @@ pub struct ObjectArgs {
     /// The base DN of the domain. By default the configured one
     #[arg(long, value_name = "DN")]
     pub base_dn: Option<String>,
-    /// Register a foreign computer, for transparent routes. Senders reach it through a connector server. Needs --key-file
+    /// The queue manager is a foreign computer, as for transparent routes, which senders reach through a connector server.
+    /// Needs --key-file
     #[arg(long)]
     pub foreign: bool,
     /// The public key of the program that decrypts messages from transparent routes, PEM or PUBLICKEYBLOB, instead of

@@ -22,6 +22,8 @@ use crate::admin::socket::MAX_LINE;
 
 const FORMAT: &str = "mqbridge queue export";
 pub(super) const VERSION: u32 = 1;
+/// A file of another kind is refused after this many bytes, although a record may be far longer.
+const MAX_HEADER: u64 = 1 << 20;
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
 /// The header line of an export file.
@@ -138,7 +140,7 @@ pub(super) fn check(path: &Path) -> Result<VerifiedExport, ImportFileError> {
     let mut file = BufReader::new(file);
     let mut hash = Sha256::new();
     let mut line = Vec::new();
-    if !next(&mut file, &mut line)? {
+    if !next(&mut file.by_ref().take(MAX_HEADER), &mut line)? {
         return Err(ImportFileError::UnknownFormat);
     }
     let head: ExportHeader = serde_json::from_slice(&line).map_err(|_| ImportFileError::UnknownFormat)?;

@@ -31,7 +31,8 @@ pub(in crate::commands) struct RemotePeekArgs {
 impl RemotePeekArgs {
     /// Adds the flags to the command `queue`, whose released arguments have no fields for them.
     pub(in crate::commands) fn augment(queue: Command) -> Command {
-        let remote = Arg::new(REMOTE).long(REMOTE).action(ArgAction::SetTrue).conflicts_with("limit").help(
+        let remote = Arg::new(REMOTE).long(REMOTE).action(ArgAction::SetTrue).requires("queue");
+        let remote = remote.conflicts_with_all(["limit", "conditions", "save_body"]).help(
             "QUEUE is a pulling route: show the first message of its queue on Windows, and leave it there. Needs no \
              running bridge. With a suffix, as in 'orders;journal', it shows that queue's journal or sub-queue",
         );

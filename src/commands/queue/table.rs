@@ -27,7 +27,11 @@ pub(super) fn list(queues: &[QueueStatus]) -> String {
 impl PeekedMessage {
     /// Formats a peeked message. An undecodable packet is written as a hex dump that `mqbridge decode` can read.
     pub(super) fn to_text(&self) -> String {
-        let mut out = row(&self.row);
+        let mut out = row(&self.row, self.stored_id.as_ref());
+        if let Some(queue) = &self.queue {
+            let route = self.route.as_ref().map_or_else(|| "no route".to_owned(), |route| format!("route {route}"));
+            let _ = write_escaped!(out, "    {route}, kept in {queue}");
+        }
         if let Some(origin) = &self.pulled_from {
             let arrived = self.arrived_at.as_deref().unwrap_or("-");
             let _ = write_escaped!(out, "    pulled from {origin}, where it arrived at {arrived}");
@@ -70,11 +74,12 @@ fn body(body: &ReadableBody) -> String {
     out
 }
 
-fn row(row: &PeekRow) -> String {
+fn row(row: &PeekRow, stored_id: Option<&String>) -> String {
     let shown = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
     let mut out = String::new();
     let label = row.label.as_deref().unwrap_or_default();
-    let (id, delivery, sent) = (shown(&row.message_id), shown(&row.delivery), shown(&row.sent_at));
+    let (id, delivery, sent) =
+        (shown(&row.message_id.as_ref().or(stored_id).cloned()), shown(&row.delivery), shown(&row.sent_at));
     let _ = write_escaped!(out, "{id:<48}  {sent:<20}  {delivery:<13}  {:>9} bytes  {label:?}", row.bytes);
     if row.class.is_some() || row.reason.is_some() {
         let from = row.origin.as_ref().map(|origin| format!(" from {origin}")).unwrap_or_default();
@@ -118,7 +123,7 @@ mod tests {
             origin: Some("\u{202e}queue".to_owned()),
             ..PeekRow::default()
         };
-        let text = row(&message);
+        let text = row(&message, None);
         assert_eq!(text.lines().count(), 2, "{text}");
         assert!(!text.contains(['\u{1b}', '\u{202e}']), "{text}");
     }

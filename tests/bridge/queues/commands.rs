@@ -6,25 +6,28 @@ use serde_json::Value;
 use test_support::process::{self, NO_BROKER, mqbridge, route, until};
 use test_support::setup::Setup;
 
-struct QueueCommandFixture {
-    process: process::BridgeProcess,
-    setup: Setup,
+pub(super) struct QueueCommandFixture {
+    pub(super) process: process::BridgeProcess,
+    pub(super) setup: Setup,
 }
 
 impl QueueCommandFixture {
     fn start() -> Self {
-        let setup = Setup::with_broker(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]);
+        Self::of(Setup::with_broker(NO_BROKER, "", &[("orders", &route("orders", "x", "x", "", ""))]))
+    }
+
+    pub(super) fn of(setup: Setup) -> Self {
         let bridge = Self { process: setup.spawn(), setup };
         until("the bridge answers", || bridge.run(&["queue", "list"]).0 == 0);
         bridge
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.setup.path().join(name)
     }
 
     /// Runs a command. Returns its exit code, standard output and standard error.
-    fn run(&self, arguments: &[&str]) -> (i32, String, String) {
+    pub(super) fn run(&self, arguments: &[&str]) -> (i32, String, String) {
         let mut command = mqbridge(arguments);
         if arguments[0] != "send" {
             command.arg("--config").arg(self.path("mqbridge.toml"));
@@ -35,17 +38,17 @@ impl QueueCommandFixture {
     }
 
     /// Runs a command that must succeed, and returns its standard output.
-    fn ok(&self, arguments: &[&str]) -> String {
+    pub(super) fn ok(&self, arguments: &[&str]) -> String {
         let (code, out, errors) = self.run(arguments);
         assert_eq!(code, 0, "{arguments:?}: {out}{errors}");
         out
     }
 
-    fn json(&self, arguments: &[&str]) -> Value {
+    pub(super) fn json(&self, arguments: &[&str]) -> Value {
         serde_json::from_str(&self.ok(arguments)).unwrap()
     }
 
-    fn depth(&self, queue: &str) -> u64 {
+    pub(super) fn depth(&self, queue: &str) -> u64 {
         let queues = self.json(&["queue", "list", "--json"]);
         let found = queues.as_array().unwrap().iter().find(|found| found["name"] == queue);
         found.map_or(0, |found| found["messages"].as_u64().unwrap())
@@ -104,7 +107,7 @@ fn queue_commands_list_move_export_purge_and_import() {
     assert!(shown.contains(&format!("from {ORDERS} at {set_aside}: moved by an operator\n")), "{shown}");
     let status = bridge.json(&["status", "--json"]);
     assert_eq!(status["routes"][0]["set_aside_messages"], 2);
-    assert!(bridge.ok(&["status"]).contains("2 set aside"));
+    assert!(bridge.ok(&["status"]).contains("300 waiting + 2 kept"));
 
     let file = bridge.path("orders.jsonl");
     let file = file.to_str().unwrap();

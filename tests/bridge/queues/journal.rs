@@ -1,7 +1,9 @@
 //! Journal copies of forwarded messages.
 
 use connector_api::memory::PublishResponse;
-use test_support::orders_route::{ORDERS, arrived, between, marked, message, orders, send, treat};
+use mqbridge::mqqb::wire::MessageClass;
+use test_support::machine::FakeQueueManager;
+use test_support::orders_route::{ORDERS, arrived, asking, between, classes, marked, message, orders, send, treat};
 use test_support::setup::Setup;
 
 use super::{eventually, until};
@@ -30,6 +32,28 @@ async fn confirmed_messages_are_journaled_and_can_be_replayed() {
     running.wait_for_depth(JOURNAL, 100).await;
     let refused = running.shift(ORDERS, JOURNAL, &[]).await.unwrap_err().to_string();
     assert!(refused.contains("holds only copies of forwarded messages"), "{refused}");
+    running.bridge.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_expired_copy_stays_in_the_journal_and_its_sender_hears_nothing() {
+    let mut machine = FakeQueueManager::new("admin");
+    machine.switch_on().await;
+    let setup = Setup::new("", &[orders("journal = true", "")]);
+    setup.know(&[&machine]);
+    let running = setup.start().await;
+    let mut for_a_day = asking(&machine, 1);
+    for_a_day.user.time_to_be_received = 86_400;
+    send(&running, [for_a_day, message(2)]).await;
+    running.wait_for_depth(JOURNAL, 2).await;
+    setup.set_forward(2 * 86_400);
+    let tally = running.shift(JOURNAL, ORDERS, &[]).await.unwrap();
+    assert_eq!((tally.messages, tally.unfit), (1, 1));
+    assert!(tally.unfit_reason.unwrap().contains("from.ignore_expiry"));
+    until("the other arrives again", || arrived(&setup) == [1, 2, 2]).await;
+    running.wait_for_depth(JOURNAL, 2).await;
+    assert_eq!(running.depth("system$;deadletter"), 0);
+    assert!(!classes(&machine).contains(&MessageClass::NACK_RECEIVE_TIMEOUT));
     running.bridge.stop().await.unwrap();
 }
 

@@ -7,6 +7,7 @@ mod conservation;
 mod control_characters;
 mod expiry;
 mod explain;
+mod failed;
 mod journal;
 mod moving;
 mod quotas;

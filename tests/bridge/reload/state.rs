@@ -40,6 +40,24 @@ async fn messages_of_a_removed_route_wait_for_its_successor() {
     running.bridge.stop().await.unwrap();
 }
 
+#[tokio::test]
+async fn the_metrics_of_a_removed_route_end_once_its_queues_are_empty() {
+    let setup = ReloadRig::new("");
+    setup.route("orders", "orders", "journal = true", "");
+    setup.route("other", "other", "", "");
+    setup.system.disconnect("the test says so");
+    let mut running = setup.start().await;
+    send(&mut sender::connect(running.address).await.unwrap(), "other", 1..=1).await;
+    setup.remove("orders");
+    setup.remove("other");
+    setup.route("last", "last", "", "");
+    running.reload(&setup).await.unwrap();
+    let queues = running.bridge.view().figures().queues.into_iter().map(|queue| queue.name);
+    let queues: Vec<_> = queues.filter(|name| name.starts_with("private$")).collect();
+    assert_eq!(queues, [r"private$\last", r"private$\other"]);
+    running.bridge.stop().await.unwrap();
+}
+
 /// Messages that are waiting in the old queue stay there.
 #[tokio::test]
 async fn a_route_that_moves_to_another_queue_is_removed_and_added() {

@@ -371,6 +371,48 @@ async fn a_jms_responder_reaches_the_requester_on_msmq() {
 }
 
 #[tokio::test]
+async fn every_reply_to_windows_keeps_the_id_of_its_request() {
+    let (mut service, bridge) = Service::start("twice", "", &[REPLIES]).await;
+    let id = format!(r"{UUID}\1");
+    let jms = format!("ID:{id}");
+    let repliers = [("first", &id), ("first", &jms), ("second", &id), ("second", &id)];
+    for (replier, spelling) in repliers {
+        let sent = service.call(request(replier, Some(spelling))).await;
+        assert_eq!(MessageId::from_wire(sent.properties.correlation_id).to_string(), id, "{replier} {spelling}");
+        // Windows can answer each reply by its own id.
+        let answer = service.reply(&bridge, "replies", sent.id().to_wire()).await;
+        assert_eq!(addressed(&answer), (replier, Some(spelling.as_str())));
+    }
+    // The shared id does not say which replier is meant, so none gets the message.
+    let ambiguous = service.reply_in("replies", id.parse::<MessageId>().unwrap().to_wire());
+    service.send(&bridge, ambiguous).await;
+    bridge.wait_for_depth(r"private$\replies;failed", 1).await;
+    bridge.crash().await;
+}
+
+#[tokio::test]
+async fn two_services_answer_one_request_through_a_reply_to_route() {
+    let mut machine = FakeQueueManager::new("asker");
+    machine.switch_on().await;
+    let back =
+        "[from]\nqueue = 'private$\\replies'\n[to]\nconnector = 'memory'\nexchange = ''\nrouting_key = '{reply_to}'";
+    let setup = Setup::new("", &[("answers", route("{reply_to}", "", "")), ("replies", back.to_owned())]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
+    // A service may copy the request's id or its correlation id.
+    let ids = [format!(r"{UUID}\1"), format!(r"{UUID}\0")];
+    for (id, service) in ids.iter().flat_map(|id| [(id, "stock"), (id, "prices")]) {
+        let mut reply = request(service, Some(id));
+        reply.headers.set("msmq-response-queue", Value::Text(machine.queue("answers")));
+        setup.system.put("out", reply);
+    }
+    let arrived = machine.wait_for(4).await;
+    let arrived = arrived.iter().map(|reply| MessageId::from_wire(reply.properties.correlation_id).to_string());
+    assert_eq!(arrived.collect::<Vec<_>>(), [0, 0, 1, 1].map(|index| ids[index].clone()));
+    bridge.crash().await;
+}
+
+#[tokio::test]
 async fn a_full_reply_queue_does_not_block_other_clients() {
     let (mut service, bridge) = Service::start("full", "", &[REPLIES]).await;
     service

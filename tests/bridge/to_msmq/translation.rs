@@ -246,3 +246,21 @@ async fn a_delivery_that_names_a_list_of_queues_is_not_sent() {
         bridge.bridge.stop().await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_pulled_dead_letter_returns_as_an_ordinary_message_and_an_acknowledgment_stays_one() {
+    const NACK_RECEIVE_TIMEOUT: u16 = 0xC002;
+    let mut machine = FakeQueueManager::new("returns");
+    machine.switch_on().await;
+    let setup = Setup::new("", &[("back", route(&machine.queue("orders"), "", ""))]);
+    setup.know(&[&machine]);
+    let bridge = setup.start().await;
+    let origins = [r"win01\system$;deadletter", r"win01\SYSTEM$;DEADXACT", r"win01\private$\acks"];
+    for origin in origins.map(|origin| Value::Text(origin.to_owned())).into_iter().chain([Value::Null]) {
+        let class = Value::Int(NACK_RECEIVE_TIMEOUT.into());
+        setup.system.put("out", with_headers([("msmq-class", class), ("msmq-pulled-from", origin)]));
+    }
+    let classes: Vec<_> = machine.wait_for(4).await.iter().map(|message| message.properties.class.0).collect();
+    assert_eq!(classes, [0, 0, NACK_RECEIVE_TIMEOUT, NACK_RECEIVE_TIMEOUT]);
+    bridge.crash().await;
+}

@@ -120,6 +120,9 @@ fn the_page_and_the_command_show_the_same_problems() {
     browser.open(&format!("http://{}/", running.http), DESKTOP).unwrap();
     wait(&mut browser, "document.querySelectorAll('#attention li').length === 3");
     let page = browser.evaluate("[...document.querySelectorAll('#attention li')].map(it => it.innerText).join('\\n')");
+    // The refused message and the dead letter count once, under one name.
+    let figures = browser.evaluate("document.getElementById('figures').textContent").unwrap().to_string();
+    assert!(figures.contains("Failed messages▲ 2") && !figures.contains("Dead letters"), "{figures}");
 
     let output = mqbridge(&["status", "--config", running.setup.config().to_str().unwrap()]).output().unwrap();
     let output = String::from_utf8(output.stdout).unwrap();
@@ -131,14 +134,14 @@ fn the_page_and_the_command_show_the_same_problems() {
         before.to_owned() + rest.split_once(" ago").unwrap().1
     };
     let config = running.setup.config();
-    let replay = |queue: &str| format!("mqbridge queue replay '{queue}' --config {}", config.display());
+    let replay = |queue: &str| format!("mqbridge queue replay {queue} --config {}", config.display());
     let expected = [
         "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 refused, kept for replay → add a \
          route, or correct the sender's queue name",
-        "1 refused message kept → fix their cause, then run mqbridge queue replay; a purge deletes them for good",
-        &replay("system$;refused"),
-        "1 dead letter → replay or purge the messages",
-        &replay("system$;deadletter"),
+        "1 refused message kept → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
+        &replay("refused"),
+        "1 dead letter → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
+        &replay("deadletter"),
     ]
     .join("\n");
     assert_eq!(without_age(page.unwrap().as_str().unwrap()), expected);

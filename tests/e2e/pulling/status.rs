@@ -33,7 +33,7 @@ fn observe(pull: &PullSetup, state: &str, is_ready: bool) -> (Value, String) {
     assert_contains(&metrics, &[&format!("mqbridge_route_ready{{route=\"orders\"}} {}\n", u8::from(is_ready))]);
 
     let text = pull.command(&["status"]);
-    assert_contains(&text, &["\nqueues on Windows\n", &format!("  {:<20} {state:<11} {ORIGIN}: ", "orders")]);
+    assert_contains(&text, &[&format!("{ORIGIN} -> rabbit: "), &format!("; on Windows {state}, ")]);
     (status, text)
 }
 
@@ -60,7 +60,7 @@ fn a_route_is_shown_as_standby_pulling_and_paused() {
     assert_eq!(application.ordinals(3), [1, 2, 3]);
     wait_until_empty(&windows);
     let (status, text) = observe(&pull, "pulling", true);
-    assert_contains(&text, &["4 pulled, 0 given back, 1 repeated; the last had waited "]);
+    assert_contains(&text, &["0 given back, 1 repeated, the last had waited "]);
     let age = status["pulls"][0]["last_age_s"].as_u64().unwrap();
     assert!(age > 0, "the standby has waited for its next attempt");
     assert_contains(

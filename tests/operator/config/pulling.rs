@@ -287,6 +287,33 @@ fn a_bare_config_cannot_carry_a_pulling_route() {
 }
 
 #[test]
+fn a_response_queue_that_leads_to_another_virtual_host_is_a_warning() {
+    let with = |virtual_host: &str, machine: &str, response_queue: &str| {
+        let other =
+            format!("[connectors.other]\ntype = 'amqp091'\nuris = ['amqp://guest:guest@127.0.0.1/{virtual_host}']");
+        let to = "[to]\nconnector = 'other'\nexchange = ''\nrouting_key = '{reply_to}'";
+        let calls = "[from]\nconnector = 'rabbit'\nqueue = 'calls'\n[to]\nqueue = 'DIRECT=OS:win01\\q'";
+        ConfigFiles::new(&format!("{MAIN}{other}\n[machines.win01]\n{LOGIN}\n"))
+            .with("routes/replies.toml", &format!("[from]\n{machine}\nqueue = 'private$\\replies'\n{to}"))
+            .with("routes/calls.toml", &format!("{calls}\nresponse_queue = '{response_queue}'"))
+    };
+    for (machine, queue) in [("", r"private$\replies"), ("machine = 'win01'", r"win01\private$\replies")] {
+        let warnings = |virtual_host| {
+            let warnings = load(&with(virtual_host, machine, queue)).unwrap().warnings.clone();
+            warnings
+                .iter()
+                .map(ToString::to_string)
+                .filter(|text| text.contains("to.response_queue"))
+                .collect::<Vec<_>>()
+        };
+        assert!(
+            matches!(&warnings("sales")[..], [only] if only.contains("calls.toml") && only.contains("virtual host"))
+        );
+        assert_eq!(warnings("%2f"), NOTHING);
+    }
+}
+
+#[test]
 fn a_pulled_queue_can_be_a_response_queue() {
     let with = |name: &str| {
         let calls = format!(

@@ -9,7 +9,7 @@ use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::bridge::requests::PendingRequest;
 use crate::bridge::translate::{ReplyAddress, frameworks, is_signed};
 use crate::config::reply_to::names_exchange_or_topic;
-use crate::config::{Protection, ResponseQueue};
+use crate::config::{Destination, Protection, ResponseQueue};
 use crate::mqqb::wire::{FormatName, MessageId, QueueField, UserMessage};
 use crate::store::Requester;
 
@@ -166,7 +166,11 @@ impl ConsumerTask {
             requester = requester.with_id_type(name);
         }
         let expires = self.services.clock.unix_now().saturating_add(self.route.replies().timeout.as_secs());
-        Ok(Some(self.requests.add(message, requester, unique, is_by_reply_to, expires)))
+        // A reply goes to a response queue, or has the id of another queue manager's message. A GUID has no ordinal.
+        let request = MessageId::from_wire(message.properties.correlation_id);
+        let is_reply = self.route.config.to.queue == Destination::ReplyTo
+            || request.ordinal != 0 && request.source != unique.source;
+        Ok(Some(self.requests.add(message, requester, unique, (is_by_reply_to, is_reply), expires)))
     }
 
     /// Warns of the reply address or correlation id of a delivery that `message` does not carry.

@@ -118,7 +118,7 @@ impl ConsumerTask {
         services.counters.refusal_causes.note(&config.name, &cause, None, fate);
         services.counters.rejected(&config.name, word, class);
         let kept_in = (!matches!(copy, CopyOutcome::NotStored(_))).then_some(UNSENDABLE);
-        let replay = kept_in.map(|queue| services.replay.of(queue));
+        let replay = kept_in.map(|queue| services.replay.of(Some(&config.name), queue));
         // Left out for the default exchange.
         let exchange = Some(incoming.address.exchange.as_str()).filter(|exchange| !exchange.is_empty());
         tracing::warn!(

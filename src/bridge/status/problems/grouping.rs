@@ -1,6 +1,6 @@
 //! Makes one problem of all symptoms of one cause.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
@@ -18,7 +18,7 @@ use crate::mqqb::Moment;
 use crate::telemetry::ReloadFailure;
 use crate::telemetry::text::{counted, span, without_numbers};
 
-/// The most replay commands that one problem shows. `mqbridge queue list` has all queues.
+/// The most replay commands that one problem shows. `mqbridge queue failed` has all routes.
 const MAX_COMMANDS: usize = 10;
 
 /// When a destination that reports its failure counts as stalled. The alert `MqbridgeDestinationStalled` has the same
@@ -229,7 +229,7 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
     let mut replay = Vec::new();
     if *is_former {
         "its route now has another to.queue; replay the messages to send them there".clone_into(&mut remedy);
-        replay.extend(seen.replay.as_ref().map(|command| command.of(&queue.queue)));
+        replay.extend(seen.replay.get(&queue.queue).cloned());
     } else if queue.reason.is_some() {
         remedy.push_str("; if the machine is gone for good, purge its outgoing queues");
     }
@@ -312,22 +312,17 @@ fn kept(kind: &str, seen: &Observations) -> Option<Problem> {
     let queues = seen.queues.iter().filter(|queue| kept_as(queue) == Some(kind));
     let total =
         Some(queues.clone().fold(0, |sum, queue| queue.messages.saturating_add(sum))).filter(|total| *total > 0)?;
-    let (cause, effect, remedy) = match kind {
-        "refused-kept" => (
-            "refused messages wait for an operator",
-            format!("{} kept", counted(total, "refused message")),
-            "fix their cause, then run mqbridge queue replay; a purge deletes them for good",
-        ),
-        "set-aside" => (
-            "messages could not be forwarded",
-            format!("{} set aside", counted(total, "message")),
-            "mqbridge queue peek shows why; remove the cause, then replay the messages",
-        ),
-        _ => ("messages could not be delivered", counted(total, "dead letter"), "replay or purge the messages"),
+    let (cause, effect) = match kind {
+        "refused-kept" => {
+            ("refused messages wait for an operator", format!("{} kept", counted(total, "refused message")))
+        }
+        "set-aside" => ("messages could not be forwarded", format!("{} set aside", counted(total, "message"))),
+        _ => ("messages could not be delivered", counted(total, "dead letter")),
     };
-    let commands = queues.take(MAX_COMMANDS).filter_map(|queue| Some(seen.replay.as_ref()?.of(&queue.name)));
+    let remedy = "mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good";
+    let commands: BTreeSet<_> = queues.filter_map(|queue| seen.replay.get(&queue.name)).collect();
     Some(Problem {
-        replay: commands.collect(),
+        replay: commands.into_iter().take(MAX_COMMANDS).cloned().collect(),
         ..Problem::new(kind, cause, &effect, remedy).worded(&effect).counting(total)
     })
 }

@@ -28,7 +28,6 @@ use super::report::StatusReport;
 use super::sharing::SharedRoutes;
 pub(crate) use crate::bridge::routes::redaction::Audience;
 use crate::bridge::services::balance::RouteBalance;
-use crate::bridge::services::replay_command::ReplayCommand;
 use crate::config::problem::Escaped;
 use crate::mqqb::Moment;
 
@@ -141,8 +140,11 @@ impl BridgeView {
         grouping::problems(&self.observe(audience))
     }
 
-    pub(crate) fn replay_command(&self) -> &ReplayCommand {
-        &self.internal.services.replay
+    /// Returns the command that replays the messages of a queue. For a sub-queue, it names the route.
+    pub(crate) fn replay_command(&self, queue: &str) -> String {
+        let active = self.active_routes.now();
+        let route = queue.split_once(';').and_then(|(whole, _)| active.routes.of_path(whole));
+        self.internal.services.replay.of(route.map(|route| route.config.name.as_str()), queue)
     }
 
     /// Returns the kinds of refusal that occurred in the last hour, latest first.

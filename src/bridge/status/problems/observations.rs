@@ -14,7 +14,6 @@ use crate::bridge::queues::outgoing::stall::Stall;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::services::queue_names::PREFIX;
-use crate::bridge::services::replay_command::ReplayCommand;
 use crate::bridge::status::BridgeView;
 use crate::bridge::status::brokers::BrokerReview;
 use crate::bridge::status::report::{ConnectorStatus, DirectoryStatus, QueueStatus};
@@ -52,7 +51,8 @@ pub(super) struct Observations {
     pub(super) refusals: Vec<RefusalGroup>,
     /// The queues that have messages.
     pub(super) queues: Vec<QueueStatus>,
-    pub(super) replay: Option<ReplayCommand>,
+    /// The commands that replay those queues, by their names.
+    pub(super) replay: BTreeMap<String, String>,
 }
 
 #[derive(Debug)]
@@ -130,6 +130,7 @@ impl BridgeView {
                 stalls.entry(Awaited::Ledger).or_default().push(route);
             }
         }
+        let queues = self.occupied_queues();
         Observations {
             now,
             audience,
@@ -151,8 +152,8 @@ impl BridgeView {
                 .and_then(|it| unreachable(&DirectoryStatus::new(it.condition(), now), it.advice())),
             reload,
             refusals: self.open_refusals(),
-            queues: self.occupied_queues(),
-            replay: Some(self.replay_command().clone()),
+            replay: queues.iter().map(|queue| (queue.name.clone(), self.replay_command(&queue.name))).collect(),
+            queues,
         }
     }
 

@@ -1,0 +1,186 @@
+//! The rules for putting a stored message into a queue. `move`, `replay` and `import` all come through here, so a
+//! forged, unauthorised or expired message reaches a route by none of them.
+
+mod chosen;
+mod configured;
+
+use std::time::Duration;
+
+use super::move_refusal::MoveRefusal;
+use super::naming::{QueueKind, ResolvedQueue};
+use super::{Condition, Filter, QueueAdmin, Selector};
+use crate::bridge::encryption::decryptor::DecryptionRequester;
+use crate::bridge::msmq_out::transmitter::IN_DOUBT;
+use crate::bridge::routes::RouteEntry;
+use crate::bridge::routes::rejection::RefusalCode;
+use crate::bridge::security_checks::diagnosis::RefusalDiagnosis;
+use crate::bridge::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
+use crate::bridge::services::kept_delivery::KeptDelivery;
+use crate::bridge::services::pulled::PulledPacket;
+use crate::bridge::services::queue_names::{REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE};
+use crate::bridge::services::stored_packet::StoredPacket;
+use crate::bridge::translate::{QueueTime, time_left};
+use crate::config::{Privacy, SecurityMode};
+use crate::mqqb::wire::UserMessage;
+use crate::store::{Requeue, StoredMessage};
+
+/// A message that an operator wants to put into another queue.
+pub(super) struct Candidate<'a> {
+    /// `None` for an import.
+    from: Option<&'a ResolvedQueue>,
+    stored: &'a StoredMessage,
+    /// `None` if it is unreadable, or a delivery from a broker.
+    pub(super) packet: Option<StoredPacket>,
+    selector: &'a Selector,
+}
+
+/// Where a replay sends one message.
+pub(super) struct Plan {
+    /// The name of the queue.
+    pub(super) to: String,
+    /// The move. A dry run may lack it, because it creates no queue.
+    pub(super) item: Option<Requeue>,
+}
+
+impl<'a> Candidate<'a> {
+    pub(super) fn new(from: Option<&'a ResolvedQueue>, stored: &'a StoredMessage, selector: &'a Selector) -> Self {
+        let mut packet = StoredPacket::read(&stored.frame).ok();
+        if let Some(StoredPacket::Pulled(pulled)) = &mut packet {
+            pulled.drop_elapsed_time_limit(stored.received_at);
+        }
+        Self { from, stored, packet, selector }
+    }
+
+    fn message(&self) -> Option<&UserMessage> {
+        self.packet.as_ref().map(StoredPacket::message)
+    }
+
+    fn is_dead_letter(&self) -> bool {
+        self.from.is_some_and(|from| from.kind == QueueKind::DeadLetter)
+    }
+
+    /// Whether it may never have passed the checks on arrival. A few classes also occur after admission, but a message
+    /// without marks loses nothing by another check.
+    fn may_be_unchecked(&self) -> bool {
+        let class = self.stored.reason.as_ref().map(|why| why.class);
+        let was_refused = self.stored.marks == 0 && RefusalCode::ALL.iter().any(|code| Some(code.class.0) == class);
+        self.from.map_or(was_refused, |from| {
+            self.is_dead_letter() && (was_refused || [REFUSED, UNREADABLE].contains(&from.name.as_str()))
+        })
+    }
+
+    /// Checks that the queue holds this kind of message.
+    fn check_kind(&self, to: &ResolvedQueue) -> Result<(), MoveRefusal> {
+        let frame = &self.stored.frame;
+        match (KeptDelivery::is_frame(frame), to.name == UNSENDABLE) {
+            (true, true) => return Ok(()),
+            (true, false) => return Err(MoveRefusal::Delivery),
+            (false, true) => return Err(MoveRefusal::NotDelivery),
+            (false, false) => {}
+        }
+        let is_transactional = self.message().map(|message| message.transaction().is_some());
+        match (to.kind, is_transactional) {
+            (QueueKind::Outgoing | QueueKind::Sent, _) if PulledPacket::is_frame(frame) => Err(MoveRefusal::Pulled),
+            // Also an unreadable one: the route checks it again.
+            (QueueKind::Route | QueueKind::SubQueue, _) if PulledPacket::is_frame(frame) => Ok(()),
+            (QueueKind::DeadLetter, None) if to.name != TRANSACTIONAL_DEAD_LETTERS => Ok(()),
+            (_, None) => Err(MoveRefusal::Unreadable),
+            (QueueKind::DeadLetter, Some(is_transactional)) => match to.name.as_str() {
+                UNREADABLE => Err(MoveRefusal::Readable),
+                REFUSED => Ok(()),
+                TRANSACTIONAL_DEAD_LETTERS => is_transactional.then_some(()).ok_or(MoveRefusal::NotTransactional),
+                _ => (!is_transactional).then_some(()).ok_or(MoveRefusal::Transactional),
+            },
+            (_, Some(_)) => Ok(()),
+        }
+    }
+}
+
+impl QueueAdmin {
+    /// Checks that a message may be put into a queue that the operator has chosen. Returns its marks there.
+    pub(super) async fn admit(&self, candidate: &Candidate<'_>, to: &ResolvedQueue) -> Result<u8, MoveRefusal> {
+        candidate.check_kind(to)?;
+        if to.kind == QueueKind::Outgoing {
+            self.check_sending(candidate)?;
+        }
+        self.check_choice(candidate, to)?;
+        let is_unchecked = candidate.may_be_unchecked();
+        let session = candidate.packet.as_ref().and_then(StoredPacket::session).filter(|_| is_unchecked);
+        match (to.kind, self.route(to), session) {
+            (QueueKind::Route, Some(route), _) => self.admit_to_route(candidate, &route, is_unchecked).await,
+            (QueueKind::SubQueue, Some(route), Some(message)) => self.check_security(message, &route).await,
+            // A route that is configured later would forward it.
+            (QueueKind::Route | QueueKind::NoRoute | QueueKind::SubQueue | QueueKind::Journal, _, Some(_)) => {
+                Err(MoveRefusal::Other(format!("it was refused, and no route of {} could check it again", to.name)))
+            }
+            _ => Ok(candidate.stored.marks),
+        }
+    }
+
+    /// Checks that a route can forward a message now. Returns its marks in the route's queue.
+    async fn admit_to_route(
+        &self,
+        candidate: &Candidate<'_>,
+        route: &RouteEntry,
+        is_unchecked: bool,
+    ) -> Result<u8, MoveRefusal> {
+        let (stored, config) = (candidate.stored, &route.config);
+        if PulledPacket::is_frame(&stored.frame) && config.mode == SecurityMode::Transparent {
+            return Err(MoveRefusal::PulledToTransparent { route: config.name.clone() });
+        }
+        if PulledPacket::is_frame(&stored.frame) && config.from.privacy == Privacy::Required {
+            return Err(MoveRefusal::PulledToPrivate { route: config.name.clone() });
+        }
+        // The forwarder checks a pulled message.
+        let marks = match &candidate.packet {
+            Some(StoredPacket::Session(message)) if is_unchecked => self.check_security(message, route).await?,
+            _ => stored.marks,
+        };
+        let waited = Duration::from_secs(self.clock.unix_now().saturating_sub(stored.received_at));
+        let stay = QueueTime { since: stored.received_at, waited };
+        match candidate.message().and_then(|message| time_left(message, route, stay)) {
+            Some(Duration::ZERO) => Err(MoveRefusal::Expired),
+            _ => Ok(marks),
+        }
+    }
+
+    /// Checks signature, sender, access and encryption as on arrival, and returns what was verified.
+    async fn check_security(&self, message: &UserMessage, route: &RouteEntry) -> Result<u8, MoveRefusal> {
+        if !SecurityChecker::is_needed(message, route) {
+            return Ok(0);
+        }
+        let (_running, mut liveness) = SessionLiveness::begin();
+        match self.checker.examine(message, route, DecryptionRequester::Route, &mut liveness).await {
+            Ok(verified) => Ok(verified.marks.to_bits()),
+            Err(NotAdmitted::Later(reason)) => Err(MoveRefusal::Other(reason)),
+            Err(NotAdmitted::Refused(rejection)) => {
+                Err(MoveRefusal::Other(RefusalDiagnosis::of(&rejection, message, Some(&route.config)).reason))
+            }
+        }
+    }
+
+    /// Checks that a message may be sent to another machine once more.
+    fn check_sending(&self, candidate: &Candidate<'_>) -> Result<(), MoveRefusal> {
+        let Some(message) = candidate.message().filter(|message| message.transaction().is_some()) else {
+            return Ok(());
+        };
+        if !candidate.is_dead_letter() {
+            return Err(MoveRefusal::MayHaveArrived);
+        }
+        // Acknowledgments go to the queue manager that a message names as its source.
+        if message.id().source != self.admission.own_guid() {
+            return Err(MoveRefusal::OtherSource);
+        }
+        let is_selected = candidate.selector.filters.iter().any(|filter| !matches!(filter, Filter::Route(_)));
+        if !is_selected && candidate.stored.reason.as_ref().is_some_and(|why| why.reason == IN_DOUBT) {
+            return Err(MoveRefusal::InDoubt);
+        }
+        Ok(())
+    }
+}
+
+impl Selector {
+    fn names_origin(&self) -> bool {
+        self.filters.iter().any(|filter| matches!(filter, Filter::Condition(Condition::Origin(_))))
+    }
+}

@@ -1,0 +1,231 @@
+//! Carries out a move or a replay. They differ only in who chooses the queue of each message.
+
+use std::collections::BTreeMap;
+
+use super::move_refusal::MoveRefusal;
+use super::naming::{QueueKind, ResolvedQueue};
+use super::planning::{Candidate, Plan};
+use super::selection::Selection;
+use super::{OperationCounts, QueueAdmin, QueueError, ReplayCounts, Selector, decode};
+use crate::bridge::deliveries::tracker::SendOutcome;
+use crate::bridge::security_checks::diagnosis::shortened;
+use crate::bridge::services::reader_lock::OperatorLockGuard;
+use crate::bridge::services::stored_packet::StoredPacket;
+use crate::mqqb::wire::MessageClass;
+use crate::store::{
+    Change, IfFull, NewMessage, Reason, Requeue, SetAside, StoreError, StoredMessage, Transfer, TransferItem,
+};
+
+/// The most destinations, and the most reasons, that are counted separately. Senders choose what is in them.
+const MAX_GROUPS: usize = 20;
+
+pub(super) struct Relocation {
+    queues: QueueAdmin,
+    selection: Selection,
+    /// The queue that the operator has chosen; `None` for a replay.
+    to: Option<ResolvedQueue>,
+    selector: Selector,
+    /// The queues that had no room. Later messages for them stay too, so that none overtakes another.
+    full: Vec<String>,
+    /// The progress, in the released forms of both commands.
+    pub(super) tally: OperationCounts,
+    pub(super) counts: ReplayCounts,
+    pub(super) expired: u64,
+}
+
+impl Relocation {
+    pub(super) fn new(
+        queues: &QueueAdmin,
+        selection: Selection,
+        to: Option<ResolvedQueue>,
+        selector: Selector,
+    ) -> Self {
+        let (full, tally, counts) = Default::default();
+        Self { queues: queues.clone(), selection, to, selector, full, tally, counts, expired: 0 }
+    }
+
+    /// Handles the next batch, and returns whether there may be more.
+    pub(super) async fn step(&mut self) -> Result<bool, QueueError> {
+        self.queues.check_not_stopping()?;
+        let (before, is_dry_run) = (self.tally.messages, self.selector.dry_run);
+        let most = self.selector.step_size(before);
+        if most == 0 {
+            return Ok(false);
+        }
+        let mut reader_lock = if is_dry_run { None } else { self.selection.lock().await? };
+        let from = self.selection.read()?;
+        (self.tally.unreadable, self.counts.unreadable) = (self.selection.unreadable, self.selection.unreadable);
+        let Some(from) = from else { return Ok(false) };
+        let mut plans = Vec::new();
+        while plans.len() < most
+            && let Some(stored) = self.selection.pop(&from)?
+        {
+            match self.plan(&from, &stored).await {
+                Ok(plan) if self.full.contains(&plan.to) => self.count_skipped(&no_room(&plan.to)),
+                Ok(plan) if is_dry_run || plan.item.is_some() => plans.push((stored, plan)),
+                Ok(_) => {}
+                Err(why) => self.count_skipped(&why),
+            }
+        }
+        if is_dry_run || plans.is_empty() {
+            plans.into_iter().for_each(|(stored, plan)| self.count_moved(&stored, plan.to));
+            return Ok(true);
+        }
+        match self.to.clone().filter(|to| !is_readmission(&from, to)) {
+            Some(to) => self.transfer(&from, &to, &plans, reader_lock.as_mut()).await?,
+            None => self.requeue(&from, plans).await?,
+        }
+        drop(reader_lock);
+        self.queues.pace(self.tally.messages - before, self.selector.rate).await;
+        Ok(self.tally.stopped.is_none())
+    }
+
+    async fn plan(&self, from: &ResolvedQueue, stored: &StoredMessage) -> Result<Plan, MoveRefusal> {
+        let (queues, candidate) = (&self.queues, Candidate::new(Some(from), stored, &self.selector));
+        let Some(to) = &self.to else { return queues.plan_replay(from, &candidate).await };
+        queues.check_move(from, to)?;
+        let (change, quota) = (Change::Marks(queues.admit(&candidate, to).await?), queues.quota(to));
+        let is_sent_again = to.kind == QueueKind::Outgoing && is_readmission(from, to) && !self.selector.dry_run;
+        let item = match candidate.packet.and_then(StoredPacket::into_session).filter(|_| is_sent_again) {
+            Some(message) => {
+                queues.outgoing.replayed((to.id, quota), stored, message.into(), false).map_err(MoveRefusal::other)?
+            }
+            None => Requeue { position: stored.position, to: to.id, quota, change },
+        };
+        Ok(Plan { to: to.name.clone(), item: Some(item) })
+    }
+
+    /// Puts messages into queues as new arrivals.
+    async fn requeue(&mut self, from: &ResolvedQueue, plans: Vec<(StoredMessage, Plan)>) -> Result<(), QueueError> {
+        let moves =
+            plans.into_iter().filter_map(|(stored, Plan { to, item })| item.map(|item| ((stored, to, item.to), item)));
+        let (originals, items): (Vec<_>, Vec<_>) = moves.unzip();
+        let results = self.queues.store.requeue_all(from.id, items, self.reason(from)).await?;
+        let mut moved = Vec::new();
+        for ((stored, name, queue), result) in originals.into_iter().zip(results) {
+            match result {
+                Ok(true) => {
+                    moved.push(stored.position);
+                    self.queues.count_requeued(from, queue, &stored);
+                    self.count_moved(&stored, name);
+                }
+                // It has been delivered, or another command has taken it.
+                Ok(false) => {}
+                Err(error) if self.to.is_some() => self.tally.stopped = Some(format!("{name}: {error}")),
+                Err(StoreError::QueueFull { .. }) => {
+                    self.count_skipped(&no_room(&name));
+                    if !self.full.contains(&name) {
+                        self.full.push(name);
+                    }
+                }
+                Err(error) => self.count_skipped(&MoveRefusal::other(error)),
+            }
+        }
+        self.queues.deliveries.removed(from.id, &moved, SendOutcome::Removed);
+        Ok(())
+    }
+
+    /// Moves messages unchanged.
+    async fn transfer(
+        &mut self,
+        from: &ResolvedQueue,
+        to: &ResolvedQueue,
+        plans: &[(StoredMessage, Plan)],
+        reader_lock: Option<&mut OperatorLockGuard>,
+    ) -> Result<(), QueueError> {
+        // Mark possible duplicates: a sent but unacknowledged message may have arrived, and a journal copy was
+        // forwarded.
+        let always = matches!(from.kind, QueueKind::Outgoing | QueueKind::Sent | QueueKind::Journal);
+        let items = plans.iter().map(|(stored, _)| {
+            let position = stored.position;
+            let published = reader_lock.as_ref().is_some_and(|reader_lock| reader_lock.published.contains(&position));
+            TransferItem { position, is_repeat: always || published, companions: self.answers(from, to, stored) }
+        });
+        let (items, reason, quota) = (items.collect(), self.reason(from), self.queues.quota(to));
+        let transfer = Transfer { from: from.id, to: to.id, items, reason, quota, if_full: IfFull::Stop };
+        let done = self.queues.store.transfer(transfer).await?;
+        if let Some(reader_lock) = reader_lock {
+            for position in &done.moved {
+                reader_lock.published.remove(position);
+            }
+        }
+        self.queues.deliveries.removed(from.id, &done.moved, SendOutcome::Removed);
+        self.queues.count_moved(from, to, done.moved.len());
+        for (stored, _) in plans.iter().filter(|(stored, _)| done.moved.binary_search(&stored.position).is_ok()) {
+            self.count_moved(stored, to.name.clone());
+        }
+        self.tally.stopped = done.stopped.map(|error| format!("{}: {error}", to.name));
+        Ok(())
+    }
+
+    fn reason(&self, from: &ResolvedQueue) -> Reason {
+        match &self.to {
+            Some(to) if to.kind.holds_failed_messages() => Reason::KeepOr(SetAside {
+                origin: from.whole().to_owned(),
+                class: MessageClass::NORMAL.0,
+                reason: "moved by an operator".to_owned(),
+                at: self.queues.clock.unix_now(),
+            }),
+            _ => Reason::None,
+        }
+    }
+
+    /// Returns the negative acknowledgments for a message that a move dead-letters.
+    fn answers(&self, from: &ResolvedQueue, to: &ResolvedQueue, stored: &StoredMessage) -> Vec<NewMessage> {
+        if to.kind != QueueKind::DeadLetter || !from.kind.owes_acknowledgments() {
+            return Vec::new();
+        }
+        let class = stored.reason.as_ref().map(|why| MessageClass(why.class));
+        let class = class.filter(|class| class.is_negative()).unwrap_or(MessageClass::NACK_Q_PURGED);
+        self.queues.answers(decode(stored).as_ref(), class)
+    }
+
+    fn count_moved(&mut self, stored: &StoredMessage, to: String) {
+        self.tally.messages += 1;
+        self.tally.bytes += stored.frame.len() as u64;
+        (self.counts.messages, self.counts.bytes) = (self.tally.messages, self.tally.bytes);
+        count(&mut self.counts.destinations, to, "other queues");
+    }
+
+    fn count_skipped(&mut self, why: &MoveRefusal) {
+        self.expired += u64::from(matches!(why, MoveRefusal::Expired));
+        let why = shortened(why.to_string());
+        self.tally.unfit += 1;
+        self.tally.unfit_reason.get_or_insert_with(|| why.clone());
+        count(&mut self.counts.skipped, why, "other reasons; select these messages with --where to see them");
+    }
+}
+
+/// Whether dead letters return to a route, or are sent to their destination again.
+fn is_readmission(from: &ResolvedQueue, to: &ResolvedQueue) -> bool {
+    from.kind == QueueKind::DeadLetter && to.kind != QueueKind::DeadLetter
+}
+
+fn no_room(queue: &str) -> MoveRefusal {
+    MoveRefusal::Other(format!("{queue} has reached its quota; replay again when it has drained, or use --rate"))
+}
+
+fn count(groups: &mut BTreeMap<String, u64>, group: String, rest: &str) {
+    let group = if groups.len() < MAX_GROUPS || groups.contains_key(&group) { group } else { rest.to_owned() };
+    *groups.entry(group).or_default() += 1;
+}
+
+impl Drop for Relocation {
+    fn drop(&mut self) {
+        let (OperationCounts { messages, bytes, unfit, .. }, queue) = (&self.tally, &self.selection.name);
+        if self.selector.dry_run || *messages == 0 {
+            return;
+        }
+        if let Some(to) = &self.to {
+            tracing::info!(
+                event = "queue_moved", queue = %queue, to = %to.name, count = *messages, bytes = *bytes,
+                "an operator moved messages"
+            );
+        } else {
+            tracing::info!(
+                event = "queue_replayed", queue = %queue, count = *messages, bytes = *bytes, skipped = *unfit,
+                "an operator replayed messages"
+            );
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Selects the messages that a queue command works on: from one queue, from all failed messages, or from those of a route.
+
+use std::collections::{HashMap, VecDeque};
+
+use super::naming::{QueueKind, ResolvedQueue};
+use super::{Condition, Filter, QueueAdmin, QueueError, STEP, decode_beginning};
+use crate::bridge::services::queue_names::{FAILED, REFUSED, UNSENDABLE, system_queue};
+use crate::bridge::services::reader_lock::OperatorLockGuard;
+use crate::store::{Reader, StoreError, StoredMessage};
+use crate::telemetry::text::shell_quoted;
+
+/// The most bytes that one step reads.
+const STEP_BYTES: usize = 4 << 20;
+/// The most origins whose routes are cached. Senders choose the origins of refused messages.
+const MAX_ORIGINS: usize = 1024;
+
+/// The options that all queue commands share.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Selector {
+    /// Only messages that pass all of these are selected.
+    pub(crate) filters: Vec<Filter>,
+    pub(crate) limit: Option<u64>,
+    /// The most messages per second.
+    pub(crate) rate: Option<u32>,
+    pub(crate) dry_run: bool,
+}
+
+impl Selector {
+    pub(crate) fn new(conditions: Vec<Condition>, limit: Option<u64>, rate: Option<u32>, dry_run: bool) -> Self {
+        Self { filters: conditions.into_iter().map(Filter::Condition).collect(), limit, rate, dry_run }
+    }
+
+    /// Returns how many messages the next step may handle, after `done` have been.
+    pub(super) fn step_size(&self, done: u64) -> usize {
+        let left = self.limit.map_or(u64::MAX, |limit| limit.saturating_sub(done));
+        // Ten steps a second, so that the rate is even.
+        let by_rate = self.rate.map_or(STEP, |rate| (rate as usize).div_ceil(10));
+        STEP.min(by_rate).min(usize::try_from(left).unwrap_or(usize::MAX))
+    }
+}
+
+/// What a command does with the messages. It decides what a name means that both a route and a queue have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The name means the queue.
+    General,
+    /// It means the failed messages, because waiting ones need no replay.
+    Failures,
+    /// The command fails where a wrong guess would delete other messages than the operator has in mind.
+    Purge,
+}
+
+/// The selected messages of a snapshot, queue by queue and in order.
+pub(super) struct Selection {
+    /// The name of the queue in the store, or else of the group or route.
+    pub(super) name: String,
+    /// Whether the name is not that of one queue.
+    pub(super) is_group: bool,
+    /// The number of messages in the queues at the start.
+    pub(super) total: u64,
+    /// The number of damaged messages that were skipped.
+    pub(super) unreadable: u64,
+    admin: QueueAdmin,
+    /// Those that need no decoding come first.
+    filters: Vec<Filter>,
+    queues: VecDeque<(ResolvedQueue, Reader)>,
+    /// Messages of the first queue that have been read but not filtered. They may have left it since.
+    read: VecDeque<StoredMessage>,
+    routes: HashMap<String, Vec<String>>,
+}
+
+impl QueueAdmin {
+    pub(super) fn select(&self, text: &str, selector: &Selector, purpose: Purpose) -> Result<Selection, QueueError> {
+        let mut filters = selector.filters.clone();
+        let group = text.trim().to_lowercase();
+        let route = self.route_names().into_iter().find(|name| name.eq_ignore_ascii_case(&group));
+        let is_group = group == FAILED || system_queue(&group) == Some(REFUSED);
+        let is_reserved = is_group || system_queue(&group).is_some();
+        let route = route.filter(|_| !is_reserved);
+        let means_failures = purpose == Purpose::Failures && (is_reserved || route.is_some());
+        let queue = self.find(text).ok().filter(|queue| !means_failures || queue.kind != QueueKind::Route);
+        // A purge by a route's name deletes failed messages only with a filter, and waiting ones only without.
+        if purpose == Purpose::Purge
+            && let Some(route) = &route
+            && queue.is_some() != filters.is_empty()
+        {
+            let waiting = self.admission.routes().by_name(route).map(|route| route.path());
+            // A public queue can have the route's name, unless its machine is named too.
+            let waiting = waiting.map(|it| shell_quoted(&if it.contains('\\') { it } else { format!(".\\{it}") }));
+            let waiting = waiting.map(|queue| format!(", or {queue} for those that wait")).unwrap_or_default();
+            let choices = format!("write \"{FAILED} --where route={route}\" for its failed messages{waiting}");
+            return Err(QueueError::Senseless(format!("{route} is a route; {choices}")));
+        }
+        match (queue, route) {
+            (Some(queue), _) => self.select_in(queue, filters),
+            (None, _) if is_group => {
+                let mut queues = self.failed_queues();
+                queues.retain(|queue| group == FAILED || [REFUSED, UNSENDABLE].contains(&queue.name.as_str()));
+                Selection::new(self, group, true, queues, filters)
+            }
+            (None, Some(route)) => {
+                filters.push(Filter::Route(route.clone()));
+                Selection::new(self, route, true, self.failed_queues(), filters)
+            }
+            (None, None) => self.select_in(self.find(system_queue(&group).unwrap_or(text))?, filters),
+        }
+    }
+
+    pub(super) fn select_in(&self, queue: ResolvedQueue, filters: Vec<Filter>) -> Result<Selection, QueueError> {
+        Selection::new(self, queue.name.clone(), false, vec![queue], filters)
+    }
+
+    /// Returns the sub-queues and the dead-letter queues that have messages.
+    fn failed_queues(&self) -> Vec<ResolvedQueue> {
+        let resolve = |(name, id): (String, _)| ResolvedQueue { kind: QueueKind::of(&name, &self.admission), name, id };
+        let queues = self.store.occupied_queues().into_iter().map(resolve);
+        let mut queues: Vec<_> = queues.filter(|queue| queue.kind.holds_failed_messages()).collect();
+        queues.sort_by(|one, other| one.name.cmp(&other.name));
+        queues
+    }
+}
+
+impl Selection {
+    fn new(
+        admin: &QueueAdmin,
+        name: String,
+        is_group: bool,
+        queues: Vec<ResolvedQueue>,
+        mut filters: Vec<Filter>,
+    ) -> Result<Self, QueueError> {
+        filters.sort_by_key(Filter::needs_frame);
+        let (mut total, mut readers) = (0, VecDeque::new());
+        for queue in queues {
+            // All messages of a sub-queue have the same route.
+            if is_group && queue.kind == QueueKind::SubQueue {
+                let routes = admin.routes_of(queue.whole())?;
+                if !filters.iter().all(|filter| filter.permits_routes(&routes)) {
+                    continue;
+                }
+            }
+            total += admin.store.depth(queue.id).messages;
+            let reader = admin.store.snapshot(queue.id)?;
+            readers.push_back((queue, reader));
+        }
+        let (admin, read, routes) = (admin.clone(), VecDeque::new(), HashMap::new());
+        Ok(Self { name, is_group, total, unreadable: 0, admin, filters, queues: readers, read, routes })
+    }
+
+    /// Leaves the frames of the messages empty, unless a filter needs them. The time then does not depend on their size.
+    pub(super) fn skip_frames(&mut self) {
+        if !self.filters.iter().any(Filter::needs_frame) {
+            self.queues.iter_mut().for_each(|(_, reader)| reader.skip_frames());
+        }
+    }
+
+    /// Leaves out the messages of one queue.
+    pub(super) fn exclude(&mut self, excluded: &ResolvedQueue) {
+        self.queues.retain(|(queue, _)| queue.id != excluded.id);
+    }
+
+    pub(super) const fn is_filtered(&self) -> bool {
+        !self.filters.is_empty()
+    }
+
+    /// Returns the only queue, if the selection is not a group and has not ended.
+    pub(super) fn queue(&self) -> Option<&ResolvedQueue> {
+        self.queues.front().filter(|_| !self.is_group).map(|(queue, _)| queue)
+    }
+
+    /// Waits until no message of the selection is in flight. Failed messages never are.
+    pub(super) async fn lock(&self) -> Result<Option<OperatorLockGuard>, QueueError> {
+        match self.queue() {
+            Some(queue) => self.admin.reader_lock(queue).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Reads the next messages for [`Self::pop`], unless some are left. Returns their queue; `None` at the end.
+    pub(super) fn read(&mut self) -> Result<Option<ResolvedQueue>, StoreError> {
+        while let Some((queue, reader)) = self.queues.front_mut() {
+            if !self.read.is_empty() {
+                return Ok(Some(queue.clone()));
+            }
+            match reader.next(STEP, STEP_BYTES) {
+                Ok(messages) if messages.is_empty() => drop(self.queues.pop_front()),
+                Ok(messages) => self.read = messages.into(),
+                Err(StoreError::Unreadable { position, .. }) => {
+                    self.unreadable += 1;
+                    reader.skip(position);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the next selected message among those that have been read from `queue`.
+    pub(super) fn pop(&mut self, queue: &ResolvedQueue) -> Result<Option<StoredMessage>, QueueError> {
+        let now = self.admin.clock.unix_now();
+        while let Some(stored) = self.read.pop_front() {
+            let mut message = None;
+            let mut passes = |filter: &Filter| {
+                let decoded = filter.needs_frame().then(|| &*message.get_or_insert_with(|| decode_beginning(&stored)));
+                filter.holds(queue, &stored, decoded.and_then(Option::as_ref), now)
+            };
+            if !self.filters.iter().all(&mut passes) {
+                continue;
+            }
+            if !self.filters.iter().any(|filter| matches!(filter, Filter::Route(_))) {
+                return Ok(Some(stored));
+            }
+            let routes = routes_of(&self.admin, &mut self.routes, queue.origin_of(&stored))?;
+            if self.filters.iter().all(|filter| filter.permits_routes(routes)) {
+                return Ok(Some(stored));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the route of a message. Routes that share a destination are joined by commas.
+    pub(super) fn route_of(&mut self, queue: &ResolvedQueue, stored: &StoredMessage) -> Result<String, QueueError> {
+        Ok(routes_of(&self.admin, &mut self.routes, queue.origin_of(stored))?.join(", "))
+    }
+}
+
+fn routes_of<'a>(
+    admin: &QueueAdmin,
+    cache: &'a mut HashMap<String, Vec<String>>,
+    origin: &str,
+) -> Result<&'a [String], QueueError> {
+    if !cache.contains_key(origin) {
+        if cache.len() >= MAX_ORIGINS {
+            cache.clear();
+        }
+        cache.insert(origin.to_owned(), admin.routes_of(origin)?);
+    }
+    Ok(cache.get(origin).map_or(&[], Vec::as_slice))
+}

@@ -1,0 +1,116 @@
+//! Counts failed messages by route and reason, for `queue failed`.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::selection::{Purpose, Selection};
+use super::{QueueAdmin, QueueError, Selector, time};
+
+/// The most reasons that are counted separately. Senders choose what is in them.
+const MAX_GROUPS: usize = 200;
+const OTHER_REASONS: &str = "other reasons; select these messages with --where to see them";
+
+/// The failed messages of one route that have one reason.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct FailureGroup {
+    /// `None` for messages that no route has.
+    pub(crate) route: Option<String>,
+    /// Numbers in which the messages differ are replaced by "…".
+    pub(crate) reason: String,
+    pub(crate) messages: u64,
+    /// When the first and the last of them failed (RFC 3339).
+    pub(crate) oldest_at: Option<String>,
+    pub(crate) newest_at: Option<String>,
+}
+
+struct Tally {
+    /// The reason, as long as all messages have the same.
+    reason: Option<String>,
+    messages: u64,
+    oldest: u64,
+    newest: u64,
+}
+
+/// A count in progress.
+pub(crate) struct Summary {
+    selection: Selection,
+    /// By route, and by the reason without its numbers.
+    groups: HashMap<(String, String), Tally>,
+    pub(crate) messages: u64,
+}
+
+impl QueueAdmin {
+    pub(crate) fn begin_summary(&self, name: &str, selector: &Selector) -> Result<Summary, QueueError> {
+        let mut selection = self.select(name, selector, Purpose::Failures)?;
+        if let Some(queue) = selection.queue().filter(|queue| !queue.kind.holds_failed_messages()) {
+            return Err(QueueError::Senseless(format!("the messages in {} have not failed", queue.name)));
+        }
+        selection.skip_frames();
+        Ok(Summary { selection, groups: HashMap::new(), messages: 0 })
+    }
+}
+
+impl Summary {
+    /// Counts the next messages, and returns whether there may be more.
+    pub(crate) fn step(&mut self) -> Result<bool, QueueError> {
+        let Some(queue) = self.selection.read()? else { return Ok(false) };
+        while let Some(stored) = self.selection.pop(&queue)? {
+            let (reason, at) = stored.reason.as_ref().map_or(("", stored.received_at), |why| (&why.reason, why.at));
+            let mut key = (self.selection.route_of(&queue, &stored)?, with_numbers_hidden(reason));
+            if self.groups.len() >= MAX_GROUPS && !self.groups.contains_key(&key) {
+                OTHER_REASONS.clone_into(&mut key.1);
+            }
+            let first = || Tally { reason: Some(reason.to_owned()), messages: 0, oldest: at, newest: at };
+            let tally = self.groups.entry(key).or_insert_with(first);
+            tally.reason.take_if(|first| first != reason);
+            (tally.messages, tally.oldest, tally.newest) =
+                (tally.messages + 1, tally.oldest.min(at), tally.newest.max(at));
+            self.messages += 1;
+        }
+        Ok(true)
+    }
+
+    /// Returns the groups by route, the largest of a route first.
+    pub(crate) fn groups(&self) -> Vec<FailureGroup> {
+        let groups = self.groups.iter().map(|((route, pattern), tally)| FailureGroup {
+            route: Some(route.clone()).filter(|route| !route.is_empty()),
+            reason: tally.reason.as_ref().unwrap_or(pattern).clone(),
+            messages: tally.messages,
+            oldest_at: time(tally.oldest),
+            newest_at: time(tally.newest),
+        });
+        let mut groups: Vec<_> = groups.collect();
+        groups.sort_by_cached_key(|it| (it.route.is_none(), it.route.clone(), Reverse(it.messages), it.reason.clone()));
+        groups
+    }
+
+    pub(crate) const fn unreadable(&self) -> u64 {
+        self.selection.unreadable
+    }
+}
+
+/// Replaces the words that are numbers, such as sizes and ages. Digits in names and addresses stay.
+fn with_numbers_hidden(reason: &str) -> String {
+    let mut pattern = String::with_capacity(reason.len());
+    for word in reason.split_inclusive([' ', '(', ')', ',', ';']) {
+        let rest = word.trim_start_matches(|letter: char| letter.is_ascii_digit());
+        let is_number = rest.len() < word.len() && matches!(rest, "" | " " | ")" | "," | ";" | ": ");
+        pattern.extend(if is_number { ["…", rest] } else { [word, ""] });
+    }
+    pattern
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_and_ages_are_hidden_but_names_are_not() {
+        assert_eq!(
+            with_numbers_hidden(r"win01 at 10.1.2.3 sent 4711 bytes (17) to q\2; MSMQ allows 4194304"),
+            r"win01 at 10.1.2.3 sent … bytes (…) to q\2; MSMQ allows …"
+        );
+    }
+}

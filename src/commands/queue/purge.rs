@@ -1,0 +1,54 @@
+//! `mqbridge queue purge`.
+
+use std::io::{self, BufRead, IsTerminal};
+use std::path::Path;
+
+use serde_json::json;
+
+use super::client::{self, Outcome};
+use super::job::QueueJob;
+use super::{Done, report};
+use crate::admin::queues::order::QueueOrder;
+use crate::admin::socket::ask;
+use crate::bridge::OperationCounts;
+use crate::commands::context::CommandContext;
+use crate::commands::output::{CommandOutput, escaped_line};
+use crate::config::problem::Escaped;
+use crate::telemetry::text::counted;
+
+pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandContext<'_>) -> Done {
+    let QueueOrder { queue, dry_run, .. } = &job.order;
+    if !job.is_confirmed && !dry_run {
+        confirm(&job.order, socket, context).await?;
+    }
+    let Outcome { result, completion } = client::follow(socket, &job.order, "removed").await?;
+    let tally: OperationCounts = client::understood(result, socket)?;
+    let done = if *dry_run { "would be removed" } else { "removed" };
+    let text = format!("{}, {} bytes, {done} from {queue}", counted(tally.messages, "message"), tally.bytes);
+    let json = json!({ "queue": queue, "dry_run": dry_run, "removed": tally });
+    CommandOutput::new(escaped_line(&text), json).print(job.json, context.out);
+    let exit = report(&tally, context);
+    completion?;
+    job.report_no_match(tally.messages + tally.unfit, context);
+    Ok(exit)
+}
+
+/// Asks the user to confirm the purge.
+async fn confirm(order: &QueueOrder, socket: &Path, context: &mut CommandContext<'_>) -> Result<(), String> {
+    if !io::stdin().is_terminal() {
+        return Err("purge deletes messages: add --yes when standard input is not a terminal".to_owned());
+    }
+    let what = match ask(socket, QueueOrder { dry_run: true, ..order.clone() }).await {
+        Ok(tally) => counted(client::understood::<OperationCounts>(tally, socket)?.messages, "message"),
+        Err(error) if error.is_unknown_request() => "all messages".to_owned(),
+        Err(error) => return Err(error.to_string()),
+    };
+    let _ = write!(context.err, "permanently remove {what} from {}? [y/N] ", Escaped(&order.queue));
+    let _ = context.err.flush();
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer).map_err(|error| error.to_string())?;
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err("nothing was removed".to_owned()),
+    }
+}

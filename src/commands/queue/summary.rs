@@ -1,0 +1,60 @@
+//! `mqbridge queue failed`.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::client::{self, Outcome};
+use super::job::QueueJob;
+use super::{Done, report};
+use crate::bridge::{FailureGroup, OperationCounts};
+use crate::commands::context::CommandContext;
+use crate::commands::output::{CommandOutput, write_escaped};
+use crate::telemetry::text::{counted, span};
+
+const NO_ROUTE: &str = "(no route)";
+
+#[derive(Serialize, Deserialize)]
+struct Failures {
+    messages: u64,
+    groups: Vec<FailureGroup>,
+    unreadable: u64,
+}
+
+pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandContext<'_>) -> Done {
+    let Outcome { result, completion } = client::follow(socket, &job.order, "counted").await?;
+    let failures: Failures = client::understood(result, socket)?;
+    CommandOutput::new(render(&failures, context.now), json!(failures)).print(job.json, context.out);
+    let exit = report(&OperationCounts { unreadable: failures.unreadable, ..OperationCounts::default() }, context);
+    completion?;
+    job.report_no_match(failures.messages, context);
+    Ok(exit)
+}
+
+fn render(Failures { messages, groups, .. }: &Failures, now: jiff::Timestamp) -> String {
+    if groups.is_empty() {
+        return "no failed messages\n".to_owned();
+    }
+    let route = |group: &FailureGroup| group.route.clone().unwrap_or_else(|| NO_ROUTE.to_owned());
+    let age = |at: &Option<String>| {
+        let at = at.as_ref().and_then(|at| at.parse::<jiff::Timestamp>().ok());
+        at.map_or_else(|| "-".to_owned(), |at| span(u64::try_from(now.as_second() - at.as_second()).unwrap_or(0)))
+    };
+    let width = groups.iter().map(|group| route(group).len()).max().unwrap_or(0).max(NO_ROUTE.len());
+    // Writing to a string can't fail.
+    let mut out = format!("{:<width$}  {:>8}  {:>7}  {:>7}  reason\n", "route", "messages", "oldest", "newest");
+    for group in groups {
+        let (route, oldest, newest) = (route(group), age(&group.oldest_at), age(&group.newest_at));
+        let _ =
+            write_escaped!(out, "{route:<width$}  {:>8}  {oldest:>7}  {newest:>7}  {}", group.messages, group.reason);
+    }
+    let _ = writeln!(
+        out,
+        "\n{}. To select some, add --where route=NAME or --where reason=WORD:\n  mqbridge queue peek failed\n  \
+         mqbridge queue replay failed\n  mqbridge queue purge failed",
+        counted(*messages, "failed message")
+    );
+    out
+}
