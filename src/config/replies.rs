@@ -85,14 +85,14 @@ pub(super) fn warn_of_other_brokers(config: &Config, options: &Options) -> Vec<P
         else {
             return None;
         };
-        let is_named = |other: &&Route| match options.pull(&other.name) {
-            Some(source) => source.is_named(&name),
-            None => {
-                let own = &config.queue_manager;
-                options.machine_of(&other.name, &own.name) == own.name
-                    && (own.is_called(&name.address) || queue_name::is_with_domain(&name.address, &own.name))
-                    && queue_name::identity(&other.from.queue) == queue_name::identity(&name.queue)
-            }
+        let own = &config.queue_manager;
+        let is_own = own.is_called(&name.address) || queue_name::is_with_domain(&name.address, &own.name);
+        let has_queue = |other: &Route| {
+            options.machine_of(&other.name, &own.name) == own.name
+                && queue_name::identity(&other.from.queue) == queue_name::identity(&name.queue)
+        };
+        let is_named = |other: &&Route| {
+            options.pull(&other.name).map_or_else(|| is_own && has_queue(other), |source| source.is_named(&name))
         };
         let other = config.routes.iter().find(is_named).filter(|other| other.to.routing_key.is_reply_to())?;
         let (asks, answers) = (&route.from.connector, &other.to.connector);

@@ -124,6 +124,9 @@ pub struct StoreOptions {
 pub struct QueueId(pub(crate) u32);
 
 impl QueueId {
+    /// Stands for a queue that does not exist.
+    pub(crate) const ABSENT: Self = Self(u32::MAX);
+
     /// Returns the id as an integer.
     pub const fn number(self) -> u32 {
         self.0

@@ -63,7 +63,7 @@ fn every_field_is_in_the_glossary_and_nothing_else_is() {
         used.extend(event.fields());
     }
     // Add the fields that the log formatter and rate limiter write.
-    used.extend(["ts", "level", "event", "message", "suppressed"].map(str::to_owned));
+    used.extend(["ts", "level", "event", "message", "suppressed", "message_ids"].map(str::to_owned));
     assert_eq!(used, glossary());
 }
 

@@ -24,7 +24,11 @@ struct Imports<'a> {
 pub(super) async fn run(queues: &QueueAdmin, name: &str, lines: &mut Socket) -> Result<Value, Failure> {
     let mut imports = Imports { queues, current: None, batch: Vec::new(), earlier: ImportCounts::default() };
     match imports.receive(name, lines).await {
-        Ok(()) => Ok(json!(imports.counts())),
+        Ok(()) => {
+            let mut result = json!(imports.counts());
+            result["returned"] = imports.current.is_some_and(|(queue, _)| queue != name).into();
+            Ok(result)
+        }
         Err(Failure::Socket(error)) => Err(error.into()),
         Err(why) => Err(so_far(&why, imports.counts().messages, "imported")),
     }

@@ -66,6 +66,9 @@ impl Record {
     }
 }
 
+/// Records, and their queue if the export is of several.
+type Batch = (Option<String>, Vec<Record>);
+
 /// An export in progress. The messages stay in their queue.
 pub struct Export {
     selection: Selection,
@@ -91,7 +94,7 @@ impl QueueAdmin {
 
     /// Starts importing previously exported messages into a queue.
     pub fn begin_import(&self, queue: &str) -> Result<Import, QueueError> {
-        let queue = self.find_or_make(queue)?;
+        let queue = self.find_or_make(queue, false)?;
         let mut known = KnownIds::default();
         let mut messages = self.select_in(queue.clone(), Vec::new())?;
         while known.has_room() && messages.read()?.is_some() {
@@ -122,8 +125,8 @@ impl Export {
         Ok(Vec::new())
     }
 
-    /// Returns the selected messages of one read, and their queue if the export is of several. `None` at the end.
-    pub(crate) fn step(&mut self) -> Result<Option<(Option<String>, Vec<Record>)>, QueueError> {
+    /// Returns the selected messages of one read; `None` at the end.
+    pub(crate) fn step(&mut self) -> Result<Option<Batch>, QueueError> {
         let Some(queue) = self.selection.read()?.filter(|_| self.wanted > 0) else { return Ok(None) };
         let mut records = Vec::new();
         while self.wanted > 0

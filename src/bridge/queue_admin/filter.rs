@@ -62,7 +62,7 @@ impl FromStr for Condition {
             _ => {
                 return Err(bad(format!(
                     "unknown field {field:?}; use message_id, label, class, reason, origin, source_machine or \
-                     older_than; the commands also know id, route and newer_than"
+                     older_than"
                 )));
             }
         })
@@ -114,13 +114,16 @@ impl Condition {
     }
 }
 
+const FIELDS: [&str; 9] =
+    ["id", "route", "reason", "label", "class", "origin", "source_machine", "older_than", "newer_than"];
+
 /// A `--where` condition of the commands. The released [`Condition`] cannot get further variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Filter {
     Condition(Condition),
     /// Matches the id that `queue peek` shows. The second value is the text as an MSMQ id, if it is one.
     Id(String, Option<MessageId>),
-    /// Matches the name of the message's route; empty for messages without a route.
+    /// Matches the name of the message's route; `-` for messages without a route.
     Route(String),
     NewerThan(Duration),
 }
@@ -131,6 +134,10 @@ impl FromStr for Filter {
     fn from_str(text: &str) -> Result<Self, BadCondition> {
         let id = |value: &str| Self::Id(value.to_owned(), msmq_id(value));
         match text.split_once('=') {
+            Some((field, _)) if !FIELDS.contains(&field) && field != "message_id" => {
+                Err(BadCondition(format!("unknown field {field:?}; use one of {}", FIELDS.join(", "))))
+            }
+            Some((field @ ("id" | "route"), "")) => Err(BadCondition(format!("{field} has no value"))),
             Some(("id", value)) => Ok(id(value)),
             // The message-id of a delivery can be any text.
             Some(("message_id", value)) => Ok(text.parse().map_or_else(|_| id(value), Self::Condition)),
@@ -196,7 +203,7 @@ impl Filter {
 
     pub(super) fn permits_routes(&self, routes: &[String]) -> bool {
         match self {
-            Self::Route(name) if name.is_empty() => routes.is_empty(),
+            Self::Route(name) if name == "-" => routes.is_empty(),
             Self::Route(name) => routes.iter().any(|route| route.eq_ignore_ascii_case(name)),
             _ => true,
         }

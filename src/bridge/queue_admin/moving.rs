@@ -35,7 +35,7 @@ impl QueueAdmin {
 
     pub(crate) fn move_selected(&self, from: &str, to: &str, selector: Selector) -> Result<Move, QueueError> {
         let mut selection = self.select(from, &selector, Purpose::General)?;
-        let to = self.find_or_make(to)?;
+        let to = self.find_or_make(to, selector.dry_run)?;
         match selection.queue() {
             Some(from) => self.check_move(from, &to)?,
             None => selection.exclude(&to),

@@ -121,8 +121,8 @@ impl QueueAdmin {
     }
 
     /// Like `find`, but creates a missing sub-queue of a route, outgoing queue or dead-letter queue. The name of a route
-    /// means its queue.
-    pub(super) fn find_or_make(&self, text: &str) -> Result<ResolvedQueue, QueueError> {
+    /// means its queue. A dry run creates nothing.
+    pub(super) fn find_or_make(&self, text: &str, is_dry_run: bool) -> Result<ResolvedQueue, QueueError> {
         let mut name = self.canonical(text)?;
         if self.store.find(&name).is_none() {
             let routes = self.admission.routes();
@@ -137,7 +137,9 @@ impl QueueAdmin {
         if let Some(id) = self.store.find(&name) {
             return Ok(ResolvedQueue { name, kind, id });
         }
+        let make = || if is_dry_run { Ok(QueueId::ABSENT) } else { self.store.queue(&name) };
         let id = match kind {
+            QueueKind::Outgoing if is_dry_run => QueueId::ABSENT,
             QueueKind::SubQueue => {
                 let Some((whole, sub_queue)) = name.split_once(';') else { return Err(self.unknown(text, &name)) };
                 if route_of(whole, &self.admission).is_none() {
@@ -145,13 +147,13 @@ impl QueueAdmin {
                 }
                 check_sub_queue(sub_queue)
                     .map_err(|why| QueueError::Senseless(format!("\";{sub_queue}\" can't be a sub-queue: {why}")))?;
-                self.store.queue(&name)?
+                make()?
             }
             QueueKind::Outgoing => {
                 let made = self.outgoing.queue(&destination(&name)?, QueuePurpose::Messages);
                 made.map_err(|why| QueueError::Senseless(why.to_string()))?
             }
-            QueueKind::DeadLetter => self.store.queue(&name)?,
+            QueueKind::DeadLetter => make()?,
             _ => return Err(self.unknown(text, &name)),
         };
         Ok(ResolvedQueue { name, kind, id })

@@ -69,6 +69,18 @@ impl<'a> Candidate<'a> {
         })
     }
 
+    /// Checks that a route can forward the message if it was pulled.
+    fn check_pulled(&self, route: &RouteEntry) -> Result<(), MoveRefusal> {
+        let (config, is_pulled) = (&route.config, PulledPacket::is_frame(&self.stored.frame));
+        if is_pulled && config.mode == SecurityMode::Transparent {
+            return Err(MoveRefusal::PulledToTransparent { route: config.name.clone() });
+        }
+        if is_pulled && config.from.privacy == Privacy::Required {
+            return Err(MoveRefusal::PulledToPrivate { route: config.name.clone() });
+        }
+        Ok(())
+    }
+
     /// Checks that the queue holds this kind of message.
     fn check_kind(&self, to: &ResolvedQueue) -> Result<(), MoveRefusal> {
         let frame = &self.stored.frame;
@@ -100,13 +112,17 @@ impl QueueAdmin {
     /// Checks that a message may be put into a queue that the operator has chosen. Returns its marks there.
     pub(super) async fn admit(&self, candidate: &Candidate<'_>, to: &ResolvedQueue) -> Result<u8, MoveRefusal> {
         candidate.check_kind(to)?;
-        if to.kind == QueueKind::Outgoing {
-            self.check_sending(candidate)?;
+        let route = self.route(to);
+        // First the reasons that no other selection would remove.
+        match (to.kind, &route) {
+            (QueueKind::Outgoing, _) => self.check_sending(candidate)?,
+            (QueueKind::Route, Some(route)) => candidate.check_pulled(route)?,
+            _ => {}
         }
         self.check_choice(candidate, to)?;
         let is_unchecked = candidate.may_be_unchecked();
         let session = candidate.packet.as_ref().and_then(StoredPacket::session).filter(|_| is_unchecked);
-        match (to.kind, self.route(to), session) {
+        match (to.kind, route, session) {
             (QueueKind::Route, Some(route), _) => self.admit_to_route(candidate, &route, is_unchecked).await,
             (QueueKind::SubQueue, Some(route), Some(message)) => self.check_security(message, &route).await,
             // A route that is configured later would forward it.
@@ -124,13 +140,8 @@ impl QueueAdmin {
         route: &RouteEntry,
         is_unchecked: bool,
     ) -> Result<u8, MoveRefusal> {
-        let (stored, config) = (candidate.stored, &route.config);
-        if PulledPacket::is_frame(&stored.frame) && config.mode == SecurityMode::Transparent {
-            return Err(MoveRefusal::PulledToTransparent { route: config.name.clone() });
-        }
-        if PulledPacket::is_frame(&stored.frame) && config.from.privacy == Privacy::Required {
-            return Err(MoveRefusal::PulledToPrivate { route: config.name.clone() });
-        }
+        let stored = candidate.stored;
+        candidate.check_pulled(route)?;
         // The forwarder checks a pulled message.
         let marks = match &candidate.packet {
             Some(StoredPacket::Session(message)) if is_unchecked => self.check_security(message, route).await?,

@@ -2,7 +2,7 @@
 
 use super::naming::QueueKind;
 use super::selection::{Purpose, Selection};
-use super::{OperationCounts, QueueAdmin, QueueError, Selector, decode};
+use super::{Condition, Filter, OperationCounts, QueueAdmin, QueueError, Selector, decode};
 use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::services::queue_names::TRANSACTIONAL_DEAD_LETTERS;
 use crate::mqqb::wire::MessageClass;
@@ -23,6 +23,14 @@ impl QueueAdmin {
     }
 
     pub(crate) fn purge_selected(&self, name: &str, selector: Selector) -> Result<Purge, QueueError> {
+        // A script with an unset variable would delete everything.
+        if selector
+            .filters
+            .iter()
+            .any(|it| matches!(it, Filter::Condition(Condition::Reason(part)) if part.trim().is_empty()))
+        {
+            return Err(QueueError::Senseless("an empty reason would select all messages".to_owned()));
+        }
         let selection = self.select(name, &selector, Purpose::Purge)?;
         Ok(Purge { queues: self.clone(), selection, selector, tally: OperationCounts::default() })
     }
@@ -72,7 +80,9 @@ impl Purge {
                 }
             }
             self.queues.deliveries.removed(queue.id, &positions, SendOutcome::Removed);
-            purged.iter().for_each(|stored| self.queues.count_purged(&queue, stored));
+            for stored in &purged {
+                self.queues.count_purged(&queue, stored);
+            }
         }
         self.tally.messages += purged.len() as u64;
         self.tally.bytes += purged.iter().map(|stored| stored.frame.len() as u64).sum::<u64>();

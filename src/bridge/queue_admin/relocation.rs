@@ -68,7 +68,9 @@ impl Relocation {
             }
         }
         if is_dry_run || plans.is_empty() {
-            plans.into_iter().for_each(|(stored, plan)| self.count_moved(&stored, plan.to));
+            for (stored, plan) in plans {
+                self.count_moved(&stored, plan.to);
+            }
             return Ok(true);
         }
         match self.to.clone().filter(|to| !is_readmission(&from, to)) {

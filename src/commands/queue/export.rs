@@ -48,6 +48,6 @@ pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandCont
     let text = format!("{}, {bytes} bytes, copied from {queue} to {}", counted(count, "message"), file.display());
     let shown = json!({ "queue": queue, "file": file, "messages": count, "bytes": bytes, "unreadable": unreadable });
     CommandOutput::new(escaped_line(&text), shown).print(job.json, context.out);
-    job.report_no_match(count, context);
+    job.report_nothing_read(count, context);
     Ok(report(&OperationCounts { unreadable, ..OperationCounts::default() }, context))
 }

@@ -62,9 +62,9 @@ pub(super) async fn run(socket: &Path, args: QueueFileArgs, context: &mut Comman
     if listens {
         conversation.tell(b"{\"end\": true}\n").await;
     }
-    let imported: ImportCounts = loop {
+    let (is_returned, imported): (_, ImportCounts) = loop {
         if let ResponseLine::End(end) = client::next(&mut conversation).await? {
-            break client::understood(end, socket)?;
+            break (end["returned"] == true, client::understood(end, socket)?);
         }
     };
     progress.end();
@@ -74,7 +74,8 @@ pub(super) async fn run(socket: &Path, args: QueueFileArgs, context: &mut Comman
         None => "packets from a broker count as not authenticated".to_owned(),
     };
     let (from, exported_at) = export.unzip();
-    let text = escaped_line(&format!("{}, {bytes} bytes, imported into {queue}; {origin}", counted(count, "message")));
+    let place = if is_returned { "the queues that they came from" } else { &queue };
+    let text = escaped_line(&format!("{}, {bytes} bytes, imported into {place}; {origin}", counted(count, "message")));
     let told = json!({
         "queue": queue,
         "file": file,

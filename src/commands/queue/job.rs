@@ -11,8 +11,8 @@ use crate::commands::configuration::{ConfigArgs, JsonArgs, control_socket};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 
 const NAMES: &str = "Which messages: \"failed\" for all failed messages, the name of a route for its failed messages, \
-                     \"refused\", or a queue as \"queue list\" names it, where system$; may be left out";
-const FILTERS: &str = "Select only messages that match. Fields are id, route, reason (a part of it), label, class, origin, \
+                     \"refused\", or a queue from \"queue list\", with or without its prefix \"system$;\"";
+const FILTERS: &str = "Select only messages that match. Fields are id, route (\"-\" for none), reason (a part of it), label, class, origin, \
                        source_machine, older_than and newer_than (times such as 2h). Repeat the option to combine conditions";
 const REPLAY: &str = "This works for set-aside messages, dead letters and refused messages of both directions. A message \
                       that was refused must pass every check again. The command lists why each group of messages stays \
@@ -132,6 +132,15 @@ impl QueueJob {
             let _ = writeln!(context.err, "mqbridge: {text}");
         }
     }
+
+    /// Like `report_no_match`, but also explains an empty result that could be mistaken for an empty queue.
+    pub(super) fn report_nothing_read(&self, read: u64, context: &mut CommandContext<'_>) {
+        self.report_no_match(read, context);
+        if read == 0 && self.order.conditions.is_empty() && !self.order.queue.contains(['\\', ';']) {
+            let text = "no messages; mqbridge queue failed counts the failed ones, and queue list also those that wait";
+            let _ = writeln!(context.err, "mqbridge: {text}");
+        }
+    }
 }
 
 /// Returns the value of an argument that not every subcommand has.
@@ -150,7 +159,7 @@ fn with_selection(command: Command) -> Command {
     let dry_run = Arg::new("dry_run").long("dry-run").action(ArgAction::SetTrue);
     let dry_run = dry_run.help("Run the checks and count, but change nothing");
     let body = Arg::new("save_body").long("save-body").value_name("FILE").value_parser(value_parser!(PathBuf));
-    let body = body.conflicts_with("limit").help("Write the body of the first selected message to this new file");
+    let body = body.help("Write the body of the first selected message to this new file");
     let name = command.get_name().to_owned();
     let command = match name.as_str() {
         "failed" => command.arg(conditions),

@@ -51,7 +51,7 @@ pub enum QueueCommand {
     ///
     /// Messages keep their order and their ids. Each is in exactly one of the two queues at any time. Messages that reach FROM in
     /// the meantime stay there. If a message may have been published before, it is marked msmq-redelivered. A message enters a
-    /// route's queue only if it passes the same checks as in a replay.
+    /// route's queue only if it passes the same checks as in a replay. Messages in a sub-queue count as failed, whoever put them there.
     #[command(after_help = "Examples:\n  \
         mqbridge queue move refused orders --where origin='private$\\ordrs' --dry-run\n  \
         mqbridge queue move 'private$\\orders;journal' orders --where newer_than=2h --rate 50\n  \
@@ -166,10 +166,10 @@ pub struct QueueFileArgs {
     /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// The queue, as "queue list" names it
+    /// The queue, as "queue list" names it, or the name under which the messages were exported
     #[arg(value_name = "QUEUE")]
     pub queue: String,
-    /// The file to write or read
+    /// The file of messages
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Print one JSON object

@@ -40,14 +40,8 @@ pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandCont
         let _ = context.out.write_all(if shown == 0 { b"[]\n" } else { b"\n]\n" });
     }
     // The remarks go to standard error, so that programs can parse standard output.
-    job.report_no_match(shown, context);
+    job.report_nothing_read(shown, context);
     let queue = &job.order.queue;
-    if shown == 0 && job.order.conditions.is_empty() && !job.json {
-        let _ = write_escaped!(
-            context.err,
-            "mqbridge: {queue} has no messages; mqbridge queue failed counts all failed ones"
-        );
-    }
     if left > 0 {
         let hint = if job.file.is_some() { "--where id=ID to choose another" } else { "--limit to show more" };
         let _ = write_escaped!(context.err, "mqbridge: {} more in {queue}; use {hint}", counted(left, "message"));

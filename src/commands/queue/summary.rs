@@ -26,7 +26,9 @@ struct Failures {
 pub(super) async fn run(job: &QueueJob, socket: &Path, context: &mut CommandContext<'_>) -> Done {
     let Outcome { result, completion } = client::follow(socket, &job.order, "counted").await?;
     let failures: Failures = client::understood(result, socket)?;
-    CommandOutput::new(render(&failures, context.now), json!(failures)).print(job.json, context.out);
+    let is_unmatched = failures.messages == 0 && !job.order.conditions.is_empty();
+    let text = if is_unmatched { String::new() } else { render(&failures, context.now) };
+    CommandOutput::new(text, json!(failures)).print(job.json, context.out);
     let exit = report(&OperationCounts { unreadable: failures.unreadable, ..OperationCounts::default() }, context);
     completion?;
     job.report_no_match(failures.messages, context);
@@ -53,7 +55,7 @@ fn render(Failures { messages, groups, .. }: &Failures, now: jiff::Timestamp) ->
     let _ = writeln!(
         out,
         "\n{}. To select some, add --where route=NAME or --where reason=WORD:\n  mqbridge queue peek failed\n  \
-         mqbridge queue replay failed\n  mqbridge queue purge failed",
+         mqbridge queue replay failed\n  mqbridge queue purge failed --where id=ID",
         counted(*messages, "failed message")
     );
     out

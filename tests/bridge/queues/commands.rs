@@ -164,7 +164,11 @@ fn invalid_queue_commands_print_a_clear_error() {
             r"there is no queue private$\ordres (did you mean private$\orders?); see mqbridge queue list",
         ),
         (&["queue", "move", ORDERS, r"private$\other"], 1, r"there is no queue private$\other"),
-        (&["queue", "move", ORDERS, LATER, "--where", "lable=x"], 2, "unknown field \"lable\"; use message_id, label"),
+        (
+            &["queue", "move", ORDERS, LATER, "--where", "lable=x"],
+            2,
+            "unknown field \"lable\"; use one of id, route, reason",
+        ),
         (&["queue", "purge", r"private$\nothing", "--yes"], 1, "there is no queue"),
         (&["queue", "import", ORDERS, "/nonexistent"], 1, "/nonexistent can't be read"),
         (&["queue", "import", ORDERS, "Cargo.toml"], 1, "is not a file of mqbridge queue export"),

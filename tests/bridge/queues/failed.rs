@@ -58,7 +58,7 @@ fn failed_messages_are_counted_and_found_by_route_and_reason() {
         (&["deadletter"], &[3]),
         (&["invoices"], &[1, 2, 3]),
         (&["Orders"], &[6, 7]),
-        (&["failed", "--where", "route="], &[4, 5]),
+        (&["failed", "--where", "route=-"], &[4, 5]),
         (&["--where", "reason=TRANSACTIONAL", "--where", "label=message 2"], &[2]),
         (&["--where", &id], &[4]),
         (&["refused", "--where", "newer_than=1h", "--limit", "3"], &[1, 2, 4]),
@@ -90,6 +90,11 @@ fn a_purge_deletes_only_the_selected_messages() {
     // For a route that pulls, the same words delete the messages that wait.
     let (code, _, said) = bridge.run(&["queue", "purge", "orders", "--yes"]);
     assert!(code == 1 && said.contains("failed --where route=orders") && said.contains(ORDERS), "{said}");
+    for unset in ["reason=", "route=", "id="] {
+        assert_ne!(bridge.run(&["queue", "purge", "failed", "--where", unset, "--yes"]).0, 0, "{unset}");
+    }
+    bridge.ok(&["queue", "move", ORDERS, r"private$\orders;trial", "--dry-run"]);
+    assert!(!bridge.ok(&["queue", "list"]).contains("trial"), "a dry run creates nothing");
     let file = bridge.path("none.jsonl");
     for command in [
         &["failed"][..],
@@ -178,7 +183,10 @@ fn a_move_of_expired_messages_fails_as_a_replay_does() {
 
 #[test]
 fn the_log_names_every_discarded_message() {
-    let bridge = start("[store]\nrefused_quota = 0");
+    let orders = route("orders", "x", "x", "", "");
+    let setup = Setup::with_broker(NO_BROKER, "[store]\nrefused_quota = 0", &[("orders", &orders)]);
+    setup.edit("repeat_limit = 100000", "");
+    let bridge = QueueCommandFixture::of(setup);
     let messages: Vec<_> = (1..=300).map(|ordinal| message("ordrs", ordinal)).collect();
     deliver(bridge.process.address, &messages);
     let logged = || {

@@ -46,7 +46,7 @@ async fn a_route_that_set_aside_messages_fill_is_not_ready_until_they_are_replay
     treat(&setup, PublishResponse::Accept);
     assert!(!offer(&running, of_size(message(4), 300_000)).await);
     let reason = why_not_ready(&running, "set-aside messages fill from.quota").await;
-    assert!(reason.contains(&format!("mqbridge queue replay '{FAILED}'")), "{reason}");
+    assert!(reason.contains("mqbridge queue replay orders"), "{reason}");
 
     assert_eq!(running.replay(FAILED).await.messages, 3);
     running.wait_for_balance("orders", [3, 3, 0, 0, 0]).await;

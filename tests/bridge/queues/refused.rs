@@ -49,7 +49,7 @@ async fn messages_for_a_wrong_queue_or_host_survive_a_crash_and_follow_the_corre
     let running = restart(running, &setup, "accept_as = ['linuxbox']", &[]).await;
     let counts = running.replay(REFUSED).await;
     assert_eq!(counts.destinations, [(ORDERS.to_owned(), 10)].into());
-    let why = r"no route has the queue DIRECT=OS:bridge01\private$\invoices (to choose a queue yourself: mqbridge";
+    let why = r"no route has the queue DIRECT=OS:bridge01\private$\invoices (to choose a route yourself: mqbridge";
     assert!(counts.skipped.len() == 1 && counts.skipped.keys().all(|key| key.starts_with(why)), "{counts:?}");
     running.wait_for_balance("orders", [10, 10, 0, 0, 0]).await;
 
