@@ -281,7 +281,11 @@ fn write_routes(
         Some(balance) if balance.accepted > 0 => writeln!(out, "  {:<32} {}", "(no route)", sum(balance))?,
         // Transactional messages for other machines stay with their senders, and so are in no balance.
         _ if report.rejected_without_route > 0 => {
-            writeln!(out, "  {:<32} {} refused", "(no route)", report.rejected_without_route)?;
+            let (refused, whose) = match report.rejected_without_route {
+                1 => ("1 message was".to_owned(), "its"),
+                count => (format!("{count} messages were"), "their"),
+            };
+            writeln!(out, "  {refused} refused because no route has {whose} queue")?;
         }
         _ => {}
     }

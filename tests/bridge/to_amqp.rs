@@ -306,7 +306,7 @@ async fn time_limits_keep_running_during_downtime_and_while_set_aside() {
     assert_eq!(ordinals(&arrived), [2, 3]);
     let left = expiration(&arrived[0]);
     assert!(left <= Duration::from_secs(800) && left > Duration::from_secs(700), "{left:?}");
-    assert_eq!(running.dead_letters(), 1);
+    assert_eq!((back.tally().unfit, running.dead_letters()), (1, 0), "the expired one stays set aside");
     running.bridge.stop().await.unwrap();
 }
 

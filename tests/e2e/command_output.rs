@@ -202,6 +202,7 @@ fn every_command_prints_the_documented_json() {
     run("queue move", &[orders, r"private$\orders;kept", "--limit", "1"], "", 0);
     run("queue peek", &[orders], "", 0);
     assert!(run("queue peek", &[r"private$\orders;kept"], "", 0)[0]["set_aside_at"].is_string());
+    assert_eq!(run("queue failed", &[], "", 0)["groups"][0]["route"], "orders");
     assert_eq!(run("queue replay", &[r"private$\orders;kept"], "", 0)["replayed"]["messages"], 1);
     run("queue export", &[orders, &path("orders.jsonl")], "", 0);
     run("queue import", &[orders, &path("orders.jsonl")], "", 0);

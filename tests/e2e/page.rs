@@ -58,7 +58,7 @@ fn the_page_fits_all_screen_sizes() {
                    name in the sending program";
     assert!(attention.contains(refused), "{attention}");
     let aside = text(&mut browser, "#set-aside");
-    for command in [r"mqbridge queue replay 'private$\audit;failed'", "mqbridge queue replay 'system$;deadletter'"] {
+    for command in ["mqbridge queue replay audit", "mqbridge queue replay deadletter"] {
         assert!(aside.contains(command), "{aside}");
     }
     assert!(text(&mut browser, "#figures").contains(" total"));

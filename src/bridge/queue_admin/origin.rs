@@ -28,10 +28,13 @@ impl QueueAdmin {
         }
         if let Some(Ok(destination)) = outgoing_destination(origin) {
             let mut routes = self.sending_routes(&destination)?;
-            if routes.is_empty() {
-                routes.clone_from(&self.active_routes.now().return_routes);
-                routes.retain(|route| route.config.to.queue == Destination::ReplyTo);
-            }
+            // The store records no route with `{reply_to}`, so any may have sent to a destination that no other has.
+            let last = self.store.find(origin).and_then(|queue| self.services.balances.sender_of(queue));
+            let (active, is_free) = (self.active_routes.now(), routes.is_empty());
+            let may_have_sent = |route: &&Arc<ReturnEntry>| {
+                route.config.to.queue == Destination::ReplyTo && (is_free || last.as_ref() == Some(&route.config.name))
+            };
+            routes.extend(active.return_routes.iter().filter(may_have_sent).cloned());
             return Ok(routes.iter().map(|route| route.config.name.clone()).collect());
         }
         // A message that was refused for its host has its whole destination as its origin.

@@ -119,8 +119,10 @@ impl Peek {
         let mut peeked = PeekedMessage::of(stored);
         if queue.kind.holds_failed_messages() {
             peeked.stored_id = peeked.row.message_id.is_none().then(|| stored_id(queue, stored));
+        }
+        if self.selection.is_group {
             peeked.route = Some(self.selection.route_of(queue, stored)?).filter(|route| !route.is_empty());
-            peeked.queue = self.selection.is_group.then(|| queue.name.clone());
+            peeked.queue = Some(queue.name.clone());
         }
         let Some((body, body_type, is_encrypted)) = (detail.readable || detail.raw).then(|| body(stored)).flatten()
         else {

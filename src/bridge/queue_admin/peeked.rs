@@ -17,7 +17,7 @@ pub(crate) struct PeekedMessage {
     /// What `--where id=` takes for a failed message that has no id of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stored_id: Option<String>,
-    /// The route of a failed message.
+    /// The route, if the command has read several queues.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) route: Option<String>,
     /// The queue that holds the message, if the command has read several.

@@ -81,6 +81,7 @@ fn answer(mut stream: TcpStream, scene: &Mutex<StatusScenario>, passed: Duration
             let mut status = serde_json::to_value(status(scene, passed)).unwrap();
             status["problems"] = problems(scene, &status);
             status["pulls"] = json!([]);
+            status["balances"] = json!([{ "route": "audit", "kept": 5, "discarded": 0 }]);
             status["refusal_causes"] =
                 json!({ "unknown-queue": "no route has the queue", "expired": "expired before arrival" });
             if scene == StatusScenario::Garbled {
@@ -338,7 +339,8 @@ fn problems(scene: StatusScenario, status: &Value) -> Value {
 }
 
 fn replay(queue: &str) -> String {
-    format!("mqbridge queue replay '{queue}'")
+    let name = queue.strip_prefix("system$;").or_else(|| queue.strip_prefix(r"private$\")?.split(';').next());
+    format!("mqbridge queue replay {}", name.unwrap_or(queue))
 }
 
 fn set_aside(scene: StatusScenario) -> Value {
