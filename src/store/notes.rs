@@ -58,6 +58,12 @@ impl Store {
         drop(self.note(vec![Note { key: route_key(queue), value: Some(route.into()) }]));
     }
 
+    /// Starts a commit that changes nothing. After any other, redb searches its write buffer for each page that it reads
+    /// from the file, which makes a long scan half as slow again.
+    pub(crate) fn prepare_for_scan(&self) {
+        drop(self.note(vec![Note { key: route_key(""), value: None }]));
+    }
+
     /// Returns the route that was last recorded for an outgoing queue.
     pub(crate) fn route_of(&self, queue: &str) -> Result<Option<String>, StoreError> {
         self.writer.shared.read(|transaction| {

@@ -11,6 +11,8 @@ use crate::telemetry::text::shell_quoted;
 
 /// The most bytes that one step reads.
 const STEP_BYTES: usize = 4 << 20;
+/// The most reads of one step among failed messages. A rare match would otherwise cost a commit of its own.
+const STEP_READS: usize = 16;
 /// The most origins whose routes are cached. Senders choose the origins of refused messages.
 const MAX_ORIGINS: usize = 1024;
 
@@ -66,6 +68,8 @@ pub(super) struct Selection {
     queues: VecDeque<(ResolvedQueue, Reader)>,
     /// Messages of the first queue that have been read but not filtered. They may have left it since.
     read: VecDeque<StoredMessage>,
+    /// The further reads, and their bytes, that the current step may have.
+    allowance: (usize, usize),
     routes: HashMap<String, Vec<String>>,
 }
 
@@ -143,7 +147,18 @@ impl Selection {
             readers.push_back((queue, reader));
         }
         let (admin, read, routes) = (admin.clone(), VecDeque::new(), HashMap::new());
-        Ok(Self { name, is_group, total, unreadable: 0, admin, filters, queues: readers, read, routes })
+        Ok(Self {
+            name,
+            is_group,
+            total,
+            unreadable: 0,
+            admin,
+            filters,
+            queues: readers,
+            read,
+            allowance: (0, 0),
+            routes,
+        })
     }
 
     /// Leaves the frames of the messages empty, unless a filter needs them. The time then does not depend on their size.
@@ -179,6 +194,8 @@ impl Selection {
     pub(super) fn read(&mut self) -> Result<Option<ResolvedQueue>, StoreError> {
         while let Some((queue, reader)) = self.queues.front_mut() {
             if !self.read.is_empty() {
+                // Other messages may leave their queue as soon as the step has released its lock.
+                self.allowance = if queue.kind.holds_failed_messages() { (STEP_READS, STEP_BYTES) } else { (0, 0) };
                 return Ok(Some(queue.clone()));
             }
             match reader.next(STEP, STEP_BYTES) {
@@ -194,10 +211,25 @@ impl Selection {
         Ok(None)
     }
 
-    /// Returns the next selected message among those that have been read from `queue`.
+    /// Returns the next message of the first queue, unless the step has read enough.
+    fn next_read(&mut self) -> Option<StoredMessage> {
+        if let (true, (reads @ 1.., bytes @ 1..), Some((_, reader))) =
+            (self.read.is_empty(), self.allowance, self.queues.front_mut())
+        {
+            // The next step meets an error again, and handles it.
+            self.read = reader.next(STEP, bytes).ok()?.into();
+            self.allowance = (reads - 1, bytes.saturating_sub(self.read.iter().map(|it| it.frame.len()).sum()));
+        }
+        self.read.pop_front()
+    }
+
+    /// Returns the next selected message of `queue`; `None` at the end of the step.
     pub(super) fn pop(&mut self, queue: &ResolvedQueue) -> Result<Option<StoredMessage>, QueueError> {
+        if self.filters.is_empty() {
+            return Ok(self.next_read());
+        }
         let now = self.admin.clock.unix_now();
-        while let Some(stored) = self.read.pop_front() {
+        while let Some(stored) = self.next_read() {
             let mut message = None;
             let mut passes = |filter: &Filter| {
                 let decoded = filter.needs_frame().then(|| &*message.get_or_insert_with(|| decode_beginning(&stored)));

@@ -10,6 +10,8 @@ use super::{QueueAdmin, QueueError, Selector, time};
 
 /// The most reasons that are counted separately. Senders choose what is in them.
 const MAX_GROUPS: usize = 200;
+/// The number of messages from which the count takes longer than a commit.
+const LONG_SCAN: u64 = 10_000;
 const OTHER_REASONS: &str = "other reasons; select these messages with --where to see them";
 
 /// The failed messages of one route that have one reason.
@@ -38,6 +40,8 @@ pub(crate) struct Summary {
     selection: Selection,
     /// By route, and by the reason without its numbers.
     groups: HashMap<(String, String), Tally>,
+    /// The latest reason, with and without its numbers. Messages fail in bursts.
+    last_reason: (String, String),
     pub(crate) messages: u64,
 }
 
@@ -48,7 +52,10 @@ impl QueueAdmin {
             return Err(QueueError::Senseless(format!("the messages in {} have not failed", queue.name)));
         }
         selection.skip_frames();
-        Ok(Summary { selection, groups: HashMap::new(), messages: 0 })
+        if selection.total > LONG_SCAN {
+            self.store.prepare_for_scan();
+        }
+        Ok(Summary { selection, groups: HashMap::new(), last_reason: Default::default(), messages: 0 })
     }
 }
 
@@ -58,7 +65,10 @@ impl Summary {
         let Some(queue) = self.selection.read()? else { return Ok(false) };
         while let Some(stored) = self.selection.pop(&queue)? {
             let (reason, at) = stored.reason.as_ref().map_or(("", stored.received_at), |why| (&why.reason, why.at));
-            let mut key = (self.selection.route_of(&queue, &stored)?, with_numbers_hidden(reason));
+            if self.last_reason.0 != reason {
+                self.last_reason = (reason.to_owned(), with_numbers_hidden(reason));
+            }
+            let mut key = (self.selection.route_of(&queue, &stored)?, self.last_reason.1.clone());
             if self.groups.len() >= MAX_GROUPS && !self.groups.contains_key(&key) {
                 OTHER_REASONS.clone_into(&mut key.1);
             }
