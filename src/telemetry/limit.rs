@@ -13,7 +13,7 @@ pub(super) const WINDOW: Duration = Duration::from_secs(10);
 /// reached only if an event name is built from peer input.
 const MAX_WINDOWS: usize = 4096;
 
-/// The most INFO lines about single messages in a window. With its defaults, journald drops what exceeds 10,000 in 30 s.
+/// The least limit of INFO lines about single messages. With its defaults, journald drops what exceeds 10,000 in 30 s.
 const MESSAGE_INFO_LINES: u32 = 1000;
 
 /// The length at which a list of message ids is logged. Some receivers of syslog cut lines at 8 KiB.
@@ -81,7 +81,8 @@ impl LogRateLimiter {
         if self.windows.len() >= MAX_WINDOWS && !self.windows.contains_key(&subject) {
             return true;
         }
-        let limit = if subject.is_info && subject.listed_as.is_some() { MESSAGE_INFO_LINES } else { self.limit };
+        let least = if subject.is_info && subject.listed_as.is_some() { MESSAGE_INFO_LINES } else { 0 };
+        let limit = self.limit.max(least);
         let window = Window { began: now, level, shown: 0, suppressed: 0, ids: String::new() };
         let window = self.windows.entry(subject).or_insert(window);
         if window.shown < limit {
