@@ -19,7 +19,7 @@ use crate::dialect::Dialect;
 use crate::direction::{CLOSED, Direction};
 use crate::error::BrokerError;
 use crate::receiver::{MAX_MESSAGE, RawDelivery, Receiver};
-use crate::{decode, node_checks};
+use crate::{decode, inbox, node_checks};
 
 type CommandSender = mpsc::UnboundedSender<InletCommand>;
 /// A completion signal, given by dropping the sender.
@@ -188,10 +188,11 @@ impl InletTask {
         failure.get_or_init(|| CLOSED.to_owned());
         // Wakes the inlet, which need not wait for the broker's answer.
         self.outbox = mpsc::unbounded_channel().0;
-        if let Some(receiver) = &mut receiver {
+        if let Some(mut receiver) = receiver {
             // After an error the broker requeues the unsettled messages itself.
             let _ = receiver.close().await;
         }
+        inbox::close(self.inbox).await;
     }
 
     async fn attach(&self) -> Result<Receiver, BrokerError> {

@@ -18,6 +18,7 @@ mod encode;
 mod encoded_value;
 mod error;
 mod frame_stream;
+mod inbox;
 mod inlet;
 mod link;
 mod message_form;

@@ -14,6 +14,7 @@ use crate::connection::within;
 use crate::direction::{CLOSED, Direction, FlowControlReason};
 use crate::error::{BrokerError, TOO_LARGE};
 use crate::frame_stream::ticker;
+use crate::inbox;
 use crate::sender::{Content, QueuedMessage, Sender, log_idle};
 
 const TICK: Duration = Duration::from_millis(250);
@@ -89,6 +90,7 @@ impl OutletTask {
         } else if let Some(sender) = &mut sender {
             sender.connection.close().await;
         }
+        inbox::close(self.inbox).await;
     }
 
     /// Connects when the first message arrives, and again after an idle connection has ended.
@@ -167,6 +169,38 @@ impl OutletTask {
                     }
                 }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use connector_api::BrokerConfig;
+    use futures_util::future::join_all;
+
+    use super::*;
+    use crate::{Amqp10Connector, Settings};
+
+    /// The connector has reached no broker, so the first burst ends each outlet's task. The second one follows after a
+    /// varying delay.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_burst_that_is_submitted_while_the_task_ends_is_settled() {
+        let broker = BrokerConfig::new(vec!["amqp://127.0.0.1:1".parse().unwrap()]);
+        let connector =
+            Amqp10Connector::new(Settings { name: "bus".to_owned(), broker, login: None, clock: || 0 }).unwrap();
+        let burst = || [Content::Encoded { to: "q".to_owned(), payload: bytes::Bytes::new() }];
+        let mut time_is_up = Box::pin(tokio::time::sleep(Duration::from_secs(5)));
+        for round in (0..).take_while(|_| time_is_up.as_mut().now_or_never().is_none()) {
+            let outlet = OutletHandle::open(Arc::clone(&connector.publishing), "orders".to_owned());
+            let mut settlements = outlet.submit(burst());
+            // The reason is recorded shortly before the end. The loop is bounded for a machine with one free processor.
+            (0..20_000).find(|_| outlet.failure.get().is_some());
+            (0..round % 200).for_each(|_| std::hint::spin_loop());
+            settlements.extend(outlet.submit(burst()));
+            let outcomes = timeout(Duration::from_secs(60), join_all(settlements)).await;
+            assert!(outcomes.is_ok_and(|all| all.iter().all(Result::is_err)), "round {round}");
         }
     }
 }
