@@ -4,7 +4,9 @@ use serde_json::Value;
 use test_support::event_docs::assert_documented;
 use test_support::orders_route::{self, send, to};
 use test_support::sender::{connect, encoded, message, send_all};
-use test_support::setup::{Setup, inward};
+use test_support::setup::{RunningBridge, Setup, inward};
+use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
 
 use super::thread_log::ThreadLog;
 use super::until;
@@ -25,12 +27,20 @@ fn events(log: &ThreadLog, event: &str) -> Vec<Value> {
         .collect()
 }
 
+/// Polls on another thread. The routes run on the test's thread, and reports of thousands of them would leave them
+/// almost no time to start.
+async fn until_all_routes_forward(running: &RunningBridge) {
+    let view = running.bridge.view();
+    let wait = until("all routes run", move || view.report().routes.iter().all(|route| route.state == "forwarding"));
+    spawn_blocking(|| Handle::current().block_on(wait)).await.unwrap();
+}
+
 /// Returns the bytes of a start, of `hours` idle hours extended to a day, and of a stop.
 async fn bytes_of_an_idle_day(routes: usize, hours: usize) -> usize {
     let setup = setup(routes, "");
     let log = ThreadLog::of(setup.path());
     let running = setup.start().await;
-    until("all routes run", || running.report().routes.iter().all(|route| route.state == "forwarding")).await;
+    until_all_routes_forward(&running).await;
     let size = || log.lines().iter().map(String::len).sum::<usize>();
     let of_start = size();
     for _ in 0..hours * 12 {
@@ -60,7 +70,7 @@ async fn an_hour_without_the_broker_takes_few_lines_and_the_alerts_still_fire() 
     let setup = setup(100, "");
     let log = ThreadLog::of(setup.path());
     let running = setup.start().await;
-    until("all routes run", || running.report().routes.iter().all(|route| route.state == "forwarding")).await;
+    until_all_routes_forward(&running).await;
     let before = log.lines().len();
     setup.system.disconnect("the broker is down");
     until("the problem", || events(&log, "problem_opened").len() == 1).await;
