@@ -354,11 +354,26 @@ fn a_full_disk_is_not_blamed_on_windows() {
     check(&case(1, SAFE, (0, 0), 2), |world| {
         let silence = world.begin(Fault::WindowsSilent);
         world.send_small(10);
-        world.pass(3);
+        world.tick_until("they are stored", |world| world.hosts[0].status()["outgoing"][0]["queue_messages"] == 10);
         let fault = world.begin(Fault::DiskFull);
         world.end(silence);
         world.send_small(10);
         world.pass(80);
+        assert_eq!(world.only_problem()["kind"], "store-failing");
+        world.end(fault);
+        Ok(())
+    });
+}
+
+/// The first message for a destination needs a new queue in the store.
+#[test]
+fn a_disk_that_is_full_before_the_first_message_is_one_problem() {
+    check(&case(1, SAFE, (0, 0), 2), |world| {
+        world.pass(10);
+        let fault = world.begin(Fault::DiskFull);
+        world.send_one();
+        world.tick_until("the route fails", |world| !world.events("route_failing").is_empty());
+        world.pass(10);
         assert_eq!(world.only_problem()["kind"], "store-failing");
         world.end(fault);
         Ok(())

@@ -12,6 +12,7 @@ use crate::bridge::queues::outgoing::queue::OutgoingQueueGuard;
 use crate::bridge::queues::outgoing::{OutgoingQueueError, QueuePurpose};
 use crate::bridge::requests::PendingRequest;
 use crate::bridge::services::renumbering::renumber;
+use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
 use crate::bridge::translate::{
@@ -281,6 +282,7 @@ fn no_queue(why: OutgoingQueueError) -> ProtectError {
     match why {
         OutgoingQueueError::Never(reason) => no_destination(&reason),
         OutgoingQueueError::NotNow(reason) => ProtectError::later(reason),
+        OutgoingQueueError::Store(error) => ProtectError::Later(store_fault(&error)),
     }
 }
 

@@ -32,7 +32,7 @@ use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequenceNumbering;
 use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Clock;
-use crate::store::{QueueId, Store};
+use crate::store::{QueueId, Store, StoreError};
 use crate::telemetry::Counters;
 
 /// How often [`OutgoingQueues::wait_for_progress`] checks its queue.
@@ -95,6 +95,9 @@ pub(crate) enum OutgoingQueueError {
     /// A temporary failure; a retry may succeed.
     #[error("{0}")]
     NotNow(String),
+    /// The store has failed; a retry may succeed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }
 
 impl OutgoingQueues {
@@ -145,8 +148,7 @@ impl OutgoingQueues {
         self.check_destination(name, purpose)?;
         let requester = self.place(name, purpose)?;
         // Go through the store's writer, because a queue of this name may be in the middle of being dropped.
-        let id = self.0.store.open_queue(&format!("{PREFIX}{name}"));
-        let id = id.map_err(|error| OutgoingQueueError::NotNow(error.to_string()))?;
+        let id = self.0.store.open_queue(&format!("{PREFIX}{name}"))?;
         if id.number() >= SequenceNumbering::QUEUES {
             return Err(OutgoingQueueError::Never(format!(
                 "the store has run out of queue numbers after {} queues",
@@ -230,8 +232,7 @@ impl OutgoingQueues {
     pub(crate) fn keep_until_final(&self, queue: QueueId) -> Result<(), OutgoingQueueError> {
         let Some(queue) = self.by_number(queue.number()) else { return Ok(()) };
         if queue.sent_queue.get().is_none() {
-            let made = self.0.store.open_queue(&format!("{FINAL_PREFIX}{}", queue.name));
-            let _ = queue.sent_queue.set(made.map_err(|error| OutgoingQueueError::NotNow(error.to_string()))?);
+            let _ = queue.sent_queue.set(self.0.store.open_queue(&format!("{FINAL_PREFIX}{}", queue.name))?);
         }
         Ok(())
     }
