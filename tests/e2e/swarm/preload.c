@@ -82,6 +82,11 @@ int fdatasync(int file) {
     return 0;
 }
 
+int fsync(int file) {
+    (void)file;
+    return 0;
+}
+
 ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t offset) {
     ORIGINAL(pwrite64);
     if (control->disk != DISK_FULL) return original(file, bytes, count, offset);

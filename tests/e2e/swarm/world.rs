@@ -176,7 +176,7 @@ impl<'a> World<'a> {
         // A few bytes count as work: opening a channel takes several round trips, each as slow as the one above.
         let is_idle = |(host, (time, bytes)): (&Host, (Duration, usize))| {
             let now = host.activity();
-            now.0.saturating_sub(time) < TICK / 3 && now.1 == bytes
+            now.0.saturating_sub(time) < TICK / 3 && now.1 == bytes && !host.waits_for_disk()
         };
         if !self.hosts.iter().zip(before).all(is_idle) || self.windows.state().bytes_read > received + 4096 {
             return false;
