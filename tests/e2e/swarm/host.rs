@@ -133,18 +133,14 @@ impl Host {
         let began = Instant::now();
         let _ = self.get("/livez");
         assert!(began.elapsed() < ANSWER_TIMEOUT, "{} does not answer", self.name);
-        let nanoseconds = self.of_threads("schedstat").filter_map(|line| line.split(' ').next()?.parse::<u64>().ok());
-        (Duration::from_nanos(nanoseconds.sum()), self.proxies.iter().map(Proxy::bytes_forwarded).sum())
-    }
-
-    /// Returns whether the bridge waits for the real disk, which takes no CPU time. The disk that a test hangs only sleeps.
-    pub(super) fn waits_for_disk(&self) -> bool {
-        self.of_threads("stat").any(|line| line.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with('D')))
-    }
-
-    fn of_threads(&self, file: &str) -> impl Iterator<Item = String> {
         let threads = self.process.iter().flat_map(|it| fs::read_dir(format!("/proc/{}/task", it.pid()))).flatten();
-        threads.flatten().flat_map(move |thread| fs::read_to_string(thread.path().join(file)))
+        let statistics = threads.flatten().flat_map(|thread| fs::read_to_string(thread.path().join("schedstat")));
+        let nanoseconds = statistics.filter_map(|line| line.split(' ').next()?.parse::<u64>().ok()).sum();
+        (Duration::from_nanos(nanoseconds), self.proxies.iter().map(Proxy::bytes_forwarded).sum())
+    }
+
+    pub(super) fn waits_for_disk(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| test_support::wait::waits_for_disk(process.pid()))
     }
 
     pub(super) fn get(&self, path: &str) -> Option<String> {

@@ -1,7 +1,7 @@
 //! Waits and measurements that also work on a busy machine.
 
-use std::io;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use connector_api::memory::MemoryBroker;
 
@@ -35,10 +35,24 @@ pub async fn rejections(broker: &MemoryBroker, queue: &str, count: usize) {
     .await;
 }
 
-/// Advances this runtime's clock, and lets the tasks that become due run.
+/// Returns whether a thread of a process waits for the real disk. A disk that a test has hung only sleeps.
+pub fn waits_for_disk(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let mut lines = threads.flat_map(|thread| fs::read_to_string(thread.path().join("stat")));
+    lines.any(|line| line.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with('D')))
+}
+
+/// Advances this runtime's clock, and lets the tasks that become due run. It first lets writes finish, because a bridge
+/// would take one that spans the jump for a hung disk.
 #[cfg(feature = "virtual-time")]
 pub async fn pass(time: Duration) {
     tokio::time::pause();
+    let deadline = Instant::now() + TIMEOUT;
+    while waits_for_disk(std::process::id()) {
+        assert!(Instant::now() < deadline, "the disk does not come to rest");
+        // An asynchronous sleep would advance the paused clock.
+        std::thread::sleep(Duration::from_millis(1));
+    }
     tokio::time::advance(time).await;
     tokio::time::resume();
     tokio::time::sleep(Duration::from_millis(20)).await;
