@@ -72,7 +72,16 @@ impl Administrator {
     }
 
     pub fn queue(&self, name: &str, arguments: &Value) {
-        self.request("PUT", &self.path("queues", name), &json!({ "durable": true, "arguments": arguments }));
+        let (path, queue) = (self.path("queues", name), json!({ "durable": true, "arguments": arguments }));
+        for _ in 0..5 {
+            match self.try_request("PUT", &path, &queue) {
+                // On RabbitMQ 3.13, a new quorum queue crashes if its first tick comes before its first write has finished.
+                Err(answer) if answer.contains("handle_tick") => self.request("DELETE", &path, &json!({})),
+                Err(answer) => panic!("PUT {path}: {answer}"),
+                Ok(_) => return,
+            };
+        }
+        panic!("{path} crashes whenever it is created");
     }
 
     /// `destination` is `q/NAME` or `e/NAME`.
