@@ -16,7 +16,7 @@ use super::flow::Flow;
 use super::program::Program;
 use super::publisher::publish;
 use super::queues::{Queue, channel};
-use super::{BURST, TIMEOUT, WINDOW};
+use super::{BODY, BURST, TIMEOUT, WINDOW_BYTES};
 
 /// The relay has the default prefetch of the routes that it is compared with.
 const PREFETCH: u16 = 256;
@@ -39,7 +39,7 @@ pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mu
         let case = Case { from: "", to: "delivery = 'transactional'", order_acks, has_final_acks: true };
         for program in Program::all() {
             // A route needs one window to measure the delay, and the last acknowledgment comes late too.
-            let is_long = order_acks == OrderAckMode::Timer && program.suffix.is_empty();
+            let is_long = order_acks == OrderAckMode::Timer && program.suffix.is_empty() && BODY.len() <= 1024;
             let cells = bridge(&program, queue, if is_long { 5 * messages } else { messages }, case, bare).await;
             table.add(format!("acks {timing}{}", program.suffix), cells);
         }
@@ -96,7 +96,7 @@ pub(super) async fn publish_numbered(queue: &Queue<'_>, first: usize, messages: 
             .with_content_type("application/octet-stream".into())
             .with_delivery_mode(2)
     };
-    publish(&queue.channel, &queue.name, messages, Flow::window(WINDOW), properties).await;
+    publish(&queue.channel, &queue.name, messages, Flow::like_route(), properties).await;
 }
 
 /// Returns a route from `queue` to the reference receiver. `from` and `to` are added to its two sections.
@@ -116,7 +116,7 @@ async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Cas
     fill(queue, messages).await;
     let receiver = ReferenceReceiver::start(case.order_acks);
     let directory = tempfile::tempdir().unwrap();
-    configure(directory.path(), &queue.broker.uri(), &receiver, route(queue, case.from, case.to), "");
+    configure(directory.path(), &queue.uri(), &receiver, route(queue, case.from, case.to), "");
     let bridge = Bridge::start(program, directory.path());
     let done = || {
         let state = receiver.state();
@@ -143,6 +143,8 @@ async fn relay(queue: &Queue<'_>, messages: usize, prefetch: u16) -> Figures {
     let other = queue.other().await;
     let (broker, from, to) = (queue.broker, queue.name.as_str(), other.name.as_str());
     let channel = channel(broker).await;
+    // A route buffers no more than this, whatever its prefetch.
+    let prefetch = usize::from(prefetch).min(WINDOW_BYTES / BODY.len().max(1)) as u16;
     channel.basic_qos(prefetch, BasicQosOptions::default()).await.unwrap();
     let mandatory = BasicPublishOptions { mandatory: true, ..Default::default() };
     let figures = measure(broker, messages, own_cpu, async {

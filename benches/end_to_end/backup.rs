@@ -47,7 +47,7 @@ pub(super) async fn under_load(queue: &Queue<'_>, messages: usize, table: &mut T
         for name in ["alone", "during a backup"] {
             let directory = tempfile::tempdir().unwrap();
             let path = directory.path().to_owned();
-            Bridge::with_route(&path, &queue.broker.uri(), &route("bench", &queue.name, acknowledge), QUOTA).stop();
+            Bridge::with_route(&path, &queue.uri(), &route("bench", &queue.name, acknowledge), QUOTA).stop();
             std::fs::remove_dir_all(path.join("state")).unwrap();
             run(&path, &["restore", backlog.to_str().unwrap()]);
             let (bridge, is_over) = (Bridge::run(&path), Arc::new(AtomicBool::new(alone.is_none())));

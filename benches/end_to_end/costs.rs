@@ -13,7 +13,7 @@ use super::instructions;
 use super::lockstep::Lockstep;
 use super::program::Program;
 use super::queues::Queue;
-use super::workload::Workload;
+use super::workload::{self, Workload};
 
 const MEASURES: [&str; 3] = ["instructions", "trips/1000", "commits/1000"];
 
@@ -71,7 +71,7 @@ pub(super) async fn check(queue: &Queue<'_>, table: &mut Table) {
 /// Counts for a thousand messages.
 async fn trips_and_commits(case: &str, program: &Program, queue: &Queue<'_>) -> (f64, f64) {
     // Each of these senders waits for every confirm.
-    let messages = if case == "transactional" { 1024 } else { 8192 };
+    let messages = if case == "transactional" { 1024 } else { workload::messages(case, 8192) };
     let (proxy, ports) = (Lockstep::start(queue.broker.port()).await, PortBlock::claim().unwrap());
     let http = format!("[http]\nlisten = '127.0.0.1:{}'\n", ports.port(0));
     let mut workload = Workload::start(case, program, queue, &proxy.uri, &http).await.unwrap();

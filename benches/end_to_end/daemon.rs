@@ -13,7 +13,7 @@ use test_support::setup::Builder;
 
 use super::program::Program;
 use super::queues::REFUSED;
-use super::{TIMEOUT, WINDOW};
+use super::{TIMEOUT, WINDOW, link};
 
 /// The file of a route from a private queue.
 pub(super) fn route(from: &str, to: &str, acknowledge: &str) -> String {
@@ -52,6 +52,7 @@ impl Bridge {
             .any_port()
             .settings(process)
             .connector("rabbit", &[uri])
+            .table(&link::keys(uri))
             .table("[admin]\nsocket = \"admin.sock\"")
             .table("[log]\nformat = \"json\"")
             .routes(routes)

@@ -17,12 +17,16 @@ impl Figures {
         vec![("messages/s", self.rate), ("CPU µs", self.client_cpu), ("broker CPU µs", self.broker_cpu)]
     }
 
-    /// Adds the ratios to a reference measurement of the same round.
+    /// Adds the [ratios](RATIOS) to a reference measurement of the same round.
     pub(super) fn beside(self, other: Self) -> Cells {
-        let ratios = vec![("rate ratio", self.rate / other.rate), ("CPU ratio", self.client_cpu / other.client_cpu)];
-        [self.cells(), ratios].concat()
+        let references = vec![("rate ratio", other.rate), ("CPU ratio", other.client_cpu)];
+        [self.cells(), references].concat()
     }
 }
+
+/// The ratios, each with the column that it divides. Their cells hold the divisors, so that a printed ratio is that of
+/// two printed medians.
+const RATIOS: [(&str, usize); 2] = [("rate ratio", 0), ("CPU ratio", 1)];
 
 /// The values of a row, each with the heading of its column.
 pub(super) type Cells = Vec<(&'static str, f64)>;
@@ -54,10 +58,12 @@ impl Table {
         }
         for (name, rounds) in &self.0 {
             print!("\n  {name:<38}");
-            for column in 0..first[0].len() {
-                let median = percentile(rounds.iter().map(|cells| cells[column].1), 50);
-                let decimals = usize::from(median < 100.0) + usize::from(median < 10.0);
-                let text = if median.is_nan() { String::new() } else { format!("{median:.decimals$}") };
+            let median = |column: usize| percentile(rounds.iter().map(|cells| cells[column].1), 50);
+            for (column, (heading, _)) in first[0].iter().enumerate() {
+                let ratio = RATIOS.iter().find(|(name, _)| name == heading);
+                let value = ratio.map_or_else(|| median(column), |(_, dividend)| median(*dividend) / median(column));
+                let decimals = usize::from(value < 100.0) + usize::from(value < 10.0);
+                let text = if value.is_nan() { String::new() } else { format!("{value:.decimals$}") };
                 print!("{text:>14}");
             }
         }

@@ -22,7 +22,7 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
     for flood in Flood::ALL {
         let directory = tempfile::tempdir().unwrap();
         let routes = [("bench", route("bench", &queue.name, "safe")), ("flood", route("flood", &flooded.name, "safe"))];
-        let bridge = Bridge::with_routes(directory.path(), &queue.broker.uri(), &routes, "");
+        let bridge = Bridge::with_routes(directory.path(), &queue.uri(), &routes, "");
         let (packets, acknowledged) = (flood.packets(&bridge.public_key()), Arc::new(AtomicUsize::new(0)));
         let flooder = tokio::spawn(flood.run(from_elsewhere(bridge.address).await, packets, Arc::clone(&acknowledged)));
         // Let the flood start first.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::BURST;
+use super::{BODY, BURST, WINDOW, WINDOW_BYTES};
 
 #[derive(Clone, Copy)]
 pub(super) struct Flow {
@@ -20,6 +20,12 @@ impl Flow {
 
     pub(super) const fn window(window: usize) -> Self {
         Self { window, rate: None, burst: if window < BURST { window } else { BURST } }
+    }
+
+    /// With the window of a route to AMQP, in messages and in bytes.
+    pub(super) fn like_route() -> Self {
+        let window = WINDOW.min(WINDOW_BYTES / BODY.len().max(1));
+        Self { burst: window.div_ceil(WINDOW / BURST), ..Self::window(window) }
     }
 
     pub(super) const fn at(self, rate: usize, burst: usize) -> Self {

@@ -10,7 +10,7 @@ use super::figures::Table;
 use super::program::Program;
 use super::queues::Queue;
 use super::text;
-use super::workload::Workload;
+use super::workload::{self, Workload};
 
 /// Messages of the two runs. A debug build takes five to fifteen times the instructions for each.
 const SHORT: usize = if cfg!(debug_assertions) { 128 } else { 512 };
@@ -20,7 +20,8 @@ const LONG: usize = if cfg!(debug_assertions) { 640 } else { 4608 };
 const ALLOCATORS: [&str; 3] = ["mi_malloc", "mi_zalloc", "mi_realloc"];
 
 /// Under callgrind `"safe"` is not measured: what it writes depends on timers.
-const CASES: &str = "confirmed,stored,encrypted,transactional,final-acks,to-msmq,to-msmq-transactional,5000-routes";
+const CASES: &str =
+    "confirmed,large,stored,encrypted,transactional,final-acks,to-msmq,to-msmq-transactional,5000-routes";
 
 pub(super) async fn count(queue: &Queue<'_>, table: &mut Table) {
     for case in text("MQBRIDGE_BENCH_CASES", CASES).split(',') {
@@ -37,18 +38,19 @@ pub(super) async fn count(queue: &Queue<'_>, table: &mut Table) {
 pub(super) async fn per_message(case: &str, program: &Program, queue: &Queue<'_>) -> Option<(f64, f64)> {
     testkit::install_valgrind_if_missing().unwrap();
     let profile = Profile::new(&format!("{case}{}", program.suffix));
-    let mut workload = Workload::start(case, &profile.wrap(program), queue, &queue.broker.uri(), "").await?;
+    let mut workload = Workload::start(case, &profile.wrap(program), queue, &queue.uri(), "").await?;
+    let runs = [SHORT, LONG].map(|usual| workload::messages(case, usual));
     // The first messages make buffers grow.
-    workload.run(queue, SHORT).await;
+    workload.run(queue, runs[0]).await;
     control(&workload.bridge, &["instrumentation", "on"]);
-    for messages in [SHORT, LONG] {
+    for messages in runs {
         workload.run(queue, messages).await;
         control(&workload.bridge, &["dump"]);
     }
     control(&workload.bridge, &["instrumentation", "off"]);
     workload.stop();
     let (short, long) = (profile.read(1), profile.read(2));
-    let each = |short: u64, long: u64| (long as f64 - short as f64) / (LONG - SHORT) as f64;
+    let each = |short: u64, long: u64| (long as f64 - short as f64) / (runs[1] - runs[0]) as f64;
     Some((each(short.0, long.0), each(short.1, long.1)))
 }
 

@@ -27,11 +27,11 @@ pub(super) async fn compare(queue: &Queue<'_>, table: &mut Table) {
     for acknowledge in SETTINGS {
         let directory = tempfile::tempdir().unwrap();
         let route = route("bench", &queue.name, acknowledge);
-        let bridge = Bridge::with_route(directory.path(), &queue.broker.uri(), &route, "");
+        let bridge = Bridge::with_route(directory.path(), &queue.uri(), &route, "");
         bridge.wait_until_forwarding().await;
         let mut sender = Sender::clear(0);
         for (rate, messages) in LOADS {
-            let sending = send_as(bridge.address, sender.packets(messages), flow(rate), true);
+            let sending = send_as(bridge.address, sender.packets(messages), flow(rate));
             table.add(format!("{acknowledge}, {rate}/s"), consumed(queue, messages, sending).await);
         }
     }

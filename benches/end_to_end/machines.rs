@@ -20,7 +20,7 @@ pub(super) async fn in_turn(queue: &Queue<'_>, table: &mut Table) {
     let count = number("MQBRIDGE_BENCH_MACHINES", 1500);
     for program in Program::all() {
         let directory = tempfile::tempdir().unwrap();
-        Bridge::configure(directory.path(), &queue.broker.uri(), &[("bench", route("bench", &queue.name, "safe"))], "");
+        Bridge::configure(directory.path(), &queue.uri(), &[("bench", route("bench", &queue.name, "safe"))], "");
         let bridge = Bridge::start(&program, directory.path());
         bridge.wait_until_forwarding().await;
         let receiver = bridge.public_key();

@@ -23,6 +23,7 @@ mod flood;
 mod flow;
 mod instructions;
 mod latency;
+mod link;
 mod lockstep;
 mod machines;
 mod program;
@@ -39,18 +40,24 @@ mod transactional;
 mod trial;
 mod workload;
 
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use testkit::PrivateBroker;
 
 use self::figures::Table;
 use self::queues::Queue;
 
-const BODY: usize = 1024;
+static BODY: LazyLock<Bytes> = LazyLock::new(|| vec![b'x'; number("MQBRIDGE_BENCH_BODY", 1024)].into());
+/// Fewer messages are sent by default if they would have more bytes than this.
+const VOLUME: usize = 512 << 20;
 /// Sending machines. With MSMQ's window of 64 messages each, they fill [`WINDOW`].
 const SOURCES: usize = 8;
 /// Unconfirmed messages of a route, and of the publisher.
 const WINDOW: usize = 512;
+/// Unconfirmed bytes of a route, and of the publisher.
+const WINDOW_BYTES: usize = 32 << 20;
 const BURST: usize = 64;
 /// The values of `from.acknowledge`.
 const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
@@ -58,7 +65,7 @@ const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The sections, each with its default queue types.
-const SECTIONS: [(&str, &str); 29] = [
+const SECTIONS: [(&str, &str); 27] = [
     ("there", "quorum,classic"),
     ("instructions", "quorum"),
     ("costs", "quorum"),
@@ -66,9 +73,7 @@ const SECTIONS: [(&str, &str); 29] = [
     ("windows", "quorum"),
     ("transactional", "quorum,classic"),
     ("final-acks", "quorum,classic"),
-    ("sealed", "quorum,classic"),
     ("machines", "quorum"),
-    ("tls", "quorum"),
     ("amqp10", "quorum,classic"),
     ("latency", "quorum"),
     ("back", "quorum,classic"),
@@ -85,29 +90,34 @@ const SECTIONS: [(&str, &str); 29] = [
     ("store", "quorum"),
     ("backup", "quorum"),
     ("sessions", "quorum"),
-    ("sizes", "quorum"),
+    ("memory", "quorum"),
     ("queues", "quorum"),
     ("routes", "quorum"),
 ];
 
 fn main() {
-    let (messages, rounds) = (number("MQBRIDGE_BENCH_MESSAGES", 40_000), number("MQBRIDGE_BENCH_ROUNDS", 1));
+    let messages = number("MQBRIDGE_BENCH_MESSAGES", 40_000.min(VOLUME / BODY.len().max(1)));
+    let (rounds, has_tls) = (number("MQBRIDGE_BENCH_ROUNDS", 1), number("MQBRIDGE_BENCH_TLS", 0) == 1);
     let all = SECTIONS.map(|(name, _)| name).join(",");
     let find = |name: &str| {
         let found = SECTIONS.into_iter().find(|section| section.0 == name.trim());
         found.unwrap_or_else(|| panic!("there is no section {name:?}; choose from {all}"))
     };
     let sections: Vec<_> = text("MQBRIDGE_BENCH_ONLY", &all).split(',').map(find).collect();
-    println!("{messages} messages of {BODY} bytes; medians of {rounds} rounds; load before: {}", figures::load());
+    let (body, tls) = (BODY.len(), if has_tls { " over TLS" } else { "" });
+    println!("{messages} messages of {body} bytes{tls}; medians of {rounds} rounds; load before: {}", figures::load());
     let mut options = testkit::BrokerOptions { plugins: vec!["rabbitmq_shovel"], ..Default::default() };
     if sections.iter().any(|(section, _)| *section == "transactional") {
         options.plugins.push("rabbitmq_management");
     }
-    if sections.iter().any(|(section, _)| *section == "tls") {
+    if has_tls {
         options.tls = testkit::Tls::Plain;
     }
     let broker = PrivateBroker::new(options).unwrap();
     broker.start().unwrap();
+    if has_tls {
+        link::use_tls(&broker);
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     for (section, kinds) in sections {
         for kind in text("MQBRIDGE_BENCH_QUEUE", kinds).split(',') {
@@ -115,7 +125,8 @@ fn main() {
             runtime.block_on(async {
                 let queue = Queue::declare(&broker, format!("{section}-{kind}"), kind).await;
                 // A new queue is slow at first.
-                publisher::run(&queue, 4 * WINDOW, flow::Flow::window(WINDOW), publisher::properties(None)).await;
+                let flow = flow::Flow::like_route();
+                publisher::run(&queue, 4 * flow.window, flow, publisher::properties(None)).await;
                 for _ in 0..rounds {
                     Box::pin(round(section, &queue, messages, &mut table)).await;
                 }
@@ -136,8 +147,6 @@ async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Ta
         "shovel" => there::beside_shovel(queue, messages, table).await,
         "windows" => there::windows(queue, table).await,
         "transactional" => transactional::compare(queue, messages, table).await,
-        "sealed" => there::sealed(queue, messages, table).await,
-        "tls" => protocols::tls(queue, messages, table).await,
         "amqp10" => protocols::amqp10(queue, messages, table).await,
         "latency" => latency::compare(queue, table).await,
         "back" => back::recoverable(queue, messages, table).await,
@@ -153,7 +162,7 @@ async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Ta
         "store" => backup::commands(table).await,
         "backup" => backup::under_load(queue, messages, table).await,
         "sessions" => scale::sessions(queue, messages / 2, table).await,
-        "sizes" => there::sizes(queue, table).await,
+        "memory" => there::memory(queue, table).await,
         "queues" => scale::queues(queue, messages / 2, table).await,
         "routes" => scale::routes(queue, messages / 2, table).await,
         _ => panic!("the section {section} has no measurement"),

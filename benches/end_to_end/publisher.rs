@@ -36,9 +36,7 @@ pub(super) async fn publish(
         let has_room = next < messages && confirms.len() + flow.burst <= flow.window;
         if has_room && flow.due(began, next) <= now {
             let mut publishes: FuturesOrdered<_> = (next..messages.min(next + flow.burst))
-                .map(|index| {
-                    channel.basic_publish("".into(), queue.into(), mandatory, &[b'x'; BODY], properties(index))
-                })
+                .map(|index| channel.basic_publish("".into(), queue.into(), mandatory, &BODY, properties(index)))
                 .collect();
             while let Some(confirm) = publishes.next().await {
                 times.sent.push(now);

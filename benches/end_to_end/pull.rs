@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use msmq::net::{RemoteLogin, RemoteMachine, RemoteQueue};
 use msmq::remote::{Access, EndReceive, Ntlm, SecurityContext, SecurityError};
@@ -110,7 +109,7 @@ fn windows(queues: usize) -> RemoteReadServer {
 }
 
 fn push(windows: &RemoteReadServer, messages: usize) {
-    let (template, body) = (message(0), Bytes::from(vec![b'x'; BODY]));
+    let (template, body) = (message(0), BODY.clone());
     windows.push_backlog(QUEUE, messages as u64, move |number| {
         let mut message = template.clone();
         message.user.message_id = number as u32;
@@ -134,7 +133,7 @@ async fn start(
         "[machines.win01]\nhost = '127.0.0.1'\nmapper_port = {}\nuser = '{ACCOUNT}'\npassword = '{PASSWORD}'\n",
         windows.mapper_port()
     );
-    let bridge = Bridge::with_routes(directory, &queue.broker.uri(), &routes, &machine);
+    let bridge = Bridge::with_routes(directory, &queue.uri(), &routes, &machine);
     until(|| names.iter().all(|name| windows.open_handles(&format!(r"private$\{name}")) == 1)).await;
     bridge
 }

@@ -4,17 +4,17 @@ use std::time::{Duration, Instant};
 
 use lapin::options::{ConfirmSelectOptions, ExchangeDeclareOptions, QueueDeclareOptions, QueuePurgeOptions};
 use lapin::types::{AMQPValue, FieldTable};
-use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
+use lapin::{Channel, ExchangeKind};
 use testkit::PrivateBroker;
 
-use super::TIMEOUT;
+use super::{TIMEOUT, link};
 
 /// The exchange for refused messages, which `"confirmed"` needs.
 pub(super) const REFUSED: &str = "refused";
 
 /// A channel with confirms on a connection of its own.
 pub(super) async fn channel(broker: &PrivateBroker) -> Channel {
-    let connection = Connection::connect(&broker.uri(), ConnectionProperties::default()).await.unwrap();
+    let connection = link::connect(broker).await;
     let channel = connection.create_channel().await.unwrap();
     channel.confirm_select(ConfirmSelectOptions::default()).await.unwrap();
     channel
@@ -42,6 +42,11 @@ impl<'a> Queue<'a> {
     /// A second queue of this type.
     pub(super) async fn other(&self) -> Self {
         Self::declare(self.broker, format!("{}-other", self.name), self.kind).await
+    }
+
+    /// Returns the broker's URI for a bridge.
+    pub(super) fn uri(&self) -> String {
+        link::uri(self.broker)
     }
 
     pub(super) async fn depth(&self) -> usize {

@@ -35,7 +35,7 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
         let trial = Trial { acknowledge, ..Trial::of(messages) };
         for program in Program::all() {
             let Some(route) = program.adapt(route("bench", &queue.name, acknowledge)) else { continue };
-            let alone = trial.run_with(&program, queue).await.unwrap();
+            let alone = trial.run_with(&program, queue).await.unwrap().0;
             let mut add = |title: &str, figures: Figures, refused: f64| {
                 let cells = [figures.beside(alone), vec![("refused/s", refused)]].concat();
                 table.add(format!("{acknowledge}, {title}{}", program.suffix), cells);
@@ -43,7 +43,7 @@ pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Tabl
             add("alone", alone, 0.0);
             for (title, store) in if program.suffix.is_empty() { &KEEPING[..] } else { &DEFAULTS[..] } {
                 let directory = tempfile::tempdir().unwrap();
-                Bridge::configure(directory.path(), &queue.broker.uri(), &[("bench", route.clone())], store);
+                Bridge::configure(directory.path(), &queue.uri(), &[("bench", route.clone())], store);
                 let (figures, refused) = flooded(trial, &Bridge::start(&program, directory.path()), queue).await;
                 add(title, figures, refused);
             }

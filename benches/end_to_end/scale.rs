@@ -20,7 +20,7 @@ pub(super) async fn sessions(queue: &Queue<'_>, messages: usize, table: &mut Tab
     for count in [0, 1000, 10_000] {
         let directory = tempfile::tempdir().unwrap();
         let route = route("bench", &queue.name, "safe");
-        let bridge = Bridge::with_route(directory.path(), &queue.broker.uri(), &route, "max_sessions = 12000\n");
+        let bridge = Bridge::with_route(directory.path(), &queue.uri(), &route, "max_sessions = 12000\n");
         bridge.wait_until_forwarding().await;
         let (before, mut idle) = (bridge.cpu(), Vec::new());
         for _ in 0..count {
@@ -81,7 +81,7 @@ pub(super) fn name(index: usize) -> String {
 async fn with_routes(program: &Program, directory: &Path, queue: &Queue<'_>, count: usize) -> Bridge {
     let names: Vec<_> = (0..count).map(name).collect();
     let routes: Vec<_> = names.iter().map(|name| (name.as_str(), route(name, &queue.name, "safe"))).collect();
-    Bridge::configure(directory, &queue.broker.uri(), &routes, "");
+    Bridge::configure(directory, &queue.uri(), &routes, "");
     let bridge = Bridge::start(program, directory);
     bridge.wait_until_forwarding().await;
     bridge

@@ -82,24 +82,24 @@ impl Sender {
         let mut message = UserMessage::new(id, sent, Guid::NULL, destination);
         message.delivery = DeliveryMode::Recoverable;
         message.properties.label = Some(WideText::from_text("bench"));
-        message.properties.set_body(Bytes::from_static(&[b'x'; BODY]), 0);
+        message.properties.set_body(BODY.clone(), 0);
         message
     }
 }
 
 /// Sends, and waits until all is acknowledged.
 pub(super) async fn send(address: SocketAddr, packets: Vec<Bytes>) -> Times {
-    send_as(address, packets, Flow::MSMQ, true).await
+    send_as(address, packets, Flow::MSMQ).await
 }
 
-pub(super) async fn send_as(address: SocketAddr, packets: Vec<Bytes>, flow: Flow, is_recoverable: bool) -> Times {
+pub(super) async fn send_as(address: SocketAddr, packets: Vec<Bytes>, flow: Flow) -> Times {
     let mut dialed = connect(address, flow.window as u16).await;
     let (began, mut times) = (Instant::now(), Times::default());
     while times.acknowledged.len() < packets.len() {
         let (next, now) = (times.sent.len(), Instant::now());
         let has_room = next < packets.len() && dialed.window_left() > 0;
         if has_room && flow.due(began, next) <= now {
-            dialed.send(SendToken(next as u64), packets[next].clone(), is_recoverable).unwrap();
+            dialed.send(SendToken(next as u64), packets[next].clone(), true).unwrap();
             times.sent.push(now);
             continue;
         }

@@ -1,29 +1,49 @@
 //! From MSMQ machines to a queue of RabbitMQ, beside a bare publisher and RabbitMQ's own shovel.
 
+use std::io::Write;
 use std::time::{Duration, Instant};
 
-use super::figures::{Figures, Table, measure};
+use super::figures::{Figures, Table, measure, own_cpu};
 use super::flow::Flow;
 use super::program::Program;
 use super::publisher::{self, properties, publish};
 use super::queues::Queue;
 use super::trial::Trial;
-use super::{BODY, SETTINGS, WINDOW};
+use super::{BODY, SETTINGS, text};
 
-/// Many senders at full speed. The publisher has as many unconfirmed messages as they have together.
+/// Many senders at full speed. The publisher has as many unconfirmed messages and bytes as the route.
 pub(super) async fn full_speed(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    let bare = publisher::run(queue, messages, Flow::window(WINDOW), properties(None)).await;
-    table.add("publisher", bare.beside(bare));
-    let with_programs = |acknowledge| Program::all().into_iter().map(move |program| (acknowledge, program));
-    let mut cases: Vec<_> = SETTINGS.into_iter().flat_map(with_programs).collect();
+    let row = |figures: Figures, bare, memory| [figures.beside(bare), vec![("peak MiB", memory)]].concat();
+    let bare = publisher::run(queue, messages, Flow::like_route(), properties(None)).await;
+    table.add("publisher", row(bare, bare, f64::NAN));
+    table.add("plain write and sync", row(write_and_sync(queue, messages).await, bare, f64::NAN));
+    let names = text("MQBRIDGE_BENCH_CASES", "safe,confirmed,stored,encrypted");
+    let trial = |name: &str| {
+        let acknowledge = SETTINGS.into_iter().find(|setting| *setting == name).unwrap_or("safe");
+        Trial { acknowledge, is_sealed: name == "encrypted", ..Trial::of(messages) }
+    };
+    let with_programs = |name| Program::all().into_iter().map(move |program| (name, program));
+    let mut cases: Vec<_> = names.split(',').flat_map(with_programs).collect();
     // The case that follows the publisher is slower, so each round begins with another one.
     let first = table.rounds() % cases.len();
     cases.rotate_left(first);
-    for (acknowledge, program) in cases {
-        if let Some(figures) = (Trial { acknowledge, ..Trial::of(messages) }).run_with(&program, queue).await {
-            table.add(format!("{acknowledge}{}", program.suffix), figures.beside(bare));
+    for (name, program) in cases {
+        if let Some((figures, memory)) = trial(name).run_with(&program, queue).await {
+            table.add(format!("{name}{}", program.suffix), row(figures, bare, memory));
         }
     }
+}
+
+/// The limit of the disk: appends the bodies to a file, and syncs it after each burst.
+async fn write_and_sync(queue: &Queue<'_>, messages: usize) -> Figures {
+    let (mut file, burst) = (tempfile::tempfile().unwrap(), Flow::like_route().burst);
+    let bodies = BODY.repeat(burst);
+    let writing = async {
+        for _ in 0..messages.div_ceil(burst) {
+            file.write_all(&bodies).and_then(|()| file.sync_data()).unwrap();
+        }
+    };
+    measure(queue.broker, messages, own_cpu, writing).await
 }
 
 /// RabbitMQ's own shovel, from queue to queue.
@@ -50,34 +70,24 @@ pub(super) async fn windows(queue: &Queue<'_>, table: &mut Table) {
     }
 }
 
-/// AES-256 with known keys, beside the same messages in clear. Each goes first once, because the order affects the broker.
-pub(super) async fn sealed(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    let run = async |is_sealed| Trial { is_sealed, ..Trial::of(messages) }.run(queue).await;
-    let (clear, sealed) = (run(false).await, run(true).await);
-    let (sealed_first, clear_second) = (run(true).await, run(false).await);
-    for (clear, sealed) in [(clear, sealed), (clear_second, sealed_first)] {
-        table.add("clear", clear.beside(clear));
-        table.add("AES-256", sealed.beside(clear));
-    }
-}
-
-pub(super) async fn sizes(queue: &Queue<'_>, table: &mut Table) {
-    for (body, messages) in [(100, 16_000), (BODY, 16_000), (16 << 10, 4000), (256 << 10, 320)] {
-        let safe = Trial { body, ..Trial::of(messages) };
-        for (name, trial) in [
-            ("recoverable", safe),
-            ("express", Trial { is_recoverable: false, ..safe }),
-            ("AES-256", Trial { is_sealed: true, ..safe }),
-            ("stored", Trial { acknowledge: "stored", ..safe }),
-        ] {
-            table.add(format!("{body} bytes, {name}"), trial.run(queue).await.cells());
+/// Many senders of the largest messages, each of which sends all of them without waiting.
+pub(super) async fn memory(queue: &Queue<'_>, table: &mut Table) {
+    for acknowledge in SETTINGS {
+        for program in Program::all() {
+            let trial = Trial { acknowledge, senders: 64, body: 4_000_000, ..Trial::of(256) };
+            if let Some((figures, memory)) = trial.run_with(&program, queue).await {
+                table.add(
+                    format!("{acknowledge}{}", program.suffix),
+                    [figures.cells(), vec![("peak MiB", memory)]].concat(),
+                );
+            }
         }
     }
 }
 
 async fn shovel(to: &Queue<'_>, messages: usize) -> Figures {
     let from = to.other().await;
-    publish(&from.channel, &from.name, messages, Flow::window(WINDOW), |_| properties(None)).await;
+    publish(&from.channel, &from.name, messages, Flow::like_route(), |_| properties(None)).await;
     // The clock starts with the first messages: `rabbitmqctl` takes a while to start the shovel.
     let (first, all) = (to.reaches(1), to.reaches(messages));
     let timing = tokio::spawn(async move {

@@ -25,10 +25,10 @@ use super::program::Program;
 use super::publisher::{self, properties};
 use super::queues::Queue;
 use super::senders::Sender;
-use super::{SOURCES, TIMEOUT, WINDOW};
+use super::{SOURCES, TIMEOUT};
 
 pub(super) async fn compare(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    let publish = |header| publisher::run(queue, messages, Flow::window(WINDOW), properties(header));
+    let publish = |header| publisher::run(queue, messages, Flow::like_route(), properties(header));
     let plain = publish(None).await;
     table.add("publisher", plain.beside(plain));
     table.add("publisher, msmq-transaction", publish(Some(transaction())).await.beside(plain));
@@ -105,7 +105,7 @@ async fn run_with(program: &Program, queue: &Queue<'_>, messages: usize, case: C
     let directory = tempfile::tempdir().unwrap();
     let routes = [("bench", route(queue, "safe", transactional_order))];
     let api = format!("[connectors.rabbit.management]\nurl = 'http://127.0.0.1:{}'", queue.broker.management_port());
-    Bridge::configure(directory.path(), &queue.broker.uri(), &routes, if has_management { &api } else { "" });
+    Bridge::configure(directory.path(), &queue.uri(), &routes, if has_management { &api } else { "" });
     let bridge = Bridge::start(program, directory.path());
     bridge.wait_until_forwarding().await;
     if has_management {

@@ -1,7 +1,7 @@
 //! One measurement: machines send through a bridge until the broker's queue has every message.
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{DeliveryMode, UserMessage};
+use mqbridge::mqqb::wire::UserMessage;
 use tokio::task::JoinSet;
 
 use super::daemon::{Bridge, route};
@@ -22,33 +22,25 @@ pub(super) struct Trial {
     pub(super) messages: usize,
     pub(super) body: usize,
     pub(super) is_sealed: bool,
-    pub(super) is_recoverable: bool,
 }
 
 impl Trial {
-    pub(super) const fn of(messages: usize) -> Self {
-        Self {
-            acknowledge: "safe",
-            senders: SOURCES,
-            flow: Flow::MSMQ,
-            messages,
-            body: BODY,
-            is_sealed: false,
-            is_recoverable: true,
-        }
+    pub(super) fn of(messages: usize) -> Self {
+        Self { acknowledge: "safe", senders: SOURCES, flow: Flow::MSMQ, messages, body: BODY.len(), is_sealed: false }
     }
 
     /// Runs the trial on a new bridge.
     pub(super) async fn run(self, queue: &Queue<'_>) -> Figures {
-        self.run_with(&Program::under_test(), queue).await.unwrap()
+        self.run_with(&Program::under_test(), queue).await.unwrap().0
     }
 
-    /// `None` if that version lacks the value of `acknowledge`.
-    pub(super) async fn run_with(self, program: &Program, queue: &Queue<'_>) -> Option<Figures> {
+    /// Also returns the peak memory in MiB. `None` if that version lacks the value of `acknowledge`.
+    pub(super) async fn run_with(self, program: &Program, queue: &Queue<'_>) -> Option<(Figures, f64)> {
         let route = program.adapt(route("bench", &queue.name, self.acknowledge))?;
         let directory = tempfile::tempdir().unwrap();
-        Bridge::configure(directory.path(), &queue.broker.uri(), &[("bench", route)], "");
-        Some(self.on(&Bridge::start(program, directory.path()), queue).await)
+        Bridge::configure(directory.path(), &queue.uri(), &[("bench", route)], "");
+        let bridge = Bridge::start(program, directory.path());
+        Some((self.on(&bridge, queue).await, bridge.peak_resident()))
     }
 
     /// Runs the trial on a bridge that has received no messages yet.
@@ -57,23 +49,18 @@ impl Trial {
         let receiver = bridge.public_key();
         let sender = |number| if self.is_sealed { Sender::sealed(number, &receiver) } else { Sender::clear(number) };
         let body = Bytes::from(vec![b'x'; self.body]);
-        let shape = |message: &mut UserMessage| {
-            message.properties.set_body(body.clone(), 0);
-            if !self.is_recoverable {
-                message.delivery = DeliveryMode::Express;
-            }
-        };
+        let shape = |message: &mut UserMessage| message.properties.set_body(body.clone(), 0);
         let (each, mut shares) = (self.messages / self.senders, Vec::new());
         for mut sender in (0..self.senders).map(sender) {
             // The first message of a machine costs a commit, and RSA if it is encrypted.
-            send_as(bridge.address, sender.packets(1), Flow::window(1), true).await;
+            send_as(bridge.address, sender.packets(1), Flow::window(1)).await;
             shares.push(sender.packets_with(each, shape));
         }
         queue.wait_for(self.senders).await;
         let (messages, mut sending) = (each * self.senders, JoinSet::new());
         let figures = measure(queue.broker, messages, || bridge.cpu(), async {
             for share in shares {
-                sending.spawn(send_as(bridge.address, share, self.flow, self.is_recoverable));
+                sending.spawn(send_as(bridge.address, share, self.flow));
             }
             // Do not wait for the senders: their last acknowledgment is delayed by a protocol timer.
             queue.wait_for(self.senders + messages).await;

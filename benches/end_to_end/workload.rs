@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use tempfile::TempDir;
 use test_support::receiver::{OrderAckMode, ReferenceReceiver};
 use tokio::task::JoinSet;
@@ -11,7 +12,18 @@ use super::program::Program;
 use super::queues::Queue;
 use super::senders::{Sender, send};
 use super::transactional::{self, Kind};
-use super::{SOURCES, TIMEOUT, back, scale};
+use super::{BODY, SOURCES, TIMEOUT, back, scale};
+
+/// The body of the case `large`, whose instructions are mostly copies.
+const LARGE: usize = 1 << 20;
+
+/// Returns how many messages a case sends where the usual one sends `usual`.
+pub(super) fn messages(case: &str, usual: usize) -> usize {
+    match case {
+        "large" => usual / 16,
+        _ => usual,
+    }
+}
 
 pub(super) struct Workload {
     pub(super) bridge: Bridge,
@@ -20,7 +32,8 @@ pub(super) struct Workload {
 }
 
 enum Traffic {
-    Recoverable(Vec<Sender>),
+    /// With the body.
+    Recoverable(Vec<Sender>, Bytes),
     /// With the number of machines that have sent. Each run has new ones.
     Transactional(Kind, usize),
     /// With the number of messages so far.
@@ -59,13 +72,14 @@ impl Workload {
         program.init(directory.path());
         let bridge = Bridge::start(program, directory.path());
         bridge.wait_until_forwarding().await;
+        let recoverable =
+            |sender: &dyn Fn(usize) -> Sender, body| Traffic::Recoverable((0..SOURCES).map(sender).collect(), body);
         let traffic = match case {
             "transactional" => Traffic::Transactional(Kind::Ordered, 0),
             "final-acks" => Traffic::Transactional(Kind::Final, 0),
-            "encrypted" => {
-                Traffic::Recoverable((0..SOURCES).map(|it| Sender::sealed(it, &bridge.public_key())).collect())
-            }
-            _ => Traffic::Recoverable((0..SOURCES).map(Sender::clear).collect()),
+            "encrypted" => recoverable(&|number| Sender::sealed(number, &bridge.public_key()), BODY.clone()),
+            "large" => recoverable(&Sender::clear, vec![b'x'; LARGE].into()),
+            _ => recoverable(&Sender::clear, BODY.clone()),
         };
         Some(Self { bridge, traffic, _directory: directory })
     }
@@ -74,8 +88,10 @@ impl Workload {
     pub(super) async fn run(&mut self, queue: &Queue<'_>, messages: usize) {
         let (address, each) = (self.bridge.address, messages / SOURCES);
         match &mut self.traffic {
-            Traffic::Recoverable(senders) => {
-                let share = |sender: &mut Sender| send(address, sender.packets(each));
+            Traffic::Recoverable(senders, body) => {
+                let share = |sender: &mut Sender| {
+                    send(address, sender.packets_with(each, |message| message.properties.set_body(body.clone(), 0)))
+                };
                 senders.iter_mut().map(share).collect::<JoinSet<_>>().join_all().await;
                 queue.wait_for(messages).await;
             }
