@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use lapin::BasicProperties;
 use test_support::process::{RETURNING, eventually, eventually_within, return_route, route, status};
-use test_support::sender::{deliver, message, runtime};
+use test_support::sender::{connect, deliver, encoded, message, runtime, send_all};
 use test_support::setup::Setup;
 use testkit::{Proxy, SharedBroker};
 
@@ -107,6 +107,42 @@ fn an_offline_destination_keeps_memory_within_the_limit() {
     let closed = bridge.wait_for_count(2, |line| line["event"] == "session_closed").pop().unwrap();
     assert_eq!((&closed["reason"], &closed["level"]), (&"shutting down".into(), &"info".into()));
     assert!(bridge.wait().success());
+}
+
+#[test]
+fn many_senders_of_the_largest_messages_wait_in_their_sessions() {
+    const SENDERS: u32 = 64;
+    const SIZE: usize = 4_000_000;
+    let orders = route("orders", "orders", "x", "acknowledge = \"confirmed\"", "");
+    let orders = orders + "[on_failure]\nrefused = \"exchange:refused\"\n";
+    // A route that can store keeps the ports open.
+    let routes = [("orders", orders.as_str()), ("other", &route("other", "other", "x", "", ""))];
+    let setup = Setup::with_broker("amqp://127.0.0.1:1", "", &routes);
+    let bridge = setup.spawn();
+    let (address, body) = (bridge.address, bytes::Bytes::from(vec![b'x'; SIZE]));
+    let packet = |ordinal| {
+        let mut message = message("orders", ordinal);
+        message.properties.set_body(body.clone(), 0);
+        (encoded(&message), true)
+    };
+    let mut has_arrived = None;
+    runtime().block_on(async {
+        for sender in 1..=SENDERS {
+            let (packets, mut session) = ([2 * sender, 2 * sender + 1].map(packet), connect(address).await.unwrap());
+            tokio::spawn(async move { send_all(&mut session, &packets).await });
+        }
+        let began = Instant::now();
+        // Watch long enough to detect a bridge that keeps reading.
+        while has_arrived.is_none_or(|since: Instant| since.elapsed() < Duration::from_secs(2)) {
+            let memory = bridge.memory();
+            assert!(memory < 400 << 20 && began.elapsed() < TRANSFER_TIMEOUT, "{} MiB", memory >> 20);
+            assert_eq!(bridge.log().into_iter().find(|line| line["event"] == "session_closed"), None);
+            if memory > u64::from(SENDERS) * SIZE as u64 {
+                has_arrived.get_or_insert_with(Instant::now);
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    });
 }
 
 /// Sets a long heartbeat interval, so that a connection that the test stalls does not time out.

@@ -338,9 +338,9 @@ fn rule_9_a_quota_is_checked_on_arrival_and_includes_messages_in_memory() {
 fn rule_10_memory_is_bounded_over_all_queues() {
     let (_, store, late) = memory();
     let frame = Bytes::from(vec![0; 4 << 20]);
-    let sessions = [2, 4, 6].map(|source| {
+    let sessions = [(2, 12), (4, 12), (6, 57)].map(|(source, count)| {
         let session = SenderSession::new(source, store.queue(&source.to_string()).unwrap(), WritePolicy::Never);
-        for number in 1..=12 {
+        for number in 1..=count {
             let mut offer = session.message(number);
             offer.message.frame = frame.clone();
             store.offer(offer);
@@ -350,7 +350,7 @@ fn rule_10_memory_is_bounded_over_all_queues() {
     });
     let depths = || sessions.each_ref().map(|session| store.depth(session.queue).bytes >> 20);
     assert_eq!(depths(), [32, 32, 0]);
-    assert_eq!(sessions[2].outcomes.lock().unwrap()[0], (9, Err(StoreError::NoMemory)), "as much again has waited");
+    assert_eq!(sessions[2].outcomes.lock().unwrap()[0], (57, Err(StoreError::NoMemory)), "256 MiB have waited");
     let session = SenderSession::new(PLAIN, late, WritePolicy::Late);
     session.send(&store, [1]);
     assert_eq!(session.acknowledged(), [1], "it was written");
@@ -359,11 +359,25 @@ fn rule_10_memory_is_bounded_over_all_queues() {
 }
 
 #[test]
+fn rule_10_messages_that_can_be_written_may_use_all_the_memory() {
+    let (_, store, queue) = memory();
+    let (session, frame) = (SenderSession::new(PLAIN, queue, WritePolicy::Late), Bytes::from(vec![0; 4 << 20]));
+    for number in 1..=17 {
+        assert_eq!(session.acknowledged(), [0; 0], "before message {number}");
+        let mut offer = session.message(number);
+        offer.message.frame = frame.clone();
+        store.offer(offer);
+        catch_up(&store);
+    }
+    assert_eq!(session.acknowledged().len(), 17);
+}
+
+#[test]
 fn rule_10_the_queue_with_the_most_waiting_bytes_gives_way() {
     let (_, store, queue) = memory();
     let stuck = SenderSession::new(2, store.queue("stuck").unwrap(), WritePolicy::Never);
     let frame = Bytes::from(vec![0; 4 << 20]);
-    for number in 1..=24 {
+    for number in 1..=72 {
         let mut offer = stuck.message(number);
         offer.message.frame = frame.clone();
         store.offer(offer);
@@ -375,7 +389,7 @@ fn rule_10_the_queue_with_the_most_waiting_bytes_gives_way() {
     healthy.send(&store, [1]);
     confirm(&store, queue, &[1]);
     assert_eq!(healthy.acknowledged(), [1, 1]);
-    assert_eq!(stuck.outcomes.lock().unwrap()[0], (24, Err(StoreError::NoMemory)));
+    assert_eq!(stuck.outcomes.lock().unwrap()[0], (72, Err(StoreError::NoMemory)));
 }
 
 #[test]

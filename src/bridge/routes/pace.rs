@@ -11,10 +11,17 @@ pub(crate) struct ConfirmPace(AtomicU8);
 /// From this count on, messages are written at once. A broker's short stall stays below it.
 const SLOW: u8 = 4;
 const STOPPED: u8 = u8::MAX;
+/// Senders wait for a broker that takes at least this many bytes a second. Writing to disk would slow a faster one.
+const SLOWEST_RATE: u64 = 16 << 20;
 
 impl ConfirmPace {
     /// A message confirmed within this time of its arrival would not have needed a disk write.
     pub(crate) const SOON: Duration = Duration::from_millis(25);
+
+    /// Returns the additional time that a healthy broker may need for this many bytes.
+    pub(crate) const fn transfer_time(bytes: u64) -> Duration {
+        Duration::from_millis(bytes / (SLOWEST_RATE / 1000))
+    }
 
     pub(crate) const fn new() -> Self {
         Self(AtomicU8::new(STOPPED))

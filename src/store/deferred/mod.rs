@@ -127,6 +127,11 @@ impl Store {
         self.writer.shared.heads.states()
     }
 
+    /// Returns the size of a queue's in-memory messages.
+    pub(crate) fn head_bytes(&self, queue: QueueId) -> u64 {
+        self.writer.shared.queues.by_id_or_empty(queue).head().depth().bytes
+    }
+
     /// Resolves when a queue missing from the last [`Store::heads`] result receives an in-memory message. Supports a
     /// single caller. Cancel safe.
     pub async fn head_filled(&self) {

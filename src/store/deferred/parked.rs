@@ -4,10 +4,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-use super::pending::{EACH, MEMORY};
+use super::pending::EACH;
 use crate::store::batch::WriterState;
 use crate::store::request_queue::Request;
 use crate::store::{QueueId, SequenceKey, Stream};
+
+/// Memory limit for all parked requests. A session pauses with one large message, so 64 of them can wait for a broker.
+const MEMORY: u64 = 256 << 20;
 
 /// Key of a FIFO of parked requests: stream identity and destination queue.
 pub(in crate::store) type ParkingKey = (Option<usize>, QueueId);
@@ -69,7 +72,7 @@ impl ParkedRequests {
         self.lanes.is_empty()
     }
 
-    /// Returns whether parked requests have reached their memory limit, which equals that of the heads.
+    /// Returns whether parked requests have reached their memory limit.
     pub(in crate::store) const fn is_full(&self) -> bool {
         self.bytes >= MEMORY
     }

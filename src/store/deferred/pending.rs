@@ -15,8 +15,9 @@ use crate::store::{
     Depth, Enqueued, InSequence, NewMessage, Position, QueueId, SequenceKey, Shared, StoreError, Stream,
 };
 
-/// Memory limit for all heads together. One head may use half, so that a stalled route does not starve the others.
-pub(super) const MEMORY: u64 = 64 << 20;
+/// Memory limit for all heads together. One that is never written may use half, so that a stalled route does not starve
+/// the others.
+const MEMORY: u64 = 64 << 20;
 /// Extra memory shared among the queues that never write to disk. Each can use its share even when [`MEMORY`] is
 /// exhausted.
 pub(super) const RESERVE: u64 = 32 << 20;
@@ -165,8 +166,9 @@ impl WriterState {
             || message.sequence.is_some_and(|part| round.contains(&OrderingScope::Sequence(part.key)));
         let head = shared.queues.by_id_or_empty(message.queue).head().depth();
         let memory = |depth: Depth| depth.bytes + depth.messages * EACH;
-        let is_within_share = offer.writing == WritePolicy::Never && memory(head) < shared.heads.share();
-        let has_memory = is_within_share || memory(self.pending.depth) < MEMORY && memory(head) < MEMORY / 2;
+        let (share, most) =
+            if offer.writing == WritePolicy::Never { (shared.heads.share(), MEMORY / 2) } else { (0, MEMORY) };
+        let has_memory = memory(head) < share || memory(self.pending.depth) < MEMORY && memory(head) < most;
         if is_behind_the_disk || !has_memory || self.depends_on_pending(message) {
             otherwise
         } else if offer.writing == WritePolicy::Late && !self.is_within_quotas(message, head) {

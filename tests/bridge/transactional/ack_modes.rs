@@ -164,14 +164,11 @@ async fn rule_10_stuck_routes_leave_memory_for_a_healthy_one() {
     let mut stuck = Vec::new();
     for queue in ["a", "b"] {
         setup.system.treat(Address { exchange: queue.to_owned(), routing_key: "x".to_owned() }, PublishResponse::Nack);
-        // A session holds at most 8 MiB.
-        for machine in 0..6 {
+        for machine in 0..12 {
             let sender = connect(queue, machine).await;
-            for number in 1..=2 {
-                let mut message = sender.message(number - 1, number);
-                message.properties.set_body(Bytes::from(vec![0; 3 << 20]), 0);
-                sender.throw(&message).await;
-            }
+            let mut message = sender.message(0, 1);
+            message.properties.set_body(Bytes::from(vec![0; 3 << 20]), 0);
+            sender.throw(&message).await;
             stuck.push(sender);
         }
     }
@@ -228,4 +225,18 @@ async fn with_a_slow_broker_messages_are_written_at_once() {
         () = sending => {}
         () = in_head => panic!("the sender waits for a broker that has been slow five times"),
     }
+}
+
+#[tokio::test]
+async fn a_large_message_waits_longer_for_its_confirm_and_is_then_written() {
+    let scene = AckModeFixture::new("safe", &[]).await;
+    scene.setup.system.block("slow");
+    let mut message = scene.sender.message(0, 1);
+    message.properties.set_body(Bytes::from(vec![0; 4_000_000]), 0);
+    let (queue, clock) = (scene.store.find(r"private$\orders").unwrap(), mqbridge::net::Clock::start());
+    let sent = clock.now();
+    scene.sender.throw(&message).await;
+    until("it is written", || scene.store.depth(queue).messages == 1 && scene.store.heads().is_empty()).await;
+    assert!(clock.now() - sent >= Duration::from_millis(325), "after {:?}", clock.now() - sent);
+    scene.sender.wait_for_order(1).await;
 }

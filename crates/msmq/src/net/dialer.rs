@@ -2,13 +2,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use bytes::{Buf, Bytes};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::Clock;
+use super::buffers::{Input, Output};
 use crate::session::{CloseCause, Event, Outgoing, SendToken, Session, SessionSettings, Settled};
-use crate::wire::{FrameSplitter, Guid, MAX_PACKET_SIZE, Malformed, UserMessage};
+use crate::wire::{Guid, MAX_PACKET_SIZE, Malformed, UserMessage};
 
 /// An outgoing session that has completed its handshake and is ready to send (MS-MQQB 3.1.5.2).
 #[derive(Debug)]
@@ -16,9 +17,8 @@ pub struct OutgoingSession {
     clock: Clock,
     stream: TcpStream,
     session: Session,
-    cutter: FrameSplitter,
-    input: BytesMut,
-    output: BytesMut,
+    input: Input,
+    output: Output,
     acknowledged: Vec<SendToken>,
     /// The messages received on this session; `None` while receiving is not enabled.
     received: Option<Vec<UserMessage>>,
@@ -132,9 +132,8 @@ impl OutgoingSession {
             clock,
             stream,
             session: Session::initiator(settings, server, clock.now()),
-            cutter: FrameSplitter::new(MAX_PACKET_SIZE),
-            input: BytesMut::new(),
-            output: BytesMut::new(),
+            input: Input::new(MAX_PACKET_SIZE),
+            output: Output::default(),
             acknowledged: Vec::new(),
             received: None,
             remote: None,
@@ -192,7 +191,7 @@ impl OutgoingSession {
     pub async fn close(mut self) {
         self.session.close(self.clock.now(), CloseCause::Local("done".to_owned()));
         while let Some(bytes) = self.session.poll_transmit() {
-            self.output.extend_from_slice(&bytes);
+            self.output.push(bytes);
         }
         // Errors are harmless here: at worst an acknowledgment is lost, and the peer resends that message.
         let _ = self.stream.write_all_buf(&mut self.output).await;
@@ -204,12 +203,11 @@ impl OutgoingSession {
         self.drain()?;
         let deadline = self.session.deadline();
         let (mut reader, mut writer) = self.stream.split();
-        self.input.reserve(4096);
         tokio::select! {
-            written = writer.write_buf(&mut self.output), if !self.output.is_empty() => {
+            written = writer.write_buf(&mut self.output), if self.output.has_remaining() => {
                 written?;
             }
-            read = reader.read_buf(&mut self.input) => {
+            read = self.input.read(&mut reader) => {
                 if read? == 0 {
                     return Err(DialError::PeerClosed);
                 }
@@ -225,7 +223,7 @@ impl OutgoingSession {
     }
 
     fn drain(&mut self) -> Result<(), DialError> {
-        while let Some(frame) = self.cutter.cut(&mut self.input)? {
+        while let Some(frame) = self.input.cut()? {
             self.session.handle_frame(self.clock.now(), frame);
         }
         while let Some(event) = self.session.poll_event() {
@@ -250,7 +248,7 @@ impl OutgoingSession {
             }
         }
         while let Some(bytes) = self.session.poll_transmit() {
-            self.output.extend_from_slice(&bytes);
+            self.output.push(bytes);
         }
         Ok(())
     }

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, BytesMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use bytes::Buf;
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
+use super::buffers::{Input, Output};
 use super::counters::cause;
 use super::handler::{MessageHandler, SessionHandler, SettlementHandle, SettlementNotice};
 use super::ports::canonical;
 use super::session_handle::{CloseReasonCell, SendRequest, SessionHandle, WAITING};
 use super::sessions::{SessionPermit, SessionRole};
+use super::unsettled::Unsettled;
 use super::{Clock, Peer, ReceivedMessage, Sessions, Stop};
 use crate::Moment;
 use crate::session::{CloseCause, Event, Outgoing, Receipt, SendToken, Session, SessionSettings};
@@ -34,15 +36,8 @@ pub struct LinkSettings {
 /// The slowest tolerated transfer rate in bytes per second, allowed on top of the slow-sender timeout.
 const SLOWEST_RATE: u64 = 8 * 1024;
 
-/// Reading pauses while this many bytes of received messages are unsettled. A sender that ignores the window then fills
-/// its TCP buffers instead of this process's memory.
-const MAX_UNSETTLED_BYTES: usize = 8 * 1024 * 1024;
-
 /// Sending pauses while this many bytes are waiting to be written.
 const MAX_OUTPUT: usize = 1024 * 1024;
-
-/// The range of the read size. It starts small and doubles whenever a read fills the buffer.
-const READ_SIZE: std::ops::RangeInclusive<usize> = 4 * 1024..=128 * 1024;
 
 /// The side that opened the connection.
 #[derive(Debug)]
@@ -65,17 +60,15 @@ pub(super) struct SessionDriver {
     clock: Clock,
     settings: LinkSettings,
     session: Session,
-    cutter: FrameSplitter,
     reception: Arc<dyn SessionHandler>,
     intake: Box<dyn MessageHandler>,
     peer: Peer,
     permit: SessionPermit,
-    input: BytesMut,
-    output: BytesMut,
-    read_size: usize,
+    input: Input,
+    output: Output,
     /// When the first bytes of the incomplete packet at the front of the input arrived.
     packet_began: Option<Moment>,
-    unsettled: UnsettledCounts,
+    unsettled: Unsettled,
     told: (mpsc::UnboundedSender<SettlementNotice>, mpsc::UnboundedReceiver<SettlementNotice>),
     received: u64,
     progress: HandshakeProgress,
@@ -98,12 +91,6 @@ enum HandshakeProgress {
     Silent,
     Speaking,
     Open,
-}
-
-#[derive(Debug, Default)]
-struct UnsettledCounts {
-    messages: usize,
-    bytes: usize,
 }
 
 /// The reason why a connection ended.
@@ -169,17 +156,15 @@ impl SessionDriver {
             clock,
             settings,
             session,
-            // Until the session is open, no valid packet is larger than `EstablishConnection`.
-            cutter: FrameSplitter::new(EstablishConnection::PACKET_SIZE as u32),
             intake: reception.begin(),
             reception,
             peer,
             permit,
-            input: BytesMut::new(),
-            output: BytesMut::new(),
-            read_size: *READ_SIZE.start(),
+            // Until the session is open, no valid packet is larger than `EstablishConnection`.
+            input: Input::new(EstablishConnection::PACKET_SIZE as u32),
+            output: Output::default(),
             packet_began: None,
-            unsettled: UnsettledCounts::default(),
+            unsettled: Unsettled::new(settings.session.window, Arc::clone(&sessions.unsettled_bytes)),
             told: mpsc::unbounded_channel(),
             received: 0,
             progress: if called { HandshakeProgress::Speaking } else { HandshakeProgress::Silent },
@@ -222,9 +207,8 @@ impl SessionDriver {
                 return ended;
             }
             let deadline = self.deadline();
-            let may_read = self.may_read();
-            let may_send = self.session.window_left() > 0 && self.output.len() < MAX_OUTPUT;
-            let room = self.read_size;
+            let may_read = self.unsettled.has_room();
+            let may_send = self.session.window_left() > 0 && self.output.remaining() < MAX_OUTPUT;
             tokio::select! {
                 biased;
                 told = self.told.1.recv() => {
@@ -240,14 +224,13 @@ impl SessionDriver {
                         tokio::task::yield_now().await;
                     }
                 }
-                written = writer.write_buf(&mut self.output), if !self.output.is_empty() => {
+                written = writer.write_buf(&mut self.output), if self.output.has_remaining() => {
                     if let Err(error) = written {
                         return error.into();
                     }
                 }
-                read = read_some(self.reception.ready(), reader, &mut self.input, room), if may_read => match read {
-                    Ok(0) => return DisconnectReason::PeerClosed(!self.input.is_empty()),
-                    Ok(count) if count == room => self.read_size = (2 * room).min(*READ_SIZE.end()),
+                read = read_some(self.reception.ready(), reader, &mut self.input), if may_read => match read {
+                    Ok(0) => return DisconnectReason::PeerClosed(!self.input.bytes.is_empty()),
                     Ok(_) => {}
                     Err(error) => return error.into(),
                 },
@@ -292,9 +275,9 @@ impl SessionDriver {
             }
             while let Some(bytes) = self.session.poll_transmit() {
                 moved = true;
-                self.output.extend_from_slice(&bytes);
+                self.output.push(bytes);
             }
-            if self.may_read() && !self.input.is_empty() {
+            if self.unsettled.has_room() && !self.input.bytes.is_empty() {
                 moved |= self.cut();
             }
             if !moved {
@@ -313,7 +296,7 @@ impl SessionDriver {
             }
             Event::Closed(cause) => {
                 while let Some(bytes) = self.session.poll_transmit() {
-                    self.output.extend_from_slice(&bytes);
+                    self.output.push(bytes);
                 }
                 return Err(DisconnectReason::Session(cause));
             }
@@ -331,7 +314,7 @@ impl SessionDriver {
 
     fn on_opened(&mut self, remote: Guid) {
         self.progress = HandshakeProgress::Open;
-        self.cutter = FrameSplitter::new(self.settings.max_packet);
+        self.input.splitter = FrameSplitter::new(self.settings.max_packet);
         self.peer.queue_manager = remote;
         self.session_handle = self.session_handle.between(self.settings.session.local, self.peer);
         let role = if self.called { SessionRole::Initiator } else { SessionRole::Acceptor };
@@ -354,7 +337,7 @@ impl SessionDriver {
     /// Sends this message, then as many queued ones as the window and the output buffer allow. Returns their number.
     fn send(&mut self, send_request: SendRequest) -> usize {
         let (mut next, first) = (Some(send_request), self.next_token);
-        let mut unwritten = self.output.len();
+        let mut unwritten = self.output.remaining();
         while let Some(SendRequest { token, packet, recoverable, alone, acknowledged }) = next {
             unwritten += packet.len();
             let own = self.next_token;
@@ -372,9 +355,9 @@ impl SessionDriver {
     /// Processes the next frame of the input. Returns whether there was one.
     fn cut(&mut self) -> bool {
         let now = self.clock.now();
-        match self.cutter.cut(&mut self.input) {
+        match self.input.cut() {
             Ok(Some(frame)) => {
-                self.packet_began = (!self.input.is_empty()).then_some(now);
+                self.packet_began = (!self.input.bytes.is_empty()).then_some(now);
                 if self.progress == HandshakeProgress::Silent {
                     self.on_first_frame(now, &frame);
                 }
@@ -388,7 +371,7 @@ impl SessionDriver {
                 false
             }
             Err(malformed) => {
-                self.input.clear();
+                self.input.bytes.clear();
                 self.session.close(now, CloseCause::Malformed(malformed));
                 true
             }
@@ -397,8 +380,7 @@ impl SessionDriver {
 
     fn verdict(&mut self, receipt: Receipt, frame: &Frame) -> SettlementHandle {
         let size = frame.bytes().len();
-        self.unsettled.messages += 1;
-        self.unsettled.bytes += size;
+        self.unsettled.add(size);
         SettlementHandle::new(receipt, size, self.told.0.clone())
     }
 
@@ -436,21 +418,20 @@ impl SessionDriver {
 
     fn settle(&mut self, told: SettlementNotice) {
         let now = self.clock.now();
-        let paused = !self.may_read();
+        let paused = !self.unsettled.has_room();
         let mut next = Some(told);
         // One store commit settles many messages; drain them all so that they share one acknowledgment.
         while let Some(told) = next {
             match told {
                 SettlementNotice::Settled { receipt, size, how } => {
-                    self.unsettled.messages -= 1;
-                    self.unsettled.bytes -= size;
+                    self.unsettled.remove(size);
                     self.session.settle(now, receipt, how);
                 }
                 SettlementNotice::Hold(why) => self.session.close(now, CloseCause::Local(why)),
             }
             next = self.told.1.try_recv().ok();
         }
-        if paused && self.may_read() {
+        if paused && self.unsettled.has_room() {
             // Restart the slow-sender timer: the sender could not continue while reading was paused.
             self.packet_began = self.packet_began.map(|_| now);
         }
@@ -461,16 +442,11 @@ impl SessionDriver {
         self.reception.ready().as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
     }
 
-    fn may_read(&self) -> bool {
-        self.unsettled.bytes < MAX_UNSETTLED_BYTES
-            && self.unsettled.messages < 2 * usize::from(self.settings.session.window.max(1))
-    }
-
     /// Returns the deadline and total allowance for the incomplete packet; `None` if there is none or reading is
     /// paused.
     fn packet_deadline(&self) -> Option<(Moment, Duration)> {
-        let began = self.packet_began.filter(|_| self.may_read())?;
-        let line = Duration::from_secs(self.input.len() as u64 / SLOWEST_RATE);
+        let began = self.packet_began.filter(|_| self.unsettled.has_room())?;
+        let line = Duration::from_secs(self.input.bytes.len() as u64 / SLOWEST_RATE);
         let allowed = self.settings.slow_sender_timeout + line;
         Some((began + allowed, allowed))
     }
@@ -544,19 +520,16 @@ impl SessionDriver {
     }
 }
 
-/// Reads up to `room` bytes. The buffer grows with the bytes received, never with the size that a packet header claims.
-/// Cancel safe.
+/// Reads once the handler is `ready`. Cancel safe.
 async fn read_some(
     ready: impl Future<Output = ()>,
     reader: &mut OwnedReadHalf,
-    input: &mut BytesMut,
-    room: usize,
+    input: &mut Input,
 ) -> io::Result<usize> {
     // Wait for data first, so that an idle connection does not keep polling `ready`.
     reader.readable().await?;
     ready.await;
-    input.reserve(room);
-    reader.read_buf(&mut (&mut *input).limit(room)).await
+    input.read(reader).await
 }
 
 async fn sleep_until(clock: &Clock, deadline: Option<Moment>) {

@@ -7,6 +7,7 @@
 //! * [`PingResponder`] answers the datagrams that old versions of Windows send before they connect.
 //! * `RemoteQueue` reads a queue on a Windows machine, and `QueueBrowser` only looks into one. They need the feature `remote`.
 
+mod buffers;
 mod clock;
 mod counters;
 mod dialer;
@@ -25,6 +26,7 @@ mod sender;
 mod session_handle;
 mod sessions;
 mod stop;
+mod unsettled;
 
 pub use clock::Clock;
 pub use counters::SessionCounts;

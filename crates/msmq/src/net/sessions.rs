@@ -1,4 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{Notify, watch};
@@ -16,6 +17,7 @@ pub struct Sessions {
     /// Signaled whenever a session opens.
     opened: Arc<watch::Sender<()>>,
     pub(super) tally: Arc<SessionCounters>,
+    pub(super) unsettled_bytes: Arc<AtomicUsize>,
 }
 
 /// The limits on incoming connections.
@@ -137,7 +139,8 @@ pub(super) struct SessionPermit {
 impl Sessions {
     /// Creates an empty registry with these limits.
     pub fn new(places: SessionLimits) -> Self {
-        Self { state: Arc::default(), places, opened: Arc::default(), tally: Arc::default() }
+        let (state, opened, tally, unsettled_bytes) = Default::default();
+        Self { state, places, opened, tally, unsettled_bytes }
     }
 
     /// Returns the limits.

@@ -78,6 +78,12 @@ impl FrameSplitter {
         };
         Ok(Some(Frame { bytes: buffer.split_to(length).freeze(), base, packet_size }))
     }
+
+    /// Returns the size that the packet at the front of `buffer` claims, if that is known and valid.
+    pub(crate) fn claimed_size(&self, buffer: &[u8]) -> Option<usize> {
+        let (_, size) = BaseHeader::decode(buffer.first_chunk()?).ok()?;
+        (size <= self.limit).then_some(size as usize)
+    }
 }
 
 /// The declared and actual length of a packet.

@@ -244,8 +244,11 @@ impl<'a> ForwarderDriver<'a> {
 
         let confirmed: Vec<_> = tickets.iter().map(|ticket| ticket.position).collect();
         let is_awaited = self.services.store.is_any_in_head(route.queue, &confirmed);
-        let waited = |last: &Position| route.counters.latency.at_least(last.arrival(), now);
-        if is_awaited || confirmed.last().and_then(waited).is_some_and(|waited| waited < ConfirmPace::SOON) {
+        let was_soon = |last: &PublishTicket| {
+            let soon = ConfirmPace::SOON + ConfirmPace::transfer_time(last.size as u64);
+            route.counters.latency.at_least(last.position.arrival(), now).is_some_and(|waited| waited < soon)
+        };
+        if is_awaited || tickets.last().is_some_and(was_soon) {
             route.pace.prefer_broker();
         }
         if is_awaited {
