@@ -1,7 +1,7 @@
 //! Identifies a delivery by its queue and content. Applications omit and reuse `message-id`.
 
 use connector_api::{Headers, IncomingMessage, Value};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 use crate::config::{Destination, ReturnRoute};
 
@@ -149,22 +149,23 @@ fn fingerprint(salt: u64, message: &IncomingMessage) -> [u8; 16] {
     // `expiration` is left out: it counts down.
     let IncomingMessage { address, message_id, correlation_id, reply_to, content_type, content_encoding, .. } = message;
     let IncomingMessage { kind, app_id, user_id, headers, .. } = message;
-    let mut digest = Sha256::new_with_prefix(salt.to_be_bytes());
+    let mut digest = Context::new(&SHA256);
+    digest.update(&salt.to_be_bytes());
     for text in [&address.exchange, &address.routing_key] {
         put(&mut digest, b's', text.as_bytes());
     }
     for text in [message_id, correlation_id, reply_to, content_type, content_encoding, kind, app_id, user_id] {
         put(&mut digest, b's', text.as_deref().unwrap_or_default().as_bytes());
     }
-    digest.update(message.timestamp.unwrap_or(0).to_be_bytes());
-    digest.update([message.priority.unwrap_or(0), u8::from(message.durable)]);
+    digest.update(&message.timestamp.unwrap_or(0).to_be_bytes());
+    digest.update(&[message.priority.unwrap_or(0), u8::from(message.durable)]);
     put_table(&mut digest, headers, is_volatile);
     digest.update(&message.body);
     truncated(digest)
 }
 
 fn hash(parts: &[&str]) -> u64 {
-    let mut digest = Sha256::new();
+    let mut digest = Context::new(&SHA256);
     for part in parts {
         put(&mut digest, b's', part.as_bytes());
     }
@@ -176,13 +177,13 @@ fn is_volatile(name: &str) -> bool {
     matches!(name, REPUBLISHED | "x-delivery-count" | "x-acquired-count") || name.starts_with("x-opt-")
 }
 
-fn put(digest: &mut Sha256, tag: u8, bytes: &[u8]) {
-    digest.update([tag]);
-    digest.update((bytes.len() as u32).to_be_bytes());
+fn put(digest: &mut Context, tag: u8, bytes: &[u8]) {
+    digest.update(&[tag]);
+    digest.update(&(bytes.len() as u32).to_be_bytes());
     digest.update(bytes);
 }
 
-fn put_table(digest: &mut Sha256, table: &Headers, is_ignored: fn(&str) -> bool) {
+fn put_table(digest: &mut Context, table: &Headers, is_ignored: fn(&str) -> bool) {
     let mut entries: Vec<_> = table.iter().filter(|(name, _)| !is_ignored(name)).collect();
     entries.sort_by_key(|(name, _)| *name);
     put(digest, b'T', &(entries.len() as u32).to_be_bytes());
@@ -193,7 +194,7 @@ fn put_table(digest: &mut Sha256, table: &Headers, is_ignored: fn(&str) -> bool)
 }
 
 /// Hashes a header value. The recursion is bounded because connectors limit the nesting depth.
-fn put_value(digest: &mut Sha256, value: &Value) {
+fn put_value(digest: &mut Context, value: &Value) {
     match value {
         Value::Null => put(digest, b'0', &[]),
         Value::Bool(value) => put(digest, b'b', &[u8::from(*value)]),
@@ -213,8 +214,8 @@ fn put_value(digest: &mut Sha256, value: &Value) {
     }
 }
 
-fn truncated<const N: usize>(digest: Sha256) -> [u8; N] {
-    digest.finalize().first_chunk().copied().unwrap_or([0; N])
+fn truncated<const N: usize>(digest: Context) -> [u8; N] {
+    digest.finish().as_ref().first_chunk().copied().unwrap_or([0; N])
 }
 
 #[cfg(test)]
@@ -228,6 +229,11 @@ mod tests {
             IncomingMessage::new(Address { exchange: String::new(), routing_key: "q".into() }, "body".into());
         change(&mut message);
         fingerprint(1, &message)
+    }
+
+    #[test]
+    fn the_fingerprint_is_the_one_that_earlier_versions_have_stored() {
+        assert_eq!(u128::from_be_bytes(after(|_| ())), 0xca0c_1099_d1b4_237b_1d48_852d_59ee_3069);
     }
 
     #[test]
