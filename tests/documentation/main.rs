@@ -10,6 +10,7 @@ mod identifiers;
 mod key_reference;
 mod links;
 mod pages;
+mod performance;
 mod powershell;
 
 use std::collections::BTreeSet;
