@@ -133,7 +133,9 @@ mod tests {
         let packets = SIZES.map(packet);
         for piece in [61, 1460, LARGE, usize::MAX] {
             let (mut output, mut written) = (Output::default(), Vec::new());
-            packets.iter().for_each(|packet| output.push(packet.clone()));
+            for packet in &packets {
+                output.push(packet.clone());
+            }
             while output.has_remaining() {
                 let mut slots = [IoSlice::new(&[]); 3];
                 let count = output.chunks_vectored(&mut slots);

@@ -76,13 +76,20 @@ pub(super) struct SessionDriver {
     outbox: mpsc::Receiver<SendRequest>,
     session_handle: SessionHandle,
     end: CloseReasonCell,
-    sent: HashMap<u64, (u64, mpsc::UnboundedSender<u64>)>,
+    sent: HashMap<u64, SentMessage>,
     next_token: u64,
     /// The caller waiting for an outgoing session to open.
     caller: Option<oneshot::Sender<Result<SessionHandle, String>>>,
     called: bool,
     /// Whether the session was refused because the session limit is reached.
     is_over_session_limit: bool,
+}
+
+struct SentMessage {
+    token: u64,
+    acknowledged: mpsc::UnboundedSender<u64>,
+    /// False for order and final acknowledgments, which most sessions that only receive have outstanding.
+    is_awaited: bool,
 }
 
 /// The handshake progress of a connection.
@@ -202,12 +209,17 @@ impl SessionDriver {
         writer: &mut OwnedWriteHalf,
         shutdown: &mut Stop,
     ) -> DisconnectReason {
+        let mut could_read = true;
         loop {
             if let Err(ended) = self.drain() {
                 return ended;
             }
-            let deadline = self.deadline();
             let may_read = self.unsettled.has_room();
+            if !std::mem::replace(&mut could_read, may_read) {
+                // Restart the slow-sender timer: the sender could not continue while reading was paused.
+                self.packet_began = self.packet_began.map(|_| self.clock.now());
+            }
+            let deadline = self.deadline();
             let may_send = self.session.window_left() > 0 && self.output.remaining() < MAX_OUTPUT;
             tokio::select! {
                 biased;
@@ -301,9 +313,12 @@ impl SessionDriver {
                 return Err(DisconnectReason::Session(cause));
             }
             Event::Acknowledged(SendToken(token)) => {
-                if let Some((token, sender)) = self.sent.remove(&token) {
+                if let Some(SentMessage { token, acknowledged, is_awaited }) = self.sent.remove(&token) {
+                    if is_awaited {
+                        self.unsettled.on_acknowledgment();
+                    }
                     // If the sender task is gone, it rereads its queue when it restarts.
-                    let _ = sender.send(token);
+                    let _ = acknowledged.send(token);
                 }
             }
             // The window is checked before each send instead.
@@ -344,7 +359,10 @@ impl SessionDriver {
             self.next_token += 1;
             let outgoing = Outgoing { token: SendToken(own), packet, recoverable, alone };
             if self.session.send(self.clock.now(), outgoing).is_ok() {
-                self.sent.insert(own, (token, acknowledged));
+                self.sent.insert(own, SentMessage { token, acknowledged, is_awaited: !alone });
+                if !alone {
+                    self.unsettled.expect_acknowledgment();
+                }
             }
             let room = self.session.window_left() > 0 && unwritten < MAX_OUTPUT;
             next = if room { self.outbox.try_recv().ok() } else { None };
@@ -418,7 +436,6 @@ impl SessionDriver {
 
     fn settle(&mut self, told: SettlementNotice) {
         let now = self.clock.now();
-        let paused = !self.unsettled.has_room();
         let mut next = Some(told);
         // One store commit settles many messages; drain them all so that they share one acknowledgment.
         while let Some(told) = next {
@@ -430,10 +447,6 @@ impl SessionDriver {
                 SettlementNotice::Hold(why) => self.session.close(now, CloseCause::Local(why)),
             }
             next = self.told.1.try_recv().ok();
-        }
-        if paused && self.unsettled.has_room() {
-            // Restart the slow-sender timer: the sender could not continue while reading was paused.
-            self.packet_began = self.packet_began.map(|_| now);
         }
         self.permit.count(self.received);
     }

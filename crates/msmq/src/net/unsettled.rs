@@ -19,12 +19,15 @@ pub(super) struct Unsettled {
     bytes: usize,
     /// The bytes of all sessions.
     total: Arc<AtomicUsize>,
+    /// Own messages that await the peer's acknowledgment. That comes behind the peer's messages, so the shared limit must
+    /// not keep the session from reading it.
+    awaited: usize,
     has_room: bool,
 }
 
 impl Unsettled {
     pub(super) fn new(window: u16, total: Arc<AtomicUsize>) -> Self {
-        Self { messages: 0, max_messages: 2 * usize::from(window.max(1)), bytes: 0, total, has_room: true }
+        Self { messages: 0, max_messages: 2 * usize::from(window.max(1)), bytes: 0, total, awaited: 0, has_room: true }
     }
 
     /// Returns whether the session may read. It changes only with the session's own messages, which wake it.
@@ -42,8 +45,17 @@ impl Unsettled {
         self.update(self.total.fetch_sub(size, Ordering::Relaxed) - size);
     }
 
+    pub(super) fn expect_acknowledgment(&mut self) {
+        self.awaited += 1;
+        self.update(self.total.load(Ordering::Relaxed));
+    }
+
+    pub(super) const fn on_acknowledgment(&mut self) {
+        self.awaited -= 1;
+    }
+
     const fn update(&mut self, total: usize) {
-        let max_bytes = if total < MAX_TOTAL_BYTES { MAX_BYTES } else { MIN_BYTES };
+        let max_bytes = if total < MAX_TOTAL_BYTES || self.awaited > 0 { MAX_BYTES } else { MIN_BYTES };
         self.has_room = self.bytes < max_bytes && self.messages < self.max_messages;
     }
 }

@@ -6,11 +6,12 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use msmq::net::{MessageHandler, ReceivedMessage, SessionHandler, SettlementHandle};
-use msmq::wire::Packet;
+use msmq::net::{MessageHandler, PeerLocation, ReceivedMessage, SessionHandler, SettlementHandle};
+use msmq::wire::{Guid, Packet};
+use test_support::wait::until;
 
 use crate::peer::PeerListener;
-use crate::{LocalQueueManager, TestSender, packet};
+use crate::{LocalQueueManager, TestSender, packet, packet_with};
 
 #[derive(Clone, Default)]
 struct NeverSettlingHandler(Arc<Mutex<Vec<SettlementHandle>>>);
@@ -51,4 +52,27 @@ async fn rule_11_a_session_that_stops_reading_stays_open_as_long_as_its_peer() {
     drop(peer);
     tokio::time::timeout(Duration::from_mins(10), lane.closed()).await.expect("the link ends");
     assert!(lane.reason().starts_with("connection lost"), "{}", lane.reason());
+}
+
+#[tokio::test]
+async fn the_messages_of_other_sessions_do_not_keep_one_from_reading_its_acknowledgments() {
+    let held = NeverSettlingHandler::default();
+    let (caller, mut sessions, mut sent) = (LocalQueueManager::with(None, Arc::new(held.clone())), Vec::new(), 0);
+    for (name, count, size) in [("a", 3, 3 << 20), ("b", 3, 3 << 20), ("c", 1, 300_000)] {
+        let place = PeerListener::new().await;
+        let location = PeerLocation { addresses: vec![place.address()], server: Guid::NULL };
+        let opening = caller.lanes.open(name, Guid::NULL, || std::future::ready(Ok(location)));
+        let (lane, mut peer) = tokio::join!(opening, place.session(64));
+        for ordinal in 1..=count {
+            peer.write(&packet_with(ordinal, vec![0; size].into())).await;
+            sent += 1;
+        }
+        until("they are read", || held.0.lock().unwrap().len() == sent).await;
+        sessions.push((lane.unwrap(), peer));
+    }
+    let ((lane, mut peer), mut sender) = (sessions.pop().unwrap(), TestSender::new());
+    sender.send(&lane, 1).await;
+    while !matches!(peer.packet().await.unwrap(), Packet::User(_)) {}
+    peer.acknowledge_one_having_sent_one().await;
+    assert_eq!(sender.token().await, 1);
 }
