@@ -18,7 +18,7 @@ jobs:
       run:
         shell: powershell
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: .\.github\enable-msmq.ps1
@@ -34,7 +34,7 @@ jobs:
       - name: Pull from a plain and a transactional queue
         if: ${{ !cancelled() && steps.build.outcome == 'success' }}
         run: .\.github\real-pull.ps1
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: ${{ !cancelled() }}
         with:
           name: pilot
@@ -45,12 +45,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install
       - run: cargo build --locked --bin mqbridge && strip target/debug/mqbridge
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: mqbridge
           path: target/debug/mqbridge
@@ -66,17 +66,17 @@ jobs:
     steps:
       # The shell script must keep its line ends.
       - run: git config --global core.autocrlf false
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: mqbridge
           path: target/linux
       - run: .\.github\enable-msmq.ps1
       - name: Run the pilot against the daemon
         run: .\.github\real-daemon.ps1
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: ${{ !cancelled() }}
         with:
           name: pilot-daemon
@@ -88,10 +88,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: mqbridge
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: pilot
           path: pilot
@@ -110,7 +110,7 @@ jobs:
             ./mqbridge decode "$packet" || status=1
           done > pulled-packets.txt
           exit "$status"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: ${{ !cancelled() }}
         with:
           name: protocol-report
