@@ -2,7 +2,7 @@
 .SYNOPSIS
 Sends every kind of MSMQ message through mqbridge and back, and shows what worked.
 .DESCRIPTION
-Run it in Windows PowerShell 5.1, against a bridge from "mqbridge new --template pilot". See docs/pilot.md.
+Run it in Windows PowerShell 5.1, against a bridge from "mqbridge new --template pilot". See docs/windows.md.
 Exit codes: 0 no row failed, 1 a row failed, 2 the pilot could not run.
 .EXAMPLE
 .\pilot.ps1 -Bridge bridge01
@@ -58,7 +58,7 @@ $Causes = @{
     NotDeleted = 'The bridge has forwarded the message, but Windows did not delete it, or does not acknowledge a remote read.', 'pilot.md#pulling'
     PullQueueExists = 'Another pilot is running, or an earlier one was killed. Delete that queue in Computer Management.', 'pilot.md#pulling'
     NotExclusive = 'A pulling route has exclusive = false, or Windows does not keep a remote reader and a local one apart.', 'pulling.md#a-standby'
-    Rehearsal = 'The rehearsal has failed, or Windows has shown it another queue. Run it again with --report FILE, and send us that file.', 'pulling.md#rehearse-a-route'
+    Rehearsal = 'The rehearsal has failed, or Windows has shown it another queue. Run it again with --report FILE, and attach that file to a bug report.', 'pulling.md#rehearse-a-route'
     Windows = 'Windows refused the call: a permission is missing, a quota is full, or a policy forbids it.', 'windows.md'
 }
 

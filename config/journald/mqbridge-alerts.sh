@@ -1,6 +1,6 @@
 #!/bin/sh
 # Prints the bridge's alerts since the last run, and nothing if there are none. Run it from cron, which mails the output.
-# See docs/alerting.md.
+# See "Get alerts" in docs/operations.md.
 #
 #   mqbridge-alerts FOLDER SECONDS
 #

@@ -110,7 +110,7 @@ tests:
               summary: 'Route orders on bridge01:9180 is not ready'
               description: >-
                 Its connector is not connected or is blocked, a message can't be forwarded, or its queue on Windows can't
-                be read. mqbridge status shows the reason. Messages wait in order; nothing is lost.
+                be read. mqbridge status shows the reason. Messages wait in order.
               runbook_url: docs/monitoring.md#mqbridgeroutenotready
 
   - name: 'MqbridgeRouteNotReady is quiet'
@@ -854,7 +854,7 @@ tests:
             exp_annotations:
               summary: 'The volume of the state directory of bridge01:9180 is nearly full: 150B are free'
               description: >-
-                Free space now. When less than the reserve is free, the bridge accepts no messages; nothing is lost.
+                Free space now. When less than the reserve is free, senders have to keep their messages.
               runbook_url: docs/monitoring.md#mqbridgestatevolumenearlyfull
 
   - name: 'MqbridgeStateVolumeNearlyFull is quiet'

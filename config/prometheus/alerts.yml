@@ -48,7 +48,7 @@ groups:
           summary: 'Route {{ $labels.route }} on {{ $labels.instance }} is not ready'
           description: >-
             Its connector is not connected or is blocked, a message can't be forwarded, or its queue on Windows can't
-            be read. mqbridge status shows the reason. Messages wait in order; nothing is lost.
+            be read. mqbridge status shows the reason. Messages wait in order.
           runbook_url: docs/monitoring.md#mqbridgeroutenotready
 
       # Bridges that pull from one queue must give its route the same name, and other routes a different one.
@@ -279,7 +279,7 @@ groups:
         annotations:
           summary: 'The volume of the state directory of {{ $labels.instance }} is nearly full: {{ $value | humanize1024 }}B are free'
           description: >-
-            Free space now. When less than the reserve is free, the bridge accepts no messages; nothing is lost.
+            Free space now. When less than the reserve is free, senders have to keep their messages.
           runbook_url: docs/monitoring.md#mqbridgestatevolumenearlyfull
 
       - alert: MqbridgeStoreNearlyFull

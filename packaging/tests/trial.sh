@@ -115,8 +115,8 @@ exposure=$(grep --only-matching --max-count 1 'Overall exposure.*' $said)
 echo "$exposure"
 # Other systemd versions may compute a different score.
 if [[ $(systemctl --version | head -1) == "systemd 252 "* ]]; then
-    is "the exposure score in docs/installing.md" "$(awk '{ print $6 }' <<<"$exposure")" \
-        "$(sed -n 's/.*systemd-analyze security mqbridge` gives it \([0-9.]*\) .*/\1/p' /usr/share/doc/mqbridge/docs/installing.md)"
+    is "the exposure score in docs/deployment.md" "$(awk '{ print $6 }' <<<"$exposure")" \
+        "$(sed -n 's/.*systemd-analyze security mqbridge` gives it \([0-9.]*\) .*/\1/p' /usr/share/doc/mqbridge/docs/deployment.md)"
 fi
 while IFS='=' read -r property expected; do
     is "$property of the unit" "$expected" "$(systemctl show --property "$property" --value mqbridge)"

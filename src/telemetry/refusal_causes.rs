@@ -19,7 +19,7 @@ const EXPIRED: &str = "expired";
 /// A message that is at most this many seconds old shows that its sender's clock is right.
 const ON_TIME: u64 = 60;
 
-/// Outcome, cause and remedy. docs/troubleshooting.md has more.
+/// Outcome, cause and remedy. docs/events.md lists the outcomes with their classes.
 #[rustfmt::skip]
 const EXPLANATIONS: [(&str, &str, &str); 20] = [
     ("no-destination", "no destination queue", "name a queue in the sending program"),

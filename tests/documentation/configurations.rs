@@ -49,10 +49,6 @@ fn every_block_of_toml_is_read_without_an_error() {
     for page in pages::all() {
         // Blocks marked `toml,other` belong to other programs.
         for block in page.blocks.iter().filter(|block| block.language == "toml") {
-            // Skip configurations of the log shipper Vector.
-            if ["[sources.", "[transforms.", "[sinks."].iter().any(|section| block.text.starts_with(section)) {
-                continue;
-            }
             read += 1;
             if let Err(why) = is_read(&block.text) {
                 wrong.push(format!("{}:{}: {why}", page.name(), block.line));

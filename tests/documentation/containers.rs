@@ -1,4 +1,4 @@
-//! The container image and compose file match `docs/installing.md`. These tests only read the files;
+//! The container image and compose file match `docs/deployment.md`. These tests only read the files;
 //! `packaging/tests/container.sh` runs the container.
 
 use std::fs;
@@ -21,7 +21,7 @@ fn the_image_has_no_root_keeps_its_state_on_a_volume_and_makes_no_identity() {
     assert_eq!(only("CMD"), r#"["run", "--require-state"]"#);
     assert_eq!(only("STOPSIGNAL"), "SIGTERM");
     assert!(only("HEALTHCHECK").ends_with(r#"CMD ["mqbridge", "status"]"#));
-    assert!(fs::read_to_string("docs/installing.md").unwrap().contains(&format!("It runs as {USER}")));
+    assert!(fs::read_to_string("docs/deployment.md").unwrap().contains(&format!("It runs as {USER}")));
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn the_compose_file_and_the_document_give_the_bridge_no_more_than_it_needs() {
     }
     assert!(block(&file, "volumes:").contains(&"  mqbridge-state:"), "the volume has no name of its own");
 
-    let document = fs::read_to_string("docs/installing.md").unwrap();
+    let document = fs::read_to_string("docs/deployment.md").unwrap();
     let command = document.split("docker run -d ").nth(1).unwrap().split("\n    docker exec").next().unwrap();
     for option in [
         "--read-only",
@@ -69,7 +69,7 @@ fn the_compose_file_and_the_document_give_the_bridge_no_more_than_it_needs() {
         "--ulimit nofile=65536 --ulimit core=0",
         "--stop-timeout 60",
     ] {
-        assert!(command.contains(option), "docs/installing.md has no {option}");
+        assert!(command.contains(option), "docs/deployment.md has no {option}");
     }
 }
 
@@ -85,6 +85,8 @@ fn the_files_that_name_a_version_name_this_one() {
         ("packaging/debian/changelog", format!("mqbridge ({version}-1)")),
         ("CHANGELOG.md", format!("\n## {version}\n")),
         ("docs/installing.md", format!("mqbridge_{version}-1_amd64.deb")),
+        ("docs/upgrading.md", format!("mqbridge_{version}-1_amd64.deb")),
+        ("docs/deployment.md", format!(" mqbridge:{version}")),
     ] {
         assert!(fs::read_to_string(file).unwrap().contains(&part), "{file} has no {part}");
     }
@@ -94,14 +96,14 @@ fn the_files_that_name_a_version_name_this_one() {
 #[test]
 fn the_kubernetes_example_has_the_settings_that_the_document_explains() {
     let manifest = fs::read_to_string("packaging/kubernetes/mqbridge.yaml").unwrap();
-    let document = fs::read_to_string("docs/installing.md").unwrap();
+    let document = fs::read_to_string("docs/deployment.md").unwrap();
     let section = document.split("\n## Kubernetes\n").nth(1).unwrap().split("\n## ").next().unwrap();
     let settings: Vec<_> = section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
     assert!(settings.len() >= 5, "{settings:?}");
     for setting in settings {
         assert!(manifest.lines().any(|line| line.trim() == setting), "the example has no {setting}");
     }
-    assert!(section.contains("No cluster has run it") && manifest.contains("No Kubernetes cluster has run"));
+    assert!(manifest.contains("No Kubernetes cluster has run"));
 }
 
 /// Returns the instructions of the final build stage with their arguments, with continuation lines joined.

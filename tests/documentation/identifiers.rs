@@ -2,62 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::sync::LazyLock;
 
 use mqbridge::mqqb::wire::MessageClass;
 
-use crate::pages::{self, MarkdownPage};
-use crate::sources;
+use crate::{pages, sources};
 
 /// Names of other systems that the documents mention.
-const FOREIGN: [&str; 9] = [
-    "consumer_max_per_channel",
-    "consumer_timeout",
-    "max_connections",
-    "x-delivery-limit",
-    "x-max-length",
-    "x-max-priority",
-    "x-single-active-consumer",
-    "reject-publish",
-    "content-type",
-];
-
-#[test]
-fn events_and_outcomes_in_troubleshooting_exist() {
-    let page = MarkdownPage::read(Path::new("docs/troubleshooting.md"));
-    // Other tests compare these tables with the code.
-    let events = pages::first_column("| Event |");
-    let outcomes = pages::first_column("| `outcome` | `class` |");
-    assert!(events.len() > 80 && outcomes.len() > 15);
-    let keys = ConfigKeys::read();
-    let mut wrong = Vec::new();
-    let mut found = BTreeSet::new();
-    for (line, word) in page.code_words() {
-        let is_of = |letters: fn(char) -> bool, joint| word.contains(joint) && word.chars().all(letters);
-        if is_of(|letter| letter.is_ascii_lowercase() || letter == '_', '_') {
-            let known = events.contains(&word)
-                || keys.has_key(&word)
-                || metrics().contains(&word)
-                || FOREIGN.contains(&word.as_str());
-            found.extend(events.get(&word).cloned());
-            if !known {
-                wrong.push(format!("{line}: {word} is neither an event nor a key"));
-            }
-        } else if is_of(|letter| letter.is_ascii_lowercase() || letter == '-', '-')
-            && !outcomes.contains(&word)
-            && !FOREIGN.contains(&word.as_str())
-            && !occurs_in_code(&word)
-        {
-            wrong.push(format!("{line}: {word} is no outcome"));
-        }
-        found.extend(outcomes.get(&word).cloned());
-    }
-    assert!(wrong.is_empty(), "docs/troubleshooting.md:\n{}", wrong.join("\n"));
-    assert!(found.len() > 50, "only {} were found", found.len());
-    let missing: Vec<_> = outcomes.difference(&found).collect();
-    assert!(missing.is_empty(), "docs/troubleshooting.md says nothing of {missing:?}");
-}
+const FOREIGN: [&str; 2] = ["consumer_max_per_channel", "consumer_timeout"];
 
 #[test]
 fn keys_of_the_configuration_that_are_named_exist() {
@@ -181,10 +133,6 @@ impl ConfigKeys {
 
     fn has(&self, section: &str, key: &str) -> bool {
         self.0.contains(&(section.to_owned(), key.to_owned()))
-    }
-
-    fn has_key(&self, key: &str) -> bool {
-        self.0.iter().any(|(_, known)| known == key)
     }
 }
 

@@ -62,13 +62,30 @@ fn released_addresses_still_exist() {
                   statevolumelow statevolumenearlyfull storefailing storenearlyfull";
     let of_alerts =
         alerts.split(' ').flat_map(|it| ["operations", "monitoring"].map(|page| format!("{page}.md#mqbridge{it}")));
-    let others = "active-directory.md encryption.md migrating.md security.md sending.md#message-ids signatures.md \
-                  spec-notes.md transactional.md";
+    let others = "active-directory.md alerting.md bodies.md calling.md cluster.md command-line.md encryption.md events.md \
+                  concepts.md#withheld-acknowledgments frameworks.md guarantees.md#message-ids jms-brokers.md management.md \
+                  guarantees.md#transactional-messages migrating.md performance.md pilot.md#capture-and-report \
+                  pilot.md#pulling pilot.md#signed-and-encrypted-messages pulling.md#a-standby pulling.md#rehearse-a-route \
+                  security.md security-modes.md sending.md#message-ids service-bus.md signatures.md spec-notes.md \
+                  transactional.md troubleshooting.md#messages-are-out-of-order troubleshooting.md#messages-expire \
+                  troubleshooting.md#nothing-arrives troubleshooting.md#on-the-side-of-rabbitmq troubleshooting.md#refused \
+                  troubleshooting.md#replies-dont-come-back windows.md#the-network";
     for link in of_alerts.chain(others.split(' ').map(str::to_owned)) {
         let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
         let page = MarkdownPage::read(&Path::new("docs").join(file));
         assert!(anchor.is_empty() || page.anchors().contains(anchor), "{link}");
     }
+}
+
+/// The guide stays short only if rare cases go into the reference.
+#[test]
+fn the_guide_can_be_read_in_an_hour() {
+    let summary = std::fs::read_to_string("docs/SUMMARY.md").unwrap();
+    let guide = summary.split_once("\n# Reference").unwrap().0;
+    let files: Vec<_> = guide.split("](").skip(1).filter_map(|rest| rest.split(')').next()).collect();
+    let words = |file: &&str| std::fs::read_to_string(Path::new("docs").join(file)).unwrap().split_whitespace().count();
+    let total: usize = files.iter().map(words).sum();
+    assert!((5_000..=14_000).contains(&total), "{total} words in {files:?}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `mqbridge store`, and the commands in `docs/backup.md` exactly as written.
+//! `mqbridge store`, and the commands in `docs/operations.md` and `docs/backup.md` exactly as written.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -75,7 +75,7 @@ fn zero_pages_of(store: &Path, number: u32) {
 
 /// Runs the commands of a section of the manual in `setup`. Returns the exit code and output of those of the bridge.
 fn follow(section: &str, setup: &Setup, bridge: &mut Option<BridgeProcess>) -> Vec<(i32, String)> {
-    let manual = fs::read_to_string("docs/backup.md").unwrap();
+    let manual = ["docs/operations.md", "docs/backup.md"].map(|page| fs::read_to_string(page).unwrap()).concat();
     let lines = manual.lines().skip_while(|line| *line != section).skip(1).take_while(|line| !line.starts_with('#'));
     let mut results = Vec::new();
     for line in lines.filter_map(|line| line.strip_prefix("    sudo ")) {

@@ -54,8 +54,7 @@ fn the_page_fits_all_screen_sizes() {
     }
     // Each problem is shown with its remedy.
     let attention = text(&mut browser, "#attention");
-    let refused = "12 messages refused, the last 5 min ago: no route has the queue → add a route, or correct the queue \
-                   name in the sending program";
+    let refused = r"12 messages from 10.20.0.12 refused, kept for replay → add a route, or did the sender mean";
     assert!(attention.contains(refused), "{attention}");
     let aside = text(&mut browser, "#set-aside");
     for command in ["mqbridge queue replay audit", "mqbridge queue replay deadletter"] {
@@ -65,9 +64,8 @@ fn the_page_fits_all_screen_sizes() {
     assert_eq!(browser.complaints(), [""; 0]);
     if let Some(path) = std::env::var_os("MQBRIDGE_SCREENSHOT") {
         browser.resize(DESKTOP).unwrap();
-        // Crop the screenshot after the first set-aside queue.
-        let bottom =
-            "Math.ceil(document.querySelector('#set-aside .queue').getBoundingClientRect().bottom + scrollY + 16)";
+        // Crop the screenshot after the first table, so that it fits into the README.
+        let bottom = "Math.ceil(document.querySelector('#routes').getBoundingClientRect().bottom + scrollY + 16)";
         let height = browser.evaluate(bottom).unwrap().as_u64().unwrap();
         std::fs::write(path, browser.picture(DESKTOP.width, u32::try_from(height).unwrap()).unwrap()).unwrap();
     }

@@ -1,4 +1,4 @@
-//! The alerts of `docs/alerting.md` fire: the real bridge logs to a private journald, which the examples for
+//! The alerts of the manual fire: the real bridge logs to a private journald, which the examples for
 //! `journalctl` and rsyslog read.
 
 use std::fs;
@@ -12,7 +12,7 @@ use std::time::Instant;
 use test_support::process::{self, BridgeProcess, NO_BROKER, eventually, mqbridge, route, until};
 use test_support::setup::Setup;
 
-const DOCUMENT: &str = "docs/alerting.md";
+const DOCUMENTS: [&str; 2] = ["docs/operations.md", "docs/alerting.md"];
 const SCRIPT: &str = "config/journald/mqbridge-alerts.sh";
 const RULES: &str = "config/rsyslog/mqbridge.conf";
 
@@ -153,9 +153,9 @@ fn replaced(text: &str, from: &str, to: &str) -> String {
     text.replace(from, to)
 }
 
-/// Returns the lines of the manual's page that begin with `start`.
+/// Returns the lines of the manual's pages that begin with `start`.
 fn documented(start: &str) -> Vec<String> {
-    let text = fs::read_to_string(DOCUMENT).unwrap();
+    let text = DOCUMENTS.map(|page| fs::read_to_string(page).unwrap()).concat();
     let lines: Vec<_> = text.lines().filter(|line| line.starts_with(start)).map(str::to_owned).collect();
     assert!(!lines.is_empty(), "no line begins with {start}");
     lines

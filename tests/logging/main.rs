@@ -1,5 +1,5 @@
 //! Tests of the log and of systemd notifications: events match `docs/events.md`, and a message can be traced by ID as
-//! in `docs/following-a-message.md`. The tests use in-memory brokers and the real executable.
+//! in `docs/log.md`. The tests use in-memory brokers and the real executable.
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 

@@ -1,4 +1,4 @@
-//! Reproduces the two example messages of `docs/following-a-message.md` and compares their log lines with the document,
+//! Reproduces the two example messages of `docs/log.md` and compares their log lines with the document,
 //! ignoring times, ports and durations.
 
 use connector_api::memory::PublishResponse;
@@ -10,7 +10,7 @@ use tokio::sync::OnceCell;
 
 use super::{capture, until};
 
-pub(crate) const DOCUMENT: &str = "docs/following-a-message.md";
+pub(crate) const DOCUMENT: &str = "docs/log.md";
 /// ID of the example message from MSMQ. No other test uses it.
 pub(crate) const INWARD: &str = r"09090909-0909-4909-8909-090909090909\4711";
 

@@ -1,4 +1,4 @@
-//! The log queries and log shipper configurations in the manual work with the real log.
+//! The log queries in the manual work with the real log.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -111,64 +111,18 @@ async fn jq_parses_every_log_line() {
     assert_eq!(orders.trim(), "1");
 }
 
-/// Checks a block of YAML with Python's parser. Returns `None` if that is not installed.
-fn parse_yaml(text: &str) -> Option<Result<(), String>> {
-    const NOT_INSTALLED: i32 = 42;
-    let python = std::env::var("MQBRIDGE_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let program = format!(
-        "import sys\ntry: import yaml\nexcept ImportError: sys.exit({NOT_INSTALLED})\n\
-         if not isinstance(yaml.safe_load(sys.argv[1]), dict): sys.exit('no mapping')"
-    );
-    let read = Command::new(python).args(["-c", &program, text]).output().ok()?;
-    match read.status.code() {
-        Some(NOT_INSTALLED) => None,
-        Some(0) => Some(Ok(())),
-        _ => Some(Err(String::from_utf8_lossy(&read.stderr).into_owned())),
-    }
-}
-
-/// A log shipper with an invalid configuration collects nothing.
-#[test]
-fn snippets_of_configurations_can_be_read() {
-    let is_yaml_known = parse_yaml("a: b").is_some();
-    if is_yaml_known {
-        let faulty = ["a: [b", "a"].map(|text| parse_yaml(text).is_some_and(|read| read.is_err()));
-        assert_eq!(faulty, [true, true]);
-    } else {
-        testkit::skip("pyyaml", &"the Python package PyYAML is not installed");
-    }
-    let mut count = 0;
-    for (kind, body) in blocks() {
-        let read = match kind.as_str() {
-            "toml" => body.parse::<toml::Table>().map(drop).map_err(|error| error.to_string()),
-            "yaml" if is_yaml_known => parse_yaml(&body).expect("it is installed"),
-            "yaml" => Ok(()),
-            _ => continue,
-        };
-        count += 1;
-        assert!(read.is_ok(), "{kind} that can't be read: {read:?}\n{body}");
-    }
-    assert!(count >= 4, "{count}");
-}
-
-/// The field and event names in the snippets for jq, Loki, Vector, Filebeat and the journal all exist, and so do
-/// those in the example files for alerts.
+/// The field and event names in the snippets for jq and the journal all exist, and so do those in
+/// the example files for alerts.
 #[test]
 fn every_name_in_a_snippet_exists() {
     let (fields, events) = (glossary(), events_of_document());
     let mut known = 0;
     let files = ALERT_FILES.map(|file| ("sh".to_owned(), std::fs::read_to_string(file).unwrap()));
     for (kind, body) in blocks().into_iter().chain(files) {
-        if !["sh", "yaml", "toml", "logql"].contains(&kind.as_str()) {
+        if kind != "sh" {
             continue;
         }
-        for (prefix, is_upper) in [
-            ("MQBRIDGE_", true),
-            ("__journal_mqbridge_", false),
-            (" mqbridge.", false),
-            ("event == \"", false),
-            ("event=\"", false),
-        ] {
+        for (prefix, is_upper) in [("MQBRIDGE_", true), ("event == \"", false), ("event=\"", false)] {
             for piece in body.split(prefix).skip(1) {
                 let end = piece.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(piece.len());
                 let name = piece[..end].to_ascii_lowercase();
@@ -192,21 +146,6 @@ fn every_name_in_a_snippet_exists() {
             if !name.is_empty() && name.starts_with(|c: char| c.is_ascii_lowercase()) {
                 assert!(fields.contains(name), ".{name} in {body}");
                 known += 1;
-            }
-        }
-        // Find Promtail labels: `name: name` or `name:` under `expressions:` and `labels:`.
-        if kind == "yaml" && body.contains("expressions:") {
-            let indent = |line: &str| line.len() - line.trim_start().len();
-            let mut lines = body.lines().peekable();
-            while let Some(line) = lines.next() {
-                if line.trim() != "expressions:" && line.trim().trim_start_matches("- ") != "labels:" {
-                    continue;
-                }
-                while let Some(inner) = lines.next_if(|inner| indent(inner) > indent(line)) {
-                    let name = inner.trim().split(':').next().unwrap();
-                    assert!(fields.contains(name), "{name} in {body}");
-                    known += 1;
-                }
             }
         }
     }

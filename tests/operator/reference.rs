@@ -1,5 +1,6 @@
 //! Every command has a valid example, `--json`, a manual page, completions and an entry in docs/command-line.md.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::process::Command as Process;
@@ -162,11 +163,18 @@ fn the_document_has_every_command_as_it_is() {
 
 fn reference() -> String {
     let mut text = String::new();
-    for (name, mut command) in commands().into_iter().skip(1) {
+    // Sorting by name puts each group's commands below it.
+    let commands: BTreeMap<_, _> = commands().into_iter().skip(1).collect();
+    // The first command that has each long description.
+    let mut described = BTreeMap::new();
+    for (name, mut command) in commands {
         let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
+        let _ = write!(text, "\n### `{name}`\n\n{}\n", about.trim_end());
+        // Without required arguments, the usage would only repeat the heading.
         let usage = command.render_usage().to_string();
-        let usage = usage.strip_prefix("Usage: ").unwrap();
-        let _ = write!(text, "\n### `{name}`\n\n{}\n\n    {usage}\n", about.trim_end());
+        if command.get_positionals().next().is_some() || usage.contains("--") {
+            let _ = writeln!(text, "\n    {}", usage.strip_prefix("Usage: ").unwrap());
+        }
         // Common options are documented once, above the reference.
         let is_own = |id: &clap::Id| !["help", "config", "json"].contains(&id.as_str());
         let arguments: Vec<_> = command.get_arguments().filter(|argument| is_own(argument.get_id())).collect();
@@ -175,19 +183,25 @@ fn reference() -> String {
         }
         for argument in arguments {
             let value = argument.get_value_names().map(|names| names.join(" ")).filter(|_| takes_value(argument));
-            let name = match (argument.get_long(), value) {
+            let option = match (argument.get_long(), value) {
                 (Some(long), Some(value)) => format!("--{long} {value}"),
                 (Some(long), None) => format!("--{long}"),
                 (None, value) => value.unwrap_or_default(),
             };
             let help = argument.get_long_help().or(argument.get_help()).map(ToString::to_string).unwrap_or_default();
+            let first = described.entry(help.clone()).or_insert_with(|| name.clone());
+            let help = if *first == name || help.len() < 100 {
+                help
+            } else {
+                format!("As for [`{first}`](#{})", first.replace(' ', "-"))
+            };
             let default: Vec<_> = argument.get_default_values().iter().map(|value| value.to_string_lossy()).collect();
             let default = if default.concat().is_empty() || !takes_value(argument) {
                 String::new()
             } else {
                 format!("; by default `{}`", default.join(", "))
             };
-            let _ = writeln!(text, "| `{}` | {}{default} |", name.replace('|', "\\|"), help.replace('\n', " "));
+            let _ = writeln!(text, "| `{}` | {}{default} |", option.replace('|', "\\|"), help.replace('\n', " "));
         }
         let examples = examples(&command);
         if !examples.is_empty() && !command.has_subcommands() {

@@ -7,11 +7,9 @@ use std::process::Command;
 use crate::command::{TaskError, headline, root, run, succeeds};
 
 /// The files and folders that the manual links to, and that are not pages of the book.
-const LINKED: [&str; 15] = [
+const LINKED: [&str; 13] = [
     "docs/development",
     // These keep old addresses working.
-    "docs/active-directory.md",
-    "docs/encryption.md",
     "docs/sending.md",
     "docs/spec-notes.md",
     "docs/transactional.md",

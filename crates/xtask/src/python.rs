@@ -5,10 +5,10 @@ use std::process::Command;
 
 use crate::command::{TaskError, headline, root, run, succeeds};
 
-/// An independent RabbitMQ client, a library that decrypts our messages, and a parser for the YAML in the manual.
+/// An independent RabbitMQ client, and a library that decrypts our messages.
 /// pika 2 will drop `BlockingConnection`.
-const PACKAGES: [&str; 3] = ["pika<2", "cryptography", "PyYAML"];
-const IMPORTS: &str = "import pika, cryptography, yaml";
+const PACKAGES: [&str; 2] = ["pika<2", "cryptography"];
+const IMPORTS: &str = "import pika, cryptography";
 
 /// Returns a Python that has [`PACKAGES`]: the system's, or else one in a virtual environment under `target/`.
 pub(crate) fn with_test_packages() -> Result<PathBuf, TaskError> {
@@ -29,8 +29,8 @@ fn has_packages(python: &Path) -> bool {
 
 fn needs_python(cause: impl std::fmt::Display) -> TaskError {
     TaskError::Other(format!(
-        "the tests need Python 3 with pika, cryptography and PyYAML ({cause}); install them with `apt-get install \
-         python3-pika python3-cryptography python3-yaml`"
+        "the tests need Python 3 with pika and cryptography ({cause}); install them with `apt-get install \
+         python3-pika python3-cryptography`"
     ))
 }
 

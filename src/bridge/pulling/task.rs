@@ -277,8 +277,7 @@ impl<'a> PullDriver<'a> {
         self.machine.halt(services.clock.now());
         let cause = format!("{MAX_UNREADABLE_IN_A_ROW} packets in a row were unreadable, and so is the next");
         let effect = "the route takes no more until that packet is removed on Windows or the bridge restarts";
-        let remedy =
-            format!("please send us the file of \"mqbridge route rehearse {} --report FILE\"", route.config.name);
+        let remedy = format!("report a bug with \"mqbridge route rehearse {} --report FILE\"", route.config.name);
         let fault =
             Fault::new(FaultKind::Other, &cause, &remedy).because(format!("{cause} ({why}), so {effect}; {remedy}"));
         self.fail(fault.edit(|it| it.effect = Some(effect.to_owned())));

@@ -64,8 +64,8 @@ impl ReportArgs {
     pub(super) fn write(&self, command: &str, queues: &[QueueReport<'_>], context: &mut CommandContext<'_>) -> Exit {
         let Some(file) = &self.report else {
             if queues.iter().any(|queue| queue.error.is_some() || !queue.unreadable_packets.is_empty()) {
-                let hint = "if you suspect the bridge, add --report FILE and send us that file; it has no bodies, labels or \
-                            secrets";
+                let hint = "if you suspect the bridge, add --report FILE and attach that file to a bug report; it has no \
+                            bodies, labels or secrets";
                 let _ = writeln!(context.err, "mqbridge: {hint}");
             }
             return Exit::Done;

@@ -147,7 +147,7 @@ pub enum Delivery {
     Express,
     /// Kept on disk.
     Recoverable,
-    /// Kept on disk, delivered exactly once and in order. Each message is a transaction of its own.
+    /// Kept on disk, and numbered so that the receiver drops repeats and keeps the order. Each message is a transaction of its own.
     Transactional,
 }
 

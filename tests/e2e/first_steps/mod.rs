@@ -16,18 +16,18 @@ fn getting_started_works_word_for_word() {
 }
 
 #[test]
-fn security_modes_work_word_for_word() {
+fn both_security_modes_and_signatures_work_word_for_word() {
     walkthrough::run("security-modes.md");
 }
 
 #[test]
-fn signed_messages_work_word_for_word() {
-    walkthrough::run("signatures.md");
+fn a_migration_and_its_way_back_work_word_for_word() {
+    walkthrough::run("migrating.md");
 }
 
 #[test]
 fn the_replay_of_misaddressed_messages_works_word_for_word() {
-    walkthrough::run("queues.md");
+    walkthrough::run("troubleshooting.md");
 }
 
 #[test]

@@ -314,16 +314,21 @@ fn problems(scene: StatusScenario, status: &Value) -> Value {
         stock["reason"].as_str().unwrap()
     );
     let check = "check the machine, its Message Queuing service and TCP port 1801; if it is gone for good, purge the outgoing queue";
+    let replay_them = "mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good";
     let mut problems = vec![
-        problem("not-ready", status["not_ready"][0].as_str().unwrap(), None),
+        problem(
+            "not-ready",
+            "route shipping: the broker has no exchange 'shipping'; messages wait in the bridge",
+            Some("create it, or correct to.exchange"),
+        ),
         problem("destination-stalled", &stalled, Some(check)),
         problem(
             "refused",
-            "12 messages refused, the last 5 min ago: no route has the queue",
-            Some("add a route, or correct the queue name in the sending program"),
+            r"no route has the queue private$\ordrs; 12 messages from 10.20.0.12 refused, kept for replay",
+            Some(r"add a route, or did the sender mean private$\orders?"),
         ),
-        problem("set-aside", "3 messages set aside", Some("remove the cause, then replay the messages")),
-        problem("dead-letters", "2 dead letters", Some("replay or purge the messages")),
+        problem("set-aside", "3 messages set aside", Some(replay_them)),
+        problem("dead-letters", "2 dead letters", Some(replay_them)),
     ];
     problems[3]["replay"] = json!([replay(r"private$\audit;failed")]);
     problems[4]["replay"] = json!([replay("system$;deadletter")]);

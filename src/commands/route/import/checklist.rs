@@ -24,7 +24,7 @@ pub(super) fn of(inventory: &Inventory, queues: &[&Queue], folder: &Path) -> Vec
         let waiting = outgoing.messages.map_or_else(String::new, |count| format!(" ({count} waiting)"));
         stock.push(format!("Find the program on {machine} that sends to {}{waiting}", outgoing.destination));
     }
-    let mut switch = vec![format!("Give the bridge a DNS name, or let it take over {machine} with accept_as")];
+    let mut switch = vec![format!("Copy the files in {} to the bridge's routes, and reload", folder.display())];
     for queue in queues {
         let path = queue.path();
         if let Some(address) = queue.multicast.as_ref().filter(|address| !address.is_empty()) {
@@ -38,22 +38,26 @@ pub(super) fn of(inventory: &Inventory, queues: &[&Queue], folder: &Path) -> Vec
         }
     }
     switch.push("Change the queue's name in one sender at a time".to_owned());
-    let rehearse = vec![format!(
-        "Turn on the journals on {machine}, import again with --pull into another folder, and run mqbridge route rehearse \
-         'ROUTE;journal'"
-    )];
-    let parallel = vec![
-        format!("Resolve each DECIDE in {}, and copy the files to the bridge's routes", folder.display()),
+    let rehearse = vec![
+        format!("Resolve each DECIDE in {}", folder.display()),
+        "Give the bridge a DNS name, and open TCP port 1801 in both directions".to_owned(),
         "Let the bridge's user in RabbitMQ create the exchanges and queues, or create them yourself".to_owned(),
+        "Give the bridge a copy of each route, with -copy added to the names of its file, queue and exchange"
+            .to_owned(),
         "Run mqbridge check --online, then mqbridge reload".to_owned(),
-        "Feed the new reader from the journal (mqbridge new --template parallel), or send to both queues".to_owned(),
+        "Let one sender send to both the old queue and the copy, and watch mqbridge tap".to_owned(),
+    ];
+    let parallel = vec!["Let all senders send to both queues, and compare the new reader with the old one".to_owned()];
+    let back = vec![
+        format!("Keep the queues and readers on {machine} until the new ones work"),
+        "Permit the bridge to send to those queues, so that a route can return the messages".to_owned(),
     ];
     let steps = [
         ("1. Take stock", stock),
         ("2. Rehearse", rehearse),
         ("3. Run in parallel", parallel),
         ("4. Switch", switch),
-        ("5. Go back", vec![format!("Keep the queues and readers on {machine} until the new ones work")]),
+        ("5. Go back", back),
         ("6. Requests and replies", vec!["Leave response queues on Windows, and add a route back to them".to_owned()]),
         ("7. Clean up", vec!["Delete each old queue when it has received no message for a month".to_owned()]),
     ];
