@@ -7,9 +7,16 @@ released! {
         Exponential: struct { first longest }
     }
     mqbridge_tls {
-        [ClientConfig TlsError TlsStream client_config client_config_from_pem handshake]
+        [Advice ClientConfig TlsError TlsStream client_config client_config_from_pem handshake key_file]
+        Advice: impl { of_handshake of_stream of_files }
+        Advice: struct { cause remedy; .. }
         TlsError: enum { Read{path source} Pem{path what source} NoCertificate{path} InvalidAuthority{path source}
-            NoSystemAuthorities Identity{key_file source} Setup{0}; _ }
+            NoSystemAuthorities Identity{key_file source} Setup{0} Format{path content remedy}; _ }
+        TlsError: impl { path }
+    }
+    mqbridge_tls::key_file {
+        [Content certificates expiry is_certificate private_key public_key]
+        Content: enum { Pfx P7b EncryptedKey DerKey PrivateKey; _ }
     }
     mqbridge_http {
         [BoxError Request Response StatusCode exchange header]
@@ -79,8 +86,8 @@ released! {
         SessionLimits: impl { new within }
         SessionLimits: struct { open pending }
         SessionPool: generic { open open_by open_as }
-        SessionPool: impl { new for_queue_manager sessions_with sessions_between called_by failed worked finished
-            abandon }
+        SessionPool: impl { new for_queue_manager sessions_with sessions_between called_by failed connect_error worked
+            finished abandon }
         SessionPoolConfig: struct { clock settings reception sessions schedule most ping_port stop }
         SessionReport: struct { peer role since received }
         SessionRole: enum { Acceptor Initiator }
@@ -284,6 +291,7 @@ released! {
             Unwritten Wanted WcfOptions WriteFormat WriteOptions Written read read_with transcode write write_declared
             write_with]
         BodyDecodeError: enum { Malformed{0} Excessive{0} Unsupported{0}; _ }
+        BodyEncodeError: impl { may_quote_body }
         BodyFormat: enum { ActiveX Xml DotnetBinary Wcf Text; _ }
         BodyFormat: impl { name }
         Charset: impl { UTF_8 declared name }
@@ -311,16 +319,17 @@ released! {
         Written: same { msmq_bodies::EncodedBody }
     }
     mqbridge_kerberos {
-        [Client accepts login]
+        [Client accepts check_keytab login]
         Client: generic { with_config_file with_clock }
         Client: impl { new login }
     }
     connector_api {
         [Address Body BrokerConfig BrokerEntity BrokerUri BurstSettlement ClientCertificate Connector CredentialSource
-            Credentials Delivery DeliveryError Disposition GROUP_ID Headers Incoming IncomingMessage Inlet InletError
-            InletOptions MAX_DEPTH MAX_VALUES MESSAGE_TYPE Mechanism Message NO_PRIORITY Outlet OutletOptions Place
-            QueueDeclaration Receipt ReloadError Secret Settlement SharedCredentials Status StreamReader TlsFiles
-            UriError Value conformance conformance_tests memory reconnect with_conformance_checks]
+            Credentials Delivery DeliveryError Description Disposition Fault FaultKind GROUP_ID Headers Incoming
+            IncomingMessage Inlet InletError InletOptions MAX_DEPTH MAX_VALUES MESSAGE_TYPE Mechanism Message
+            NO_PRIORITY Outlet OutletOptions Place QueueCounts QueueDeclaration Receipt ReloadError Reporter Secret
+            Settlement SharedCredentials Status StreamReader TlsFiles UriError Value conformance conformance_tests
+            memory reconnect with_conformance_checks]
         Address: struct { exchange routing_key }
         Body: enum { Clear{0} Sealed{ciphertext encrypted_key algorithm provider} }
         Body: impl { bytes into_bytes }
@@ -332,22 +341,26 @@ released! {
             frame_max channel_max connection_timeout mechanism warnings }
         ClientCertificate: struct { cert_file key_file }
         Connector: trait { name status inlet_status set_credential_source begin declare restrict_addresses
-            restrict_to_queues held_up outlet inlet unconsumed stream probe missing unfit unwritable why_unchecked close
-            }
+            restrict_to_queues held_up fault outlet inlet unconsumed queue_counts stream stream_tail probe missing unfit
+            unwritable why_unchecked close }
         Credentials: impl { new uri_for }
         Credentials: struct { uris password; .. }
         Delivery: impl { accept refuse requeue }
         Delivery: struct { message receipt }
         DeliveryError: enum { Retry{reason} Unroutable{reason} Refused{reason} }
         DeliveryError: generic { retry }
+        Description: struct { subject cause effect remedy reason; .. }
         Disposition: enum { Accept Refuse Requeue }
+        Fault: generic { new plain quoting edit because }
+        Fault: impl { unclassified within or_remedy of_kind without_content kind reveal redacted }
+        FaultKind: enum { Connection Login Permission Disk Machine Destination Other; _ }
         Headers: generic { set }
         Headers: impl { new with_capacity get remove len is_empty table_size iter }
         Incoming: same { connector_api::IncomingMessage }
         IncomingMessage: impl { new }
         IncomingMessage: struct { address message_id correlation_id reply_to timestamp priority durable expiration
             content_type content_encoding kind app_id user_id headers redelivered body }
-        Inlet: trait { receive marks_redeliveries round_trip close }
+        Inlet: trait { receive marks_redeliveries round_trip append queue_counts found_consumer close }
         InletError: generic { new }
         InletError: struct { reason }
         InletOptions: struct { route address prefetch }
@@ -357,19 +370,23 @@ released! {
         Outlet: trait { deliver deliver_burst }
         OutletOptions: struct { route max_in_flight }
         Place: same { connector_api::BrokerEntity }
+        QueueCounts: struct { ready consumers }
         QueueDeclaration: generic { new stream bound_to with_dead_letters }
         QueueDeclaration: impl { ANY_KEY ADVICE behind_exchange with_single_active_consumer }
         QueueDeclaration: struct { name binding dead_letters single_active_consumer stream_bytes; .. }
         Receipt: generic { new with_reason }
         Receipt: impl { accept refuse refuse_because requeue }
         ReloadError: enum { Source{0} NoUri TimedOut Aborted{0}; _ }
+        ReloadError: impl { added_to }
+        Reporter: generic { connect }
+        Reporter: impl { new report fault up down blocked unblocked closed outlet_failed inlet_failed }
         Secret: generic { new }
-        Secret: impl { expose }
+        Secret: impl { expose is_token explain_refusal }
         SharedCredentials: generic { set_source connect }
         SharedCredentials: impl { new current reload removed }
         Status: enum { Connecting{attempt reason} Up{peer} Blocked{peer reason} Closed }
         Status: impl { is_connected }
-        StreamReader: trait { next }
+        StreamReader: trait { next earlier }
         TlsFiles: impl { identity }
         TlsFiles: struct { ca_file client }
         UriError: enum { Scheme Host Port{0} Encoding{0} Path Parameter{0} Value{name value} }
@@ -441,7 +458,7 @@ released! {
         Login: struct { user password }
         Options: struct { dialect jms_property_names jms_text_messages backout_queue tokens connect_to; .. }
         Settings: struct { name broker login clock }
-        TokenSource: trait { token }
+        TokenSource: trait { token token_or_fault }
     }
     connector_entra {
         [Application EntraTokens Method Proxy SecretSource Settings SettingsError]
@@ -453,19 +470,21 @@ released! {
         SettingsError: enum { AuthorityHost MetadataHost Proxy ManagedIdentity{0}; _ }
     }
     connector_management {
-        [ApiUrl Client Keys Login Queue Reach ReadError Topology UrlError]
+        [ApiUrl Client Keys Login Queue Reach ReadError RestingPlace Topology UrlError]
         ApiUrl: impl { is_tls is_loopback }
-        Client: impl { new read }
+        Client: impl { new read fault }
         Keys: enum { One{0} Like{0} }
         Keys: impl { may_match }
         Login: impl { new }
         Queue: impl { name is_quorum is_durable is_temporary may_reject drops_head message_ttl expires delivery_limit
-            dead_letters consumer_timeout has_single_active_consumer has_max_priority consumer_tags }
+            retention dead_letters consumer_timeout has_single_active_consumer has_max_priority consumer_tags }
+        Reach: impl { why_may_reject }
         Reach: struct { queues is_complete is_always_routed; .. }
         ReadError: enum { Network{0} Tls{0} Timeout{0} Refused{0} Status{status resource} Malformed{resource line
             column} TooMany{resource limit}; _ }
         ReadError: impl { remedy }
-        Topology: impl { reach version queue has_exchange }
+        RestingPlace: struct { queue why_removed_are_lost loses_incoming; .. }
+        Topology: impl { resting_places resting_places_from reach version queue has_exchange unseen }
         UrlError: enum { Form Login; _ }
     }
     mqbridge {
@@ -666,7 +685,7 @@ released! {
         Plan: same { mqbridge::bridge::ReloadPlan }
         PrivateKeyStatus: struct { fingerprint bits published former }
         Purge: impl { tally step }
-        QueueAdmin: impl { begin_export begin_import begin_move begin_purge begin_replay set_aside peek }
+        QueueAdmin: impl { begin_export begin_import begin_move peek begin_purge begin_replay set_aside }
         QueueError: enum { Unknown{name nearest} Senseless{0} Busy{0} Underway{0} Store{0} Stopping }
         QueueFigures: same { mqbridge::bridge::QueueStats }
         QueueManagerStatus: struct { name guid version listen uptime_s }
@@ -958,7 +977,7 @@ released! {
             Reachability RegistrationStatus Standing Unavailable User cached digest file ldap published registration]
         CertificateDigest: struct { 0 }
         Condition: same { mqbridge::directory::DirectoryHealth }
-        Directory: trait { is_kept_elsewhere name condition user_by_sid user_by_certificate machine_by_guid
+        Directory: trait { is_kept_elsewhere name condition advice user_by_sid user_by_certificate machine_by_guid
             machine_by_name queue_by_guid queue_by_path user_by_sid_anew machine_by_guid_anew queue_by_path_anew
             names_of_groups }
         DirectoryHealth: struct { kind reach cache }
@@ -1505,12 +1524,12 @@ released! {
         Mono: impl { installed compile command }
         NetworkNamespace: impl { new id run enter }
         Outage: enum { Silent Throttled{0} Answer{0 1} }
-        PackagingTools: impl { install_if_missing container_engine install_emulator_if_missing }
+        PackagingTools: impl { install_if_missing container_engine cargo_deny install_emulator_if_missing }
         PackagingTools: struct { }
         PortBlock: impl { SIZE claim port }
         PrivateBroker: impl { install_if_missing running new start kill restart pause resume rabbitmqctl cpu_time uri
             tls_uri port tls_port management_port certificates directory }
-        PrivateCluster: impl { SIZE running nodes cut_off rejoin }
+        PrivateCluster: impl { SIZE running running_with nodes cut_off rejoin }
         PrivateDomain: impl { install_if_missing running start kill pause resume domain }
         PrivatePrometheus: impl { install_if_missing promtool running ask }
         ProtonBroker: impl { install_if_missing running with_profile port uri order state restart accepted }
