@@ -1,12 +1,10 @@
 """Decrypts the messages of a transparent route using only their headers and the receiver's private key, and prints
-each plaintext on its own line."""
+each plaintext on its own line. It uses the function that the manual shows."""
 
 import sys
 
 import pika
-from cryptography.hazmat.primitives.asymmetric import padding
-from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
-from cryptography.hazmat.primitives.padding import PKCS7
+from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 uri, queue, key_file, count = sys.argv[1], sys.argv[2], sys.argv[3], int(sys.argv[4])
@@ -15,17 +13,16 @@ with open(key_file, "rb") as file:
 # Timeout in seconds, generous enough for a busy machine.
 PATIENCE = 120
 AES = {0x660E: 16, 0x660F: 24, 0x6610: 32}
+with open("docs/message-form.md", encoding="utf-8") as file:
+    manual = {}
+    exec(file.read().split("```python\n")[1].split("```")[0], manual)
 
 
 def opened(headers, body):
     assert headers["msmq-encrypted"] is True, headers
-    # SIMPLEBLOB: an 8-byte header, a 4-byte key exchange algorithm, then the little-endian RSA ciphertext.
-    blob = headers["msmq-dest-symm-key"]
-    key = private_key.decrypt(blob[12:][::-1], padding.PKCS1v15())
+    key = private_key.decrypt(headers["msmq-dest-symm-key"][12:][::-1], PKCS1v15())
     assert len(key) == AES[headers["msmq-encryption-alg"]], headers
-    decryptor = Cipher(algorithms.AES(key), modes.CBC(bytes(16))).decryptor()
-    unpadder = PKCS7(128).unpadder()
-    return unpadder.update(decryptor.update(body) + decryptor.finalize()) + unpadder.finalize()
+    return manual["decrypt"](private_key, headers, body)
 
 
 parameters = pika.URLParameters(uri)
