@@ -16,7 +16,7 @@ use crate::{ScratchDir, TestkitError};
 /// The binary itself, not the wrapper script in `PATH`, so that killing the child process stops the browser.
 const PROGRAM: &str = "/usr/lib/chromium/chromium-headless-shell";
 const PROGRAMS: Programs =
-    Programs { programs: &[PROGRAM], packages: &["chromium-headless-shell", "fonts-dejavu-core"], instead: "" };
+    Programs { programs: &[PROGRAM], packages: &["chromium-headless-shell", "fonts-dejavu-core"] };
 
 /// The browser's name in error messages.
 const NAME: &str = "Chromium";

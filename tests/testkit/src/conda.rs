@@ -1,11 +1,10 @@
 //! Programs from conda-forge.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use crate::TestkitError;
-use crate::install::run_installer;
+use crate::install::{install_once, remove, run_installer};
 use crate::process::is_in_path;
 use crate::scratch::user_root;
 
@@ -33,30 +32,4 @@ impl CondaPackage {
             outcome
         })
     }
-}
-
-/// Calls `install` to create the directory `prefix`, unless an earlier run has completed it. A lock file lets only one
-/// process install at a time.
-pub(crate) fn install_once(
-    prefix: &Path,
-    install: impl FnOnce(&Path) -> Result<(), TestkitError>,
-) -> Result<(), TestkitError> {
-    let path = user_root()?.join("install");
-    let lock = File::create(&path).map_err(TestkitError::file("creating", &path))?;
-    lock.lock().map_err(TestkitError::file("locking", &path))?;
-    let complete = prefix.join("complete");
-    if complete.is_file() {
-        return Ok(());
-    }
-    // Remove the remains of an interrupted installation.
-    remove(prefix)?;
-    install(prefix)?;
-    File::create(&complete).map(drop).map_err(TestkitError::file("creating", &complete))
-}
-
-fn remove(directory: &Path) -> Result<(), TestkitError> {
-    if !directory.exists() {
-        return Ok(());
-    }
-    fs::remove_dir_all(directory).map_err(TestkitError::file("removing", directory))
 }

@@ -32,6 +32,7 @@ mod shared;
 mod skip;
 #[cfg(feature = "token-server")]
 mod token_server;
+mod unpacked;
 mod windows;
 mod wine;
 

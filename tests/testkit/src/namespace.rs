@@ -12,7 +12,6 @@ use crate::process::run;
 const PROGRAMS: Programs = Programs {
     programs: &["unshare", "nsenter", "/sbin/ip", "/usr/sbin/nft"],
     packages: &["util-linux", "iproute2", "nftables"],
-    instead: "",
 };
 
 /// A network namespace without a way to any other network. It ends with the last thread in it, once this is dropped.

@@ -1,11 +1,10 @@
 use std::process::Command;
 
 use crate::TestkitError;
-use crate::conda::install_once;
-use crate::install::{Programs, run_installer};
+use crate::install::{Programs, install_once, run_installer};
 use crate::scratch::user_root;
 
-const NODE: Programs = Programs { programs: &["node", "npm"], packages: &["nodejs", "npm"], instead: "" };
+const NODE: Programs = Programs { programs: &["node", "npm"], packages: &["nodejs", "npm"] };
 const CLIENT: &str = "amqplib@2.4.4";
 
 /// Returns a `node` command that can load the RabbitMQ client `amqplib`. Installs both if they are missing.

@@ -15,17 +15,27 @@ const PROGRAMS: Programs = Programs {
         "/lib/systemd/systemd",
         "buildah",
         "jq",
+        // The test machine starts the broker of the system.
+        "/usr/lib/rabbitmq/bin/rabbitmq-server",
     ],
-    packages: &["dpkg", "lintian", "shellcheck", "adduser", "util-linux", "binutils", "systemd", "buildah", "jq"],
-    instead: "",
+    packages: &[
+        "dpkg",
+        "lintian",
+        "shellcheck",
+        "adduser",
+        "util-linux",
+        "binutils",
+        "systemd",
+        "buildah",
+        "jq",
+        "rabbitmq-server",
+    ],
 };
 const CONTAINER_ENGINE: Programs = Programs {
     programs: &["podman", "crun", "/usr/lib/podman/netavark", "/usr/lib/podman/aardvark-dns", "iptables", "ip", "curl"],
     packages: &["podman", "crun", "netavark", "aardvark-dns", "iptables", "iproute2", "curl"],
-    instead: "",
 };
-const EMULATOR: Programs =
-    Programs { programs: &["qemu-aarch64-static"], packages: &["qemu-user-static"], instead: "" };
+const EMULATOR: Programs = Programs { programs: &["qemu-aarch64-static"], packages: &["qemu-user-static"] };
 const COMPOSE: CondaPackage = CondaPackage("docker-compose=5.5");
 const CARGO_DENY: CondaPackage = CondaPackage("cargo-deny=0.19");
 

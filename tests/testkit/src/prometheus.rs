@@ -12,7 +12,7 @@ use crate::process::{Watchdog, run};
 use crate::{PortBlock, ScratchDir, TestkitError};
 
 const PROGRAM: &str = "prometheus";
-const PROGRAMS: Programs = Programs { programs: &[PROGRAM, "promtool"], packages: &["prometheus"], instead: "" };
+const PROGRAMS: Programs = Programs { programs: &[PROGRAM, "promtool"], packages: &["prometheus"] };
 
 /// The server's name in error messages.
 const NAME: &str = "Prometheus";

@@ -13,7 +13,6 @@ const PYTHON: &str = "/usr/bin/python3";
 const PROTON: Programs = Programs {
     programs: &[PYTHON, "/usr/lib/python3/dist-packages/proton/__init__.py"],
     packages: &["python3-qpid-proton"],
-    instead: "",
 };
 
 const PACKAGE: &str = "proton_broker";

@@ -1,8 +1,9 @@
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use crate::TestkitError;
 use crate::conda::CondaPackage;
 use crate::install::Programs;
+use crate::process::is_in_path;
+use crate::{TestkitError, unpacked};
 
 /// The RabbitMQ version of a private broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,14 +17,8 @@ pub enum Release {
 /// The Debian package's own scripts. The wrappers in `/usr/sbin` would switch the user and clear the environment.
 const PACKAGED_SCRIPTS: &str = "/usr/lib/rabbitmq/bin";
 
-const PACKAGED: Programs = Programs {
-    programs: &["/usr/lib/rabbitmq/bin/rabbitmq-server", "epmd", "openssl"],
-    packages: &["rabbitmq-server", "openssl"],
-    instead: ", or set MQBRIDGE_TEST_AMQP to the URI of a running broker",
-};
-
-/// Generates a node's certificates. Everything else comes from conda-forge.
-const OPENSSL: Programs = Programs { programs: &["openssl"], packages: &["openssl"], instead: "" };
+/// Generates the certificates of nodes and tests.
+const OPENSSL: Programs = Programs { programs: &["openssl"], packages: &["openssl"] };
 
 /// The package needs 330 MB and installs in half a minute.
 const NEWEST: CondaPackage = CondaPackage("rabbitmq-server=4.2");
@@ -56,16 +51,21 @@ impl Release {
         }
     }
 
-    /// Installs this release if it is missing and this process may do so.
+    /// Downloads this release into a folder if it is missing. That needs no root, and installs no system package.
     pub fn install_if_missing(self) -> Result<(), TestkitError> {
-        let Some(package) = self.conda_package() else { return PACKAGED.install_if_missing() };
-        OPENSSL.install_if_missing()?;
-        package.install_if_missing()
+        OPENSSL.are_installed()?;
+        match self.conda_package() {
+            Some(package) => package.install_if_missing(),
+            None if system_has_rabbitmq() => Ok(()),
+            None => unpacked::unpack_if_missing(),
+        }
     }
 
     /// Returns the directories of the release's scripts and of the programs that they need.
     pub(crate) fn directories(self) -> Result<Vec<PathBuf>, TestkitError> {
-        let Some(package) = self.conda_package() else { return Ok(vec![PACKAGED_SCRIPTS.into()]) };
+        let Some(package) = self.conda_package() else {
+            return if system_has_rabbitmq() { Ok(vec![PACKAGED_SCRIPTS.into()]) } else { unpacked::directories() };
+        };
         let prefix = package.prefix()?;
         Ok(vec![prefix.join("lib/rabbitmq/sbin"), prefix.join("bin")])
     }
@@ -74,6 +74,10 @@ impl Release {
         let other = other_version().filter(|(release, _)| *release == self);
         other.map(|(_, package)| package).or_else(|| (self == Self::Newest).then_some(NEWEST))
     }
+}
+
+fn system_has_rabbitmq() -> bool {
+    Path::new(PACKAGED_SCRIPTS).join("rabbitmq-server").is_file() && is_in_path("epmd")
 }
 
 fn other_version() -> Option<(Release, CondaPackage)> {

@@ -9,13 +9,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use base64ct::{Base64, Encoding};
 use serde_json::{Value, json};
 
-use crate::conda::install_once;
-use crate::install::{Programs, run_installer};
+use crate::install::{Programs, install_once, run_installer};
 use crate::scratch::user_root;
 use crate::{PortBlock, TestkitError};
 
 const NAME: &str = "Scapy's RPC server";
-const PYTHON: Programs = Programs { programs: &["python3"], packages: &["python3", "python3-venv"], instead: "" };
+const PYTHON: Programs = Programs { programs: &["python3"], packages: &["python3", "python3-venv"] };
 /// Scapy needs `cryptography` for NTLM.
 const PACKAGES: [&str; 3] = ["scapy==2.8.0", "scapy-rpc==0.0.8", "cryptography==51.0.1"];
 const SCRIPT: &str = include_str!("scapy_server/remote_read.py");

@@ -1,5 +1,5 @@
 //! Skipped tests. Rust's test harness cannot skip a test at run time, so a test reports the skip here and returns, and
-//! `cargo xtask test` counts it as skipped instead of passed.
+//! `cargo xtask test` counts it as skipped instead of passed. Plain `cargo test` cannot, so there it fails.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -11,6 +11,9 @@ use crate::TestkitError;
 /// the reason, separated by tabs.
 pub const SKIP_FILE_VARIABLE: &str = "MQBRIDGE_TEST_SKIPS";
 
+/// If this is set, a skip that no runner records is a failure. `.cargo/config.toml` sets it for this workspace.
+const STRICT_VARIABLE: &str = "MQBRIDGE_TEST_SKIP_FAILS";
+
 /// Records that the current test is skipped because this machine lacks `requirement`, a short name such as `samba` that
 /// `.ci/allowed-skips` can list. Call it on the test's own thread, whose name is the name of the test.
 ///
@@ -19,6 +22,8 @@ pub const SKIP_FILE_VARIABLE: &str = "MQBRIDGE_TEST_SKIPS";
 /// If the skip cannot be recorded, because the test would then count as passed.
 #[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn skip(requirement: &str, reason: &dyn Display) {
+    let is_set = |variable| std::env::var_os(variable).is_some();
+    assert!(is_set(SKIP_FILE_VARIABLE) || !is_set(STRICT_VARIABLE), "this test needs {requirement}: {reason}");
     record(requirement, &reason.to_string().replace(['\n', '\t'], " ")).expect("cannot record the skipped test");
 }
 

@@ -10,7 +10,6 @@ const COMPILER: &str = "x86_64-w64-mingw32-gcc";
 const PROGRAMS: Programs = Programs {
     programs: &["wine", "/usr/lib/wine/wine64", "wineserver", COMPILER],
     packages: &["wine", "wine64", "gcc-mingw-w64-x86-64-win32"],
-    instead: "",
 };
 
 /// Compiles C for Windows, and runs it in a Wine prefix of its own, which takes 700 MB until this is dropped.

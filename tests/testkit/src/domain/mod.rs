@@ -30,7 +30,6 @@ const PROGRAMS: Programs = Programs {
         "ldb-tools",
         "openssl",
     ],
-    instead: "",
 };
 
 /// The server's name in error messages.
