@@ -11,7 +11,7 @@
 # It builds for this machine's architecture, and with --all for x86-64 and arm64. --try uses the debug profile, to test
 # the packaging. It needs micromamba, buildah and jq, and installs cargo-deb and cargo-cyclonedx if they are missing.
 #
-# The build is reproducible: the same commit and toolchain give identical files. Timestamps come from the commit (or
+# The packaging is reproducible: the same compiled program gives identical files. Timestamps come from the commit (or
 # SOURCE_DATE_EPOCH), and local paths are remapped. Outside a git work tree, set MQBRIDGE_COMMIT and SOURCE_DATE_EPOCH.
 set -euo pipefail
 shopt -s nullglob
