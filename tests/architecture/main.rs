@@ -5,6 +5,7 @@ mod error_text;
 mod layers;
 mod rules;
 mod source;
+mod tiers;
 
 use std::fs;
 

@@ -1,7 +1,5 @@
-//! Active Directory: lookups over LDAP, the bridge as a member of a Samba domain, and logins at its RPC server.
+//! Lookups in Active Directory, against a scripted LDAP server. The target `domain` has a real one.
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
-mod domain;
 mod ldap;
-mod rpc;

@@ -1,9 +1,8 @@
 //! Every `mqbridge` command in the documentation is valid.
 
 use mqbridge::commands::Invocation;
+use test_support::pages;
 use test_support::shell;
-
-use crate::pages;
 
 #[test]
 fn every_command_in_a_block_is_one_that_the_bridge_understands() {

@@ -5,9 +5,8 @@ use std::path::Path;
 
 use mqbridge::config;
 use mqbridge::directory::file::FileDirectory;
+use test_support::pages;
 use toml::{Table, Value};
-
-use crate::pages;
 
 /// Base configuration into which fragments are merged.
 const PROCESS: &str = r#"

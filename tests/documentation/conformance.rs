@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::pages::MarkdownPage;
+use test_support::pages::MarkdownPage;
 
 /// The number of MUSTs in sections 2 and 3 of MS-MQQB. They occur in `SECTIONS` subsections.
 const MUSTS: usize = 779;

@@ -5,8 +5,9 @@ use std::fs;
 use std::sync::LazyLock;
 
 use mqbridge::mqqb::wire::MessageClass;
+use test_support::pages;
 
-use crate::{pages, sources};
+use crate::sources;
 
 /// Names of other systems that the documents mention.
 const FOREIGN: [&str; 2] = ["consumer_max_per_channel", "consumer_timeout"];

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use crate::pages::{self, MarkdownPage};
+use test_support::pages::{self, MarkdownPage};
 
 #[test]
 fn every_link_leads_to_a_file_that_is_there_and_every_anchor_to_a_heading() {

@@ -9,7 +9,6 @@ mod events;
 mod identifiers;
 mod key_reference;
 mod links;
-mod pages;
 mod performance;
 mod powershell;
 
@@ -18,6 +17,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use mqbridge::bridge::RefusalCode;
+use test_support::pages;
 
 #[test]
 fn every_refusal_is_documented_and_every_documented_refusal_exists() {

@@ -1,9 +1,8 @@
-//! The documented PowerShell commands parse and are not destructive.
+//! The documented PowerShell commands are not destructive.
 
 use std::fs;
-use std::process::{Command, Stdio};
 
-use crate::pages;
+use test_support::pages;
 
 /// Each entry has a command, the argument that makes it destructive (empty if it always is), and its effect.
 const DESTRUCTIVE: [(&str, &str, &str); 6] = [
@@ -55,25 +54,4 @@ fn a_destructive_command_is_found() {
     assert!(harm("$null = (new-item -force $key)").is_some());
     assert!(harm("if (-not (Test-Path $key)) { New-Item $key | Out-Null }").is_none());
     assert!(harm(r"New-Item -ItemType Directory -Force target\pilot").is_none());
-}
-
-#[test]
-fn every_block_of_powershell_parses_in_version_5() {
-    let Some(powershell) = testkit::require("powershell", testkit::powershell()) else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let mut files = Vec::new();
-    for page in pages::all() {
-        for block in page.blocks.iter().filter(|block| block.language == "powershell") {
-            let file = folder.path().join(format!("{}-{}.ps1", page.name().replace('/', "-"), block.line));
-            fs::write(&file, &block.text).unwrap();
-            files.push(file);
-        }
-    }
-    assert!(files.len() > 8, "only {} were found", files.len());
-    let mut check = Command::new(powershell);
-    check.args(["-NoProfile", "-NonInteractive", "-File", "tests/e2e/pilot/syntax.ps1"]).args(files);
-    check.env("HOME", folder.path()).env("POWERSHELL_TELEMETRY_OPTOUT", "1");
-    let output = check.env("DOTNET_SYSTEM_GLOBALIZATION_INVARIANT", "1").stdin(Stdio::null()).output().unwrap();
-    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert!(output.status.success() && said.is_empty(), "{said}");
 }

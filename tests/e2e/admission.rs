@@ -6,12 +6,11 @@ use mqbridge::mqqb::wire::{
     DeliveryMode, Guid, MessageClass, QueueField, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId,
     UserMessage,
 };
+use test_support::broker::{QueueConsumer, ReceivedDelivery, unique};
 use test_support::process::{BridgeProcess, eventually, route, status};
 use test_support::sender::{deliver, message, message_to, now, runtime};
 use test_support::setup::Setup;
 use testkit::SharedBroker;
-
-use crate::broker::{QueueConsumer, unique};
 
 #[test]
 fn a_queue_is_known_by_every_name_of_this_machine() {
@@ -54,7 +53,7 @@ fn a_queue_is_known_by_every_name_of_this_machine() {
         let application = QueueConsumer::declare(&uri, &exchange).await;
         tokio::task::spawn_blocking(move || deliver(bridge.address, &messages)).await.unwrap();
         let mut received = application.receive(10).await;
-        received.sort_by_key(crate::broker::ReceivedDelivery::ordinal);
+        received.sort_by_key(ReceivedDelivery::ordinal);
         received.iter().map(|message| message.0.routing_key.to_string()).collect::<Vec<_>>()
     });
     let (private, public) = ("private".to_owned(), "public".to_owned());

@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldArray, FieldTable, LongString};
 use serde_json::Value;
+use test_support::blocking_machine::BlockingMachine;
+use test_support::broker::{Publisher, unique};
 use test_support::process::{RETURNING, eventually, return_route, status};
 use test_support::sender::runtime;
 use test_support::setup::Setup;
 use testkit::SharedBroker;
-
-use crate::broker::{Publisher, unique};
-use crate::machine::BlockingMachine;
 
 struct PublishCase {
     name: &'static str,

@@ -6,13 +6,13 @@ use std::process::{Child, Command, Stdio};
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
+use test_support::blocking_machine::BlockingMachine;
+use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use test_support::process::{RETURNING, mqbridge, return_route, route};
 use test_support::sender::{deliver, encoded, message, runtime};
 use test_support::setup::Setup;
 use testkit::{Mono, SharedBroker};
 
-use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
-use crate::machine::BlockingMachine;
 use crate::message_format::python;
 
 const WINDOWS: &str = r"DIRECT=OS:win01\private$\receipts";

@@ -1,13 +1,12 @@
 //! Replays a message captured from a Windows machine, byte for byte.
 
 use bytes::Bytes;
+use test_support::broker::{QueueConsumer, unique};
 use test_support::hex;
 use test_support::process::TIMEOUT;
 use test_support::sender::{connect, runtime, send_all};
 use test_support::setup::Setup;
 use testkit::SharedBroker;
-
-use crate::broker::{QueueConsumer, unique};
 
 fn captured() -> Bytes {
     let text = std::fs::read_to_string("crates/msmq/tests/fixtures/golden/frame7_completed.hex").unwrap();

@@ -6,13 +6,12 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
+use test_support::broker::{QueueConsumer, unique};
 use test_support::json_docs;
 use test_support::process::{BridgeProcess, eventually, mqbridge, route, status};
 use test_support::sender::{encoded, message, runtime};
 use test_support::setup::Setup;
 use testkit::SharedBroker;
-
-use crate::broker::{QueueConsumer, unique};
 
 /// Returns a setup whose broker is unreachable, so that messages stay queued.
 fn setup() -> Setup {
@@ -128,8 +127,8 @@ fn told_failures(told: &Value) -> Vec<String> {
     lines.map(|line| format!("{}: {}", line["what"], line["is"])).collect()
 }
 
-/// Commands whose JSON is checked in `tests/directory/domain` (which has Active Directory), in `tests/e2e/tools`, or in
-/// `tests/operator/pulling`.
+/// Commands whose JSON is checked in `tests/domain` (which has Active Directory), in `tapping.rs`, or in
+/// `tests/operator`.
 const COMPARED_ELSEWHERE: &[&str] =
     &["directory register", "directory verify", "receive", "route rehearse", "route resend", "tap"];
 

@@ -5,12 +5,12 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixListener;
 
 use serde_json::{Value, json};
+use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use test_support::process::{NO_BROKER, TIMEOUT, eventually, mqbridge, return_route, route, status};
 use test_support::sender::{deliver, message, runtime};
 use test_support::setup::Setup;
+use test_support::virtual_host::VirtualHost;
 use testkit::{PrivateBroker, SharedBroker};
-
-use crate::broker::{Publisher, QueueConsumer, unique};
 
 fn run(arguments: &[&str]) -> (i32, String, String) {
     let output = mqbridge(arguments).output().unwrap();
@@ -264,10 +264,7 @@ fn the_bridge_starts_without_its_broker_and_connects_later() {
     assert!(line["reason"].as_str().unwrap().contains("orders"), "{line}");
     assert_eq!(http(health, "/readyz").0, 503);
     let received = runtime().block_on(async { QueueConsumer::declare(&uri, "orders").await.receive(100).await });
-    assert_eq!(
-        received.iter().map(crate::broker::ReceivedDelivery::ordinal).collect::<Vec<_>>(),
-        (1..=100).collect::<Vec<_>>()
-    );
+    assert_eq!(received.iter().map(ReceivedDelivery::ordinal).collect::<Vec<_>>(), (1..=100).collect::<Vec<_>>());
     eventually("ready", || (http(health, "/readyz").0 == 200).then_some(()));
     eventually("nothing waits", || (status(&setup)["routes"][0]["queue_messages"] == 0).then_some(()));
     assert!(bridge.stop().success());
@@ -275,10 +272,10 @@ fn the_bridge_starts_without_its_broker_and_connects_later() {
 
 #[test]
 fn a_bridge_is_not_ready_while_the_broker_has_no_channel_for_a_route() {
-    let broker = PrivateBroker::running().unwrap();
-    broker.rabbitmqctl(&["set_user_limits", "guest", r#"{"max-connections": 1}"#]).unwrap();
+    let host = VirtualHost::new();
+    host.broker.rabbitmqctl(&["set_user_limits", &host.name, r#"{"max-connections": 1}"#]).unwrap();
     let [first, second] = ["first", "second"].map(|name| route(name, "amq.topic", "x", "", ""));
-    let uri = format!("{}?channel_max=1", broker.uri());
+    let uri = format!("{}?channel_max=1", host.uri());
     let setup = Setup::with_broker(&uri, "", &[("first", &first), ("second", &second)]);
     setup.append("\n[http]\nlisten = \"127.0.0.1:0\"\n");
     let bridge = setup.spawn();
@@ -287,7 +284,7 @@ fn a_bridge_is_not_ready_while_the_broker_has_no_channel_for_a_route() {
     let (code, why) =
         eventually("the limit is named", || Some(http(health, "/readyz")).filter(|(_, why)| why.contains("limit (1)")));
     assert_eq!(code, 503, "{why}");
-    broker.rabbitmqctl(&["clear_user_limits", "guest", "all"]).unwrap();
+    host.broker.rabbitmqctl(&["clear_user_limits", &host.name, "all"]).unwrap();
     eventually("ready", || (http(health, "/readyz").0 == 200).then_some(()));
     assert!(bridge.stop().success());
 }

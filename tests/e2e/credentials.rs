@@ -3,13 +3,13 @@
 pub(crate) mod tokens_on_rabbitmq4;
 
 use serde_json::Value;
+use test_support::broker::{Publisher, QueueConsumer, unique};
 use test_support::process::{BridgeProcess, route, status, until};
 use test_support::projected_volume::ProjectedVolume;
 use test_support::sender::{deliver, message, runtime};
 use test_support::setup::Setup;
+use test_support::virtual_host::VirtualHost;
 use testkit::PrivateBroker;
-
-use crate::broker::{Publisher, QueueConsumer, unique};
 
 const URI_FILE: &str = "uri_file = 'secret/login'";
 const OLD: &str = "old-s3cret";
@@ -56,11 +56,13 @@ fn assert_rotated_once(mut bridge: BridgeProcess) {
 
 #[test]
 fn amqp_0_9_1_keeps_its_login_while_the_file_is_unusable_and_then_follows_it() {
-    let (broker, name, runtime) = (PrivateBroker::running().unwrap(), unique("rotated"), runtime());
-    add_user(&broker, "bridge");
-    let application = runtime.block_on(QueueConsumer::declare(&broker.uri(), &name));
-    let proxy = testkit::Proxy::to(broker.port()).unwrap();
-    let uri = |password: &str| format!("amqp://bridge:{password}@127.0.0.1:{}/%2f", proxy.port());
+    let host = VirtualHost::new();
+    let name = unique("rotated");
+    let runtime = runtime();
+    host.set_password(OLD);
+    let application = runtime.block_on(QueueConsumer::declare(&host.guest_uri(), &name));
+    let proxy = testkit::Proxy::to(host.broker.port()).unwrap();
+    let uri = |password: &str| host.uri_with(password, proxy.port());
     let (_site, mut secret, bridge) = start("amqp091", URI_FILE, &route("orders", &name, "key", "", ""), &uri(OLD));
     bridge.wait_for_event("connector_up");
 
@@ -70,7 +72,7 @@ fn amqp_0_9_1_keeps_its_login_while_the_file_is_unusable_and_then_follows_it() {
     proxy.heal().unwrap();
     bridge.wait_for_events("connector_up", 2);
 
-    broker.rabbitmqctl(&["change_password", "bridge", NEW]).unwrap();
+    host.set_password(NEW);
     proxy.drop_connections();
     for (text, why) in [
         (String::new(), "holds no URI"),
@@ -88,34 +90,35 @@ fn amqp_0_9_1_keeps_its_login_while_the_file_is_unusable_and_then_follows_it() {
 
 #[test]
 fn the_extra_connection_of_a_declaring_route_uses_the_rotated_password() {
-    let (broker, runtime) = (PrivateBroker::running().unwrap(), runtime());
-    add_user(&broker, "bridge");
-    let uri = |password: &str| format!("amqp://bridge:{password}@127.0.0.1:{}/%2f", broker.port());
+    let host = VirtualHost::new();
+    let runtime = runtime();
+    host.set_password(OLD);
+    let uri = |password: &str| host.uri_with(password, host.broker.port());
     let declaring = format!("declare = true{}", route("orders", "", "orders", "", ""));
     let (setup, mut secret, bridge) = start("amqp091", URI_FILE, &declaring, &uri(OLD));
     until("the route runs", || status(&setup)["routes"][0]["state"] == "forwarding");
 
-    broker.rabbitmqctl(&["change_password", "bridge", NEW]).unwrap();
+    host.set_password(NEW);
     secret.publish(&[("login", &uri(NEW))]);
     // The returned message makes the route declare again, while its first connection stays up.
-    broker.rabbitmqctl(&["delete_queue", "orders"]).unwrap();
+    host.broker.rabbitmqctl(&["delete_queue", "-p", &host.name, "orders"]).unwrap();
     deliver(bridge.address, &[message("orders", 1)]);
     until("the message is confirmed", || status(&setup)["routes"][0]["queue_messages"] == 0);
-    runtime.block_on(async { Publisher::connect(&broker.uri()).await.take("orders", 1).await });
+    runtime.block_on(async { Publisher::connect(&host.guest_uri()).await.take("orders", 1).await });
     assert_eq!(["connector_up", "declare_failed"].map(|event| bridge.count(event)), [1, 0]);
     assert_rotated_once(bridge);
 }
 
 #[test]
 fn the_check_of_direct_replies_uses_the_rotated_password() {
-    let broker = PrivateBroker::running().unwrap();
-    add_user(&broker, "bridge");
-    let uri = |password: &str| format!("amqp://bridge:{password}@127.0.0.1:{}/%2f", broker.port());
+    let host = VirtualHost::new();
+    host.set_password(OLD);
+    let uri = |password: &str| host.uri_with(password, host.broker.port());
     let replies = route("orders", "", "{label}", "", "") + "[on_failure]\nunroutable = ';failed'";
     let (setup, mut secret, bridge) = start("amqp091", URI_FILE, &replies, &uri(OLD));
     until("the route runs", || status(&setup)["routes"][0]["state"] == "forwarding");
 
-    broker.rabbitmqctl(&["change_password", "bridge", NEW]).unwrap();
+    host.set_password(NEW);
     secret.publish(&[("login", &uri(NEW))]);
     let mut reply = message("orders", 1);
     reply.properties.label = Some(msmq::wire::WideText::from_text("amq.rabbitmq.reply-to.gone"));

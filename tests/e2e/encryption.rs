@@ -5,13 +5,13 @@ use std::process::Command;
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
+use test_support::broker::{QueueConsumer, unique};
 use test_support::hex;
 use test_support::process::{mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
 use test_support::setup::Setup;
 use testkit::SharedBroker;
 
-use crate::broker::{QueueConsumer, unique};
 use crate::message_format::python;
 
 /// Private key of a machine behind the bridge, for which senders encrypt.
@@ -46,7 +46,7 @@ fn a_python_consumer_decrypts_messages_from_a_transparent_route() {
     let output = Command::new(python())
         .args(["tests/e2e/open_with_python.py", &uri, &exchange, WAREHOUSE, "3"])
         .output()
-        .expect("python3 is there; `cargo xtask test` installs what it needs");
+        .expect("python3 is there; `cargo xtask test --ci` installs what it needs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let opened = String::from_utf8(output.stdout).unwrap();
     assert_eq!(opened, "for the warehouse: 1\nfor the warehouse: 2\nfor the warehouse: 3\n");

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
+use test_support::broker::{QueueConsumer, ReceivedDelivery, unique};
+use test_support::duplicates::DuplicateTracker;
 use test_support::process::{BridgeProcess, eventually_within, mqbridge, route, status};
 use test_support::sender::runtime;
 use test_support::setup::{Builder, Setup};
 use testkit::{PortBlock, Proxy, SharedBroker};
 
-use crate::broker::{QueueConsumer, unique};
-use crate::duplicates::DuplicateTracker;
 use crate::simulated_sender::{SenderThread, SimulatedSender};
 use crate::volume::Volume;
 
@@ -169,9 +169,8 @@ fn arrived(uri: &str, sink: &str, sources: &[Arc<SimulatedSender>; 2], count: us
         let application = QueueConsumer::declare(uri, sink).await;
         // Count distinct IDs, because a marked message can be a first arrival if the original was lost with a
         // connection.
-        let all = |received: &[crate::broker::ReceivedDelivery]| {
-            received.len() >= count
-                && received.iter().map(crate::broker::ReceivedDelivery::id).collect::<BTreeSet<_>>().len() >= count
+        let all = |received: &[ReceivedDelivery]| {
+            received.len() >= count && received.iter().map(ReceivedDelivery::id).collect::<BTreeSet<_>>().len() >= count
         };
         application.receive_until(|received| all(received) || received.len() >= 2 * count, &mut received).await;
         received

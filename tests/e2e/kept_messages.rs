@@ -8,6 +8,7 @@ use lapin::BasicProperties;
 use mqbridge::mqqb::wire::{UserHeader, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use serde_json::{Value, json};
+use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use test_support::process::{
     BridgeProcess, NO_BROKER, RETURNING, TIMEOUT, eventually, mqbridge, program, return_route, route, status, until,
 };
@@ -15,8 +16,6 @@ use test_support::sender::{deliver, message, message_to, runtime};
 use test_support::setup::Setup;
 use testkit::SharedBroker;
 use tokio::runtime::Runtime;
-
-use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 
 const HTTP: &str = "[http]\nlisten = \"127.0.0.1:0\"";
 

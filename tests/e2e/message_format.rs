@@ -8,12 +8,11 @@ use mqbridge::mqqb::wire::{
     WideText,
 };
 use serde_json::{Value, json};
+use test_support::broker::{QueueConsumer, unique};
 use test_support::process::route;
 use test_support::sender::{deliver, message, now, runtime, source};
 use test_support::setup::Setup;
 use testkit::SharedBroker;
-
-use crate::broker::{QueueConsumer, unique};
 
 pub(crate) fn python() -> String {
     std::env::var("MQBRIDGE_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned())
@@ -24,7 +23,7 @@ fn read_with_pika(uri: &str, queue: &str, count: usize) -> Vec<Value> {
     let output = Command::new(python())
         .args(["tests/e2e/read_with_pika.py", uri, queue, &count.to_string()])
         .output()
-        .expect("python3 is there; `cargo xtask test` installs what it needs");
+        .expect("python3 is there; `cargo xtask test --ci` installs what it needs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let lines = String::from_utf8(output.stdout).unwrap();
     let mut messages: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();

@@ -12,14 +12,13 @@ use mqbridge::security::{
     SignatureForm, SignatureVersion, Signer,
 };
 use serde_json::Value;
+use test_support::broker::{QueueConsumer, unique};
 use test_support::hex;
 use test_support::process::{mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
 use test_support::setup::Setup;
 use test_support::vectors::{ANY_HASH, sent};
 use testkit::{SharedBroker, Wine};
-
-use crate::broker::{QueueConsumer, unique};
 
 const CIPHERS: [(Provider, Cipher); 7] = [
     (Provider::Aes, Cipher::Aes128),

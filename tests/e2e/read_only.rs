@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
+use test_support::broker::{QueueConsumer, ReceivedDelivery, unique};
+use test_support::duplicates::DuplicateTracker;
 use test_support::process::{NO_BROKER, eventually, mqbridge, route};
 use test_support::sender::runtime;
 use test_support::setup::{Builder, Setup};
 use testkit::{PortBlock, SharedBroker};
 
-use crate::broker::{QueueConsumer, ReceivedDelivery, unique};
-use crate::duplicates::DuplicateTracker;
 use crate::simulated_sender::{ReceivedAcks, SenderThread, SimulatedSender};
 use crate::volume::Volume;
 

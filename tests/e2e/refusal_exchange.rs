@@ -6,12 +6,11 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
+use test_support::broker::{QueueConsumer, ReceivedDelivery, unique};
 use test_support::process::{TIMEOUT, mqbridge, route, status, until};
 use test_support::sender::{deliver, encoded, message, runtime};
 use test_support::setup::Setup;
 use testkit::{BrokerOptions, PrivateBroker, SharedBroker};
-
-use crate::broker::{QueueConsumer, ReceivedDelivery, unique};
 
 fn setup(uri: &str, exchange: &str, refused: &str) -> Setup {
     let on_failure = format!("[on_failure]\nrefused = \"exchange:{refused}\"");

@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::Guid;
+use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use test_support::process::{BridgeProcess, RETURNING, return_route, route};
 use test_support::sender::runtime;
 use test_support::setup::Builder;
 use testkit::{PortBlock, SharedBroker};
-
-use crate::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 
 const MESSAGES: u32 = 2_000;
 const KILLS: usize = 20;

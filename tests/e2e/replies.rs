@@ -6,13 +6,13 @@ use std::collections::HashMap;
 use std::process::{Command, Stdio};
 
 use mqbridge::mqqb::wire::{DirectField, MessageId, QueueField, UserMessage, WideText};
+use test_support::blocking_machine::BlockingMachine;
+use test_support::broker::{Publisher, QueueConsumer, unique};
 use test_support::process::{RETURNING, return_route, route};
 use test_support::sender::{deliver, message, runtime};
 use test_support::setup::Setup;
 use testkit::SharedBroker;
 
-use crate::broker::{Publisher, QueueConsumer, unique};
-use crate::machine::BlockingMachine;
 use crate::message_format::python;
 
 const REQUESTS: u32 = 1_000;
@@ -34,7 +34,7 @@ fn a_thousand_concurrent_requests_each_get_their_own_reply() {
         .args(["tests/e2e/respond_with_pika.py", &uri, &requests, &REQUESTS.to_string()])
         .stdin(Stdio::null())
         .spawn()
-        .expect("python3 is there; `cargo xtask test` installs what it needs");
+        .expect("python3 is there; `cargo xtask test --ci` installs what it needs");
 
     let asked: Vec<UserMessage> = (1..=REQUESTS).map(request).collect();
     deliver(bridge.address, &asked);

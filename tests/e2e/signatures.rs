@@ -9,6 +9,8 @@ use std::fs;
 
 use mqbridge::mqqb::wire::{AckRequest, DeliveryMode, Guid, QueueField, UserHeader, UserMessage};
 use serde_json::{Value, json};
+use test_support::blocking_machine::BlockingMachine;
+use test_support::broker::{Publisher, unique};
 use test_support::process::{BridgeProcess, RETURNING, eventually, mqbridge};
 use test_support::sender::{deliver, message_to, runtime, source};
 use test_support::setup::{Builder, Setup};
@@ -16,8 +18,6 @@ use testkit::{BrokerProfile, ProtonBroker, SharedBroker};
 
 use self::generate::{MessageGenerator, PRIVATE_ID, SignatureCase, direct, public_queue};
 use self::specification::{QueueHashForm, ReferenceSignatureVersion, ReferenceSigner};
-use crate::broker::{Publisher, unique};
-use crate::machine::BlockingMachine;
 
 /// The queue manager that senders address. The first bridge has its name and GUID, and the second one sends to it.
 const RECEIVER: &str = "win01";

@@ -9,6 +9,7 @@ use mqbridge::mqqb::wire::{BaseHeader, DebugHeader, Guid, UserMessage, WideText}
 use mqbridge::store::{Medium, NewMessage, Store};
 use serde_json::Value;
 use test_support::bridge::send_packets;
+use test_support::capture;
 use test_support::event_docs::assert_documented;
 use test_support::event_log::{EventLog, assert_reason};
 use test_support::machine::FakeQueueManager;
@@ -18,7 +19,7 @@ use test_support::setup::{RunningBridge, Setup, incoming, route};
 use test_support::wait::pass;
 
 use super::bridge_events::pass_until;
-use super::{capture, eventually, until};
+use super::{eventually, until};
 
 const POWER_LOSS: &str = "the power has gone";
 

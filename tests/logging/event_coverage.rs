@@ -13,6 +13,7 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::{Clock, dial};
 use proc_macro2::{TokenStream, TokenTree};
 use serde_json::Value;
+use test_support::capture;
 use test_support::event_docs::{compare, events_of_document};
 use test_support::machine::FakeQueueManager;
 use test_support::orders_route::{FAILED, ORDERS, message, orders, send, to, transactional, treat};
@@ -20,8 +21,8 @@ use test_support::sender;
 use test_support::setup::{RunningBridge, Setup, incoming, route};
 
 use super::process::SystemdService;
+use super::pulling;
 use super::rare_events::{self, LoopbackProxy, send_as};
-use super::{capture, message_tracing, pulling};
 
 /// Events that other tests trigger and check, with the test file.
 const TESTED_ELSEWHERE: &[(&str, &str)] = &[
@@ -34,7 +35,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("problem_closed", "tests/logging/volume.rs"),
     ("heartbeat", "tests/logging/volume.rs"),
     ("message_ordered", "tests/logging/route_levels.rs"),
-    ("tap_attached", "tests/e2e/tools/tapping.rs"),
+    ("tap_attached", "tests/e2e/tapping.rs"),
     ("accept_failed", "tests/e2e/bad_input.rs"),
     ("sessions_limited", "tests/e2e/bad_input.rs"),
     ("bodies_slowed", "tests/security/admission/padding_oracle.rs"),
@@ -120,19 +121,19 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("number_taken", "tests/logging/bridge_events.rs"),
     ("directory_unavailable", "tests/logging/bridge_events.rs"),
     ("connector_not_closed", "tests/logging/bridge_events.rs"),
-    ("memory_unshielded", "tests/logging/process_events.rs"),
-    ("file_limit", "tests/logging/process_events.rs"),
+    ("memory_unshielded", "tests/system_tools/seccomp.rs"),
+    ("file_limit", "tests/system_tools/seccomp.rs"),
     ("queue_names_not_written", "tests/logging/process_events.rs"),
     ("store_spare_not_filled", "tests/logging/process_events.rs"),
     ("control_failed", "tests/logging/process_events.rs"),
-    ("connector_blocked", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
-    ("connector_unblocked", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
-    ("outlet_failed", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
-    ("outlet_retry", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
-    ("inlet_retry", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
-    ("declare_failed", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
-    ("declared", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
-    ("settlements_unconfirmed", "connectors/amqp091/tests/rabbitmq/scripted_events.rs"),
+    ("connector_blocked", "connectors/amqp091/tests/scripted_broker/events.rs"),
+    ("connector_unblocked", "connectors/amqp091/tests/scripted_broker/events.rs"),
+    ("outlet_failed", "connectors/amqp091/tests/scripted_broker/events.rs"),
+    ("outlet_retry", "connectors/amqp091/tests/scripted_broker/events.rs"),
+    ("inlet_retry", "connectors/amqp091/tests/scripted_broker/events.rs"),
+    ("declare_failed", "connectors/amqp091/tests/scripted_broker/events.rs"),
+    ("declared", "connectors/amqp091/tests/scripted_broker/events.rs"),
+    ("settlements_unconfirmed", "connectors/amqp091/tests/scripted_broker/events.rs"),
     ("directory_ambiguous", "tests/directory/ldap/lookups.rs"),
     ("directory_damaged", "tests/directory/ldap/lookups.rs"),
     ("directory_connected", "tests/directory/ldap/failover.rs"),
@@ -151,7 +152,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
 
 /// Triggers all events that this test covers.
 async fn everything() {
-    message_tracing::both_messages().await;
+    test_support::log_examples::both_messages().await;
     coming_in().await;
     in_sequence().await;
     going_out().await;

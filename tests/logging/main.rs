@@ -3,9 +3,7 @@
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
-mod alerting;
 mod bridge_events;
-mod capture;
 mod disk_events;
 mod event_coverage;
 mod layout;

@@ -1,69 +1,8 @@
 //! Reproduces the two example messages of `docs/log.md` and compares their log lines with the document,
 //! ignoring times, ports and durations.
 
-use connector_api::memory::PublishResponse;
-use mqbridge::mqqb::wire::{FormatName, Guid, MessageClass, QueueField};
-use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{message, orders, send, to, treat};
-use test_support::setup::{Builder, Setup, incoming, route};
-use tokio::sync::OnceCell;
-
-use super::{capture, until};
-
-pub(crate) const DOCUMENT: &str = "docs/log.md";
-/// ID of the example message from MSMQ. No other test uses it.
-pub(crate) const INWARD: &str = r"09090909-0909-4909-8909-090909090909\4711";
-
-/// Runs both examples once, and returns the ID of the outgoing message.
-pub(crate) async fn both_messages() -> &'static str {
-    static DONE: OnceCell<String> = OnceCell::const_new();
-    DONE.get_or_init(async || {
-        capture::install();
-        inward().await;
-        outward().await
-    })
-    .await
-}
-
-/// Sends a message from MSMQ that is unroutable at first, and accepted by the broker once a queue is bound.
-async fn inward() {
-    let setup = Setup::new("", &[orders("", "")]);
-    treat(&setup, PublishResponse::Unroutable);
-    let running = setup.start().await;
-    send(&running, [message(4711)]).await;
-    capture::wait_for("it is tried", |line| line["event"] == "message_retried" && line["message_id"] == INWARD).await;
-    treat(&setup, PublishResponse::Accept);
-    until("it arrives", || setup.system.arrived().len() == 1).await;
-    running.bridge.stop().await.unwrap();
-}
-
-/// Sends a message from the broker to a machine, which acknowledges that it was read.
-async fn outward() -> String {
-    let mut machine = FakeQueueManager::new("win01");
-    machine.switch_on().await;
-    let setup = Builder::in_process()
-        .name("bridge02")
-        .impatient()
-        .route("replies", &route(&machine.queue("replies"), "", "ack = [\"receive\"]"))
-        .build();
-    setup.know(&[&machine]);
-    let running = setup.start().await;
-    let mut reply = incoming("it is on its way");
-    reply.message_id = Some("order-4711-reply".to_owned());
-    setup.system.put("out", reply);
-    let [arrived] = machine.wait_for(1).await.try_into().unwrap();
-    let id = arrived.id().to_string();
-    capture::wait_for("it is sent", |line| line["event"] == "message_sent" && line["message_id"] == *id).await;
-    let mut ack = to("acks", 1);
-    let acks: FormatName = r"DIRECT=OS:bridge02\private$\acks".parse().unwrap();
-    ack.user.destination = QueueField::naming(&acks, Guid::NULL).unwrap();
-    ack.properties.class = MessageClass::ACK_RECEIVE;
-    ack.properties.correlation_id = arrived.id().to_wire();
-    send(&running, [ack]).await;
-    capture::wait_for("it is read", |line| line["event"] == "message_delivered" && line["message_id"] == *id).await;
-    running.bridge.stop().await.unwrap();
-    id
-}
+use test_support::capture;
+use test_support::log_examples::{DOCUMENT, INWARD, both_messages};
 
 /// A parsed log line in text format.
 #[derive(Debug, PartialEq, Eq)]

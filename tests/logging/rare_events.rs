@@ -9,13 +9,14 @@ use mqbridge::mqqb::wire::{AckRequest, DirectField, Guid, QueueField, UserMessag
 use mqbridge::net::{Clock, dial};
 use mqbridge::security::SignatureVersion;
 use mqbridge::store::Store;
+use test_support::capture;
 use test_support::machine::FakeQueueManager;
 use test_support::memory_store::{self, MemoryDisk};
 use test_support::orders_route::{message, orders, send, treat};
 use test_support::setup::{RunningBridge, Setup, incoming, route};
 use test_support::vectors;
 
-use super::{TIMEOUT, capture};
+use super::TIMEOUT;
 
 pub(crate) async fn all() {
     disk_that_fails().await;

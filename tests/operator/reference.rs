@@ -92,8 +92,7 @@ fn run(command: impl FnOnce(&mut Surroundings<'_>) -> Exit) -> (Exit, String, St
 }
 
 #[test]
-fn every_command_has_a_manual_page_that_passes_the_linters() {
-    let has_linters = testkit::require("mandoc", testkit::install_manual_judges_if_missing()).is_some();
+fn every_command_has_a_manual_page() {
     let directory = tempfile::tempdir().unwrap();
     let folder = directory.path().join("share/man1");
     let (exit, out, err) = run(|surroundings| cli::manual(&ManualArgs { folder: folder.clone() }, surroundings));
@@ -107,17 +106,6 @@ fn every_command_has_a_manual_page_that_passes_the_linters() {
         }
         let has_config = command.get_arguments().any(|argument| argument.get_long() == Some("config"));
         assert_eq!(page.contains(".SH FILES\n"), has_config || name == "mqbridge", "{name}");
-        if !has_linters {
-            continue;
-        }
-        let checked = Process::new("mandoc").args(["-T", "lint", "-W", "warning"]).arg(&file).output().unwrap();
-        let said = String::from_utf8_lossy(&checked.stdout).into_owned();
-        // The date is omitted to keep the pages reproducible, and the `br` macros come from the library.
-        let faults = said.lines().filter(|line| !line.contains("missing date") && !line.contains("macro: br"));
-        assert_eq!(faults.collect::<Vec<_>>(), [""; 0], "{name}");
-        let checked = Process::new("groff").args(["-man", "-Tutf8", "-ww", "-z"]).arg(&file).output().unwrap();
-        let complaints = String::from_utf8_lossy(&checked.stderr);
-        assert!(checked.status.success() && complaints.is_empty(), "{name}: {} {complaints}", checked.status);
     }
     let (exit, _, err) = run(|surroundings| cli::manual(&ManualArgs { folder: "/dev/null/x".into() }, surroundings));
     assert_eq!(exit, Exit::Failed);

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::command::{TaskError, cargo_command, file_error, read, root, run, target};
+use crate::command::{TaskError, cargo_command, file_error, read, root, target};
+use crate::step;
 
 /// Every library of the workspace but `test-support`, each before those that re-export from it.
 const CRATES: [&str; 13] = [
@@ -29,7 +30,7 @@ const CRATES: [&str; 13] = [
 const LISTING: &str = "tests/operator/released/api.rs";
 const WIDTH: usize = 120;
 const RUSTDOC: &str = "crates/xtask/unstable-rustdoc.sh";
-const RUSTDOC_FLAGS: &str = "-Zunstable-options --output-format=json --document-hidden-items";
+const RUSTDOC_FLAGS: &str = "-Dwarnings -Zunstable-options --output-format=json --document-hidden-items";
 
 /// Writes the listing for this work tree, or from a folder with rustdoc's JSON of another version.
 pub(crate) fn write(arguments: &[String]) -> Result<(), TaskError> {
@@ -38,7 +39,7 @@ pub(crate) fn write(arguments: &[String]) -> Result<(), TaskError> {
     fs::write(&path, listing(&folder, &CRATES)?).map_err(file_error(&path))
 }
 
-/// Fails if the public API differs from the listing by more than the additions that have a reason.
+/// Fails if rustdoc warns, or if the public API differs from the listing by more than the additions that have a reason.
 pub(crate) fn check() -> Result<(), TaskError> {
     let (released, additions) = (read(&root().join(LISTING))?, read(&root().join(ceiling::ADDITIONS))?);
     let violations = ceiling::violations(&released, &listing(&document()?, &CRATES)?, &additions);
@@ -46,8 +47,10 @@ pub(crate) fn check() -> Result<(), TaskError> {
 }
 
 fn document() -> Result<PathBuf, TaskError> {
-    let mut command = cargo_command(&["doc", "--workspace", "--all-features", "--no-deps", "--lib", "--quiet"]);
-    run(command.env("RUSTDOC", root().join(RUSTDOC)).env("RUSTDOCFLAGS", RUSTDOC_FLAGS))?;
+    let mut command = cargo_command(&["doc", "--workspace", "--all-features", "--no-deps", "--lib"]);
+    // With an example, Cargo selects the features of the tests, and reuses the libraries that Clippy has checked.
+    command.args(["--bin", "xtask", "--example", "responder"]);
+    step::run("rustdoc", command.env("RUSTDOC", root().join(RUSTDOC)).env("RUSTDOCFLAGS", RUSTDOC_FLAGS))?;
     Ok(target().join("doc"))
 }
 

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use crate::progress::Progress;
+
 /// Why a task failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TaskError {
@@ -75,10 +77,22 @@ pub(crate) fn run(command: &mut Command) -> Result<(), TaskError> {
     let line = command_line(command);
     let started = clock();
     println!("$ {line}");
+    let _progress =
+        Progress::in_lines(&Path::new(command.get_program()).file_name().unwrap_or_default().to_string_lossy());
     let status =
         command.current_dir(root()).stdin(Stdio::null()).status().map_err(|source| spawn_error(command, source))?;
     println!("  ({:.1} s)", started.elapsed().as_secs_f64());
     if status.success() { Ok(()) } else { Err(TaskError::Command { line, code: status.code() }) }
+}
+
+/// Runs a short command, and returns its standard output.
+pub(crate) fn output(command: &mut Command) -> Result<String, TaskError> {
+    let output = command.output().map_err(|source| spawn_error(command, source))?;
+    if !output.status.success() {
+        eprintln!("{}", String::from_utf8_lossy(&output.stderr));
+        return Err(TaskError::Command { line: command_line(command), code: output.status.code() });
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Returns whether a command starts and succeeds. Its output is discarded.

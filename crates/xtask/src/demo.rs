@@ -10,6 +10,8 @@ use std::time::Duration;
 use testkit::{PrivateBroker, ScratchDir};
 
 use crate::command::{TaskError, binary, cargo_command, clock, command_line, headline, spawn_error};
+use crate::progress::Progress;
+use crate::{install, step};
 
 /// The timeout for a process of the demo to start.
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -19,14 +21,15 @@ const QUESTION: &str = "how many orders are there?";
 
 /// Runs the demo: messages to RabbitMQ, a reply back to MSMQ, and both security modes.
 pub(crate) fn run_all() -> Result<(), TaskError> {
-    headline("building the bridge (3 to 5 minutes the first time, then seconds)");
-    let build = ["build", "--quiet", "--package", "mqbridge", "--bins", "--examples"];
-    quietly(&mut cargo_command(&build), Stdio::inherit())?;
+    install::rabbitmq()?;
+    headline("building the bridge (the first time, up to 8 minutes on two slow cores)");
+    step::run("build", &mut cargo_command(&["build", "--package", "mqbridge", "--bins", "--examples"]))?;
 
-    headline("starting a private RabbitMQ on this machine (10 seconds; a minute more if it has to be installed)");
-    PrivateBroker::install_if_missing()?;
+    headline("starting a private RabbitMQ on this machine");
+    let progress = Progress::start("RabbitMQ");
     let broker = PrivateBroker::running()?;
-    quietly(&mut consumer(&broker, &["--declare-only"]), Stdio::piped())?;
+    drop(progress);
+    quietly(&mut consumer(&broker, &["--declare-only"]))?;
 
     headline(
         "starting a service behind RabbitMQ, a machine win01 that receives MSMQ messages, and the bridge between them",
@@ -105,7 +108,7 @@ fn key_cache(user: &User<'_>) -> Result<(), TaskError> {
     for line in shown.lines().skip_while(|line| !line.starts_with("key cache")) {
         println!("    {line}");
     }
-    let json = quietly(&mut user.command(&["status", "--keys", "--json", "--config", CONFIG]), Stdio::piped())?;
+    let json = quietly(&mut user.command(&["status", "--keys", "--json", "--config", CONFIG]))?;
     let cache: serde_json::Value = serde_json::from_str(&json).unwrap_or_default();
     expect(cache["misses"] == 1 && cache["hits"] == 1, "the key cache has not counted one miss and one hit", &json)
 }
@@ -129,12 +132,12 @@ impl User<'_> {
 
     fn run(&self, arguments: &[&str]) -> Result<String, TaskError> {
         println!("    {}", command_line(Command::new("mqbridge").args(arguments)));
-        quietly(&mut self.command(arguments), Stdio::piped())
+        quietly(&mut self.command(arguments))
     }
 
     fn save(&self, arguments: &[&str], file: &str) -> Result<(), TaskError> {
         println!("    {} > {file}", command_line(Command::new("mqbridge").args(arguments)));
-        let (output, path) = (quietly(&mut self.command(arguments), Stdio::piped())?, self.folder.join(file));
+        let (output, path) = (quietly(&mut self.command(arguments))?, self.folder.join(file));
         fs::write(&path, output).map_err(|source| TaskError::File { path, source })
     }
 
@@ -147,7 +150,7 @@ impl User<'_> {
 
 /// The next messages in RabbitMQ, as the example `consumer` prints them.
 fn consume(broker: &PrivateBroker, count: usize) -> Result<String, TaskError> {
-    quietly(&mut consumer(broker, &["--count", &count.to_string(), "--timeout", "30"]), Stdio::piped())
+    quietly(&mut consumer(broker, &["--count", &count.to_string(), "--timeout", "30"]))
 }
 
 /// Prints the values of the named fields in the output of an example program, one row for each message.
@@ -164,11 +167,11 @@ fn show(printed: &str, names: &[&str]) {
 }
 
 /// Runs a command and returns its output, which is printed only if the command fails.
-fn quietly(command: &mut Command, errors: Stdio) -> Result<String, TaskError> {
+fn quietly(command: &mut Command) -> Result<String, TaskError> {
     if command.get_current_dir().is_none() {
         command.current_dir(crate::command::root());
     }
-    let output = command.stdin(Stdio::null()).stderr(errors).output();
+    let output = command.stdin(Stdio::null()).output();
     let output = output.map_err(|source| spawn_error(command, source))?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
@@ -327,7 +330,7 @@ impl Running {
     }
 
     fn stop(&mut self) -> Result<(), TaskError> {
-        quietly(Command::new("kill").args(["-TERM", &self.child.id().to_string()]), Stdio::piped())?;
+        quietly(Command::new("kill").args(["-TERM", &self.child.id().to_string()]))?;
         self.wait()
     }
 

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::process::Command;
 
-use crate::command::{TaskError, cargo_command, command_line, file_error, root, run, spawn_error, target};
+use crate::command::{TaskError, cargo_command, file_error, output, root, run, target};
 
 /// The released libraries. Cargo finds them in a repository by name, wherever their folders are.
 const PACKAGES: [&str; 14] = [
@@ -68,13 +68,4 @@ fn libraries(package: &str, edges: &str) -> Result<BTreeSet<String>, TaskError> 
         cargo_command(&["tree", "--locked", "--prefix=none", "--format={p} {f}", "-p", package, "-e", edges]);
     let text = output(tree.current_dir(root()))?;
     Ok(text.lines().map(|line| line.trim_end_matches("(*)").trim_end().to_owned()).collect())
-}
-
-fn output(command: &mut Command) -> Result<String, TaskError> {
-    let output = command.output().map_err(|source| spawn_error(command, source))?;
-    if !output.status.success() {
-        eprintln!("{}", String::from_utf8_lossy(&output.stderr));
-        return Err(TaskError::Command { line: command_line(command), code: output.status.code() });
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -12,13 +12,17 @@ mod demo;
 mod dependents;
 mod disk_space;
 mod fuzz;
+mod install;
 mod package;
+mod progress;
 mod python;
 mod released;
 mod report;
+mod step;
 mod test;
 mod third_party;
 mod tool;
+mod usage;
 
 use std::process::ExitCode;
 
@@ -29,11 +33,12 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   demo     starts a private RabbitMQ and the bridge, and sends messages in both directions
-  test     runs the tests on RabbitMQ 3.10, and the lints; installs missing tools if it can
-             --quick                               only formatting and the tests that need no server
-             --ci                                  also RabbitMQ 4.x, Wine, and half the seeds of the randomised tests; each
-                                                   test of broker faults runs on one version, which the commit selects
-             --full                                every seed, and those tests on both versions
+  test     runs the tests that need no server, and the main paths on a private RabbitMQ; needs no root
+             --quick                               only the tests that need no server
+             --ci                                  installs the tools, then runs the lints and every test; needs root
+             --full                                like --ci, with every seed and every version of RabbitMQ
+  tools    installs the tools of `test --ci` from Debian, conda-forge, PyPI and npm
+             --rabbitmq                            only the RabbitMQ of `demo` and `test`
   package  builds the release files from a static debug build, and tests them in separate namespaces: the Debian package
            under systemd, the image with Podman, and DNS and Kerberos; lints the shell scripts and the Dockerfile
   release  builds the optimised release files for x86-64 and arm64 into target/release-files, and tests them likewise
@@ -43,7 +48,7 @@ usage: cargo xtask COMMAND
              --allow-skip REQUIREMENT              with --ci, allow skips for this requirement too
   api      at a release: records the public API that later versions must keep; `cargo xtask api FOLDER` reads rustdoc's
            JSON from that folder
-             --check                               only compare the public API with that record, as `test` does
+             --check                               only compare the public API with that record, as `test --ci` does
   bench    runs the benchmarks of docs/development/benchmarks.md (release build; several minutes); `cargo xtask bench costs`
            fails if a message takes many more instructions, round trips or commits than recorded
              costs --debug                         count them in the debug build of `test`
@@ -73,6 +78,8 @@ fn main() -> ExitCode {
     let outcome = match command.as_deref() {
         Some("demo") => demo::run_all(),
         Some("test") => test::run(&rest),
+        Some("tools") if rest == ["--rabbitmq"] => install::rabbitmq(),
+        Some("tools") if rest.is_empty() => install::all(),
         Some("package") => with_report(&rest, package::build_and_test),
         Some("release") => with_report(&rest, package::release),
         Some("api") if rest == ["--check"] => api::check(),

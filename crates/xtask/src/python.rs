@@ -34,6 +34,11 @@ fn needs_python(cause: impl std::fmt::Display) -> TaskError {
     ))
 }
 
+/// Returns the folder of Ruff and mypy.
+pub(crate) fn linters() -> Result<PathBuf, TaskError> {
+    with_programs(&["ruff", "mypy"], &["ruff==0.17.*", "mypy==2.5.*"])
+}
+
 /// Installs Python packages that contain programs into a virtual environment, and returns the folder of the programs.
 pub(crate) fn with_programs(programs: &[&str], packages: &[&str]) -> Result<PathBuf, TaskError> {
     let ours = root().join("target/python-programs");

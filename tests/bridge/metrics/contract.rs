@@ -5,12 +5,11 @@ use std::fs;
 use std::path::Path;
 
 use mqbridge::bridge::RefusalCode;
-use serde_json::Value;
 use test_support::machine::FakeQueueManager;
+use test_support::metrics::expressions_of_dashboard;
+use test_support::metrics::{HttpEndpoint, ScrapedMetrics};
+use test_support::pulled_orders::{pulling, windows};
 use test_support::setup::{Setup, inward, route};
-
-use super::endpoint::{HttpEndpoint, ScrapedMetrics};
-use super::pulling::{pulling, windows};
 
 /// Returns the metrics of a newly started bridge with a directory, a route in each direction and a pulling route.
 async fn fresh() -> ScrapedMetrics {
@@ -126,29 +125,6 @@ async fn all_counters_are_exported_as_zero_at_startup() {
     }
     assert_eq!(metrics.of("mqbridge_directory_up"), 1.0);
     assert!(metrics.text.contains("mqbridge_build_info{version=\""));
-}
-
-/// Returns the query expressions of the Grafana dashboard.
-pub(crate) fn expressions_of_dashboard() -> Vec<String> {
-    let dashboard: Value = serde_json::from_str(&file("config/grafana/mqbridge.json")).unwrap();
-    let panels = dashboard["panels"].as_array().unwrap();
-    let mut ids = BTreeSet::new();
-    for panel in panels {
-        assert!(ids.insert(panel["id"].as_u64().unwrap()), "no two panels have one id: {}", panel["title"]);
-        let grid = &panel["gridPos"];
-        assert!(grid["x"].as_u64().unwrap() + grid["w"].as_u64().unwrap() <= 24, "{}", panel["title"]);
-        if panel["type"] != "row" {
-            assert_eq!(panel["datasource"]["uid"], "${datasource}", "{}", panel["title"]);
-        }
-    }
-    let rows: Vec<_> = panels.iter().filter(|panel| panel["type"] == "row").map(|row| row["title"].clone()).collect();
-    assert_eq!(rows.len(), 9, "{rows:?}");
-    let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().cloned().unwrap_or_default());
-    let mut found: Vec<_> = targets.map(|target| target["expr"].as_str().unwrap().to_owned()).collect();
-    for variable in dashboard["templating"]["list"].as_array().unwrap() {
-        found.extend(variable["definition"].as_str().map(str::to_owned));
-    }
-    found
 }
 
 fn expressions_of_alerts() -> Vec<String> {

@@ -2,28 +2,13 @@
 
 use std::time::Duration;
 
-use test_support::orders_route::{ORDERS, arrived, orders};
+use test_support::metrics::HttpEndpoint;
+use test_support::orders_route::{ORDERS, arrived};
+use test_support::pulled_orders::{pulling, windows};
 use test_support::queued_packet::QueueForm;
-use test_support::remote_read::RemoteReadServer;
 use test_support::setup::Setup;
+use test_support::traffic::now;
 use test_support::wait::{pass, until};
-
-use super::endpoint::HttpEndpoint;
-use super::traffic::now;
-
-/// Starts a machine with the queue `private$\orders`, and returns it with its section, `win01`.
-pub(super) fn windows() -> (RemoteReadServer, String) {
-    let windows = RemoteReadServer::running();
-    windows.allow_anonymous(true);
-    windows.create_queue(ORDERS);
-    let port = windows.rpc_port();
-    (windows, format!("[machines.win01]\nhost = '127.0.0.1'\nport = {port}\nlogin = 'none'\ncall_timeout = '10m'"))
-}
-
-/// Returns the route `orders` from that queue.
-pub(super) fn pulling() -> (&'static str, String) {
-    orders("machine = 'win01'\nacknowledge = 'confirmed'", "[on_failure]\nrefused = 'exchange:refused'")
-}
 
 #[tokio::test]
 async fn pulled_messages_are_counted_when_they_arrive_go_back_and_repeat() {

@@ -22,12 +22,11 @@ use mqbridge::telemetry::log::{self, Record, Sink};
 use serde_json::{Value, json};
 use test_support::bridge::{send_as, settings};
 use test_support::machine::FakeQueueManager;
+use test_support::metrics::HttpEndpoint;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
+use test_support::traffic::{message, send};
 use test_support::wait::{TIMEOUT, pass, until};
-
-use super::endpoint::HttpEndpoint;
-use super::traffic::{message, send};
 
 const TRANSACTIONAL: &str = "delivery = \"transactional\"";
 /// Long enough for the bridge to sample its queues.

@@ -6,9 +6,10 @@ use test_support::machine::FakeQueueManager;
 use test_support::relay::relay;
 use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 use test_support::thread_log;
+use test_support::transactional_receiver::{final_ack, order_ack, put};
 
 use super::acknowledgments::{message, send_as};
-use super::transactional::{final_ack, order_ack, put, setup};
+use super::transactional::setup;
 use super::{body, until};
 
 /// The default MSMQ port, used when no other is known for a machine.

@@ -8,10 +8,11 @@ use mqbridge::mqqb::wire::MessageClass;
 use mqbridge::net::Clock;
 use test_support::machine::FakeQueueManager;
 use test_support::setup::{RunningBridge, Setup, incoming, route};
+use test_support::transactional_receiver::{final_ack, header, order_ack, put};
 use tokio::time::Instant;
 
 use super::acknowledgments::send_as;
-use super::transactional::{final_ack, header, order_ack, put, setup};
+use super::transactional::setup;
 use super::{body, eventually, pass, until};
 
 const DAY: i64 = 86_400;

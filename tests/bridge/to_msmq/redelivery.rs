@@ -9,9 +9,10 @@ use test_support::machine::FakeQueueManager;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::setup::{Setup, incoming, route};
 use test_support::thread_log;
+use test_support::transactional_receiver::{depth, header, order_ack};
 
 use super::acknowledgments::send_as;
-use super::transactional::{depth, header, order_ack, setup};
+use super::transactional::setup;
 use super::{body, bridge_to_online_machine, pass, until};
 
 fn put(setup: &Setup, numbers: Range<u32>) {

@@ -8,9 +8,9 @@ use test_support::bridge::{arrived, message};
 use test_support::machine::FakeQueueManager;
 use test_support::setup::{Builder, RunningBridge, Setup, incoming, inward, route};
 use test_support::thread_log;
+use test_support::transactional_receiver::depth;
 
 use super::acknowledgments::send_as;
-use super::transactional::depth;
 use super::until;
 
 const UUID: &str = "0f8fad5b-d9cb-469f-a165-70867728950e";

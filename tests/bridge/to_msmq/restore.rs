@@ -8,8 +8,8 @@ use connector_api::IncomingMessage;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::setup::{RunningBridge, Setup, incoming, route};
 use test_support::thread_log;
+use test_support::transactional_receiver::{depth, header, order_ack, put};
 
-use super::transactional::depth;
 use super::until;
 
 const STORE: &str = "store.redb";
@@ -191,15 +191,15 @@ async fn a_gap_in_time_skips_ids_and_begins_another_sequence() {
     let (machine, setup) = super::transactional::setup("resumed", "", "").await;
     thread_log::install();
     let bridge = setup.start().await;
-    super::transactional::put(&setup, 0..1);
+    put(&setup, 0..1);
     let before = machine.wait_for(1).await.remove(0);
-    let order_ack = super::transactional::order_ack(machine.guid, &setup, &before);
+    let order_ack = order_ack(machine.guid, &setup, &before);
     super::acknowledgments::send_as(machine.guid, bridge.address, &[order_ack]).await;
     setup.set_forward(600);
-    super::transactional::put(&setup, 1..2);
+    put(&setup, 1..2);
     let after = machine.wait_for(2).await.remove(1);
     assert!(after.id().ordinal.wrapping_sub(before.id().ordinal) >= 599 * 65_536 && logged(["time_gap"]) != [0]);
-    let [before, after] = [&before, &after].map(super::transactional::header);
+    let [before, after] = [&before, &after].map(header);
     assert!(after.sequence_id.timestamp >= before.sequence_id.timestamp + 599 && after.previous_sequence_number == 0);
     bridge.bridge.stop().await.unwrap();
 }

@@ -3,14 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use connector_api::IncomingMessage;
-use mqbridge::mqqb::wire::{
-    DeliveryMode, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader, UserHeader,
-    UserMessage, WideText,
-};
+use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, TransactionHeader, UserHeader, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::setup::{RunningBridge, Setup, incoming, route};
+use test_support::transactional_receiver::{depth, final_ack, header, order_ack, put};
 
 use super::acknowledgments::send_as;
 use super::{body, eventually, pass, until};
@@ -32,60 +29,8 @@ pub(crate) async fn setup(name: &str, process: &str, to: &str) -> (FakeQueueMana
     (machine, setup)
 }
 
-pub(crate) fn put(setup: &Setup, bodies: std::ops::Range<u32>) {
-    for number in bodies {
-        setup
-            .system
-            .put("out", IncomingMessage { message_id: Some(format!("id {number}")), ..incoming(&number.to_string()) });
-    }
-}
-
-pub(crate) fn header(message: &UserMessage) -> TransactionHeader {
-    message.transaction().expect("a transactional message").clone()
-}
-
 fn bridge_queue(message: &UserMessage) -> u32 {
     header(message).sequence_id.ordinal
-}
-
-/// Returns an acknowledgment from `machine`, addressed to the bridge's order queue.
-fn ordering(machine: Guid, ordinal: u32, bridge: Guid, class: MessageClass, content: Bytes) -> UserMessage {
-    let id = MessageId { source: machine, ordinal };
-    let destination = QueueField::PrivateOnDestination(UserMessage::ORDER_QUEUE_ID);
-    let mut message = UserMessage::new(id, 1, bridge, destination);
-    // Send order acknowledgments as recoverable too, so that the session acknowledges them sooner.
-    message.delivery = DeliveryMode::Recoverable;
-    message.properties.class = class;
-    message.properties.label = Some(WideText::from_text(UserMessage::ORDERING_LABEL));
-    message.properties.set_body(content, 0);
-    message
-}
-
-pub(crate) fn order_ack(machine: Guid, setup: &Setup, about: &UserMessage) -> UserMessage {
-    let header = header(about);
-    let body = OrderAckBody {
-        sequence_id: header.sequence_id,
-        sequence_number: header.sequence_number,
-        previous_sequence_number: header.sequence_number - 1,
-        reserved: [0; 20],
-    };
-    ordering(machine, 1, setup.guid, MessageClass::ORDER_ACK, body.encode())
-}
-
-pub(crate) fn final_ack(machine: Guid, setup: &Setup, about: &UserMessage, class: MessageClass) -> UserMessage {
-    let header = header(about);
-    let body = FinalAckBody {
-        sequence_id: header.sequence_id,
-        sequence_number: header.sequence_number,
-        previous_sequence_number: header.previous_sequence_number,
-        message: about.id(),
-    };
-    ordering(machine, 2, setup.guid, class, body.encode())
-}
-
-pub(crate) fn depth(bridge: &RunningBridge, name: &str) -> u64 {
-    let queues = bridge.report().queues;
-    queues.iter().filter(|queue| queue.name.starts_with(name)).map(|queue| queue.messages).sum()
 }
 
 /// Returns the depths of the outgoing, sent (awaiting a final acknowledgment), journal and dead-letter queues.

@@ -191,7 +191,7 @@ async fn senders_are_authorized_by_the_domain_and_wait_while_it_is_down() {
     setup.send_all(&both).await.unwrap();
     assert_eq!((setup.taken().await, server.searches()), (21, searches));
     // A changed access list takes effect once it is read again.
-    let other = super::fake_domain::descriptor(&stranger);
+    let other = test_support::domain_objects::descriptor(&stranger);
     server.say(but(move |search| {
         search.is_about("mSMQQueue").then(|| ScriptedResponse::Entries(vec![super::fake_domain::queue(&other)]))
     }));

@@ -4,12 +4,10 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use bytes::Bytes;
 use mqbridge::config::{LdapConfig, LdapUri, Password, PasswordSource};
-use mqbridge::directory::published::{write_public_keys, write_sign_certificates};
-use mqbridge::directory::{PathName, PublicKeys};
+use mqbridge::directory::published::write_sign_certificates;
 use mqbridge::mqqb::wire::{Guid, Sid};
-use mqbridge::security::PublicKey;
+use test_support::domain_objects::{certificate, descriptor, keys};
 use test_support::pki::Pki;
 
 use super::ber::entry;
@@ -42,40 +40,6 @@ pub(crate) fn win01() -> Guid {
 
 pub(crate) fn orders() -> Guid {
     "0b5fcb4e-35c4-4a5b-95a5-6d33a2f1f5c1".parse().unwrap()
-}
-
-pub(crate) fn path(text: &str) -> PathName {
-    text.parse().unwrap()
-}
-
-/// Returns a dummy certificate with the outer structure of X.509, distinct for each name.
-pub(crate) fn certificate(name: &str) -> Bytes {
-    let tbs = [&[0x30, name.len() as u8 + 2, 0x0C, name.len() as u8][..], name.as_bytes()].concat();
-    let algorithm = [0x30, 0x03, 0x06, 0x01, 0x2A];
-    let signature = [0x03, 0x02, 0x00, 0xFF];
-    let content = [&tbs[..], &algorithm, &signature].concat();
-    [&[0x30, content.len() as u8][..], &content].concat().into()
-}
-
-pub(crate) fn key() -> PublicKey {
-    let file = format!("{}/tests/fixtures/vectors/keys/qm-local-2048.pem", env!("CARGO_MANIFEST_DIR"));
-    mqbridge::security::PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap().public().clone()
-}
-
-/// Returns a self-relative descriptor that lets `sid` send to a queue and authenticated users read its object.
-pub(crate) fn descriptor(sid: &Sid) -> Vec<u8> {
-    let authenticated: Sid = "S-1-5-11".parse().unwrap();
-    // `MQSEC_WRITE_MESSAGE`, and the rights that `ADS_RIGHT_GENERIC_READ` maps to.
-    let entries: Vec<u8> = [(0x0000_0004_u32, sid), (0x0002_0094, &authenticated)]
-        .into_iter()
-        .flat_map(|(mask, sid)| {
-            let size = (8 + sid.as_wire().len()) as u16;
-            [&[0, 0][..], &size.to_le_bytes(), &mask.to_le_bytes(), sid.as_wire()].concat()
-        })
-        .collect();
-    let list_size = (8 + entries.len()) as u16;
-    let header = [1, 0, 0x04, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 20, 0, 0, 0];
-    [&header[..], &[2, 0], &list_size.to_le_bytes(), &[2, 0, 0, 0], &entries].concat()
 }
 
 /// Answers a request as the healthy domain does.
@@ -141,10 +105,6 @@ pub(crate) fn search_of_domain(search: &SearchRequest) -> Vec<Vec<u8>> {
         found.push(group("Administrators", &administrators()));
     }
     found
-}
-
-pub(crate) fn keys() -> Vec<u8> {
-    write_public_keys(&PublicKeys::all(key()))
 }
 
 pub(crate) fn user(dn: &str, sid: &Sid, certificates: &[u8]) -> Vec<u8> {

@@ -9,13 +9,14 @@ use mqbridge::directory::{Directory as _, Host, MachineAddress, PrivacyLevel, Pu
 use mqbridge::mqqb::wire::{Guid, SenderId};
 use mqbridge::net::Clock;
 use mqbridge::security::Groups;
+use test_support::domain_objects::{certificate, descriptor, key, keys, path};
 use test_support::event_log::{EventLog, assert_reason};
 use test_support::wait::{pass, until};
 
 use super::ber::{self, entry};
 use super::fake_domain::{
-    ALICE_DN, MANAGER_DN, QUEUE_DN, WIN01_DN, administrators, alice, but, certificate, config, descriptor, domain, key,
-    keys, manager, orders, path, pki, queue, queue_that_takes, search_of_domain, senders, user, win01,
+    ALICE_DN, MANAGER_DN, QUEUE_DN, WIN01_DN, administrators, alice, but, config, domain, manager, orders, pki, queue,
+    queue_that_takes, search_of_domain, senders, user, win01,
 };
 use super::server::{FakeServer, ScriptedResponse};
 

@@ -8,9 +8,10 @@ use connector_api::Value;
 use mqbridge::directory::published::write_sign_certificates;
 use mqbridge::mqqb::wire::{Guid, Sid, UserMessage};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
+use test_support::domain_objects::descriptor;
 
 use super::bridge::{LdapBridge, message, message_to, route};
-use super::fake_domain::{ALICE_DN, alice, but, descriptor, domain, orders, queue_that_takes, senders, user};
+use super::fake_domain::{ALICE_DN, alice, but, domain, orders, queue_that_takes, senders, user};
 use super::server::{FakeServer, LdapRequest, ScriptedResponse};
 
 fn public(guid: Guid, number: u32) -> UserMessage {

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
+use test_support::broker::unique;
 use test_support::process::{BridgeProcess, RETURNING, route, until};
 use test_support::setup::{Builder, Setup};
 use testkit::PortBlock;
@@ -15,7 +16,6 @@ use super::balance::assert_balanced;
 use super::program;
 use super::senders::SenderGroup;
 use super::sink::SinkQueue;
-use crate::broker::unique;
 
 /// The machine name that senders use for all hosts.
 pub(super) const SHARED_NAME: &str = "orders";

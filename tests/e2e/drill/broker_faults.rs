@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use lapin::options::{QueueBindOptions, QueuePurgeOptions};
 use lapin::types::{AMQPValue, FieldTable};
+use test_support::broker::{Publisher, QueueConsumer, declare_durable, unique};
 use test_support::process::{return_route, route, status, until};
 use test_support::sender::{deliver, message, runtime};
 use testkit::{PrivateBroker, SharedBroker};
 
 use super::{Drill, WAIT};
-use crate::broker::{Publisher, QueueConsumer, declare_durable, unique};
 use crate::pulling::fixture::proxy_to;
 
 /// No test sends a message there.

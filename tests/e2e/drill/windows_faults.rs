@@ -5,6 +5,7 @@ use std::path::Path;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
 use serde_json::Value;
+use test_support::broker::{Publisher, QueueConsumer, unique};
 use test_support::machine::FakeQueueManager;
 use test_support::process::{RETURNING, return_route, route, status, until};
 use test_support::sender::{deliver, message, message_to, now, runtime};
@@ -12,7 +13,6 @@ use test_support::setup::Setup;
 use testkit::{ScapyServer, SharedBroker};
 
 use super::{Drill, HTTP, http};
-use crate::broker::{Publisher, QueueConsumer, unique};
 use crate::pulling::fixture::{Application, PullSetup, WRONG_PASSWORD, pulling, windows};
 
 const KEPT: &str = "1 message from 127.0.0.1 refused, kept for replay";

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 use mqbridge::commands::Invocation;
 use test_support::process::mqbridge;
-
-use super::terminal::finish;
+use test_support::terminal::finish;
 
 #[test]
 fn the_config_flag_overrides_the_variable_which_overrides_the_current_folder() {

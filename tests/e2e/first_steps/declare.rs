@@ -7,9 +7,9 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 use test_support::process::{NO_BROKER, eventually, mqbridge, return_route, route, status, until};
 use test_support::setup::Setup;
+use test_support::terminal::{finish, operate, send};
+use test_support::virtual_host::VirtualHost;
 use testkit::{BrokerOptions, PrivateBroker, Release};
-
-use super::terminal::{finish, operate, send};
 
 /// A placeholder destination; no message is sent to it.
 const MACHINE: &str = r"DIRECT=OS:win01\private$\q";
@@ -27,9 +27,9 @@ fn list(broker: &PrivateBroker, arguments: &[&str]) -> Vec<String> {
     rows
 }
 
-fn with_channel<T>(broker: &PrivateBroker, work: impl AsyncFnOnce(&Channel) -> T) -> T {
+fn with_channel<T>(uri: &str, work: impl AsyncFnOnce(&Channel) -> T) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        let connection = Connection::connect(&broker.uri(), ConnectionProperties::default()).await.unwrap();
+        let connection = Connection::connect(uri, ConnectionProperties::default()).await.unwrap();
         let channel = connection.create_channel().await.unwrap();
         let result = work(&channel).await;
         // On a busy machine lapin can report the state `Closing` as the result of this very close.
@@ -41,7 +41,7 @@ fn with_channel<T>(broker: &PrivateBroker, work: impl AsyncFnOnce(&Channel) -> T
 }
 
 /// Waits for the next message of a queue, rejects it, and returns its routing key.
-fn reject_next(broker: &PrivateBroker, queue: &str, requeue: bool) -> String {
+fn reject_next(uri: &str, queue: &str, requeue: bool) -> String {
     let take = async |channel: &Channel| {
         // The queue may not exist yet.
         let message = channel.basic_get(queue.into(), BasicGetOptions::default()).await.ok()??;
@@ -51,7 +51,7 @@ fn reject_next(broker: &PrivateBroker, queue: &str, requeue: bool) -> String {
         channel.queue_declare(queue.into(), passive, FieldTable::default()).await.unwrap();
         Some(message.delivery.routing_key.to_string())
     };
-    eventually(&format!("a message in {queue}"), || with_channel(broker, take))
+    eventually(&format!("a message in {queue}"), || with_channel(uri, take))
 }
 
 fn creates_and_repairs(release: Release) {
@@ -66,7 +66,7 @@ fn creates_and_repairs(release: Release) {
     let port = bridges[0].address.port();
     send(port, "orders", "with.dots");
     broker.start().unwrap();
-    assert_eq!(reject_next(&broker, "orders", false), "orders.with.dots");
+    assert_eq!(reject_next(&broker.uri(), "orders", false), "orders.with.dots");
     for bridge in &bridges {
         for name in ["orders", "replies"] {
             bridge.wait_for(|line| line["event"] == "route_forwarding" && line["route"] == name);
@@ -92,26 +92,26 @@ fn creates_and_repairs(release: Release) {
     assert_eq!(topology(), expected);
     // The rejected message is dead-lettered, and survives more requeues than the default delivery limit of RabbitMQ 4.
     for _ in 0..25 {
-        assert_eq!(reject_next(&broker, "orders.dead", true), "orders.with.dots");
+        assert_eq!(reject_next(&broker.uri(), "orders.dead", true), "orders.with.dots");
     }
 
     // Deleting the queue closes no channel, so the route must recreate it when the next message is unroutable.
     broker.rabbitmqctl(&["delete_queue", "orders"]).unwrap();
     send(port, "orders", "after-delete");
-    assert_eq!(reject_next(&broker, "orders", false), "orders.after-delete");
+    assert_eq!(reject_next(&broker.uri(), "orders", false), "orders.after-delete");
 
     for command in ["stop_app", "reset", "start_app"] {
         broker.rabbitmqctl(&[command]).unwrap();
     }
     send(port, "orders", "after-reset");
-    assert_eq!(reject_next(&broker, "orders", false), "orders.after-reset");
+    assert_eq!(reject_next(&broker.uri(), "orders", false), "orders.after-reset");
     until("everything is back", || topology() == expected);
 
     fs::write(sites[0].path().join("routes/audit.toml"), declaring(&route("audit", "", "{queue}-log", "", "")))
         .unwrap();
     operate(&sites[0], &["reload"]);
     send(port, "audit", "");
-    assert_eq!(reject_next(&broker, "audit-log", false), "audit-log");
+    assert_eq!(reject_next(&broker.uri(), "audit-log", false), "audit-log");
     bridges[0].wait_for(|line| line["event"] == "declared" && line["queue"] == "audit-log");
 }
 
@@ -128,8 +128,8 @@ fn routes_declare_missing_objects_on_rabbitmq4() {
 
 #[test]
 fn existing_objects_stay_and_a_missing_permission_holds_up_only_its_route() {
-    let broker = PrivateBroker::running().unwrap();
-    with_channel(&broker, async |channel| {
+    let host = VirtualHost::new();
+    with_channel(&host.guest_uri(), async |channel| {
         let durable = ExchangeDeclareOptions { durable: true, ..Default::default() };
         channel.exchange_declare("old".into(), ExchangeKind::Direct, durable, FieldTable::default()).await.unwrap();
         let mut arguments = FieldTable::default();
@@ -139,42 +139,42 @@ fn existing_objects_stay_and_a_missing_permission_holds_up_only_its_route() {
     });
     let objects = || {
         [
-            list(&broker, &["list_queues", "name", "type", "arguments"]),
-            list(&broker, &["list_exchanges", "name", "type"]),
+            list(host.broker, &["list_queues", "-p", &host.name, "name", "type", "arguments"]),
+            list(host.broker, &["list_exchanges", "-p", &host.name, "name", "type"]),
         ]
     };
     let before = objects();
     let [old, fresh] = ["old", "fresh"].map(|name| declaring(&route(name, name, "key", "", "")));
     let back = declaring(&return_route("back", MACHINE, "", ""));
-    let setup = Setup::with_broker(&broker.uri(), "", &[("old", &old), ("fresh", &fresh), ("back", &back)]);
+    let setup = Setup::with_broker(&host.uri(), "", &[("old", &old), ("fresh", &fresh), ("back", &back)]);
     let checked = operate(&setup, &["check", "--online"]);
     let line =
         r#"  creates if missing: queue "fresh", bound to exchange "fresh" with "key", dead letters in "fresh.dead""#;
     assert!(checked.contains(line), "{checked}");
     assert_eq!(objects(), before);
 
-    broker.rabbitmqctl(&["set_permissions", "guest", "^$", ".*", ".*"]).unwrap();
+    host.set_permissions("^$", ".*", ".*");
     let bridge = setup.spawn();
     send(bridge.address.port(), "fresh", "");
     send(bridge.address.port(), "old", "");
-    assert_eq!(reject_next(&broker, "old", false), "key");
+    assert_eq!(reject_next(&host.guest_uri(), "old", false), "key");
     let failed = bridge.wait_for(|line| line["event"] == "declare_failed" && line["route"] == "fresh");
     assert!(failed["reason"].as_str().unwrap().contains("configure, write and read permissions"), "{failed}");
     assert!(status(&setup).to_string().contains(r#"route fresh: queue \"fresh.dead\" can't be created"#));
     assert_eq!(objects(), before);
 
-    broker.rabbitmqctl(&["set_permissions", "guest", ".*", ".*", ".*"]).unwrap();
-    assert_eq!(reject_next(&broker, "fresh", false), "key");
+    host.set_permissions(".*", ".*", ".*");
+    assert_eq!(reject_next(&host.guest_uri(), "fresh", false), "key");
     until("the problem is gone", || !status(&setup).to_string().contains("can't be created"));
     assert!(bridge.stop().success());
 
     // A user who may only publish can't bind, and uses the binding that exists.
-    broker.rabbitmqctl(&["set_permissions", "guest", "^$", "^old$", "^$"]).unwrap();
+    host.set_permissions("^$", "^old$", "^$");
     let bridge = setup.spawn();
     send(bridge.address.port(), "old", "");
     bridge.wait_for(|line| line["event"] == "declare_failed" && line["route"] == "old");
     until("the message is in its queue", || {
-        list(&broker, &["list_queues", "name", "messages"]).contains(&"old 1".to_owned())
+        list(host.broker, &["list_queues", "-p", &host.name, "name", "messages"]).contains(&"old 1".to_owned())
     });
 }
 

@@ -1,12 +1,10 @@
-//! From an empty folder to a working bridge: `new`, the default of `--config`, `declare`, `[addresses]`, and the manual's
+//! From an empty folder to a working bridge: the default of `--config`, `declare`, `[addresses]`, and the manual's
 //! walkthroughs.
 
 mod addresses;
 mod config_file;
 mod declare;
-mod new;
 mod online;
-pub(crate) mod terminal;
 mod walkthrough;
 
 #[test]

@@ -1,11 +1,11 @@
 //! What `check --online` finds missing in a real RabbitMQ, and what it advises.
 
+use test_support::broker::unique;
 use test_support::process::{mqbridge, route};
 use test_support::setup::Setup;
-use testkit::{PrivateBroker, SharedBroker};
-
-use super::terminal::finish;
-use crate::broker::unique;
+use test_support::terminal::finish;
+use test_support::virtual_host::VirtualHost;
+use testkit::SharedBroker;
 
 #[test]
 fn the_queue_that_the_routing_key_names_must_exist() {
@@ -32,11 +32,11 @@ fn the_queue_that_the_routing_key_names_must_exist() {
 
 #[test]
 fn the_templates_of_frameworks_are_not_advised_to_declare() {
-    let broker = PrivateBroker::running().unwrap();
+    let host = VirtualHost::new();
     for template in ["nservicebus", "rebus", "masstransit"] {
         let folder = tempfile::tempdir().unwrap();
         let run = |words: &[&str]| finish(mqbridge(words).current_dir(&folder).env("MQBRIDGE_CONFIG", "mqbridge.toml"));
-        assert_eq!(run(&["new", "--template", template, "--broker", &broker.uri()]).0, 0);
+        assert_eq!(run(&["new", "--template", template, "--broker", &host.uri()]).0, 0);
         let (code, said) = run(&["check", "--online"]);
         assert!(code == 1 && said.matches("import_definitions").count() >= 3 && !said.contains("declare"), "{said}");
     }

@@ -32,9 +32,8 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use test_support::process::TIMEOUT;
 use test_support::shell;
+use test_support::terminal::{CapturedCommand, finish};
 use testkit::{BrokerOptions, PortBlock, PrivateBroker};
-
-use super::terminal::{CapturedCommand, finish};
 
 /// Long-running commands, and the text that each prints when it is ready.
 const LONG_RUNNING: [(&str, &str); 3] =

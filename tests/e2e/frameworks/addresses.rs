@@ -1,6 +1,8 @@
 //! The warnings for addresses without a route, and for headers that did not survive forwarding.
 
 use lapin::BasicProperties;
+use test_support::blocking_machine::BlockingMachine;
+use test_support::broker::{Publisher, unique};
 use test_support::process::{RETURNING, return_route, route};
 use test_support::sender::{deliver, runtime};
 use test_support::setup::Setup;
@@ -8,8 +10,6 @@ use testkit::SharedBroker;
 
 use super::example::{headers, table};
 use super::{list, take, with_extension};
-use crate::broker::{Publisher, unique};
-use crate::machine::BlockingMachine;
 
 #[test]
 fn a_message_passes_with_a_warning_that_names_what_is_missing() {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{LazyLock, Mutex};
 
 use lapin::options::{
     BasicPublishOptions, ExchangeBindOptions, ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions,
@@ -11,22 +10,14 @@ use lapin::options::{
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Confirmation, ExchangeKind};
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, TransactionHeader, TxSequenceId, UserMessage};
-use serde_json::{Value, json};
+use serde_json::Value;
+use test_support::blocking_machine::BlockingMachine;
+use test_support::broker::{Publisher, ReceivedDelivery};
 use test_support::process::{BridgeProcess, RETURNING, eventually};
 use test_support::setup::Setup;
+use test_support::virtual_host::VirtualHost;
 use test_support::{bridge, sender};
-use testkit::{BrokerOptions, PrivateBroker};
 use tokio::runtime::Runtime;
-
-use crate::broker::{Publisher, ReceivedDelivery};
-use crate::machine::BlockingMachine;
-
-/// The examples have fixed names, so each gets a virtual host on a broker of this process.
-static BROKER: LazyLock<Mutex<PrivateBroker>> = LazyLock::new(|| {
-    let broker = PrivateBroker::new(BrokerOptions::default()).unwrap();
-    broker.start().unwrap();
-    Mutex::new(broker)
-});
 
 pub(super) const TRACEPARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
@@ -82,22 +73,21 @@ impl Rabbit {
     /// Imports the example's definitions, as its `next.txt` says.
     pub(super) fn with_definitions(example: &str) -> Self {
         let text = fs::read_to_string(file(example, "definitions.json")).unwrap();
-        let mut definitions: Value =
-            text.replace(r#""vhost": "/""#, &format!(r#""vhost": "{example}""#)).parse().unwrap();
-        definitions["vhosts"] = json!([{ "name": example }]);
-        definitions["permissions"] =
-            json!([{ "user": "guest", "vhost": example, "configure": ".*", "write": ".*", "read": ".*" }]);
-        let broker = BROKER.lock().unwrap();
-        let path = broker.directory().join(format!("{example}.json"));
+        let host = VirtualHost::new();
+        let definitions: Value =
+            text.replace(r#""vhost": "/""#, &format!(r#""vhost": "{}""#, host.name)).parse().unwrap();
+        let broker = host.broker;
+        let path = broker.directory().join(format!("{}.json", host.name));
         fs::write(&path, definitions.to_string()).unwrap();
         broker.rabbitmqctl(&["import_definitions", path.to_str().unwrap()]).unwrap();
         // Bindings are imported last.
         eventually("the definitions are imported", || {
-            let listing = broker.rabbitmqctl(&["list_bindings", "-p", example, "--no-table-headers"]).ok()?;
+            let listing = broker.rabbitmqctl(&["list_bindings", "-p", &host.name, "--no-table-headers"]).ok()?;
             let bindings = listing.lines().filter(|row| !row.starts_with('\t')).count();
             (bindings == definitions["bindings"].as_array().unwrap().len()).then_some(())
         });
-        let (uri, runtime) = (broker.uri().replace("%2f", example), sender::runtime());
+        let uri = host.guest_uri();
+        let runtime = sender::runtime();
         Self { client: runtime.block_on(Publisher::connect(&uri)), runtime, uri }
     }
 

@@ -4,12 +4,11 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use serde_json::{Value, json};
+use test_support::broker::unique;
 use test_support::management::Administrator;
 use test_support::process::mqbridge;
 use test_support::setup::Setup;
 use testkit::{BrokerOptions, PrivateBroker};
-
-use crate::broker::unique;
 
 /// Statistics follow a change within a fraction of a second, instead of five.
 const QUICK_TICKS: &str = "[{rabbit, [{quorum_tick_interval, 400}, {stream_tick_interval, 400}]}].\n";

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
 use serde_json::Value;
+use test_support::broker::{QueueConsumer, unique};
 use test_support::process::{BridgeProcess, TIMEOUT, eventually, mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
 use test_support::setup::Setup;
@@ -12,7 +13,6 @@ use testkit::{PortBlock, SharedBroker};
 
 use super::mock_server::HOSTILE;
 use super::{DESKTOP, browser, text, wait};
-use crate::broker::{QueueConsumer, unique};
 
 /// A bridge with two routes: `orders`, which has a bound broker queue, and `aside`, which has none.
 struct StatusPageFixture {

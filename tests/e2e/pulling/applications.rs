@@ -8,6 +8,8 @@ use lapin::types::{AMQPValue, FieldTable};
 use mqbridge::bridge::translate::frameworks::read;
 use mqbridge::config::Framework;
 use serde_json::{Value, json};
+use test_support::blocking_machine::BlockingMachine;
+use test_support::broker::{Publisher, ReceivedDelivery, declare_durable, unique};
 use test_support::process::{return_route, route, until};
 use test_support::queued_packet::QueueForm;
 use test_support::sender::runtime;
@@ -16,8 +18,6 @@ use testkit::SharedBroker;
 use super::fixture::{
     Application, ORDERS, PullSetup, first_arrivals, machine, order, pulling, stop, wait_until_empty, windows,
 };
-use crate::broker::{Publisher, ReceivedDelivery, declare_durable, unique};
-use crate::machine::BlockingMachine;
 use crate::message_format::python;
 
 const RESPONSE_QUEUE: &str = r"DIRECT=OS:win01\private$\shop";

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use test_support::duplicates::DuplicateTracker;
 use test_support::process::until;
 use test_support::remote_read::RemoteReadServer;
 use testkit::SharedBroker;
@@ -9,7 +10,6 @@ use testkit::SharedBroker;
 use super::fixture::{
     Application, ORDERS, PullSetup, acknowledging, first_arrivals, proxy_to, push, stop, wait_until_empty, windows,
 };
-use crate::duplicates::DuplicateTracker;
 
 /// A queue on Windows that gets a further backlog before each fault.
 struct Backlog {

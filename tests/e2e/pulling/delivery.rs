@@ -1,14 +1,12 @@
 //! A backlog and later messages arrive in order and in their documented form, from both servers and over both protocols.
 
 use lapin::types::AMQPValue;
+use test_support::broker::ReceivedDelivery;
 use test_support::process::until;
 use test_support::queued_packet::{Placement, QueueForm};
 use test_support::remote_read::RemoteReadServer;
 use test_support::sender::now;
 use testkit::{ScapyServer, SharedBroker};
-
-use super::fixture::{Application, ORDERS, ORIGIN, PullSetup, order, pulling, stop, windows};
-use crate::broker::ReceivedDelivery;
 
 /// A server with the queue [`ORDERS`].
 trait Source {
@@ -16,6 +14,8 @@ trait Source {
     fn enqueue(&self, form: &QueueForm);
     fn is_empty(&self) -> bool;
 }
+
+use super::fixture::{Application, ORDERS, ORIGIN, PullSetup, order, pulling, stop, windows};
 
 impl Source for RemoteReadServer {
     fn mapper(&self) -> u16 {

@@ -6,13 +6,12 @@ use lapin::options::QueueDeclareOptions;
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Connection, ConnectionProperties};
 use serde_json::json;
+use test_support::blocking_machine::BlockingMachine;
+use test_support::broker::{Publisher, unique};
 use test_support::process::{BridgeProcess, RETURNING, eventually, return_route, status};
 use test_support::sender::runtime;
 use test_support::setup::{Builder, Setup};
 use testkit::SharedBroker;
-
-use crate::broker::{Publisher, unique};
-use crate::machine::BlockingMachine;
 
 const MESSAGES: u32 = 300;
 

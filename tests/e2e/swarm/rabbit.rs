@@ -12,6 +12,7 @@ use lapin::options::{
 };
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, Consumer, ExchangeKind};
+use test_support::broker::unique;
 use test_support::process::TIMEOUT;
 use testkit::{PrivateBroker, PrivateCluster};
 use tokio::runtime::Runtime;
@@ -19,7 +20,6 @@ use tokio::runtime::Runtime;
 use super::case::{Direction, Ids, RouteCase};
 use super::config::Names;
 use super::message::{Kind, Message, TIME_LIMIT_SECONDS};
-use crate::broker::unique;
 
 /// In real time, like all of RabbitMQ's timers.
 pub(super) const SHORT_CONSUMER_TIMEOUT: Duration = Duration::from_secs(6);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
+use test_support::broker::unique;
 use test_support::process::TIMEOUT;
 use test_support::receiver::{OrderAckMode, ReferenceReceiver};
 
@@ -18,7 +19,6 @@ use super::message::{Kind, Message};
 use super::promise::Promise;
 use super::rabbit::{Brokers, Client};
 use super::sender::Sender;
-use crate::broker::unique;
 
 /// The most seconds of one skip. A route's shorter timers would otherwise run out together.
 const MAX_SKIP: u32 = 3;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::setup::Setup;
+
 pub use crate::wait::TIMEOUT;
 
 /// A broker URI at which nothing listens.
@@ -50,6 +51,11 @@ pub fn mqbridge(arguments: &[&str]) -> Command {
     let mut command = Command::new(program());
     command.args(arguments).stdin(Stdio::null());
     command
+}
+
+/// Sends a signal, such as `INT`. It uses the shell's `kill`, because a minimal system has no program of that name.
+pub fn signal(name: &str, pid: u32) {
+    assert!(Command::new("sh").args(["-c", "kill -$0 $1", name, &pid.to_string()]).status().unwrap().success());
 }
 
 pub struct BridgeProcess {
@@ -195,8 +201,7 @@ impl BridgeProcess {
     }
 
     pub fn signal(&self, name: &str) {
-        let sent = Command::new("kill").arg(format!("-{name}")).arg(self.pid().to_string()).status().unwrap();
-        assert!(sent.success());
+        signal(name, self.pid());
     }
 
     pub fn has_exited(&mut self) -> bool {

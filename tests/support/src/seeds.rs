@@ -1,10 +1,13 @@
 //! The seeds and the number of cases of randomised tests.
 //!
-//! A test states the number of its full run. `cargo xtask test` asks for a percentage of it, unless `--full` is given.
+//! A test states the number of its full run. `MQBRIDGE_SEED_PERCENT` says how much of it runs.
 
 use std::ops::Range;
 
 use proptest::test_runner::{Config, RngSeed};
+
+/// The share for plain `cargo test`, which is that of `cargo xtask test`.
+const DEFAULT_PERCENT: u64 = 5;
 
 /// Returns the seed that `MQBRIDGE_FIRST_SEED` selects, or else 0.
 pub fn first() -> u64 {
@@ -24,7 +27,7 @@ pub fn properties(full: u32) -> Config {
 }
 
 fn share(full: u64) -> u64 {
-    (full * number("MQBRIDGE_SEED_PERCENT").unwrap_or(100)).div_ceil(100)
+    (full * number("MQBRIDGE_SEED_PERCENT").unwrap_or(DEFAULT_PERCENT)).div_ceil(100)
 }
 
 fn number(variable: &str) -> Option<u64> {

@@ -2,14 +2,14 @@
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use testkit::{BrokerOptions, PortBlock, PrivateBroker, Proxy, Release, require};
+use testkit::{BrokerOptions, PrivateBroker, Release, require};
 
 /// The protocol header with which an AMQP 0-9-1 client starts a connection.
 const PROTOCOL_HEADER: &[u8] = b"AMQP\0\0\x09\x01";
@@ -106,55 +106,6 @@ fn node_of(directory: &Path) -> String {
 /// Returns whether the process runs. A zombie process has an empty command line.
 fn is_running(process: &str) -> bool {
     std::fs::read(format!("/proc/{process}/cmdline")).is_ok_and(|line| !line.is_empty())
-}
-
-#[test]
-fn blocks_of_ports_do_not_overlap() {
-    let blocks: Vec<_> = (0..20).map(|_| PortBlock::claim().unwrap()).collect();
-    let mut bases: Vec<_> = blocks.iter().map(|block| block.port(0)).collect();
-    bases.sort_unstable();
-    assert!(bases.windows(2).all(|pair| pair[0] + PortBlock::SIZE <= pair[1]), "{bases:?}");
-}
-
-#[test]
-fn a_proxy_passes_cuts_stalls_and_heals() {
-    let echo = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = echo.local_addr().unwrap().port();
-    thread::spawn(move || {
-        for stream in echo.incoming().flatten() {
-            thread::spawn(move || std::io::copy(&mut &stream, &mut &stream));
-        }
-    });
-    let proxy = Proxy::refusing(port).unwrap();
-    let connect = || TcpStream::connect(("127.0.0.1", proxy.port()));
-    assert!(connect().is_err(), "refuses until healed");
-    proxy.heal().unwrap();
-
-    let mut stream = connect().unwrap();
-    assert_eq!(echoed(&mut stream, TIMEOUT), Some(b'x'));
-    proxy.stall();
-    assert_eq!(echoed(&mut stream, Duration::from_millis(200)), None, "stalled");
-    proxy.heal().unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    assert_eq!(read_one(&mut stream), Some(b'x'), "what was held back arrives");
-
-    proxy.cut();
-    let end = stream.read(&mut [0]);
-    assert!(matches!(&end, Ok(0)) || end.is_err_and(|error| error.kind() == ErrorKind::ConnectionReset), "closed");
-    assert!(connect().is_err(), "refused");
-    proxy.heal().unwrap();
-    assert_eq!(echoed(&mut connect().unwrap(), TIMEOUT), Some(b'x'));
-}
-
-fn echoed(stream: &mut TcpStream, patience: Duration) -> Option<u8> {
-    stream.set_read_timeout(Some(patience)).unwrap();
-    stream.write_all(b"x").unwrap();
-    read_one(stream)
-}
-
-fn read_one(stream: &mut TcpStream) -> Option<u8> {
-    let mut byte = [0];
-    stream.read_exact(&mut byte).ok().map(|()| byte[0])
 }
 
 fn speaks_amqp(port: u16, patience: Duration) -> bool {

@@ -12,8 +12,6 @@ mod limits;
 mod peer;
 mod raw;
 mod refusals;
-mod scripted;
-mod scripted_events;
 mod streams;
 mod tls;
 mod under_load;

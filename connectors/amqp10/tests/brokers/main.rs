@@ -3,10 +3,8 @@
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod client;
-mod malformed;
 mod message_form_on_proton;
 mod message_form_on_rabbitmq4;
 mod on_proton;
 mod on_rabbitmq4;
 mod proxied_broker;
-mod scripted;

@@ -6,7 +6,7 @@ use serde_json::json;
 use test_support::management::Administrator;
 use testkit::{BrokerOptions, Certificates, PrivateBroker};
 
-use crate::{read, read_within};
+use crate::client::{read, read_within};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -3,7 +3,7 @@
 use msmq_bodies::{OutputFormat, TargetFormat, read, write, write_declared};
 use test_support::body_encoders::utf16;
 
-use crate::{assert_unread, converted};
+use crate::common::{assert_unread, converted};
 
 #[test]
 fn numbers_and_booleans_are_the_same_as_text_and_as_json() {

@@ -3,8 +3,8 @@
 use msmq_bodies::{OutputFormat, read};
 use test_support::body_encoders::{boxed, class, datagram, nrbf, record, sized};
 
-use crate::mono::fixtures;
-use crate::{assert_unread, converted};
+use crate::common::fixtures::fixtures;
+use crate::common::{assert_unread, converted};
 
 const HUGE: u32 = 0x7fff_ffff;
 

@@ -3,8 +3,8 @@
 use msmq_bodies::{JsonShape, OutputFormat, TargetFormat, read, write};
 use test_support::body_encoders::{datagram, envelope, utf16};
 
-use crate::mono::fixtures;
-use crate::xml::json_text;
+use crate::common::fixtures::fixtures;
+use crate::common::xml::json_text;
 
 /// Parses the table that starts with `head`. Each cell yields its first backquoted span, or its whole text if it has
 /// none.

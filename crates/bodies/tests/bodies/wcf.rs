@@ -1,22 +1,12 @@
 //! WCF framing and binary XML (MC-NMF, MC-NBFX, MC-NBFS, MC-NBFSE). The Mono fixtures cover the other value types.
 
-use msmq_bodies::{JsonShape, OutputFormat, ReadOptions, read_with};
+use msmq_bodies::{JsonShape, OutputFormat};
 use serde_json::json;
 use test_support::body_encoders::{datagram, envelope, frame, sized, utf16};
 
-use crate::xml::serialized::Serialized;
-use crate::xml::{SHAPES, json_text, json_value};
-use crate::{assert_unread, converted};
-
-fn session(envelopes: &[(&str, &[u8])]) -> Vec<u8> {
-    let mut rest = vec![3, 8, 12];
-    for (string, records) in envelopes {
-        rest.push(6);
-        rest.extend(sized([sized(sized(string)), envelope(records)].concat()));
-    }
-    rest.push(7);
-    frame(3, &rest)
-}
+use crate::common::wcf::{action, session};
+use crate::common::xml::json_value;
+use crate::common::{assert_unread, converted};
 
 #[test]
 fn every_record_has_its_characters() {
@@ -101,20 +91,6 @@ fn a_long_string_of_the_dictionary_cannot_be_repeated_without_end() {
     }
 }
 
-#[test]
-fn a_double_in_a_float_record_is_exact_and_a_float_stays_short() {
-    let Some(mono) = Serialized::by_mono() else { return };
-    let third = "0.3333333432674408";
-    assert_eq!((third.parse(), third.parse()), (Ok(1.0_f32 / 3.0), Ok(f64::from(1.0_f32 / 3.0))));
-    let numbers = json!({"Numbers": {
-        "Double": "1234567.25", "Doubles": ["1234567.25", "0.1"], "Widened": third, "Whole": "123456992",
-        "Float": "0.1", "FloatList": ["0.1"], "Floats": ["0.1"],
-    }});
-    assert_eq!(json_value(mono.body("numbers"), JsonShape::Stable, &[]), numbers);
-    assert_eq!(json_value(mono.body("numbers"), JsonShape::Literal, &[])["Numbers"]["Double"], "1234567.25");
-    assert!(converted(mono.body("numbers"), 0, OutputFormat::Text).contains("<Double>1234567.25</Double>"));
-}
-
 /// The bits are from `XmlBodies.cs dates`, with `TZ` set to `Asia/Tokyo` and `America/New_York`.
 #[test]
 fn the_first_and_last_local_times_are_read() {
@@ -133,24 +109,6 @@ fn the_first_and_last_local_times_are_read() {
 }
 
 #[test]
-fn compact_arrays_and_long_names_are_read() {
-    let Some(mono) = Serialized::by_mono() else { return };
-    let flags: Vec<_> = (0..45_000).map(|number| (number % 3 == 0).to_string()).collect();
-    assert_eq!(
-        json_value(mono.body("bool[45000]"), JsonShape::Literal, &[])["ArrayOfboolean"]["boolean"],
-        json!(flags)
-    );
-    for (name, value, count) in
-        [("bool[45000]", "false", 30_000), ("short[100000]", "-32768", 100_000), ("long names", "false", 20_000)]
-    {
-        assert_eq!(converted(mono.body(name), 0, OutputFormat::Text).matches(value).count(), count, "{name}");
-        for shape in SHAPES {
-            assert_eq!(json_text(mono.body(name), shape, &[]).matches(value).count(), count, "{name}");
-        }
-    }
-}
-
-#[test]
 fn an_array_cannot_expand_without_end() {
     let array = |name: usize, count: usize| {
         let records = [b"\x03\x40".as_slice(), &sized("a".repeat(name)), b"\x01\xb5", &sized(vec![1; count])].concat();
@@ -159,33 +117,6 @@ fn an_array_cannot_expand_without_end() {
     let small = array(20, 40_000);
     assert_unread(&small, 0, &format!("larger than {} bytes", 32 * small.len()));
     assert_unread(&array(1000, 4_000_000), 0, "larger than 33554432 bytes");
-}
-
-#[test]
-fn a_session_is_always_an_array_in_the_stable_shape() {
-    let Some(mono) = Serialized::by_mono() else { return };
-    let call = |name| json!({"Part": {"Name": name}});
-    assert_eq!(json_value(mono.body("session 1"), JsonShape::Stable, &[]), json!([call("a")]));
-    assert_eq!(json_value(mono.body("session 2"), JsonShape::Stable, &[]), json!([call("a"), call("b")]));
-    assert!(json_value(mono.body("session 1"), JsonShape::Literal, &[]).is_object());
-    assert_eq!(json_text(session(&[("", b"")]), JsonShape::Stable, &[]), "[{}]");
-}
-
-fn action(body: &[u8]) -> Option<String> {
-    let [text, json] = [OutputFormat::Text, OutputFormat::Json]
-        .map(|wanted| read_with(body, 0, wanted, &ReadOptions::default()).unwrap().soap_action);
-    assert_eq!(text, json);
-    json
-}
-
-#[test]
-fn the_action_is_that_of_the_first_call() {
-    let Some(mono) = Serialized::by_mono() else { return };
-    for name in ["basket 1", "basket soap 1"] {
-        assert_eq!(action(mono.body(name)).as_deref(), Some("http://tempuri.org/IShop/Place"));
-    }
-    assert_eq!(action(mono.body("session 2")).as_deref(), Some("urn:call0"));
-    assert_eq!(action(mono.body("order 1")), None);
 }
 
 #[test]

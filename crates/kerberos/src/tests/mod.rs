@@ -1,5 +1,5 @@
 //! Files as people save them, and answers that a correct peer never gives. Samba judges the successful exchanges, in
-//! `tests/directory/rpc` of the root crate.
+//! `tests/domain/rpc` of the root crate.
 
 mod account;
 mod config;

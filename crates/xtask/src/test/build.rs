@@ -1,11 +1,12 @@
 //! Builds the test binaries and finds them in cargo's JSON messages.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::command::{TaskError, cargo_command, clock, command_line, root, spawn_error};
+use super::scope::Scope;
+use crate::command::{TaskError, cargo_command, output, root};
+use crate::step;
 
 pub(super) struct Build {
     pub(super) tests: Vec<TestBinary>,
@@ -22,19 +23,17 @@ pub(super) struct TestBinary {
 }
 
 impl Build {
-    pub(super) fn run() -> Result<Self, TaskError> {
+    pub(super) fn run(scope: Scope) -> Result<Self, TaskError> {
         let mut command =
-            cargo_command(&["test", "--workspace", "--quiet", "--no-run", "--message-format=json-render-diagnostics"]);
-        println!("$ {}", command_line(&command));
-        let started = clock();
-        let output = command.current_dir(root()).stderr(Stdio::inherit()).output();
-        let output = output.map_err(|source| spawn_error(&command, source))?;
-        println!("  ({:.1} s)", started.elapsed().as_secs_f64());
-        if !output.status.success() {
-            return Err(TaskError::Command { line: command_line(&command), code: output.status.code() });
+            cargo_command(&["test", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]);
+        if scope >= Scope::Ci {
+            // Unlike `--tests`, the pattern includes the targets with `test = false`.
+            command.args(["--lib", "--bins", "--test", "*"]);
+        } else {
+            command.arg("--tests");
         }
-        let messages: Vec<Value> =
-            output.stdout.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect();
+        let output = step::run("build", &mut command)?;
+        let messages: Vec<Value> = output.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
         let (tests, others): (Vec<_>, Vec<_>) = messages
             .iter()
             .filter(|message| message["executable"].is_string())
@@ -58,4 +57,14 @@ impl TestBinary {
         let directory = Path::new(message["manifest_path"].as_str()?).parent()?.to_owned();
         Some(Self { name, path: message["executable"].as_str()?.into(), directory })
     }
+}
+
+/// Returns the names of the test targets that have `test = false`.
+pub(super) fn targets_left_to_ci() -> Result<Vec<String>, TaskError> {
+    let text = output(cargo_command(&["metadata", "--no-deps", "--format-version=1"]).current_dir(root()))?;
+    let metadata: Value = text.parse().map_err(|error| TaskError::Other(format!("cargo metadata: {error}")))?;
+    let packages = metadata["packages"].as_array().into_iter().flatten();
+    let targets = packages.filter_map(|package| package["targets"].as_array()).flatten();
+    let left_out = targets.filter(|target| target["kind"][0] == "test" && target["test"] == false);
+    Ok(left_out.filter_map(|target| target["name"].as_str().map(str::to_owned)).collect())
 }

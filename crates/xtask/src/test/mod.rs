@@ -1,89 +1,94 @@
-//! `cargo xtask test`: starts the shared servers, then runs the test binaries in parallel, and then the lints.
+//! `cargo xtask test`: installs what is missing, runs the lints, and then runs the test binaries in parallel.
 
 mod build;
 mod lints;
 mod output;
 mod plan;
 mod runner;
+mod schedule;
 mod scope;
 mod servers;
 
-use std::process::Command;
+use testkit::Release;
 
 use self::build::Build;
-use self::plan::Versions;
 use self::runner::Runner;
 use self::scope::Scope;
 use self::servers::Servers;
-use crate::command::{TaskError, cargo, headline, root};
+use crate::command::{TaskError, cargo_command, headline};
 use crate::report::{Report, with_report};
-use crate::{disk_space, python};
+use crate::{disk_space, install, python, step};
 
 pub(crate) fn run(arguments: &[String]) -> Result<(), TaskError> {
     let scope = Scope::of(arguments);
-    let versions = if scope == Scope::Full { Versions::All } else { versions_of_commit() };
     let others: Vec<_> = arguments.iter().filter(|it| *it != "--quick" && *it != "--full").cloned().collect();
     with_report(&others, |report| {
-        let (build, mut runner) = prepare(report)?;
-        runner.set_variable("MQBRIDGE_SEED_PERCENT", scope.seed_percent().to_string());
-        let jobs = plan::jobs(&build.tests, scope, versions);
-        if scope == Scope::Quick {
-            headline("tests that need no server");
-            report.merge(runner.run(jobs));
-        } else {
-            headline("starting the servers that the tests share");
-            let servers = Servers::start(report, scope)?;
-            runner.use_servers(&servers);
-            headline("tests");
-            report.merge(runner.run(jobs));
-            drop(servers);
-            // Not beside the tests: even at a low priority, the compiler takes processor time and disk bandwidth from
-            // them.
-            headline("lints and API documentation");
-            report.merge(lints::run());
+        disk_space::check()?;
+        install_tools(scope)?;
+        headline("lints");
+        report.merge(lints::run(scope));
+        headline("building the tests");
+        let build = Build::run(scope)?;
+        headline("tests");
+        run_binaries(&build, scope, report)?;
+        if scope > Scope::Quick {
+            run_documentation_tests(report);
         }
-        print_omissions(scope);
-        Ok(())
+        print_omissions(scope)
     })
 }
 
-/// The commit decides, so that a run can be repeated, and a few commits cover every test on all of its versions.
-fn versions_of_commit() -> Versions {
-    let output = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root()).output();
-    // An unpacked archive has no commit.
-    let digit = output.ok().and_then(|output| char::from(*output.stdout.first()?).to_digit(16));
-    Versions::Alternating { turn: digit.unwrap_or(0) as usize }
+fn install_tools(scope: Scope) -> Result<(), TaskError> {
+    match scope {
+        Scope::Quick => {}
+        Scope::Default => install::rabbitmq()?,
+        Scope::Ci | Scope::Full => install::all()?,
+    }
+    // Without conda-forge, the tests on its versions are skipped.
+    if scope == Scope::Full && Release::Newest.install_if_missing().is_ok() {
+        plan::VERSIONS_IN_BETWEEN.into_iter().try_for_each(install::rabbitmq_version)?;
+    }
+    Ok(())
 }
 
-fn print_omissions(scope: Scope) {
-    if scope == Scope::Full {
-        return;
-    }
-    println!("\nThis run left these out, and does not count them; --full runs everything:");
-    println!("    {} % of the seeds of simulations and property tests", 100 - scope.seed_percent());
-    if scope == Scope::Quick {
-        println!("    the test binaries {}", plan::NEED_SERVERS.join(", "));
-        println!("    the modules {}", plan::START_SERVERS.join(", "));
-        println!("    Clippy, rustdoc, the public API, documentation tests, actionlint and the build for Windows");
-    } else if scope == Scope::Ci {
-        println!("    the other versions of RabbitMQ for each test of broker faults or of the management API");
-    } else {
-        println!("    the tests on RabbitMQ 4");
-    }
-}
-
-/// Installs the tools that every run needs, checks the formatting and builds the tests.
-fn prepare(report: &mut Report) -> Result<(Build, Runner), TaskError> {
-    disk_space::check()?;
-    headline("installing missing tools");
-    testkit::install_jq_if_missing()?;
-    let python = python::with_test_packages()?;
-    headline("formatting");
-    report.check("formatting", cargo(&["fmt", "--all", "--check"]));
-    headline("building the tests");
-    let build = Build::run()?;
-    let mut runner = Runner::new()?;
-    runner.set_variable("MQBRIDGE_TEST_PYTHON", python);
+fn run_binaries(build: &Build, scope: Scope, report: &mut Report) -> Result<(), TaskError> {
+    let mut runner = Runner::new();
     runner.set_variable("CARGO_BIN_EXE_mqbridge", &build.program);
-    Ok((build, runner))
+    runner.set_variable("MQBRIDGE_SEED_PERCENT", scope.seed_percent().to_string());
+    runner.set_variable("MQBRIDGE_TEST_NO_INSTALL", "1");
+    let jobs = plan::jobs(&build.tests, scope);
+    if scope < Scope::Ci {
+        return runner.run(jobs, report);
+    }
+    runner.set_variable("MQBRIDGE_TEST_PYTHON", python::with_test_packages()?);
+    let servers = Servers::start(report)?;
+    runner.use_servers(&servers);
+    runner.run(jobs, report)?;
+    servers.print_cpu_time()
+}
+
+fn run_documentation_tests(report: &mut Report) {
+    let name = "documentation tests";
+    match step::run(name, &mut cargo_command(&["test", "--workspace", "--doc"])) {
+        Ok(text) => report.merge(output::parse_documentation_tests(&text)),
+        Err(error) => report.check(name, Err(error)),
+    }
+}
+
+fn print_omissions(scope: Scope) -> Result<(), TaskError> {
+    if scope == Scope::Quick {
+        println!("\nLeft to `cargo xtask test`: the test target {}, and the documentation tests", plan::MAIN_PATHS);
+    }
+    if scope < Scope::Ci {
+        println!("\nLeft to `cargo xtask test --ci`, which needs root and installs further tools:");
+        println!("    the tests with broker faults, RabbitMQ 4, AMQP 1.0 brokers, Samba, Mono and other programs,");
+        println!("    which are the targets {}", build::targets_left_to_ci()?.join(", "));
+        println!("    Clippy and the other lints");
+        println!("    more seeds for the randomised tests, of which this run had {} %", scope.seed_percent());
+    } else if scope == Scope::Ci {
+        println!("\nLeft to `cargo xtask test --full`:");
+        println!("    the tests of broker faults and of the management API on RabbitMQ before 4.2");
+        println!("    {} % of the seeds of the randomised tests", 100 - scope.seed_percent());
+    }
+    Ok(())
 }

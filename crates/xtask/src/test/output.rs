@@ -47,6 +47,11 @@ pub(super) fn parse_documentation_tests(output: &str) -> Report {
     report
 }
 
+/// Counts the tests that have ended, in the output of a binary that is still running.
+pub(super) fn count_ended(output: &str) -> usize {
+    output.matches(" ... ok").count() + output.matches(" ... FAILED").count()
+}
+
 /// Returns the part of the output that explains a failure: the failed tests, or else the last lines.
 pub(super) fn excerpt(output: &str) -> &str {
     let last_lines = || output.rmatch_indices('\n').nth(40).map(|(at, _)| at);

@@ -1,193 +1,128 @@
-//! Divides the test binaries into jobs, and orders the jobs.
+//! Divides the test binaries into jobs, and fixes the version of RabbitMQ for each. Cargo's manifests decide which
+//! binaries a run has.
 
 use testkit::Release;
 
 use super::build::TestBinary;
 use super::scope::Scope;
 
-/// The test binaries that need RabbitMQ, Qpid Proton or Samba.
-pub(super) const NEED_SERVERS: [&str; 6] = ["e2e", "rabbitmq", "brokers", "management", "directory", "private_broker"];
+/// The only target of plain `cargo test` that starts a server.
+pub(super) const MAIN_PATHS: &str = "main_paths";
 
-/// The tests in other binaries that start a server: Prometheus, journald or rsyslog.
-pub(super) const START_SERVERS: [&str; 2] = ["prometheus::", "alerting::"];
+const OLDEST: &str = Release::Packaged.word();
+const NEWEST: &str = Release::Newest.word();
+pub(super) const VERSIONS_IN_BETWEEN: [&str; 2] = ["3.13", "4.1"];
 
 /// The slowest binaries start first, so that the run does not end with one of them running alone.
-const SLOWEST: [&str; 7] = ["e2e", "rabbitmq", "bridge", "mqbridge-lib", "directory", "store", "brokers"];
-
-/// The modules of `e2e` that depend on the broker's behaviour under load and faults. They also run on RabbitMQ 4.
-const BROKER_FAULTS: [&str; 9] = [
-    "chaos::",
-    "swarm::",
-    "full_disk::",
-    "prefetch::",
-    "relay::",
-    "replies::",
-    "round_trip::",
-    "stalled_peers::",
-    "crash_recovery::",
+const SLOWEST: [&str; 10] = [
+    "e2e",
+    "rabbitmq",
+    "brokers",
+    "mqbridge-lib",
+    "domain",
+    "system_tools",
+    MAIN_PATHS,
+    "operator",
+    "logging",
+    "security",
 ];
 
-/// The module of `e2e` that compares the bridge's findings with what RabbitMQ does, and the versions that it runs on.
+/// The modules of `e2e` that depend on the broker's behaviour under load and faults.
+const BROKER_FAULTS: [&str; 6] =
+    ["full_disk::", "prefetch::", "relay::", "replies::", "stalled_peers::", "swarm::sharing"];
+/// The module that compares the bridge's findings with what RabbitMQ does.
 const MANAGEMENT: [&str; 1] = ["management::"];
-const ALL_VERSIONS: [&str; 4] = [Release::Packaged.word(), "3.13", "4.1", Release::Newest.word()];
+const CLUSTER: [&str; 1] = ["chaos::"];
+const SWARM: [&str; 1] = ["swarm::every_promise"];
+/// Fixed cases in the swarm's world, which do not depend on the version.
+const SWARM_CASES: [&str; 3] = ["swarm::stalls", "swarm::backlogs", "swarm::takeovers"];
 
-/// The tests that need RabbitMQ 4 whichever version the shared broker has.
-const NEED_RABBITMQ_4: [&str; 3] = ["on_rabbitmq4", "chaos::cluster", "the_newest_release"];
-
-/// The tests that only one job of a pair has. The cluster consists of RabbitMQ 4 nodes in every run, and the other cases
-/// of `e2e` do not depend on the version.
-const E2E_ONCE: [&str; 4] = ["chaos::cluster", "swarm::stalls", "swarm::backlogs", "swarm::takeovers"];
 /// RabbitMQ 3.10 has no channel limit for a node.
-const CONNECTOR_ON_4: [&str; 1] = ["limit_of_a_node"];
+const CONNECTOR_ONLY_ON_4: &str = "limit_of_a_node";
 
-/// The tests that need Wine and MinGW, which are large.
-const NEED_WINE: &str = "on_wine::";
-
-const CORES_PER_HEAVY_JOB: usize = 2;
+/// How much of the machine a job's tests need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Load {
+    /// They judge progress by the clock, so nothing runs beside them.
+    Alone,
+    /// They keep the cores busy with brokers and clusters of their own.
+    Heavy,
+    /// They wait for timers and peers most of the time.
+    Light,
+    /// They compute most of the time.
+    Normal,
+}
 
 /// One run of a test binary.
+#[derive(Clone)]
 pub(super) struct Job<'a> {
     pub(super) binary: &'a TestBinary,
     pub(super) name: String,
-    /// Only tests whose names contain one of these run. If it is empty, all run.
-    pub(super) only: &'static [&'static str],
-    /// Tests whose names contain one of these do not run in this job.
-    pub(super) except: Vec<&'static str>,
-    /// Whether the shared broker is RabbitMQ 4 with quorum queues, instead of the packaged RabbitMQ 3.
-    pub(super) on_rabbitmq4: bool,
-    /// The version of the brokers that its tests start, as in [`Release::VARIABLE`].
-    pub(super) version: &'static str,
-    /// Whether its tests keep the cores busy with brokers and clusters of their own.
-    pub(super) is_heavy: bool,
-    /// Set if a second job has the same tests on the other version of RabbitMQ, and each runs only every second one.
-    half: Option<Half>,
+    /// The version of its brokers, as in [`Release::VARIABLE`]. With `None`, the caller's environment decides.
+    pub(super) version: Option<&'static str>,
+    pub(super) load: Load,
+    /// It has only the tests whose names contain one of these.
+    only: &'static [&'static str],
+    except: Vec<&'static str>,
 }
 
-#[derive(Clone, Copy)]
-struct Half {
-    /// Whether the job begins with the first test or the second.
-    is_first: bool,
-    /// The tests that the other job does not have.
-    unpaired: &'static [&'static str],
-}
-
-/// How the tests that depend on the broker are assigned to its versions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Versions {
-    /// Each test runs on all of its versions.
-    All,
-    /// Each test runs on one, which changes with `turn`. Turn 0 needs only the packaged version in a default run.
-    Alternating { turn: usize },
-}
-
-impl Job<'_> {
-    /// Returns the tests to run, from those that match the job's filters.
-    pub(super) fn select(&self, mut tests: Vec<String>) -> Vec<String> {
-        if let Some(Half { is_first, unpaired }) = self.half {
-            let mut is_next = is_first;
-            tests.retain(|test| {
-                unpaired.iter().any(|filter| test.contains(filter)) || {
-                    is_next = !is_next;
-                    !is_next
-                }
-            });
-        }
-        tests
-    }
-}
-
-/// Hands out jobs in their order, but only as many heavy ones at once as the machine can carry.
-pub(super) struct Schedule<'a> {
-    waiting: Vec<Job<'a>>,
-    free_heavy_slots: usize,
-}
-
-impl<'a> Schedule<'a> {
-    pub(super) fn new(jobs: Vec<Job<'a>>, cores: usize) -> Self {
-        Self { waiting: jobs, free_heavy_slots: (cores / CORES_PER_HEAVY_JOB).max(1) }
+impl<'a> Job<'a> {
+    pub(super) fn has(&self, test: &str) -> bool {
+        let matches = |filters: &[&str]| filters.iter().any(|filter| test.contains(filter));
+        matches(self.only) && !matches(&self.except)
     }
 
-    /// Returns the next job for a worker that has `finished` its last one. After `None` the worker may end: the heavy
-    /// jobs that are left go to the workers that run one now.
-    pub(super) fn next(&mut self, finished: Option<&Job<'_>>) -> Option<Job<'a>> {
-        self.free_heavy_slots += usize::from(finished.is_some_and(|job| job.is_heavy));
-        let index = self.waiting.iter().position(|job| !job.is_heavy || self.free_heavy_slots > 0)?;
-        let job = self.waiting.remove(index);
-        self.free_heavy_slots -= usize::from(job.is_heavy);
-        Some(job)
+    fn whole(binary: &'a TestBinary, version: Option<&'static str>) -> Self {
+        Self { binary, name: binary.name.clone(), version, load: Load::Normal, only: &[""], except: Vec::new() }
+    }
+
+    /// Moves some of this job's tests to a new one.
+    fn split_off(&mut self, name: &str, only: &'static [&'static str], load: Load) -> Self {
+        let part = Self { name: format!("{}-{name}", self.name), only, load, ..self.clone() };
+        self.except.extend(only);
+        part
+    }
+
+    fn on(&self, version: &'static str) -> Self {
+        Self { name: format!("{}-{version}", self.name), version: Some(version), ..self.clone() }
     }
 }
 
 /// Returns the jobs of a run, in the order in which they start.
-pub(super) fn jobs(binaries: &[TestBinary], scope: Scope, versions: Versions) -> Vec<Job<'_>> {
-    let versions = if scope < Scope::Ci { Versions::Alternating { turn: 0 } } else { versions };
-    let mut jobs: Vec<_> = binaries.iter().flat_map(|binary| jobs_of(binary, versions)).collect();
-    if scope == Scope::Quick {
-        jobs.retain(|job| !NEED_SERVERS.contains(&job.binary.name.as_str()));
-        for job in &mut jobs {
-            job.except.extend(START_SERVERS);
-        }
-    }
-    if scope < Scope::Ci {
-        jobs.retain(|job| !job.on_rabbitmq4);
-        for job in &mut jobs {
-            job.except.extend(NEED_RABBITMQ_4);
-            job.except.push(NEED_WINE);
-            job.half = None;
-        }
-    }
+pub(super) fn jobs(binaries: &[TestBinary], scope: Scope) -> Vec<Job<'_>> {
+    let mut jobs: Vec<_> = binaries.iter().flat_map(|binary| jobs_of(binary, scope)).collect();
     let rank = |job: &Job<'_>| SLOWEST.iter().position(|name| *name == job.binary.name).unwrap_or(SLOWEST.len());
-    // Heavy jobs may have to run one after the other, so they start first.
-    jobs.sort_by_key(|job| (!job.is_heavy, rank(job)));
+    jobs.sort_by_key(|job| (job.load, rank(job)));
     jobs
 }
 
-fn jobs_of(binary: &TestBinary, versions: Versions) -> Vec<Job<'_>> {
-    let job = |suffix: &str, only: &'static [&'static str], except: &'static [&'static str]| Job {
-        binary,
-        name: format!("{}{suffix}", binary.name),
-        only,
-        except: except.to_vec(),
-        on_rabbitmq4: false,
-        version: Release::Packaged.word(),
-        is_heavy: false,
-        half: None,
-    };
-    let half = |is_first: bool, unpaired| match versions {
-        Versions::All => None,
-        Versions::Alternating { turn } => Some(Half { is_first: is_first == (turn % 2 == 0), unpaired }),
-    };
-    let on_4 = |suffix: &str, only, except| Job {
-        on_rabbitmq4: true,
-        version: Release::Newest.word(),
-        ..job(suffix, only, except)
-    };
-    match binary.name.as_str() {
-        "rabbitmq" => vec![
-            Job { half: half(true, &CONNECTOR_ON_4), ..on_4("-on-4", &[], &[]) },
-            Job { half: half(false, &CONNECTOR_ON_4), ..job("", &[], &CONNECTOR_ON_4) },
-        ],
-        "management" => vec![job("", &[], &[]), on_4("-on-4", &["rabbitmq::"], &[])],
-        "e2e" => {
-            let mut jobs = vec![
-                Job { except: [&BROKER_FAULTS[..], &MANAGEMENT].concat(), ..job("", &[], &[]) },
-                Job { is_heavy: true, half: half(true, &E2E_ONCE), ..job("-faults", &BROKER_FAULTS, &[]) },
-                Job { is_heavy: true, half: half(false, &E2E_ONCE), ..on_4("-faults-on-4", &BROKER_FAULTS, &E2E_ONCE) },
-            ];
-            let chosen = match versions {
-                Versions::All => &ALL_VERSIONS[..],
-                Versions::Alternating { turn } => &ALL_VERSIONS[turn / 2 % ALL_VERSIONS.len()..][..1],
-            };
-            let name = |version: &str| format!("-management-{}", version.replace('.', "-"));
-            jobs.extend(chosen.iter().map(|version| Job {
-                is_heavy: true,
-                version,
-                ..job(&name(version), &MANAGEMENT, &[])
-            }));
+/// What depends on the broker's version runs on the newest, and with `--full` also on the oldest. The rest runs on
+/// the oldest.
+fn jobs_of(binary: &TestBinary, scope: Scope) -> Vec<Job<'_>> {
+    let mut whole = Job::whole(binary, (scope >= Scope::Ci).then_some(OLDEST));
+    match (binary.name.as_str(), scope) {
+        (MAIN_PATHS, Scope::Quick) => Vec::new(),
+        (MAIN_PATHS | "management", Scope::Ci | Scope::Full) => vec![whole.on(NEWEST), whole.on(OLDEST)],
+        ("rabbitmq", Scope::Full) => {
+            vec![whole.on(NEWEST), Job { except: vec![CONNECTOR_ONLY_ON_4], ..whole.on(OLDEST) }]
+        }
+        ("rabbitmq", _) => vec![whole.on(NEWEST)],
+        ("bridge", _) => vec![Job { load: Load::Light, ..whole }],
+        ("e2e", _) => {
+            let swarm = whole.split_off("swarm", &SWARM, Load::Alone);
+            let cases = whole.split_off("swarm-cases", &SWARM_CASES, Load::Heavy);
+            let cluster = whole.split_off("cluster", &CLUSTER, Load::Heavy);
+            let faults = whole.split_off("faults", &BROKER_FAULTS, Load::Heavy);
+            let management = whole.split_off("management", &MANAGEMENT, Load::Heavy);
+            let mut jobs = vec![Job { load: Load::Light, ..whole }, cases, cluster];
+            jobs.extend([&swarm, &faults, &management].map(|job| job.on(NEWEST)));
+            if scope == Scope::Full {
+                jobs.extend([&swarm, &faults, &management].map(|job| job.on(OLDEST)));
+                jobs.extend(VERSIONS_IN_BETWEEN.map(|version| management.on(version)));
+            }
             jobs
         }
-        "bridge" => vec![job("", &[], &["to_msmq::"]), job("-to-msmq", &["to_msmq::"], &[])],
-        _ => vec![job("", &[], &[])],
+        _ => vec![whole],
     }
 }
 
@@ -198,95 +133,57 @@ mod tests {
     use super::*;
     use crate::command::root;
 
-    fn binaries(names: &[&str]) -> Vec<TestBinary> {
-        let binary = |name: &&str| TestBinary { name: (*name).to_owned(), path: PathBuf::new(), directory: root() };
-        names.iter().map(binary).collect()
+    /// Returns the version and the load of each job that has the test.
+    fn runs(binary: &str, test: &str, scope: Scope) -> Vec<(Option<&'static str>, Load)> {
+        let binaries = [TestBinary { name: binary.to_owned(), path: PathBuf::new(), directory: root() }];
+        jobs(&binaries, scope).iter().filter(|job| job.has(test)).map(|job| (job.version, job.load)).collect()
+    }
+
+    fn versions(binary: &str, test: &str, scope: Scope) -> Vec<&'static str> {
+        runs(binary, test, scope).into_iter().map(|(version, _)| version.unwrap()).collect()
     }
 
     #[test]
     fn the_modules_that_run_on_rabbitmq_4_exist() {
         for name in BROKER_FAULTS {
-            let file = root().join("tests/e2e").join(name.trim_end_matches("::")).with_extension("rs");
-            assert!(file.is_file(), "{}", file.display());
+            let file = root().join("tests/e2e").join(name.trim_end_matches("::").replace("::", "/"));
+            assert!(file.with_extension("rs").is_file(), "{name}");
         }
     }
 
     #[test]
     fn with_ci_every_test_is_in_a_job() {
-        let binaries = binaries(&["new_binary", "bridge", "e2e", "rabbitmq"]);
-        let jobs = jobs(&binaries, Scope::Ci, Versions::All);
-        for binary in &binaries {
-            let own: Vec<_> = jobs.iter().filter(|job| job.binary.name == binary.name).collect();
-            for test in own.iter().flat_map(|job| &job.except).chain(&["any_other"]) {
-                let matches = |filters: &[&str]| filters.iter().any(|filter| test.contains(filter));
-                let runs = |job: &&Job<'_>| (job.only.is_empty() || matches(job.only)) && !matches(&job.except);
-                assert!(own.iter().any(runs), "{}: {test}", binary.name);
+        let others = [CONNECTOR_ONLY_ON_4, "swarm::new", "management::relay::a", "any_other"];
+        for test in [&BROKER_FAULTS[..], &MANAGEMENT, &CLUSTER, &SWARM, &SWARM_CASES, &others].concat() {
+            for binary in ["new_binary", "e2e", "rabbitmq"] {
+                assert_eq!(runs(binary, test, Scope::Ci).len(), 1, "{binary} {test}");
             }
         }
     }
 
     #[test]
-    fn alternating_versions_run_every_test_once_and_a_swap_changes_its_version() {
-        let binaries = binaries(&["e2e"]);
-        let tests = ["chaos::a", "chaos::cluster::b", "relay::c", "swarm::d", "swarm::stalls::e"];
-        let selected = |versions| {
-            let jobs = jobs(&binaries, Scope::Ci, versions);
-            [&jobs[0], &jobs[1]].map(|job| {
-                let listed = tests.iter().filter(|test| !job.except.iter().any(|filter| test.contains(filter)));
-                job.select(listed.map(ToString::to_string).collect()).join(" ")
-            })
-        };
-        assert_eq!(
-            selected(Versions::Alternating { turn: 0 }),
-            ["chaos::a chaos::cluster::b swarm::d swarm::stalls::e", "relay::c"]
-        );
-        assert_eq!(
-            selected(Versions::Alternating { turn: 1 }),
-            ["chaos::cluster::b relay::c swarm::stalls::e", "chaos::a swarm::d"]
-        );
-        assert_eq!(selected(Versions::All), [tests.join(" "), "chaos::a relay::c swarm::d".to_owned()]);
+    fn the_name_of_a_test_fixes_its_versions() {
+        assert_eq!(versions("e2e", "backup::a", Scope::Full), [OLDEST]);
+        assert_eq!(versions("e2e", "relay::a", Scope::Ci), [NEWEST]);
+        assert_eq!(versions("e2e", "relay::a", Scope::Full), [NEWEST, OLDEST]);
+        assert_eq!(versions("e2e", "management::a", Scope::Full), [NEWEST, OLDEST, "3.13", "4.1"]);
+        assert_eq!(versions("rabbitmq", CONNECTOR_ONLY_ON_4, Scope::Full), [NEWEST]);
+        assert_eq!(versions(MAIN_PATHS, "a", Scope::Ci), [NEWEST, OLDEST]);
     }
 
     #[test]
-    fn the_turns_cover_every_version_for_the_management_api() {
-        let binaries = binaries(&["e2e"]);
-        let chosen = |versions| {
-            let jobs = jobs(&binaries, Scope::Ci, versions);
-            jobs.iter().filter(|job| job.only == MANAGEMENT).map(|job| job.version).collect::<Vec<_>>()
-        };
-        assert_eq!([0, 3, 4, 15].map(|turn| chosen(Versions::Alternating { turn })).concat(), ALL_VERSIONS);
-        assert_eq!(chosen(Versions::All), ALL_VERSIONS);
-    }
-
-    #[test]
-    fn heavy_jobs_run_one_after_the_other_on_two_cores() {
-        let binaries = binaries(&["store", "e2e"]);
-        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci, Versions::All), 2);
-        let running = [(); 3].map(|()| schedule.next(None).unwrap());
-        assert_eq!(running.each_ref().map(|job| job.name.as_str()), ["e2e-faults", "e2e", "store"]);
-        assert!(schedule.next(Some(&running[1])).is_none());
-        assert_eq!(schedule.next(Some(&running[0])).unwrap().name, "e2e-faults-on-4");
-
-        let mut schedule = Schedule::new(jobs(&binaries, Scope::Ci, Versions::All), 4);
-        assert!((0..2).all(|_| schedule.next(None).unwrap().is_heavy));
+    fn the_swarm_runs_alone() {
+        assert_eq!(runs("e2e", "swarm::every_promise_holds", Scope::Ci), [(Some(NEWEST), Load::Alone)]);
     }
 
     #[test]
     fn a_default_run_uses_one_version_of_rabbitmq() {
-        let binaries = binaries(&["brokers", "e2e", "rabbitmq"]);
-        let jobs = jobs(&binaries, Scope::Default, Versions::Alternating { turn: 7 });
-        let names: Vec<_> = jobs.iter().map(|job| job.name.as_str()).collect();
-        assert_eq!(names, ["e2e-faults", "e2e-management-packaged", "e2e", "rabbitmq", "brokers"]);
-        assert!(jobs.iter().all(|job| !job.on_rabbitmq4 && job.except.contains(&"on_rabbitmq4")));
-        assert!(jobs.iter().all(|job| job.half.is_none()));
+        assert_eq!(runs(MAIN_PATHS, "a", Scope::Default), [(None, Load::Normal)]);
     }
 
     #[test]
     fn a_quick_run_starts_no_server_and_includes_new_binaries() {
-        let binaries = binaries(&["new_binary", "e2e", "store"]);
-        assert_eq!(
-            jobs(&binaries, Scope::Quick, Versions::All).iter().map(|job| job.name.as_str()).collect::<Vec<_>>(),
-            ["store", "new_binary"]
-        );
+        assert_eq!(runs(MAIN_PATHS, "a", Scope::Quick), []);
+        assert_eq!(runs("new_binary", "a", Scope::Quick).len(), 1);
     }
 }

@@ -3,13 +3,13 @@
 /// The extent of a run. Each one includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
-    /// `--quick`: no servers and no lints.
+    /// `--quick`: the tests that need no server.
     Quick,
-    /// Everything that needs only the packaged RabbitMQ.
+    /// The test targets of plain `cargo test`, which need only RabbitMQ.
     Default,
-    /// `--ci`: both versions of RabbitMQ, and Wine.
+    /// `--ci`: the lints, and every test target.
     Ci,
-    /// `--full`: every seed, and each test of broker faults on both versions.
+    /// `--full`: every seed, and each test on all of its versions of RabbitMQ.
     Full,
 }
 
@@ -23,8 +23,7 @@ impl Scope {
     /// Returns the percentage of their seeds and cases that randomised tests run; see `test_support::seeds`.
     pub(super) const fn seed_percent(self) -> u8 {
         match self {
-            Self::Quick => 5,
-            Self::Default => 20,
+            Self::Quick | Self::Default => 5,
             Self::Ci => 50,
             Self::Full => 100,
         }

@@ -5,10 +5,9 @@ use futures_util::stream::FuturesOrdered;
 use lapin::options::{BasicPublishOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation};
+use test_support::broker::{Publisher, unique};
 use test_support::process::TIMEOUT;
 use test_support::sender::runtime;
-
-use crate::broker::{Publisher, unique};
 
 pub(super) struct SourceQueue {
     pub(super) name: String,

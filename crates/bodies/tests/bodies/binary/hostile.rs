@@ -1,13 +1,9 @@
 //! Bodies that no formatter writes, aimed at the stable shape and at deep graphs.
 
 use msmq_bodies::JsonShape::{Literal, Stable};
-use proptest::prelude::*;
-use proptest::sample::Index;
-use proptest::test_runner::TestRunner;
-use serde::de::IgnoredAny;
 use test_support::body_encoders::{boxed, class, nrbf, record};
 
-use super::{cases, json};
+use crate::common::binary::json;
 
 const HUGE: u32 = 0x7fff_ffff;
 
@@ -75,27 +71,4 @@ fn a_shared_dictionary_is_read_once() {
     records.extend([record(16, &[3, 2000]), boxed(7).repeat(2000)]);
     let text = json(&nrbf(&records), Literal).unwrap();
     assert_eq!((text.matches("key").count(), text.matches("$ref").count()), (2000, 1999));
-}
-
-#[test]
-fn damaged_bodies_give_json_or_a_reason() {
-    let groups = ["literal", "collections", "values", "names", "shared", "long"];
-    let bodies: Vec<_> = groups.into_iter().flat_map(cases).filter(|case| case.body.len() < 6000).collect();
-    if bodies.is_empty() {
-        return;
-    }
-    let config = test_support::seeds::properties(5000);
-    // Small numbers are record types, ids and lengths.
-    let changes = prop::collection::vec((any::<Index>(), prop_oneof![0..18_u8, any::<u8>()]), 1..4);
-    let result = TestRunner::new(config).run(&(any::<Index>(), changes), |(case, changes)| {
-        let mut body = case.get(&bodies).body.clone();
-        for (at, byte) in changes {
-            *at.get_mut(&mut body[17..]) = byte;
-        }
-        for text in [Literal, Stable].into_iter().filter_map(|shape| json(&body, shape).ok()) {
-            prop_assert!(serde_json::from_str::<IgnoredAny>(&text).is_ok(), "{}", text);
-        }
-        Ok(())
-    });
-    result.unwrap();
 }

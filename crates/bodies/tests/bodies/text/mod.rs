@@ -1,20 +1,11 @@
 //! Text, code pages and framing.
 
-mod mono;
 mod reading;
 mod writing;
 
-use msmq_bodies::{BodyDecodeError, CodePage, OutputFormat, ReadOptions, read_with};
+use msmq_bodies::CodePage;
 
-fn code_page(name: &str) -> CodePage {
-    name.parse().unwrap()
-}
-
-fn read_in(page: &str, body: &[u8], body_type: u32, wanted: OutputFormat) -> Result<String, BodyDecodeError> {
-    let mut options = ReadOptions::default();
-    options.code_page = Some(code_page(page));
-    read_with(body, body_type, wanted, &options).map(|read| String::from_utf8(read.decoded.body.into_owned()).unwrap())
-}
+use crate::common::text::code_page;
 
 fn utf16_big_endian(text: &str) -> Vec<u8> {
     text.encode_utf16().flat_map(u16::to_be_bytes).collect()

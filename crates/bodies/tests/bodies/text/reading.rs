@@ -4,8 +4,9 @@ use msmq_bodies::OutputFormat::{Json, Text};
 use msmq_bodies::{BodyFormat, read};
 use test_support::body_encoders::utf16;
 
-use super::{read_in, utf16_big_endian};
-use crate::{assert_unread, converted};
+use super::utf16_big_endian;
+use crate::common::text::read_in;
+use crate::common::{assert_unread, converted};
 
 const UNTYPED: [u32; 4] = [0, 768, 0x1011, 0x2011];
 /// "Чай" in windows-1251.

@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use msmq_bodies::{Charset, CharsetError, CodePage, TargetFormat, WriteFormat, WriteOptions, transcode, write_with};
 use test_support::body_encoders::utf16;
 
-use super::{code_page, utf16_big_endian};
+use super::utf16_big_endian;
+use crate::common::text::code_page;
 
 fn charset(name: &str) -> Charset {
     Charset::declared(None, Some(name)).unwrap().unwrap()

@@ -1,36 +1,13 @@
 //! The mapping between XML and JSON, in both directions.
 
 mod lists;
-pub(crate) mod serialized;
 mod stable;
 mod white_space;
 
-use msmq_bodies::{JsonShape, OutputFormat, ReadOptions, TargetFormat, read, read_with, write};
+use msmq_bodies::{OutputFormat, TargetFormat, read, write};
 use test_support::body_encoders::utf16;
 
-use crate::{assert_unread, converted};
-
-pub(crate) const SHAPES: [JsonShape; 2] = [JsonShape::Literal, JsonShape::Stable];
-
-pub(crate) fn options(shape: JsonShape, lists: &[&str]) -> ReadOptions {
-    let mut options = ReadOptions::default();
-    options.shape = shape;
-    for entry in lists {
-        options.lists.add(entry).unwrap();
-    }
-    options
-}
-
-#[track_caller]
-pub(crate) fn json_text(body: impl AsRef<[u8]>, shape: JsonShape, lists: &[&str]) -> String {
-    let read = read_with(body.as_ref(), 0, OutputFormat::Json, &options(shape, lists)).unwrap();
-    String::from_utf8(read.decoded.body.into_owned()).unwrap()
-}
-
-#[track_caller]
-pub(crate) fn json_value(body: impl AsRef<[u8]>, shape: JsonShape, lists: &[&str]) -> serde_json::Value {
-    serde_json::from_str(&json_text(body, shape, lists)).unwrap()
-}
+use crate::common::{assert_unread, converted};
 
 #[test]
 fn json_survives_a_round_trip_through_xml() {

@@ -1,0 +1,18 @@
+//! Reads text in a code page.
+
+use msmq_bodies::{BodyDecodeError, CodePage, OutputFormat, ReadOptions, read_with};
+
+pub(crate) fn code_page(name: &str) -> CodePage {
+    name.parse().unwrap()
+}
+
+pub(crate) fn read_in(
+    page: &str,
+    body: &[u8],
+    body_type: u32,
+    wanted: OutputFormat,
+) -> Result<String, BodyDecodeError> {
+    let mut options = ReadOptions::default();
+    options.code_page = Some(code_page(page));
+    read_with(body, body_type, wanted, &options).map(|read| String::from_utf8(read.decoded.body.into_owned()).unwrap())
+}

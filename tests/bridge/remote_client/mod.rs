@@ -1,0 +1,7 @@
+//! The remote read client against the test server, which shares no code with it.
+
+mod calls;
+mod faults;
+mod logins;
+mod mapper;
+mod strict_server;

@@ -1,0 +1,13 @@
+//! The bridge with a private Active Directory domain controller (Samba) on loopback, which needs root.
+#![cfg(test)]
+#![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
+
+mod foreign;
+mod helpers;
+mod lookups;
+mod machine;
+mod provision;
+mod registering;
+mod rpc;
+mod sending;
+mod templates;

@@ -1,0 +1,22 @@
+//! The main paths of the program, end to end on one real RabbitMQ. Every run has these; the target `e2e` has the rest.
+#![cfg(test)]
+#![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
+
+mod crash_recovery;
+mod round_trip;
+mod security_modes;
+mod transactions;
+
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+
+use testkit::{BrokerOptions, PrivateBroker, TestkitError};
+
+/// Returns the running broker. The tests take turns, because one of them kills it.
+fn broker() -> MutexGuard<'static, PrivateBroker> {
+    static BROKER: LazyLock<Result<Mutex<PrivateBroker>, TestkitError>> =
+        LazyLock::new(|| PrivateBroker::new(BrokerOptions::default()).map(Mutex::new));
+    let broker = BROKER.as_ref().unwrap_or_else(|error| panic!("{error}"));
+    let broker = broker.lock().unwrap_or_else(PoisonError::into_inner);
+    broker.start().unwrap();
+    broker
+}

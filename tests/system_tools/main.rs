@@ -1,0 +1,12 @@
+//! The bridge and its manual with the programs around it, such as Prometheus and journald. Some need root.
+#![cfg(test)]
+#![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
+
+mod alerting;
+mod journald;
+mod jq;
+mod manual_pages;
+mod nat;
+mod powershell;
+mod prometheus;
+mod seccomp;
