@@ -61,7 +61,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("guid_differs", "tests/directory/ldap/mismatches.rs"),
     ("queue_not_in_directory", "tests/directory/ldap/mismatches.rs"),
     ("directory_reloaded", "tests/bridge/reload/commands.rs"),
-    ("certificate_made", "tests/operator/key_rotation/reload.rs"),
+    ("certificate_made", "tests/operator/key_rotation/commands.rs"),
     ("log_lines_lost", "tests/operator/logs.rs"),
     ("headers_unparsed", "tests/e2e/frameworks.rs"),
     ("address_untranslated", "tests/e2e/frameworks/addresses.rs"),

@@ -5,6 +5,8 @@
 mod alerting;
 mod journald;
 mod jq;
+mod key_memory;
+mod key_reload;
 mod manual_pages;
 mod nat;
 mod powershell;

@@ -5,8 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 
 use mqbridge::security::Certificate;
 use serde_json::Value;
+use test_support::key_rotation::{done, key, run, setup, state};
+use test_support::process::mqbridge;
 
-use super::{done, key, mode, mqbridge, run, setup, state};
+use super::mode;
 
 #[test]
 fn a_new_key_is_private_to_its_owner_and_overwrites_nothing() {

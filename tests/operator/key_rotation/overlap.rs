@@ -4,10 +4,9 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use serde_json::Value;
+use test_support::key_rotation::{done, key, setup, state};
 use test_support::process::{BridgeProcess, status};
 use test_support::sender::{deliver, message};
-
-use super::{done, key, setup, state};
 
 fn sealing(receiver: &PrivateKey, provider: Provider, cipher: Cipher) -> BodyEncryptionKey {
     BodyEncryptionKey::generate(provider, cipher, receiver.public(), &mut rand::rng()).unwrap()

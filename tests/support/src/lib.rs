@@ -40,6 +40,8 @@ pub mod inlet_load;
 #[cfg(feature = "bridge")]
 pub mod journal;
 pub mod json_docs;
+#[cfg(feature = "bridge")]
+pub mod key_rotation;
 pub mod length_fields;
 #[cfg(feature = "bridge")]
 pub mod log_examples;

@@ -1,7 +1,6 @@
 //! Messages of all sizes and with all properties, and their comparison after a round trip.
 
 use bytes::Bytes;
-use futures_util::StreamExt;
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, MessageId, UserMessage, WideText};
 
 use crate::sender::message;

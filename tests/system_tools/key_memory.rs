@@ -5,9 +5,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use base64ct::{Base64, Encoding};
+use test_support::key_rotation::{done, setup, state};
 use test_support::process::BridgeProcess;
-
-use super::{done, setup, state};
 
 /// Byte patterns that reveal a key in memory: part of the private exponent (little-endian) and some lines of the PEM
 /// file.
@@ -69,20 +68,18 @@ fn a_retired_key_is_nowhere_in_memory() {
     }
     let owner = fs::metadata(format!("/proc/{}/mem", bridge.pid())).unwrap();
     assert_eq!(std::os::unix::fs::MetadataExt::uid(&owner), 0, "files of a process that can't be dumped are root's");
-    // Only root can read the memory; being denied is also a correct result.
-    if let Some((exponents, lines)) = former.count_in(&bridge) {
-        assert!(exponents > 0 && lines == 0, "the search finds what is there: {exponents}, {lines}");
-    }
+    let Some((exponents, lines)) = former.count_in(&bridge) else {
+        return testkit::skip("root", &"the bridge's memory cannot be read");
+    };
+    assert!(exponents > 0 && lines == 0, "the search finds what is there: {exponents}, {lines}");
     done(&setup, &["key", "rotate"]);
     bridge.signal("HUP");
     bridge.wait_for_count(1, |line| line["event"] == "keys_reloaded");
     done(&setup, &["key", "retire", "--former", "1"]);
     bridge.signal("HUP");
     bridge.wait_for_count(2, |line| line["event"] == "keys_reloaded");
-    if let Some(found) = former.count_in(&bridge) {
-        assert_eq!(found, (0, 0));
-        // The PEM text is wiped from every buffer after it is parsed.
-        let (exponents, lines) = KeyPatterns::of(&state(&setup, "qm.pem")).count_in(&bridge).unwrap();
-        assert!(exponents > 0 && lines == 0, "{exponents}, {lines}");
-    }
+    assert_eq!(former.count_in(&bridge), Some((0, 0)));
+    // The PEM text is wiped from every buffer after it is parsed.
+    let (exponents, lines) = KeyPatterns::of(&state(&setup, "qm.pem")).count_in(&bridge).unwrap();
+    assert!(exponents > 0 && lines == 0, "{exponents}, {lines}");
 }
