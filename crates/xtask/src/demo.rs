@@ -330,7 +330,8 @@ impl Running {
     }
 
     fn stop(&mut self) -> Result<(), TaskError> {
-        quietly(Command::new("kill").args(["-TERM", &self.child.id().to_string()]))?;
+        // A minimal system has only the `kill` of the shell.
+        quietly(Command::new("sh").args(["-c", "kill \"$@\"", "sh"]).args(["-TERM", &self.child.id().to_string()]))?;
         self.wait()
     }
 

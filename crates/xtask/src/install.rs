@@ -53,6 +53,8 @@ pub(crate) fn all() -> Result<(), TaskError> {
     rabbitmq()?;
     headline("installing missing tools");
     let progress = Progress::start("installing");
+    // These tests need it even if the environment has selected another release.
+    Release::Packaged.install_if_missing()?;
     let install = |tools: &[Tool]| -> Result<(), TestkitError> {
         for (name, install) in tools {
             let started = clock();

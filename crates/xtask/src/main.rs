@@ -35,7 +35,8 @@ usage: cargo xtask COMMAND
   demo     starts a private RabbitMQ and the bridge, and sends messages in both directions
   test     runs the tests that need no server, and the main paths on a private RabbitMQ; needs no root
              --quick                               only the tests that need no server
-             --ci                                  installs the tools, then runs the lints and every test; needs root
+             --ci                                  installs the tools, then runs the lints and every test; needs
+                                                   root and micromamba
              --full                                like --ci, with every seed and every version of RabbitMQ
   tools    installs the tools of `test --ci` from Debian, conda-forge, PyPI and npm
              --rabbitmq                            only the RabbitMQ of `demo` and `test`

@@ -14,7 +14,8 @@ use crate::scratch::user_root;
 use crate::{PortBlock, TestkitError};
 
 const NAME: &str = "Scapy's RPC server";
-const PYTHON: Programs = Programs { programs: &["python3"], packages: &["python3", "python3-venv"] };
+/// The package has no program of its own.
+const PYTHON: Programs = Programs { programs: &["/var/lib/dpkg/info/python3-venv.list"], packages: &["python3-venv"] };
 /// Scapy needs `cryptography` for NTLM.
 const PACKAGES: [&str; 3] = ["scapy==2.8.0", "scapy-rpc==0.0.8", "cryptography==51.0.1"];
 const SCRIPT: &str = include_str!("scapy_server/remote_read.py");
@@ -118,7 +119,10 @@ impl Drop for ScapyServer {
 
 /// Returns a Python that has [`PACKAGES`].
 fn python() -> Result<PathBuf, TestkitError> {
-    PYTHON.install_if_missing()?;
+    // Debian's Python cannot create a virtual environment without a further package.
+    if crate::process::run(Command::new("python3").args(["-c", "import ensurepip"])).is_err() {
+        PYTHON.install_if_missing()?;
+    }
     let environment = user_root()?.join(PACKAGES.join("+").replace("==", "-"));
     let python = environment.join("bin/python");
     install_once(&environment, |environment| {

@@ -22,6 +22,8 @@ use crate::usage;
 const JOB_TIMEOUT_SECONDS: &str = "2700";
 /// `RUST_TEST_THREADS` in `.cargo/config.toml`. Any other value is the caller's choice, and applies to each job.
 const THREADS_OF_PLAIN_CARGO: &str = "6";
+/// The tests of a job share one limit of open files, which is often 1,024.
+const MAX_THREADS: usize = 16;
 const POLL: Duration = Duration::from_millis(100);
 
 pub(super) struct Runner {
@@ -148,7 +150,8 @@ impl Runner {
             timeout
         };
         if !std::env::var("RUST_TEST_THREADS").is_ok_and(|threads| threads != THREADS_OF_PLAIN_CARGO) {
-            command.env("RUST_TEST_THREADS", (self.cores * schedule::tests_per_core(job.load)).to_string());
+            let threads = MAX_THREADS.min(self.cores * schedule::tests_per_core(job.load));
+            command.env("RUST_TEST_THREADS", threads.to_string());
         }
         command.envs(self.environment.iter().cloned()).envs(job.version.map(|version| (Release::VARIABLE, version)));
         if let Some(Ok(uri)) = &self.rabbitmq4
