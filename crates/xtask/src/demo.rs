@@ -331,7 +331,7 @@ impl Running {
 
     fn stop(&mut self) -> Result<(), TaskError> {
         // A minimal system has only the `kill` of the shell.
-        quietly(Command::new("sh").args(["-c", "kill \"$@\"", "sh"]).args(["-TERM", &self.child.id().to_string()]))?;
+        quietly(Command::new("sh").args(["-c", "kill -TERM $0", &self.child.id().to_string()]))?;
         self.wait()
     }
 

@@ -10,6 +10,7 @@ use base64ct::{Base64, Encoding};
 use serde_json::{Value, json};
 
 use crate::install::{Programs, install_once, run_installer};
+use crate::process::run;
 use crate::scratch::user_root;
 use crate::{PortBlock, TestkitError};
 
@@ -120,7 +121,7 @@ impl Drop for ScapyServer {
 /// Returns a Python that has [`PACKAGES`].
 fn python() -> Result<PathBuf, TestkitError> {
     // Debian's Python cannot create a virtual environment without a further package.
-    if crate::process::run(Command::new("python3").args(["-c", "import ensurepip"])).is_err() {
+    if run(Command::new("python3").args(["-c", "import ensurepip"])).is_err() {
         PYTHON.install_if_missing()?;
     }
     let environment = user_root()?.join(PACKAGES.join("+").replace("==", "-"));
