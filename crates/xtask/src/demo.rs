@@ -22,7 +22,7 @@ const QUESTION: &str = "how many orders are there?";
 /// Runs the demo: messages to RabbitMQ, a reply back to MSMQ, and both security modes.
 pub(crate) fn run_all() -> Result<(), TaskError> {
     install::rabbitmq()?;
-    headline("building the bridge (the first time, up to 8 minutes on two slow cores)");
+    headline("building the bridge (the first time, 7 to 9 minutes on two slow cores)");
     step::run("build", &mut cargo_command(&["build", "--package", "mqbridge", "--bins", "--examples"]))?;
 
     headline("starting a private RabbitMQ on this machine");
