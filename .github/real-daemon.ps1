@@ -56,7 +56,7 @@ try {
         Start-Sleep -Seconds 2
     }
     # A machine in a workgroup has no certificates to sign with.
-    & (Join-Path $PSScriptRoot '..\windows\pilot.ps1') -Bridge bridge01 -ReplyTo $windows -PullAccount $Account -SkipRestart -Skip 'signed*' `
+    & (Join-Path $PSScriptRoot '..\windows\pilot.ps1') -Bridge bridge01 -ReplyTo $windows -PullAccount $Account -SkipRestart -Skip 'signed with*, signed via*' `
         -Report (Join-Path $results 'daemon-report.json')
     $pilot = $LASTEXITCODE
     # This only reports: the pilot has deleted its queues, but the system queue shows how Windows takes a suffix.

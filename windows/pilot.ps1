@@ -50,6 +50,7 @@ $Causes = @{
     BadSignature = "The bridge's directory does not have this user's certificate, or the bridge and Windows compute different hashes. Its log gives the reason.", 'pilot.md#signed-and-encrypted-messages'
     BadEncryption = 'Active Directory has an old key of the bridge, or the route does not allow the cipher.', 'pilot.md#signed-and-encrypted-messages'
     CouldNotEncrypt = 'Windows found no key of the bridge, or does not allow the cipher.', 'pilot.md#signed-and-encrypted-messages'
+    SecuredAnswer = 'Windows refused the signature or the encryption of the answer, or the bridge lacks its account or the key of this machine (see mqbridge status).', 'pilot.md#signed-and-encrypted-answers'
     ReachQueueTimeout = 'The clocks of the two machines differ.', 'troubleshooting.md#messages-expire'
     ReceiveTimeout = 'The clocks of the two machines differ.', 'troubleshooting.md#messages-expire'
     NotQueued = 'Windows did not put the message into its own queue, or -ReplyTo does not name this machine.', 'pilot.md#pulling'
@@ -65,6 +66,12 @@ $Causes = @{
 # Text in many writing systems. Escaped, because Windows PowerShell reads a file without a byte-order mark as ANSI.
 $AllScripts = [regex]::Unescape('\u00e4\u00df \u03a9\u03bb \u0416\u044f \u05e9\u05dc \u0645\u0631 \u0939\u093f \u0e44\u0e17 \u6f22\u5b57 \u304b\u30ca \ud55c\uae00 \ud83d\ude00')
 
+# MS-MQMQ 2.2.19.3. System.Messaging has no names for AES.
+$Algorithms = @{
+    0x8003 = 'MD5'; 0x8004 = 'SHA-1'; 0x800C = 'SHA-256'; 0x800E = 'SHA-512'
+    0x6602 = 'RC2'; 0x6801 = 'RC4'; 0x660E = 'AES-128'; 0x660F = 'AES-192'; 0x6610 = 'AES-256'
+}
+
 $RunId = [guid]::NewGuid().ToString()
 $AnswerPath = "private$\mqbridge-pilot-$($RunId.Substring(0, 8))"
 $TransactionalPath = "$AnswerPath-transactional"
@@ -75,6 +82,8 @@ $Queues = @{}
 $State = @{
     Row = ''; Serial = 0; Address = $null; Echoes = 0; Timeouts = 0; GivenUp = ''; Capturing = $false; CaptureFailure = $null
     NewIdWorks = $false; CertificateKnown = $CertificateAdded -or $PublicQueue -ne [guid]::Empty; Advice = @()
+    # The hash and the cipher that the current row has really used.
+    Used = $null
     # The default destination, whether the bridge pulls from it, the queues it has pulled from, and the facts for the report.
     To = ''; Pulling = $false; Pulled = @(); PullFacts = $null; TimeLimits = @()
 }
@@ -92,6 +101,7 @@ function Invoke-Row([string] $What, [scriptblock] $Check) {
     if ($State.Pulling) { $What = "pull $What" }
     $row = [ordered]@{ what = $What; result = 'ok'; milliseconds = 0; detail = $null; step = $null; code = $null; cause = $null; page = $null }
     $State.Row = $What
+    $State.Used = [ordered]@{}
     $watch = [Diagnostics.Stopwatch]::StartNew()
     try {
         if ($State.GivenUp) { Exit-Row Skipped $State.GivenUp }
@@ -113,9 +123,18 @@ function Invoke-Row([string] $What, [scriptblock] $Check) {
         }
     }
     $row.milliseconds = $watch.ElapsedMilliseconds
+    foreach ($kind in 'hash', 'cipher') { $row[$kind] = $State.Used[$kind] }
     $null = $Rows.Add($row)
-    ('{0} {1,-8} {2,6} ms  {3}' -f $What.PadRight($NameWidth), $row.result, $row.milliseconds, $row.detail).TrimEnd()
+    $remarks = @($State.Used.Values) + $row.detail | Where-Object { $_ }
+    ('{0} {1,-8} {2,6} ms  {3}' -f $What.PadRight($NameWidth), $row.result, $row.milliseconds, ($remarks -join ', ')).TrimEnd()
     if ($row.cause) { "    Probable cause: $($row.cause)", "    See $($row.page)" }
+}
+
+# Notes the algorithms that a received message names. They mean nothing unless they were applied.
+function Save-Algorithm($Message, [bool] $Signed, [bool] $Encrypted) {
+    $name = { param([int] $Id) if ($Algorithms.ContainsKey($Id)) { $Algorithms[$Id] } else { '0x{0:X4}' -f $Id } }
+    if ($Signed) { $State.Used['hash'] = & $name $Message.HashAlgorithm }
+    if ($Encrypted) { $State.Used['cipher'] = & $name $Message.EncryptionAlgorithm }
 }
 
 # Returns the MSMQ error code, which, unlike the message, is not localized.
@@ -174,7 +193,7 @@ function Get-Fingerprint($Message) {
 }
 
 # Sends one test message, and returns the record that Wait-Answer matches answers against.
-function Send-Probe([hashtable] $With = @{}, [string] $To = $State.To, [int] $Size = 100, $Formatter, $Transaction) {
+function Send-Probe([hashtable] $With = @{}, [string] $To = $State.To, [int] $Size = 100, $Formatter, $Transaction, [switch] $NoLabel) {
     $State.Serial += 1
     $message = [System.Messaging.Message]::new()
     if ($null -ne $Formatter) {
@@ -186,8 +205,8 @@ function Send-Probe([hashtable] $With = @{}, [string] $To = $State.To, [int] $Si
         $message.BodyStream = [IO.MemoryStream]::new($bytes)
         $message.BodyType = 0x1011
     }
-    $message.Label = $State.Row
-    $message.Extension = [Text.Encoding]::UTF8.GetBytes('mqbridge pilot')
+    if (-not $NoLabel) { $message.Label = $State.Row }
+    $message.Extension = [Text.Encoding]::UTF8.GetBytes($State.Row)
     $message.CorrelationId = "$RunId\$($State.Serial)"
     $message.AppSpecific = $State.Serial
     $message.Recoverable = $true
@@ -207,7 +226,7 @@ function Send-Probe([hashtable] $With = @{}, [string] $To = $State.To, [int] $Si
     $sent = Get-Fingerprint $message
     # MSMQ gives every transactional message this priority.
     if ($null -ne $Transaction) { $sent['priority'] = 'Lowest' }
-    @{ Id = $message.Id; Sent = $sent; Awaited = @('ReachQueue', 'Receive', 'echo'); Echo = $null }
+    @{ Id = $message.Id; Sent = $sent; With = $With; Awaited = @('ReachQueue', 'Receive', 'echo'); Echo = $null }
 }
 
 # Waits for the echo and the acknowledgments of each probe. Drops duplicates and late answers.
@@ -246,6 +265,10 @@ function Confirm-Acknowledgment([hashtable[]] $Probes, $Answer) {
     $class = [string] $Answer.Acknowledgment
     foreach ($probe in $Probes) {
         if ($probe.Id -ne $Answer.CorrelationId) { continue }
+        # The first acknowledgment is the bridge's, which repeats the algorithms that it has found in the message.
+        if (-not $State.Pulling -and $State.Used.Count -eq 0) {
+            Save-Algorithm $Answer ($probe.With.ContainsKey('UseAuthentication')) ($probe.With.ContainsKey('UseEncryption'))
+        }
         if ($probe.Awaited -notcontains $class -and $class -notin 'ReachQueue', 'Receive') {
             $kind = if ($Causes.ContainsKey($class)) { $class } else { 'Refused' }
             Exit-Row $kind "refused: $class" ('0x{0:X4}' -f [int] $Answer.Acknowledgment)
@@ -345,6 +368,7 @@ function Test-Content {
     # Only its bytes are compared: any user can send to the queue, and deserializing can run code.
     Invoke-Row 'binary formatter' { Wait-Answer (Send-Probe -Formatter ([System.Messaging.BinaryMessageFormatter]::new())) }
     Invoke-Row 'label in all scripts' { Wait-Answer (Send-Probe @{ Label = "$($State.Row): $AllScripts".PadRight(249, '.') }) }
+    Invoke-Row 'no label' { Wait-Answer (Send-Probe -NoLabel) }
     Invoke-Row 'extension in all scripts' { Wait-Answer (Send-Probe @{ Extension = [Text.Encoding]::Unicode.GetBytes($AllScripts * 10) }) }
     Invoke-Row 'body of 0 bytes' { Wait-Answer (Send-Probe -Size 0) }
     Invoke-Row 'body of 1 KiB' { Wait-Answer (Send-Probe -Size 1KB) }
@@ -413,12 +437,26 @@ function Export-SigningCertificate {
     'Then run this script again with -CertificateAdded.'
 }
 
+# Like Wait-Answer, for an echo that Windows must have verified or decrypted.
+function Wait-SecuredAnswer([hashtable] $Probe, [switch] $Signed, [switch] $Encrypted) {
+    try {
+        Wait-Answer $Probe
+    } catch {
+        $failure = $_.Exception.GetBaseException()
+        if ($failure.Data['Kind'] -eq 'Answer') { Exit-Row SecuredAnswer $failure.Message }
+        throw
+    }
+    if ($Signed -and -not $Probe.Echo.Authenticated) { Exit-Row Changed 'the answer is not authenticated' }
+    if ($Encrypted -and -not $Probe.Echo.UseEncryption) { Exit-Row Changed 'the answer was not encrypted' }
+    Save-Algorithm $Probe.Echo $Signed.IsPresent $Encrypted.IsPresent
+}
+
 # $Optional: skip the row instead of failing it if Windows refuses to sign with these settings.
-function Test-Signature([hashtable] $With, [string] $To, [bool] $Optional) {
+function Test-Signature([hashtable] $With, [string] $To, [bool] $Optional, [switch] $NoLabel, [switch] $Transparent) {
     $unknown = "the bridge's directory needs your certificate: see below"
     if ($State.Advice) { Exit-Row Skipped $unknown }
     try {
-        $probe = Send-Probe ($With + @{ UseAuthentication = $true }) -To $To
+        $probe = Send-Probe ($With + @{ UseAuthentication = $true }) -To $To -NoLabel:$NoLabel
     } catch {
         $code = Get-ErrorCode $_
         if ($code -in 'NoInternalUserCertificate', 'UnsupportedOperation') { Exit-Row Skipped 'this user has no MSMQ certificate' }
@@ -427,7 +465,7 @@ function Test-Signature([hashtable] $With, [string] $To, [bool] $Optional) {
         throw
     }
     try {
-        Wait-Answer $probe
+        if ($Transparent) { Wait-SecuredAnswer $probe -Signed } else { Wait-Answer $probe }
     } catch {
         # An unknown certificate and a wrong signature get the same acknowledgment.
         if ($State.CertificateKnown -or $_.Exception.GetBaseException().Data['Kind'] -ne 'BadSignature') { throw }
@@ -435,6 +473,11 @@ function Test-Signature([hashtable] $With, [string] $To, [bool] $Optional) {
         Exit-Row Skipped $unknown
     }
     $State.CertificateKnown = $true
+}
+
+# Skips a row that needs the bridge to be in Active Directory.
+function Assert-Registered {
+    if ($PublicQueue -eq [guid]::Empty) { Exit-Row Skipped 'needs -PublicQueue' }
 }
 
 function Test-Security {
@@ -445,17 +488,35 @@ function Test-Security {
             Test-Signature @{ HashAlgorithm = $hashes[$hash] } (Get-DirectName $Bridge 'private$\pilot-signed') ($hash -ne 'SHA-512')
         }
     }
-    # System.Messaging has no other ciphers.
+    Invoke-Row 'signed without a label' { Test-Signature @{} (Get-DirectName $Bridge 'private$\pilot-signed') $false -NoLabel }
+    # System.Messaging can ask for no other ciphers, but Windows should choose AES regardless (MS-MQQB 3.1.7.1.5).
     foreach ($cipher in 'RC2', 'RC4') {
         Invoke-Row "encrypted with $cipher" {
-            if ($PublicQueue -eq [guid]::Empty) { Exit-Row Skipped 'needs -PublicQueue' }
+            Assert-Registered
             Wait-Answer (Send-Probe @{ UseEncryption = $true; EncryptionAlgorithm = $cipher } -To "PUBLIC=$PublicQueue")
         }
     }
     # Uses the default hash and cipher.
     Invoke-Row 'signed and encrypted' {
-        if ($PublicQueue -eq [guid]::Empty) { Exit-Row Skipped 'needs -PublicQueue' }
+        Assert-Registered
         Test-Signature @{ UseEncryption = $true } "PUBLIC=$PublicQueue" $false
+    }
+}
+
+function Test-SecuredAnswer {
+    $prefix = Get-DirectName $Bridge 'private$\pilot'
+    Invoke-Row 'transparent route' { Wait-Answer (Send-Probe -To "$prefix-transparent") }
+    Invoke-Row 'signed via transparent route' { Test-Signature @{} "$prefix-transparent" $false -Transparent }
+    foreach ($version in 1, 2) {
+        Invoke-Row "signed $version.0 to Windows" { Wait-SecuredAnswer (Send-Probe -To "$prefix-signature-$version") -Signed }
+    }
+    Invoke-Row 'encrypted to Windows' {
+        Assert-Registered
+        Wait-SecuredAnswer (Send-Probe -To "$prefix-aes") -Encrypted
+    }
+    Invoke-Row 'signed by the account' {
+        Assert-Registered
+        Wait-SecuredAnswer (Send-Probe -To "$prefix-account") -Signed -Encrypted
     }
 }
 
@@ -514,7 +575,9 @@ function Open-AnswerQueue([string] $Path, [bool] $Transactional) {
     }
     $Queues[$Path] = $queue
     # These properties are not in the default filter, and PowerShell would read them as $null.
-    foreach ($property in 'AppSpecific', 'CorrelationId', 'Extension', 'Priority', 'SenderCertificate', 'SenderId', 'TimeToBeReceived') {
+    $properties = 'AppSpecific', 'Authenticated', 'CorrelationId', 'EncryptionAlgorithm', 'Extension', 'HashAlgorithm', 'Priority',
+        'SenderCertificate', 'SenderId', 'TimeToBeReceived', 'UseEncryption'
+    foreach ($property in $properties) {
         $queue.MessageReadPropertyFilter.$property = $true
     }
     # Everyone and Anonymous Logon, whose names depend on the language of Windows.
@@ -568,6 +631,7 @@ try {
         Test-Content
         Test-Option
         Test-Security
+        Test-SecuredAnswer
         if ($PullAccount) {
             Test-Pulling
             $State.PullFacts = Get-PullFact

@@ -9,6 +9,7 @@ use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, 
 use lapin::types::FieldTable;
 use lapin::{BasicProperties, Confirmation};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
+use test_support::vectors::key;
 
 use super::daemon::Bridge;
 use super::figures::{Cells, Figures, Table, measure, own_cpu};
@@ -107,12 +108,26 @@ pub(super) fn route(Queue { name, .. }: &Queue<'_>, from: &str, to: &str) -> Str
 
 /// `process` is added to the main file.
 pub(super) fn configure(directory: &Path, uri: &str, receiver: &ReferenceReceiver, route: String, process: &str) {
-    std::fs::write(directory.join("directory.toml"), receiver.directory()).unwrap();
+    std::fs::write(directory.join("win01.pem"), key("qm-other-1024").public().to_pem().unwrap()).unwrap();
+    std::fs::write(directory.join("directory.toml"), receiver.directory() + "key_files = ['win01.pem']\n").unwrap();
     Bridge::configure(directory, uri, &[("bench", route)], &format!("{process}[directory]\nkind = 'file'\n"));
 }
 
-/// Measures until the receiver has every message and has sent every final acknowledgment.
 async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'_>, relay: Figures) -> Cells {
+    let (figures, memory) = run(program, queue, messages, case).await;
+    [figures.beside(relay), vec![("peak MiB", memory)]].concat()
+}
+
+/// Measures a recoverable route with these keys in `[security]`.
+pub(super) async fn secured(program: &Program, queue: &Queue<'_>, messages: usize, security: &str) -> Figures {
+    let to = format!("[security]\n{security}");
+    run(program, queue, messages, Case { from: "", to: &to, order_acks: OrderAckMode::AtOnce, has_final_acks: false })
+        .await
+        .0
+}
+
+/// Measures until the receiver has every message and has sent every final acknowledgment. Also returns the peak memory.
+async fn run(program: &Program, queue: &Queue<'_>, messages: usize, case: Case<'_>) -> (Figures, f64) {
     fill(queue, messages).await;
     let receiver = ReferenceReceiver::start(case.order_acks);
     let directory = tempfile::tempdir().unwrap();
@@ -130,12 +145,12 @@ async fn bridge(program: &Program, queue: &Queue<'_>, messages: usize, case: Cas
         }
     })
     .await;
-    let memory = vec![("peak MiB", bridge.peak_resident())];
+    let memory = bridge.peak_resident();
     // A killed bridge would leave its open deliveries to the next row.
     bridge.stop();
     assert_eq!(queue.depth().await, 0);
     assert_eq!(receiver.state().accepted.len(), messages);
-    [figures.beside(relay), memory].concat()
+    (figures, memory)
 }
 
 /// A minimal lossless relay: consumes, publishes in bursts, and acknowledges each delivery once it is confirmed.

@@ -34,6 +34,7 @@ mod queues;
 mod refusals;
 mod scale;
 mod senders;
+mod signed;
 mod slow;
 mod there;
 mod transactional;
@@ -65,7 +66,7 @@ const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The sections, each with its default queue types.
-const SECTIONS: [(&str, &str); 27] = [
+const SECTIONS: [(&str, &str); 29] = [
     ("there", "quorum,classic"),
     ("instructions", "quorum"),
     ("costs", "quorum"),
@@ -79,6 +80,8 @@ const SECTIONS: [(&str, &str); 27] = [
     ("back", "quorum,classic"),
     ("back-transactional", "quorum,classic"),
     ("back-settings", "quorum"),
+    ("signed", "quorum"),
+    ("back-signed", "quorum"),
     ("pull", "quorum"),
     ("pull-idle", "quorum"),
     ("pull-backlog", "quorum"),
@@ -151,6 +154,8 @@ async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Ta
         "latency" => latency::compare(queue, table).await,
         "back" => back::recoverable(queue, messages, table).await,
         "back-transactional" => back::transactional(queue, messages, table).await,
+        "signed" => signed::to_rabbitmq(queue, messages, table).await,
+        "back-signed" => signed::to_msmq(queue, messages / 4, table).await,
         "pull" => pull::rate(queue, table).await,
         "pull-idle" => pull::idle(queue, table).await,
         "pull-backlog" => pull::backlog(queue, messages, table).await,

@@ -10,7 +10,7 @@ use super::flow::Flow;
 use super::program::Program;
 use super::queues::Queue;
 use super::senders::{Sender, send_as};
-use super::{BODY, SOURCES};
+use super::{BODY, SOURCES, signed};
 
 #[derive(Clone, Copy)]
 pub(super) struct Trial {
@@ -22,11 +22,20 @@ pub(super) struct Trial {
     pub(super) messages: usize,
     pub(super) body: usize,
     pub(super) is_sealed: bool,
+    pub(super) is_signed: bool,
 }
 
 impl Trial {
     pub(super) fn of(messages: usize) -> Self {
-        Self { acknowledge: "safe", senders: SOURCES, flow: Flow::MSMQ, messages, body: BODY.len(), is_sealed: false }
+        Self {
+            acknowledge: "safe",
+            senders: SOURCES,
+            flow: Flow::MSMQ,
+            messages,
+            body: BODY.len(),
+            is_sealed: false,
+            is_signed: false,
+        }
     }
 
     /// Runs the trial on a new bridge.
@@ -38,7 +47,8 @@ impl Trial {
     pub(super) async fn run_with(self, program: &Program, queue: &Queue<'_>) -> Option<(Figures, f64)> {
         let route = program.adapt(route("bench", &queue.name, self.acknowledge))?;
         let directory = tempfile::tempdir().unwrap();
-        Bridge::configure(directory.path(), &queue.uri(), &[("bench", route)], "");
+        let process = if self.is_signed { signed::register_user(directory.path()) } else { "" };
+        Bridge::configure(directory.path(), &queue.uri(), &[("bench", route)], process);
         let bridge = Bridge::start(program, directory.path());
         Some((self.on(&bridge, queue).await, bridge.peak_resident()))
     }
@@ -49,12 +59,19 @@ impl Trial {
         let receiver = bridge.public_key();
         let sender = |number| if self.is_sealed { Sender::sealed(number, &receiver) } else { Sender::clear(number) };
         let body = Bytes::from(vec![b'x'; self.body]);
-        let shape = |message: &mut UserMessage| message.properties.set_body(body.clone(), 0);
+        let mut signature = None;
+        let mut shape = |message: &mut UserMessage| {
+            message.properties.set_body(body.clone(), 0);
+            if self.is_signed {
+                // The messages differ only in fields that are not signed. The bridge still verifies each.
+                message.security = Some(signature.get_or_insert_with(|| signed::header(message.clone())).clone());
+            }
+        };
         let (each, mut shares) = (self.messages / self.senders, Vec::new());
         for mut sender in (0..self.senders).map(sender) {
             // The first message of a machine costs a commit, and RSA if it is encrypted.
             send_as(bridge.address, sender.packets(1), Flow::window(1)).await;
-            shares.push(sender.packets_with(each, shape));
+            shares.push(sender.packets_with(each, &mut shape));
         }
         queue.wait_for(self.senders).await;
         let (messages, mut sending) = (each * self.senders, JoinSet::new());

@@ -1,10 +1,8 @@
 //! Warns of security settings that refuse every message, or a kind of message that the route seems to accept.
 
-use std::collections::BTreeMap;
-
 use super::Settings;
 use super::route::{Authenticate, MsmqSource, Privacy, Route, SecurityMode};
-use super::strength::{CipherChoice, Hash, ciphers_line};
+use super::strength::Hash;
 use crate::mqqb::wire::SenderId;
 use crate::security::Groups;
 
@@ -26,38 +24,14 @@ pub(super) fn warnings(route: &Route, has_directory: bool) -> impl Iterator<Item
     found.into_iter().filter_map(|(key, text)| Some((key, text?)))
 }
 
-/// Returns notes on what the secure defaults refuse from senders with default settings, and how to allow it.
-pub(crate) fn notes(config: &Settings) -> Vec<String> {
-    const OF_DOTNET: [CipherChoice; 2] = [CipherChoice::Rc2, CipherChoice::Rc4];
-    let mut by_line: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    // Windows has decrypted a pulled message, and a signature that the bridge can't verify does not refuse it.
-    let listening: Vec<_> = config.routes.iter().filter(|route| config.options.pull(&route.name).is_none()).collect();
-    for Route { name, from, mode, .. } in &listening {
-        let decrypts = *mode == SecurityMode::NonTransparent && from.privacy != Privacy::None;
-        if decrypts && !OF_DOTNET.iter().any(|cipher| from.ciphers.contains(cipher)) {
-            by_line.entry(ciphers_line(from.ciphers.iter().copied().chain(OF_DOTNET))).or_default().push(name);
-        }
-    }
-    let of_ciphers = by_line.into_iter().map(|(line, routes)| {
-        format!(
-            "rc2 and rc4, the only ciphers of System.Messaging, are refused by {}; to allow them, write {line}",
-            some_routes(&routes)
-        )
-    });
-    let of_directory = (config.directory.is_none() && !listening.is_empty()).then(|| {
+/// Returns a note if signed messages from senders with default settings are refused.
+pub(super) fn note(config: &Settings) -> Option<&'static str> {
+    // A signature that the bridge can't verify does not refuse a pulled message.
+    let listens = config.routes.iter().any(|route| config.options.pull(&route.name).is_none());
+    (listens && config.directory.is_none()).then_some(
         "without a [directory], signed messages with a sender SID (the default on Windows) are refused; to accept them, add \
-         one and register the senders' certificates"
-            .to_owned()
-    });
-    of_ciphers.chain(of_directory).collect()
-}
-
-fn some_routes(names: &[&str]) -> String {
-    const SHOWN: usize = 5;
-    match names.split_at_checked(SHOWN) {
-        Some((first, rest)) if !rest.is_empty() => format!("routes {} and {} more", first.join(", "), rest.len()),
-        _ => format!("route{} {}", if names.len() == 1 { "" } else { "s" }, names.join(", ")),
-    }
+         one and register the senders' certificates",
+    )
 }
 
 /// Describes the effect of requiring signatures on a transparent route.

@@ -206,6 +206,8 @@ pub(super) fn read(
         }
     }
     let protection = read_protection(security, mode, surroundings);
+    let signs = matches!(protection, Protection::Own { sign: Some(_), .. });
+    let signing = super::SigningOptions::read(security, signs, surroundings.has_directory);
     // A load balancer must not drop all bridges while one Windows machine is off.
     let required = required.unwrap_or(!shared.is_set());
     let route = ReturnRoute { name, from: source?, to: target?, protection, required };
@@ -226,6 +228,7 @@ pub(super) fn read(
             body,
             ledger,
             is_shared: shared.is_set(),
+            signing,
             label,
             priority,
             ..ReturnOptions::default()

@@ -11,7 +11,7 @@ use super::machines::PullSource;
 use super::replies::ReplyOptions;
 use super::{
     Acknowledge, BodyReading, BodyWriting, Config, FixedProperties, ForeignComputers, ManagementConfig, PriorityRule,
-    Problem, Problems, Route, Severity,
+    Problem, Problems, Route, Severity, SigningOptions,
 };
 use crate::security::KnownKeyForms;
 
@@ -83,6 +83,7 @@ pub(crate) struct ReturnOptions {
     pub(crate) ledger: Option<String>,
     /// `shared = true`. Read it through [`Self::expects_other_bridges`].
     pub(super) is_shared: bool,
+    pub(crate) signing: SigningOptions,
     /// `to.label`.
     pub(crate) label: Option<String>,
     pub(crate) priority: Option<PriorityRule>,
@@ -287,6 +288,7 @@ impl Default for ReturnOptions {
             body: BodyWriting::default(),
             ledger: None,
             is_shared: false,
+            signing: SigningOptions::default(),
             label: None,
             priority: None,
         }
@@ -313,6 +315,7 @@ impl ReturnOptions {
             ref body,
             ref ledger,
             is_shared,
+            signing,
             ref label,
             ref priority,
         } = *self;
@@ -326,7 +329,7 @@ impl ReturnOptions {
             ("to.message_id", is_safe && !keep_message_id),
             ("to.translate_addresses", translate_addresses),
         ];
-        selected(&[&own[..], &replies.changed_keys(), &body.changed_keys()].concat())
+        selected(&[&own[..], &replies.changed_keys(), &body.changed_keys(), &signing.changed_keys()].concat())
     }
 }
 

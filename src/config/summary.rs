@@ -35,7 +35,7 @@ impl Settings {
     pub fn summary(&self) -> impl fmt::Display {
         fmt::from_fn(|f| {
             Summary(&self.config).write(f, &self.options)?;
-            super::admissibility::notes(self).iter().try_for_each(|note| writeln!(f, "note: {note}"))
+            super::admissibility::note(self).map_or(Ok(()), |note| writeln!(f, "note: {note}"))
         })
     }
 }
@@ -334,6 +334,9 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
                 None => writeln!(f, "  {sign}, not encrypted")?,
             }
         }
+    }
+    if route.signs() {
+        writeln!(f, "  {}", options.signing.summary())?;
     }
     let settled = match route.settle_after(options) {
         Some(time) => format!("after {} at the latest", Time(time)),

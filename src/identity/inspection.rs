@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::modes::{configured_keys, keys_open_to_group};
 use super::private_keys::{former_file, numbers_in, read};
 use super::{Identity, IdentityError, KEY_FILE, PrivateKeys, is_absent};
-use crate::config::{CipherChoice, Config, Problem, ReturnRoute, Route, SecurityMode, Severity};
+use crate::config::{Config, Problem, ReturnRoute, Severity};
 use crate::mqqb::wire::Guid;
 use crate::security::{Provider, PublicKey};
 
@@ -22,8 +22,7 @@ pub fn inspect_state(config: &Config) -> Vec<Problem> {
         key: Some(key.to_owned()),
         text,
     };
-    let of_base_key = unusable_base_key(config).map(|text| problem(Severity::Warning, "keys.base", text));
-    let mut found = Vec::from_iter(of_base_key);
+    let mut found = Vec::new();
     let mut fault = |error: IdentityError| {
         let key = match error {
             IdentityError::PublishedFormer(_) => "keys.former_key_files",
@@ -79,28 +78,6 @@ pub fn inspect_state(config: &Config) -> Vec<Problem> {
     };
     found.extend(warnings.into_iter().map(|text| problem(Severity::Warning, "queue_manager.state_dir", text)));
     found
-}
-
-/// Returns a warning if a route accepts the ciphers of the base provider, but no sender could use that provider.
-fn unusable_base_key(config: &Config) -> Option<String> {
-    let accepts_them = |route: &&Route| {
-        route.mode == SecurityMode::NonTransparent
-            && route.from.ciphers.iter().any(|cipher| matches!(cipher, CipherChoice::Rc2 | CipherChoice::Rc4))
-    };
-    let route = config.routes.iter().find(accepts_them)?;
-    let (keys, state_dir) = (&config.keys, &config.queue_manager.state_dir);
-    let named = keys.of_providers.get(&Provider::Base).or(keys.private_key_file.as_ref());
-    let file = named.cloned().unwrap_or_else(|| state_dir.join(KEY_FILE));
-    // A key that is still to be created will be too long.
-    let key = read(state_dir, &file, PublicKey::MIN_BITS);
-    (!key.is_ok_and(|key| Provider::Base.imports_key_of(key.public().bits()))).then(|| {
-        format!(
-            "route {} accepts RC2 or RC4, but senders with 40-bit keys can't encrypt for this bridge, because the base \
-             provider of Windows imports no key above 1024 bits; for them, run \"openssl genpkey -algorithm RSA -pkeyopt \
-             rsa_keygen_bits:1024 -out base.pem\", and name that file as private_key_file in [keys.base]",
-            route.name
-        )
-    })
 }
 
 /// Opens the identity or, if there is none yet, returns a placeholder with the existing key. Returns `None` if there is

@@ -5,10 +5,13 @@ mod signed_hash;
 use bytes::Bytes;
 
 use super::hash::Hasher;
-use super::signed_fields::{find_reading, hash_beginning};
+use super::signed_fields::{beginning, find_reading};
 use super::{Certificate, CertificateError, ClearBody, HashAlgorithm, SignatureLayout, SignatureVersion};
 use crate::mqqb::wire::{UserMessage, WideText};
 use signed_hash::{SignaturePosition, SignedHash};
+
+/// What Windows writes in place of a 1.0 signature if it signs only with a later version.
+const NO_SIGNATURE: [u8; 4] = [0; 4];
 
 /// The result of verifying a message's signature. Only [`RecoveredSignature::verify`] creates a [`VerifiedSignature`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +30,8 @@ pub struct VerifiedSignature {
     hash: HashAlgorithm,
     reading: SignatureLayout,
     place: SignaturePosition,
+    /// The message has no label, and an empty one was signed.
+    has_implied_label: bool,
 }
 
 /// The minimum requirements for accepting a signature.
@@ -141,7 +146,7 @@ impl BadSignature {
 pub struct CarriedSignature {
     /// The signature as on the wire.
     pub value: Bytes,
-    /// The candidate versions, in the order in which they are tried.
+    /// The candidate versions, in the order of preference.
     pub versions: &'static [SignatureVersion],
 }
 
@@ -151,12 +156,15 @@ impl CarriedSignature {
     pub fn of(message: &UserMessage) -> Option<Self> {
         use SignatureVersion::{V1, V2, V3};
         let header = message.security.as_ref().map(|security| &security.signature.data);
-        if let Some(value) = header.filter(|value| !value.is_empty()) {
-            return Some(Self { value: value.clone(), versions: &[V2, V1, V3] });
-        }
+        let header = header.filter(|value| !value.is_empty());
         let lists = message.multi_queue.as_ref().map(|multi_queue| &multi_queue.signature.value);
-        let value = lists.filter(|value| !value.is_empty())?;
-        Some(Self { value: value.clone(), versions: &[V3] })
+        let lists = lists.filter(|value| !value.is_empty());
+        match lists {
+            Some(value) if header.is_none_or(|header| header[..] == NO_SIGNATURE) => {
+                Some(Self { value: value.clone(), versions: &[V3] })
+            }
+            _ => Some(Self { value: header?.clone(), versions: &[V2, V1, V3] }),
+        }
     }
 }
 
@@ -183,6 +191,15 @@ impl SignatureClaim {
     /// Extracts the signature of `message` and checks it against the policy. Returns `None` if the message is not
     /// signed.
     pub fn of(message: &UserMessage, policy: &SignaturePolicy) -> Result<Option<Self>, BadSignature> {
+        Self::with_parser(message, policy, |der| Certificate::from_der(der.clone()))
+    }
+
+    /// Like [`Self::of`], for a caller that caches parsed certificates.
+    pub(crate) fn with_parser(
+        message: &UserMessage,
+        policy: &SignaturePolicy,
+        parse: impl FnOnce(&Bytes) -> Result<Certificate, CertificateError>,
+    ) -> Result<Option<Self>, BadSignature> {
         let Some(signature) = CarriedSignature::of(message) else { return Ok(None) };
         if message.properties.label.as_ref().is_some_and(WideText::has_nul) {
             return Err(BadSignature::LabelWithNul);
@@ -196,7 +213,7 @@ impl SignatureClaim {
         let security = message.security.as_ref();
         let certificate = security.map(|security| &security.sender_certificate.data);
         let certificate = certificate.filter(|certificate| !certificate.is_empty());
-        let certificate = Certificate::from_der(certificate.ok_or(BadSignature::NoCertificate)?.clone())?;
+        let certificate = parse(certificate.ok_or(BadSignature::NoCertificate)?)?;
         let key = certificate.key();
         if key.bits() < policy.min_key_bits {
             return Err(BadSignature::ShortKey { found: key.bits(), least: policy.min_key_bits });
@@ -239,22 +256,32 @@ impl RecoveredSignature {
         let ciphertext = message.is_encrypted().then_some(&message.properties.body);
         let plaintexts = [Some(body.plaintext()), body.alternative()];
         let bodies = plaintexts.into_iter().chain([ciphertext]).enumerate();
+        // An absent label may be signed as the empty string, a lone NUL. It directly follows the body.
+        let implied_labels: &[&[u8]] = if message.properties.label.is_none() { &[&[], &[0, 0]] } else { &[&[]] };
+        // Of two signatures the stronger one counts. A single one most likely has the default version of Windows.
+        let mut versions = signature.versions.to_vec();
+        if signed.len() == 1 {
+            versions.sort_unstable();
+        }
         let matched = bodies.filter_map(|(at, bytes)| Some((at, bytes?))).find_map(|(at, bytes)| {
-            let mut beginning = start.clone();
-            hash_beginning(message, bytes, &mut beginning);
-            signature.versions.iter().find_map(|version| {
+            let mut up_to_body = start.clone();
+            beginning(message, bytes, |part| up_to_body.update(part));
+            versions.iter().find_map(|version| {
                 let mut found = None;
                 let reading = find_reading(message, *version, |ending| {
-                    let mut hash = beginning.clone();
-                    hash.update(ending);
-                    let hash = hash.finish();
-                    found = signed.iter().find(|signed| signed.hash == hash);
+                    found = implied_labels.iter().find_map(|label| {
+                        let mut hash = up_to_body.clone();
+                        hash.update(label);
+                        hash.update(ending);
+                        let hash = hash.finish();
+                        Some((signed.iter().find(|signed| signed.hash == hash)?, !label.is_empty()))
+                    });
                     found.is_some()
                 })?;
                 Some((at, *version, reading, found?))
             })
         });
-        let (at, version, mut reading, signed) = matched.ok_or(BadSignature::HashDiffers)?;
+        let (at, version, mut reading, (signed, has_implied_label)) = matched.ok_or(BadSignature::HashDiffers)?;
         if version < least {
             return Err(BadSignature::WeakVersion { found: version, least });
         }
@@ -266,7 +293,8 @@ impl RecoveredSignature {
             body.choose(at == 1);
         }
         let place = signed.place;
-        Ok(Authenticity::Proven(Box::new(VerifiedSignature { certificate, version, hash, reading, place })))
+        let proof = VerifiedSignature { certificate, version, hash, reading, place, has_implied_label };
+        Ok(Authenticity::Proven(Box::new(proof)))
     }
 }
 
@@ -311,6 +339,7 @@ impl VerifiedSignature {
 
     /// Describes that interpretation for the log, with the signature's position if its field holds other data too.
     pub fn described(&self) -> String {
-        format!("{}{}", self.reading, self.place)
+        let label = if self.has_implied_label { " label=empty" } else { "" };
+        format!("{}{label}{}", self.reading, self.place)
     }
 }

@@ -121,8 +121,7 @@ impl Certificate {
         let unsigned = |_| NOT_MADE("it could not be signed");
         let mut builder =
             CertificateBuilder::new(profile, serial, Validity::new(begin, end), info).map_err(unsigned)?;
-        let hash = sha2::Sha256::digest(builder.finalize(&signer).map_err(unsigned)?);
-        let value = key.sign(HashAlgorithm::Sha256.digest_info(), &hash, random);
+        let value = key.sign(HashAlgorithm::Sha256, &builder.finalize(&signer).map_err(unsigned)?, random);
         let value = value.ok_or(NOT_MADE("its key is too short, or the random number generator failed"))?;
         let value = BitString::from_bytes(&value).map_err(encoding)?;
         let made = builder.assemble(value, &signer).map_err(unsigned)?;

@@ -1,10 +1,14 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 use base64ct::{Base64UrlUnpadded, Encoding};
+use crypto_bigint::modular::BoxedMontyForm;
 use mqbridge_tls::TlsError;
 use mqbridge_tls::key_file::{self, Content};
 use rand::TryCryptoRng;
+use ring::rand::SystemRandom;
+use ring::signature::{RSA_PKCS1_SHA256, RSA_PKCS1_SHA512, RsaKeyPair};
 use rsa::pkcs1::DecodeRsaPrivateKey;
 use rsa::pkcs1v15::Pkcs1v15Sign;
 use rsa::pkcs8::der::Decode;
@@ -16,14 +20,17 @@ use rustls_pki_types::PrivateKeyDer;
 use sha2::Digest;
 use zeroize::Zeroizing;
 
-use super::public_key_blob as blob;
+use super::{HashAlgorithm, public_key_blob as blob};
 
-/// An RSA private key of this queue manager. Never printed; zeroized when dropped.
-#[derive(Clone, PartialEq, Eq)]
+/// An RSA private key of this queue manager. Never printed. Zeroized when dropped, except for the copy that `ring`
+/// keeps of a key that has signed.
+#[derive(Clone)]
 pub struct PrivateKey {
     key: rsa::PrivateKey,
     /// Validated once, at construction.
     public: PublicKey,
+    /// Made by the first signature; `None` if `ring` does not support the key.
+    for_ring: Arc<OnceLock<Option<RsaKeyPair>>>,
 }
 
 /// An RSA public key.
@@ -117,7 +124,7 @@ impl PrivateKey {
 
     fn new(key: rsa::PrivateKey) -> Result<Self, KeyError> {
         let public = PublicKey::new(key.to_public_key())?;
-        Ok(Self { key, public })
+        Ok(Self { key, public, for_ring: Arc::default() })
     }
 
     /// Encodes the key as PKCS#8 PEM. Use this only to write the key file.
@@ -130,11 +137,42 @@ impl PrivateKey {
         &self.public
     }
 
-    /// Signs a hash with RSASSA-PKCS1-v1_5 and returns the big-endian signature. Returns `None` if the key is too short
-    /// for the hash or the random number generator failed.
-    pub(super) fn sign<R: TryCryptoRng + ?Sized>(&self, prefix: &[u8], hash: &[u8], random: &mut R) -> Option<Vec<u8>> {
-        let scheme = Pkcs1v15Sign { hash_len: Some(hash.len()), prefix: prefix.into() };
-        self.key.sign_with_rng(random, scheme, hash).ok()
+    /// Signs `bytes` with RSASSA-PKCS1-v1_5 and returns the big-endian signature. Returns `None` if the hash is obsolete,
+    /// the key is too short for it, or the random number generator failed.
+    pub(super) fn sign<R: TryCryptoRng + ?Sized>(
+        &self,
+        hash: HashAlgorithm,
+        bytes: &[u8],
+        random: &mut R,
+    ) -> Option<Vec<u8>> {
+        self.sign_with_ring(hash, bytes).or_else(|| self.sign_with_rsa(hash, bytes, random))
+    }
+
+    /// Several times as fast as `rsa`, but only for SHA-2 and keys of 2048, 3072 or 4096 bits.
+    fn sign_with_ring(&self, hash: HashAlgorithm, bytes: &[u8]) -> Option<Vec<u8>> {
+        let encoding = match hash {
+            HashAlgorithm::Sha256 => &RSA_PKCS1_SHA256,
+            HashAlgorithm::Sha512 => &RSA_PKCS1_SHA512,
+            _ => return None,
+        };
+        let import = || RsaKeyPair::from_pkcs8(self.key.to_pkcs8_der().ok()?.as_bytes()).ok();
+        let key = self.for_ring.get_or_init(import).as_ref()?;
+        let mut signature = vec![0; self.public.size()];
+        // This encoding draws no random numbers.
+        key.sign(encoding, &SystemRandom::new(), bytes, &mut signature).ok()?;
+        Some(signature)
+    }
+
+    fn sign_with_rsa<R: TryCryptoRng + ?Sized>(
+        &self,
+        hash: HashAlgorithm,
+        bytes: &[u8],
+        random: &mut R,
+    ) -> Option<Vec<u8>> {
+        let mut hasher = hash.start()?;
+        hasher.update(bytes);
+        let scheme = Pkcs1v15Sign { hash_len: Some(hash.size()), prefix: hash.digest_info().into() };
+        self.key.sign_with_rng(random, scheme, &hasher.finish()).ok()
     }
 
     /// Decrypts a big-endian, modulus-sized value with RSAES-PKCS1-v1_5.
@@ -168,6 +206,14 @@ impl PrivateKey {
         &self.key
     }
 }
+
+impl PartialEq for PrivateKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.key == other.key
+    }
+}
+
+impl Eq for PrivateKey {}
 
 impl fmt::Debug for PrivateKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -291,7 +337,16 @@ impl PublicKey {
         if value >= *modulus {
             return None;
         }
-        let opened = rsa::hazmat::rsa_encrypt(&self.key, &value).ok()?.to_be_bytes();
+        // Nothing here is secret. The constant-time power of `rsa` takes twice as many multiplications.
+        let base = BoxedMontyForm::new(value, self.key.n_params());
+        let mut power = base.clone();
+        for bit in (0..self.exponent.checked_ilog2()?).rev() {
+            power = power.square();
+            if self.exponent >> bit & 1 == 1 {
+                power *= &base;
+            }
+        }
+        let opened = power.retrieve().to_be_bytes();
         let at = opened.len().checked_sub(self.size())?;
         opened.get(at..).map(<[u8]>::to_vec)
     }
@@ -346,6 +401,35 @@ mod tests {
         let generated = PrivateKey::generate(&mut rand::rng()).unwrap();
         for PrivateKey { key, .. } in [PrivateKey::from_pem(&generated.to_pem().unwrap()).unwrap(), generated] {
             assert!(key.dp().and(key.dq()).is_some() && key.qinv().is_some() && key.p().and(key.q()).is_some());
+        }
+    }
+
+    #[test]
+    fn ring_signs_with_the_usual_keys_and_agrees_with_rsa() {
+        let read = |bits| {
+            let file = format!("{}/tests/fixtures/vectors/keys/qm-local-{bits}.pem", env!("CARGO_MANIFEST_DIR"));
+            PrivateKey::from_file(&std::fs::read(file).unwrap()).unwrap()
+        };
+        for key in [PrivateKey::generate(&mut rand::rng()).unwrap(), read(1024), read(2048), read(4096)] {
+            for hash in [HashAlgorithm::Sha1, HashAlgorithm::Sha256, HashAlgorithm::Sha512] {
+                let expected = key.sign_with_rsa(hash, b"order", &mut rand::rng()).unwrap();
+                assert_eq!(key.sign(hash, b"order", &mut rand::rng()), Some(expected));
+                let is_supported = key.public.bits() >= 2048 && hash != HashAlgorithm::Sha1;
+                assert_eq!(key.sign_with_ring(hash, b"order").is_some(), is_supported, "{key:?} {hash}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_public_operation_agrees_with_rsa_for_any_exponent_and_size() {
+        for size in [64, 65, 129, 256] {
+            for exponent in [3_u32, 17, 0xA5A5, 65_537, 0x1_FFFF] {
+                let key = PublicKey::from_numbers(&vec![0xC7; size], &exponent.to_be_bytes()).unwrap();
+                let value = vec![0x5A; size];
+                let number = BoxedUint::from_be_slice(&value, key.key.n().bits_precision()).unwrap();
+                let expected = rsa::hazmat::rsa_encrypt(&key.key, &number).unwrap().to_be_bytes();
+                assert_eq!(key.open_signature(&value).unwrap(), expected[expected.len() - size..], "{size} {exponent}");
+            }
         }
     }
 

@@ -59,6 +59,7 @@ pub use owner::{ClaimedSender, DirectoryAnswer, SenderIdentity, WrongOwner};
 pub use provider::Provider;
 pub use send_key_cache::SendKeyCache;
 pub use signature_layout::{FormatNameLists, QueueNames, SignatureLayout, SignatureVersion};
+pub(crate) use signing::fill_signed_defaults;
 pub use signing::{SignError, SignatureForm, Signer};
 pub use single_flight::{KeyUnwrapFuture, KeyUnwrapGuard};
 pub use trust::{BadAuthority, ChainPosition, Trust, Trusted, Untrusted};

@@ -1,6 +1,5 @@
 //! The fields that a signature covers, as bytes (MS-MQMQ 2.5).
 
-use super::hash::Hasher;
 use super::{FormatNameLists, QueueNames, SignatureLayout, SignatureVersion};
 use crate::mqqb::wire::{AddressList, FormatName, QueueField, UserHeader, UserMessage, WideText};
 
@@ -8,21 +7,27 @@ use crate::mqqb::wire::{AddressList, FormatName, QueueField, UserHeader, UserMes
 /// megabytes could cost seconds.
 const MAX_HASHED: usize = 16 << 20;
 
-/// Hashes the prefix common to all versions and layouts: correlation ID, application value and body.
-pub(super) fn hash_beginning(message: &UserMessage, body: &[u8], hash: &mut Hasher) {
-    hash.update(&message.properties.correlation_id);
-    hash.update(&message.properties.app_specific.to_le_bytes());
-    hash.update(body);
+/// Writes the prefix common to all versions and layouts: correlation ID, application value and body.
+pub(super) fn beginning(message: &UserMessage, body: &[u8], mut write: impl FnMut(&[u8])) {
+    write(&message.properties.correlation_id);
+    write(&message.properties.app_specific.to_le_bytes());
+    write(body);
 }
 
-/// Returns the remaining signed bytes for one layout, or `None` if a queue has no name in that layout.
-pub(super) fn ending(message: &UserMessage, version: SignatureVersion, reading: SignatureLayout) -> Option<Vec<u8>> {
-    let queues = EncodedQueues::of(message, reading.queue_names)?;
-    Some(queues.ending(message, version, reading))
+/// Returns all signed bytes for one layout, or `None` if a queue has no name in that layout.
+pub(super) fn signed_bytes(
+    message: &UserMessage,
+    version: SignatureVersion,
+    reading: SignatureLayout,
+) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    beginning(message, &message.properties.body, |part| bytes.extend_from_slice(part));
+    bytes.extend(EncodedQueues::of(message, reading.queue_names)?.ending(message, version, reading));
+    Some(bytes)
 }
 
 /// Returns the first layout whose remaining signed bytes satisfy `matches`. Tries only layouts that differ for this
-/// message: all combinations for the property and wire forms, and only the default for the other forms.
+/// message: all combinations for the likely encodings of queue names, and only the default for the others.
 pub(super) fn find_reading(
     message: &UserMessage,
     version: SignatureVersion,
@@ -56,7 +61,7 @@ pub(super) fn find_reading(
 /// Returns the layouts with this queue name encoding that differ for this message, the default first.
 fn combinations(message: &UserMessage, version: SignatureVersion, names: QueueNames) -> Vec<SignatureLayout> {
     let default = SignatureLayout::new(names);
-    if !matches!(names, QueueNames::Property | QueueNames::Wire) {
+    if !matches!(names, QueueNames::Property | QueueNames::PropertyLower | QueueNames::Wire) {
         return vec![default];
     }
     let mut readings = vec![default];

@@ -11,3 +11,4 @@ mod registering;
 mod rpc;
 mod sending;
 mod templates;
+mod windows_checks;

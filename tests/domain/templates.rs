@@ -41,7 +41,7 @@ fn adapt(text: &str, domain: &Domain, name: &str, port: u16) -> String {
 
 /// Registers a bridge from the template, sends it an encrypted message, and returns the body that RabbitMQ has got and
 /// what `mqbridge receive` prints of that message.
-fn carry(template: &str, name: &str, cipher: &str) -> Option<(Vec<u8>, String)> {
+fn carry(template: &str, name: &str) -> Option<(Vec<u8>, String)> {
     let domain = domain()?;
     ensure_registered_certificate(&domain);
     domain.add_user(&format!("{name}-reader")).unwrap();
@@ -51,12 +51,6 @@ fn carry(template: &str, name: &str, cipher: &str) -> Option<(Vec<u8>, String)> 
     let folder = home.path();
     let steps = run(folder, &["new", "--template", template, "--broker", &vhost.uri()]);
     run(folder, &["key", "new", "consumer.pem", "--public", "consumer.pub"]);
-    if cipher == "rc2" {
-        // Without this key, one unsigned body in 1,000 has two possible plaintexts.
-        let route = folder.join("routes/invoices.toml");
-        let text = fs::read_to_string(&route).unwrap().replace("[from]", "[from]\nrc2_effective_bits = 128");
-        fs::write(route, text).unwrap();
-    }
     let main = folder.join("mqbridge.toml");
     let receiver = format!("127.0.0.1:{}", ports.port(1));
     let adapted = adapt(&fs::read_to_string(&main).unwrap(), &domain, name, ports.port(0));
@@ -79,8 +73,9 @@ fn carry(template: &str, name: &str, cipher: &str) -> Option<(Vec<u8>, String)> 
     let bridge = BridgeProcess::start(&main);
     let guid = queue.to_uppercase();
     until("the bridge has adopted the queue's GUID", || run(folder, &["status", "--json"]).contains(&guid));
-    let (host, key) = (bridge.address.to_string(), format!("{cipher},published.pub"));
-    run(folder, &["send", "--to", &queue, "--host", &host, "--body", SECRET, "--encrypt", &key, "--wait-final"]);
+    let host = bridge.address.to_string();
+    let key = "aes256,published.pub";
+    run(folder, &["send", "--to", &queue, "--host", &host, "--body", SECRET, "--encrypt", key, "--wait-final"]);
     let body = eventually("the message is in RabbitMQ", || peek(&vhost, "invoices"));
 
     // Let the route of the trial pass the message to a consumer with the private key.
@@ -106,15 +101,15 @@ fn peek(vhost: &VirtualHost, queue: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn the_non_transparent_template_decrypts_the_default_cipher_of_dotnet() {
-    let Some((body, received)) = carry("non-transparent", "decrypting", "rc2") else { return };
+fn the_non_transparent_template_decrypts_the_cipher_that_windows_chooses() {
+    let Some((body, received)) = carry("non-transparent", "decrypting") else { return };
     assert_eq!(body, SECRET.as_bytes());
     assert!(received.contains("encryption  none"), "{received}");
 }
 
 #[test]
 fn the_transparent_template_passes_a_body_that_only_the_consumer_can_decrypt() {
-    let Some((body, received)) = carry("transparent", "passing", "aes256") else { return };
+    let Some((body, received)) = carry("transparent", "passing") else { return };
     assert!(body.len() == 16 && !body.starts_with(SECRET.as_bytes()), "{body:?}");
     assert!(received.contains("aes256, decrypted") && received.contains(SECRET), "{received}");
 }

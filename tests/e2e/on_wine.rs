@@ -107,17 +107,15 @@ fn the_bridge_decrypts_what_cryptoapi_encrypts_for_its_published_keys(api: &mut 
             card["public_keys"].as_array().unwrap().iter().find(is_its).unwrap()["publickeyblob"].as_str().unwrap(),
         )
     };
-    let warnings = || String::from_utf8(run(&["check"]).stderr).unwrap();
 
-    // The base provider refuses the default key, and `check` says how to give it another.
+    // The base provider refuses the default key, and the manual says how to give it another.
     drop(setup.spawn());
     let refusal = api.encrypt((Provider::Base, Cipher::Rc2), &published(Provider::Base), b"x");
     assert_eq!(refusal.unwrap_err(), "error CryptImportKey 0x80090005");
-    let warning = warnings();
-    let advice = warning.split('"').find(|part| part.starts_with("openssl ")).unwrap();
+    let manual = include_str!("../../docs/encryption.md");
+    let advice = manual.split('`').find(|part| part.starts_with("openssl genpkey")).unwrap();
     assert!(Command::new("sh").args(["-c", advice]).current_dir(setup.path()).output().unwrap().status.success());
     setup.append("[keys.base]\nprivate_key_file = 'base.pem'\n");
-    assert!(warning.contains("[keys.base]") && !warnings().contains("keys.base"), "{warning}");
 
     let (runtime, bridge) = (runtime(), setup.spawn());
     let consumer = runtime.block_on(QueueConsumer::declare(&uri, &exchange));

@@ -93,8 +93,9 @@ impl PilotFixture {
         fs::copy(BRIDGE_KEY, file("key.pem")).unwrap();
         fs::set_permissions(file("key.pem"), fs::Permissions::from_mode(0o600)).unwrap();
         fs::copy(USER_CERTIFICATE, file("alice.der")).unwrap();
+        fs::write(file("win01.pem"), message::machine_key().public().to_pem().unwrap()).unwrap();
         let directory = format!(
-            "{users}[[machine]]\nguid = '{}'\nname = 'win01'\naddresses = ['{}']\n\
+            "{users}[[machine]]\nguid = '{}'\nname = 'win01'\naddresses = ['{}']\nkey_files = ['win01.pem']\n\
              [[queue]]\npath = 'bridge01\\pilot'\nguid = '{PUBLIC_QUEUE}'\n",
             pilot.windows.guid, pilot.windows.network.address
         );
@@ -104,6 +105,13 @@ impl PilotFixture {
     }
 
     fn run(&mut self, arguments: &str) -> PilotResult {
+        if arguments.contains("-PublicQueue") {
+            fs::copy(self.shell.file("state/qm-cert.der"), self.shell.file("bridge.der")).unwrap();
+            self.shell_command(
+                "directory add-cert S-1-5-21-1-2-3-2001 bridge.der --name bridge01 --config mqbridge.toml",
+            );
+            self.shell_command("reload --config mqbridge.toml");
+        }
         let (code, said) =
             self.shell.clone().run(&format!("pilot.ps1 {arguments}"), |call, body| self.answer(call, &body));
         eprintln!("{said}");
@@ -159,7 +167,21 @@ fn every_row_passes() {
     let Some(mut pilot) = PilotFixture::new() else { return };
     let outcome = pilot.run(&format!("-Bridge bridge01 -PublicQueue {PUBLIC_QUEUE} -Capture"));
     assert_eq!(outcome.code, 0);
-    assert!(outcome.said.contains("33 ok, 0 failed, 0 skipped"));
+    assert!(outcome.said.contains("41 ok, 0 failed, 0 skipped"));
+    for (what, used) in [
+        ("transparent route", ""),
+        ("signed with SHA-1", "SHA-1"),
+        ("encrypted with RC2", "AES-256"),
+        ("encrypted with RC4", "RC4"),
+        ("signed and encrypted", "SHA-512, AES-256"),
+        ("signed 1.0 to Windows", "SHA-512"),
+        ("signed by the account", "SHA-512, AES-256"),
+    ] {
+        let row = outcome.rows.iter().find(|row| row["what"] == what).unwrap();
+        let reported: Vec<_> = ["hash", "cipher"].iter().filter_map(|field| row[field].as_str()).collect();
+        assert_eq!(reported.join(", "), used, "{what}");
+        assert!(outcome.said.lines().any(|line| line.starts_with(what) && line.ends_with(used)), "{what}");
+    }
     pilot.bridge.as_ref().unwrap().wait_for_event("sequence_resumed");
     assert_eq!(pilot.pktmon[..5], ["filter list", "filter add", "start --capture", "stop", "filter remove"]);
     assert!(pilot.shell.file("pilot-report.pcapng").exists() && !pilot.shell.file("pilot-report.etl").exists());
@@ -179,7 +201,11 @@ fn every_row_passes() {
 #[test]
 fn a_domain_user_gets_the_commands_that_make_the_signed_rows_pass() {
     let Some(mut pilot) = PilotFixture::with_users("") else { return };
-    let signed: Vec<_> = FAULTS.iter().map(|fault| fault.0).filter(|row| row.starts_with("signed with")).collect();
+    let signed: Vec<_> = FAULTS
+        .iter()
+        .map(|fault| fault.0)
+        .filter(|row| row.starts_with("signed with") || row.starts_with("signed via"))
+        .collect();
     let arguments = "-Bridge bridge01 -SkipRestart -Skip 'body*'";
     let outcome = pilot.run(&format!("{arguments} -CertificateAdded"));
     assert_eq!((outcome.code, outcome.with("failed")), (1, signed.clone()));
@@ -276,6 +302,7 @@ fn rows_that_an_ordinary_user_cannot_run_are_skipped() {
     let outcome = pilot.run("-Bridge 127.0.0.1 -SkipRestart -Skip 'body*, 20*'");
     let skipped = ["=OS", "20", "body", "journal", "dead letter", "signed", "encrypted", "empty state"];
     let skipped = FAULTS.iter().map(|fault| fault.0).filter(|row| skipped.iter().any(|word| row.contains(word)));
+    let skipped = skipped.filter(|row| !row.ends_with(".0 to Windows"));
     assert_eq!((outcome.code, outcome.with("skipped")), (0, skipped.collect()));
 }
 
@@ -289,7 +316,7 @@ fn the_example_receiver_answers_the_pilot() {
     runtime.spawn(async move { receiver::receive(&arguments).await.unwrap() });
     until("the receiver listens", || TcpStream::connect(pilot.address).is_ok());
     let outcome = pilot.run("-Bridge bridge01 -SkipRestart -Skip 'signed*'");
-    assert_eq!((outcome.code, outcome.with("ok").len()), (0, 25));
+    assert_eq!((outcome.code, outcome.with("ok").len()), (0, 27));
 }
 
 #[test]

@@ -45,14 +45,10 @@ fn remedies(setup: &Setup, bridge: &BridgeProcess) -> String {
 }
 
 #[test]
-fn rc2_is_refused_with_the_line_that_allows_it() {
+fn rc2_is_advised_only_after_such_a_message_has_arrived() {
     let (setup, bridge) = start();
     let checked = output(&setup, &["check", "--config", "mqbridge.toml"]);
-    assert!(
-        checked.contains("rc2 and rc4, the only ciphers of System.Messaging, are refused by route orders")
-            && checked.contains(RC2_LINE),
-        "{checked}"
-    );
+    assert!(!checked.contains("rc2"), "{checked}");
     send(&setup, &bridge, &["--encrypt", "rc2,bridge.pem"]);
     let reason = bridge.wait_for_event("message_refused")["reason"].as_str().unwrap().to_owned();
     assert!(reason.contains("encrypted with rc2") && reason.contains(RC2_LINE), "{reason}");

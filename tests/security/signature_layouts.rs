@@ -3,9 +3,9 @@
 
 use SignatureVersion::{V1, V2, V3};
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{SecurityItem, UserMessage};
+use mqbridge::mqqb::wire::{QueueField, SecurityItem, UserMessage, WideText};
 use mqbridge::security::{Authenticity, BadSignature, ClearBody, SignaturePolicy, SignatureVersion};
-use test_support::vectors::{ANY_HASH, message, sent, signed, vector};
+use test_support::vectors::{ANY_HASH, message, sent, sign, signed, vector};
 
 fn signature(version: SignatureVersion) -> Bytes {
     signed(b"body", version).security.unwrap().signature.data
@@ -89,4 +89,45 @@ fn unknown_formats_are_unreadable_and_mismatched_signatures_are_invalid() {
     altered.properties.app_specific += 1;
     assert_eq!(verify(&altered, &ANY_HASH), Err(BadSignature::HashDiffers));
     assert_eq!(verify(&message(b"body"), &ANY_HASH), Ok(Authenticity::Unsigned));
+}
+
+fn assert_alterations_are_refused(message: &UserMessage) {
+    let alterations: [fn(&mut UserMessage); 4] = [
+        |message| message.properties.set_body("other".into(), message.properties.body_type),
+        |message| message.properties.label = Some(WideText::from_text("other")),
+        |message| message.properties.app_specific += 1,
+        |message| message.user.admin = QueueField::PrivateOnSource(99),
+    ];
+    for alter in alterations {
+        let mut altered = message.clone();
+        alter(&mut altered);
+        assert_eq!(verify(&altered, &ANY_HASH), Err(BadSignature::HashDiffers));
+    }
+}
+
+#[test]
+fn an_absent_label_may_be_signed_as_nothing_or_as_the_empty_string() {
+    for version in [V1, V2] {
+        for (label, reading) in [(None, "queues=property"), (Some(""), "queues=property label=empty")] {
+            let mut message = message(b"body");
+            message.properties.label = label.map(WideText::from_text);
+            sign(&mut message, version);
+            message.properties.label = None;
+            assert_eq!(found(&sent(&message)), (version, reading.to_owned()));
+            assert_alterations_are_refused(&message);
+        }
+        let mut stripped = signed(b"body", version);
+        stripped.properties.label = None;
+        assert_eq!(verify(&stripped, &ANY_HASH), Err(BadSignature::HashDiffers));
+    }
+}
+
+#[test]
+fn four_zero_bytes_leave_the_signature_to_the_lists() {
+    let mut message = vector("sig-3-sha512-rsa-1024").message;
+    message.security.as_mut().unwrap().signature = SecurityItem::new(vec![0; 4].into());
+    assert_eq!(found(&sent(&message)).0, V3);
+    assert_alterations_are_refused(&message);
+    message.security.as_mut().unwrap().signature = SecurityItem::new(vec![7; 128].into());
+    assert!(verify(&message, &ANY_HASH).is_err());
 }

@@ -255,7 +255,7 @@ fn asks_for_final(message: &UserMessage) -> bool {
         || message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK))
 }
 
-/// Returns whether the class reveals queues or security settings. Windows withholds these by default.
+/// Returns whether the class reveals queues or security settings. Windows withholds these by default (3.1.7.15).
 const fn is_insecure(class: MessageClass) -> bool {
     matches!(
         class,
@@ -287,6 +287,13 @@ fn build(original: &UserMessage, class: MessageClass, to: &FormatName, id: Messa
     properties.label.clone_from(&original.properties.label);
     properties.app_specific = original.properties.app_specific;
     properties.extension = original.properties.extension.clone();
+    // Nothing else shows a sender which algorithms its machine has chosen. The pilot reports them.
+    if original.is_signed() {
+        properties.hash_algorithm = original.properties.hash_algorithm;
+    }
+    if original.is_encrypted() {
+        properties.encryption_algorithm = original.properties.encryption_algorithm;
+    }
     if class.is_negative() && !original.is_encrypted() {
         properties.set_body(original.properties.body.clone(), original.properties.body_type);
     }

@@ -12,6 +12,7 @@ mod resending;
 mod returns;
 mod rivals;
 mod shared_ledger;
+mod signing;
 mod unblocking;
 mod unsendable;
 

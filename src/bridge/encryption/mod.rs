@@ -6,4 +6,5 @@ mod misses;
 pub(super) mod protector;
 pub(super) mod rate_limit;
 pub(super) mod reencryptor;
+pub(super) mod signing;
 pub(super) mod throttle;

@@ -1,18 +1,16 @@
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use connector_api::{Fault, FaultKind};
 
 use super::decryptor::Interrupted;
+use super::signing::{MessageSigner, PendingSignature};
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::cpu_pool::CpuPool;
-use crate::config::{Destination, Protection};
+use crate::config::{Destination, Protection, SigningOptions};
 use crate::directory::{Machine, NoKey, Unavailable};
-use crate::mqqb::wire::{FormatName, Guid, SecurityHeader, SecurityItem, UserMessage};
+use crate::mqqb::wire::{FormatName, Guid, UserMessage};
 use crate::net::Clock;
-use crate::security::{
-    Certificate, Cipher, EncryptError, HashAlgorithm, PrivateKey, Provider, PublicKey, SendKeyCache, SignError,
-    SignatureForm, SignatureVersion, Signer,
-};
+use crate::security::{Certificate, Cipher, EncryptError, PrivateKey, Provider, PublicKey, SendKeyCache};
 
 /// The signing key and certificate of this queue manager.
 #[derive(Clone, Debug)]
@@ -30,8 +28,7 @@ pub struct MessageProtector(Arc<Inner>);
 /// The shared state for signing and encrypting on the CPU pool.
 #[derive(Debug)]
 pub(crate) struct Inner {
-    own: Guid,
-    credentials: RwLock<Option<Arc<Credentials>>>,
+    signer: MessageSigner,
     locator: Locator,
     keys: SendKeyCache,
     cpu_pool: CpuPool,
@@ -111,44 +108,41 @@ impl MessageProtector {
         cpu_pool: CpuPool,
         clock: Clock,
     ) -> Self {
-        let credentials = RwLock::new(credentials.map(Arc::new));
-        Self(Arc::new(Inner { own, credentials, locator, keys, cpu_pool, clock }))
+        let signer = MessageSigner::new(own, credentials, locator.clone());
+        Self(Arc::new(Inner { signer, locator, keys, cpu_pool, clock }))
     }
 
     /// Replaces the signing credentials.
     pub(crate) fn replace(&self, credentials: Option<Credentials>) {
-        *self.0.credentials.write().unwrap_or_else(PoisonError::into_inner) = credentials.map(Arc::new);
+        self.0.signer.replace(credentials);
     }
 
-    /// Signs the message as this queue manager, then encrypts it for the machine of `destination`, as `protection`
-    /// requires. All other fields must be final.
+    /// Begins the message's signature, then encrypts it for the machine of `destination`, as `protection` requires. All
+    /// other fields must be final.
     pub(crate) async fn seal(
         &self,
-        mut message: UserMessage,
+        mut message: Box<UserMessage>,
         destination: &FormatName,
         protection: Protection,
-    ) -> Result<UserMessage, ProtectError> {
-        let Protection::Own { sign, encrypt } = protection else { return Ok(message) };
-        let receiver = match encrypt {
-            Some(cipher) => Some(self.receiver(destination, cipher).await?),
-            None if sign.is_none() => return Ok(message),
+        signing: SigningOptions,
+    ) -> Result<(Box<UserMessage>, Option<PendingSignature>), ProtectError> {
+        let Protection::Own { sign, encrypt } = protection else { return Ok((message, None)) };
+        let signature = match sign {
+            Some(form) => Some(self.0.signer.begin(&mut message, destination, form, signing).await?),
             None => None,
         };
+        let Some(cipher) = encrypt else { return Ok((message, signature)) };
+        let receiver = self.receiver(destination, cipher).await?;
         let sealed = self.blocking(move |inner| {
-            if let Some(form) = sign {
-                inner.sign(&mut message, form)?;
-            }
-            if let Some(receiver) = receiver {
-                inner.encrypt(&mut message, &receiver).map_err(|why| match why {
-                    EncryptError::Failed => ProtectError::later(why.to_string()),
-                    EncryptError::NoSuchCipher { .. } => ProtectError::Lacking(key_fault(&why)),
-                    EncryptError::Encrypted => ProtectError::refused(
-                        format!("cannot encrypt the message: {why}"),
-                        "use a transparent route for it",
-                    ),
-                })?;
-            }
-            Ok(message)
+            inner.encrypt(&mut message, &receiver).map_err(|why| match why {
+                EncryptError::Failed => ProtectError::later(why.to_string()),
+                EncryptError::NoSuchCipher { .. } => ProtectError::Lacking(key_fault(&why)),
+                EncryptError::Encrypted => ProtectError::refused(
+                    format!("cannot encrypt the message: {why}"),
+                    "use a transparent route for it",
+                ),
+            })?;
+            Ok((message, signature))
         });
         sealed.await.unwrap_or_else(|| Err(ProtectError::later("the bridge is stopping")))
     }
@@ -160,7 +154,7 @@ impl MessageProtector {
             self.receiver(name, cipher).await?;
         }
         if sign.is_some() {
-            self.0.credentials()?;
+            self.0.signer.credentials()?;
         }
         Ok(())
     }
@@ -204,32 +198,6 @@ fn key_fault(why: &dyn std::error::Error) -> Fault {
 }
 
 impl Inner {
-    fn credentials(&self) -> Result<Arc<Credentials>, ProtectError> {
-        let credentials = self.credentials.read().unwrap_or_else(PoisonError::into_inner).clone();
-        credentials.ok_or_else(|| ProtectError::later("cannot sign the message: the bridge has no signing certificate"))
-    }
-
-    fn sign(&self, message: &mut UserMessage, form: SignatureForm) -> Result<(), ProtectError> {
-        const QUEUE_MANAGER: u16 = 2;
-        let credentials = self.credentials()?;
-        let Credentials { key, certificate } = &*credentials;
-        message.security = Some(SecurityHeader {
-            flags: QUEUE_MANAGER | SecurityHeader::DATA_PRESENT,
-            sender_id: SecurityItem::new(self.own.to_wire().to_vec().into()),
-            ..SecurityHeader::default()
-        });
-        let signer = Signer { key, certificate, hash: HashAlgorithm::Sha256, form };
-        signer.sign(message, SignatureVersion::V2, &mut rand::rng()).map_err(|why| match why {
-            SignError::Failed(_) => ProtectError::later(why.to_string()),
-            // The bridge's credentials are at fault, not the message.
-            SignError::OtherKey => ProtectError::later(format!("cannot sign the message: {why}")),
-            why => ProtectError::refused(
-                format!("cannot sign the message: {why}"),
-                "change the message, or how the route signs",
-            ),
-        })
-    }
-
     /// Encrypts the body for `receiver`, with a cached or newly generated symmetric key.
     pub(crate) fn encrypt(&self, message: &mut UserMessage, receiver: &RecipientKey) -> Result<(), EncryptError> {
         let RecipientKey { machine, key, provider, cipher } = receiver;

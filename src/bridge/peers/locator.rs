@@ -89,6 +89,10 @@ impl Locator {
         Self { directory, return_addresses, configured: watch::Sender::default() }
     }
 
+    pub(crate) fn directory(&self) -> Option<&dyn Directory> {
+        self.directory.as_deref()
+    }
+
     /// Sets the `[addresses]` table from a configuration.
     pub(crate) fn with_addresses(self, options: &Options) -> Self {
         self.set_addresses(options);

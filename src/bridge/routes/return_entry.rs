@@ -6,6 +6,7 @@ use connector_api::QueueDeclaration;
 use super::sharing::SharingState;
 use crate::config::{
     Acknowledge, BodyWriting, Delivery, Destination, Options, PriorityRule, ReplyOptions, ReturnOptions, ReturnRoute,
+    SigningOptions,
 };
 use crate::telemetry::RouteCounters;
 
@@ -85,6 +86,11 @@ impl ReturnEntry {
     /// Returns how bodies are converted for Windows.
     pub(crate) const fn body_writing(&self) -> &BodyWriting {
         &self.options.body
+    }
+
+    /// `security.sign_as` and `security.signature_version`.
+    pub(crate) const fn signing(&self) -> SigningOptions {
+        self.options.signing
     }
 
     /// `to.label`.

@@ -4,6 +4,7 @@
 //! its [`access`] to the queue, the decryption of the body, and the [`signature`], which covers the plaintext.
 
 mod access;
+mod certificates;
 pub(super) mod diagnosis;
 mod pulled;
 mod signature;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use self::certificates::CertificateCache;
 use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptFailure, DecryptionRequester};
 use crate::bridge::encryption::throttle::DecryptionAttempt;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
@@ -33,6 +35,7 @@ use crate::telemetry::{Counters, GENUINE, OPENED, UNOPENED, UNREAD};
 #[derive(Clone, Debug)]
 pub(crate) struct SecurityChecker {
     directory: Option<Arc<dyn Directory>>,
+    certificates: Arc<CertificateCache>,
     cpu_pool: CpuPool,
     clock: Clock,
     counters: Arc<Counters>,
@@ -105,13 +108,13 @@ struct AdmittedSender {
 }
 
 impl SecurityChecker {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         directory: Option<Arc<dyn Directory>>,
         cpu_pool: CpuPool,
         clock: Clock,
         counters: Arc<Counters>,
     ) -> Self {
-        Self { directory, cpu_pool, clock, counters }
+        Self { directory, certificates: Arc::new(CertificateCache::new()), cpu_pool, clock, counters }
     }
 
     /// Returns whether any security check applies. Most messages are neither signed nor encrypted, and most queues
@@ -231,7 +234,8 @@ impl SecurityChecker {
 
     /// Runs the checks that need no plaintext: the sender's identity and access, and the RSA part of its signature.
     async fn admit_sender(&self, message: &UserMessage, route: &RouteEntry) -> Result<AdmittedSender, NotAdmitted> {
-        let claim = SignatureClaim::of(message, &route.signatures).map_err(Rejection::BadSignature)?;
+        let claim = SignatureClaim::with_parser(message, &route.signatures, |der| self.certificates.parse(der));
+        let claim = claim.map_err(Rejection::BadSignature)?;
         let (claimed, requirements) = self.check_access(message, route, claim.as_ref()).await?;
         let mut sender = AdmittedSender { claimed, signature: None, unread_signature: None };
         if let Some(claim) = claim {

@@ -3,15 +3,20 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A pool for CPU-bound work: RSA, hashing and encrypting large bodies, and inspecting messages for operators. It
-/// leaves one CPU free for everything else. Jobs run in FIFO order. Cheap to clone.
+/// A pool for CPU-bound work: RSA, hashing and encrypting large bodies, and inspecting messages for operators. Jobs
+/// run in FIFO order. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct CpuPool(Arc<Semaphore>);
 
 impl CpuPool {
-    /// Creates a pool with all CPUs but one, and at least one.
+    /// Creates a pool that leaves one CPU free, for work that any MSMQ sender can cause.
     pub(crate) fn all_but_one() -> Self {
-        Self::new(std::thread::available_parallelism().map_or(1, NonZeroUsize::get).saturating_sub(1))
+        Self::new(cpus().saturating_sub(1))
+    }
+
+    /// Creates a pool with all CPUs.
+    pub(crate) fn all() -> Self {
+        Self::new(cpus())
     }
 
     /// Creates a pool that runs `count` jobs at once, and at least one.
@@ -42,6 +47,10 @@ impl CpuPool {
         let all = u32::try_from(self.0.available_permits()).unwrap_or(1);
         Arc::clone(&self.0).acquire_many_owned(all).await.ok().into_iter().collect::<Vec<_>>()
     }
+}
+
+fn cpus() -> usize {
+    std::thread::available_parallelism().map_or(1, NonZeroUsize::get)
 }
 
 fn with<T>(permit: Option<OwnedSemaphorePermit>, work: impl FnOnce() -> T) -> T {

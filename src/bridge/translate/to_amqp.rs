@@ -13,7 +13,7 @@ use crate::bridge::services::destination_cache::DestinationCache;
 use crate::config::queue_name::short_name;
 use crate::config::{ExtensionPolicy, FixedProperties, Placeholder};
 use crate::mqqb::wire::{BaseHeader, MessageId, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText};
-use crate::security::{BadSignature, ClearBody, Provider};
+use crate::security::{BadSignature, CarriedSignature, ClearBody, Provider};
 
 /// The longest AMQP routing key and the longest short string, in bytes.
 const SHORT_STRING: usize = 255;
@@ -354,10 +354,8 @@ fn transparent_body(message: &UserMessage, headers: &mut Headers) -> Body {
     let Some(security) = &message.security else { return Body::Clear(body) };
     let encrypted = security.is_encrypted();
     headers.set("msmq-encrypted", Value::Bool(encrypted));
-    let multi_queue = message.multi_queue.as_ref().map(|multi| &multi.signature.value);
-    let signature = Some(&security.signature.data).filter(|value| !value.is_empty()).or(multi_queue);
-    if let Some(signature) = signature.filter(|value| !value.is_empty()) {
-        headers.set("msmq-signature", Value::Bytes(signature.clone()));
+    if let Some(signature) = CarriedSignature::of(message) {
+        headers.set("msmq-signature", Value::Bytes(signature.value));
         headers.set("msmq-hash-alg", Value::Int(i64::from(message.properties.hash_algorithm)));
         signed_headers::write(message, headers);
     }

@@ -19,7 +19,9 @@ use crate::commands::output::{said_as_json, write_escaped};
 use crate::config::{Config, DirectoryConfig, Secret, Settings};
 use crate::directory::ldap::Registrar;
 use crate::directory::published::read_public_keys;
-use crate::directory::registration::{Change, ExistingObjects, Finding, Object, changes, render, report};
+use crate::directory::registration::{
+    Change, ExistingObjects, Finding, Object, changes, render, report, signed_messages,
+};
 use crate::mqqb::wire::Guid;
 use crate::security::PublicKey;
 
@@ -229,6 +231,7 @@ async fn register(
     let (unread, notes) = unread(config, &published).await;
     warn(&notes, context);
     let mut findings = report(&registration, &after, own, &unread);
+    findings.extend(signed_messages(settings, &after));
     findings.extend(placement(args, own, &[]).findings(settings, &registrar).await?);
     let mut left: Vec<&str> = findings.iter().filter_map(|finding| finding.next.as_deref()).collect();
     // One file may have the keys of all providers.

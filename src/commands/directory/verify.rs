@@ -11,8 +11,8 @@ use super::registration::{
 use crate::commands::configuration::{ConfigArgs, load_using};
 use crate::commands::context::{CommandContext, Exit};
 use crate::commands::output::{print_json, write_escaped};
-use crate::config::{Secret, Settings, admissibility};
-use crate::directory::registration::{Finding, report, signing};
+use crate::config::{Secret, Settings};
+use crate::directory::registration::{Finding, report, signed_messages, signing};
 
 /// Arguments of `directory verify`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
@@ -66,6 +66,7 @@ async fn verify(
     warn(&notes, context);
     let mut findings = vec![signing(&registration, signers)];
     findings.extend(report(&registration, &found, own, &unread));
+    findings.extend(signed_messages(settings, &found));
     let foreign = ForeignRegistrationOptions { object: &args.object, own, create_computer: false, sites: &[] };
     findings.extend(foreign.findings(settings, &registrar).await?);
     let is_good = findings.iter().all(|finding| finding.is_good);
@@ -82,10 +83,6 @@ async fn verify(
     for finding in &findings {
         let mark = if finding.is_good { "ok " } else { "NO " };
         let _ = write_escaped!(context.out, "{mark} {}", finding.text);
-    }
-    // A registered key does not mean that the routes accept its ciphers.
-    for note in admissibility::notes(settings) {
-        let _ = write_escaped!(context.out, "note: {note}");
     }
     Ok(exit)
 }

@@ -16,8 +16,8 @@ use crate::mqqb::wire::{
 };
 use crate::net::{Clock, DialError, OutgoingSession, Sender, SenderError};
 use crate::security::{
-    BodyEncryptionKey, Cipher, EncryptError, HashAlgorithm, Provider, PublicKey, SignError, SignatureForm,
-    SignatureVersion, Signer,
+    BodyEncryptionKey, Cipher, EncryptError, Provider, PublicKey, SignError, SignatureForm, SignatureVersion, Signer,
+    fill_signed_defaults,
 };
 
 /// The messages to send, and their destination.
@@ -431,8 +431,10 @@ fn protect(message: &mut UserMessage, request: &SendRequest) -> Result<(), SendE
         message.security.get_or_insert_default().set_user(sender);
     }
     if let Some(Credentials { key, certificate }) = &request.sign {
-        let signer = Signer { key, certificate, hash: HashAlgorithm::Sha256, form: SignatureForm::default() };
-        signer.sign(message, SignatureVersion::V2, random)?;
+        fill_signed_defaults(message, SignatureVersion::V2);
+        let signer = Signer::for_windows(key, certificate, SignatureForm::default());
+        let bytes = signer.reserve(message, SignatureVersion::V2)?;
+        signer.complete(message, SignatureVersion::V2, &bytes, random)?;
     }
     if let Some((cipher, receiver)) = &request.encrypt {
         let provider = match cipher {

@@ -118,7 +118,7 @@ pub struct SendArgs {
     #[arg(long, value_name = "SID", value_parser = Sid::from_str)]
     pub sender: Option<Sid>,
 
-    /// Sign with this private key (PEM) and its certificate (DER or PEM), with SHA-256. --sender names the user who signs
+    /// Sign with this private key (PEM) and its certificate (DER or PEM), with SHA-512. --sender names the user who signs
     #[arg(long, value_name = "KEY,CERT", value_parser = SignWith::from_str)]
     pub sign: Option<SignWith>,
 

@@ -24,6 +24,12 @@ pub(super) fn domain(dn: &str) -> Option<String> {
     None
 }
 
+/// Returns the DNS name of the object's domain (RFC 2247).
+pub(crate) fn dns_domain(dn: &str) -> Option<String> {
+    let labels: Option<Vec<_>> = domain(dn)?.split(',').map(own_name).collect();
+    Some(labels?.join("."))
+}
+
 /// Normalizes a domain's DN for comparison.
 pub(super) fn identity(dn: &str) -> String {
     dn.split(',').map(str::trim).collect::<Vec<_>>().join(",").to_lowercase()

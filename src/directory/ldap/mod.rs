@@ -41,7 +41,7 @@ use names::NameCache;
 use servers::ServerPool;
 
 pub use accounts::Account;
-pub(crate) use dn::parent as parent_dn;
+pub(crate) use dn::{dns_domain, parent as parent_dn};
 pub use registering::Registrar;
 pub use survey::DirectoryCounts;
 

@@ -8,6 +8,7 @@ use super::connection::{Scope, Search};
 use super::machines::guid_of;
 use super::{Entry, InvalidAttribute, LdapDirectory, dn, filter, only};
 use crate::config::problem::Escaped;
+use crate::directory::registration::queue_names;
 use crate::mqqb::wire::{Guid, QueuePath};
 use crate::security::AccessList;
 
@@ -22,13 +23,10 @@ const ATTRIBUTES: [&str; 8] = [
     "nTSecurityDescriptor",
 ];
 
-/// UTF-16 units of a long queue name that stay in its `cn`. They are followed by a dash and an eight-digit hash of the
-/// full name; the rest is in `mSMQQueueNameExt` (MS-MQDSSM 3.1.6.1.2.5).
-const FRONT: usize = 55;
-/// Length of the hash suffix: a dash and eight digits.
+/// Length of the suffix in the `cn` of a long queue name: a dash and an eight-digit hash (MS-MQDSSM 3.1.6.1.2.5).
 const HASH: usize = 1 + 8;
 /// Maximum length of a `cn`, in UTF-16 units.
-const WHOLE: usize = FRONT + HASH;
+const WHOLE: usize = 64;
 
 impl LdapDirectory {
     /// Looks up the queue of a `PUBLIC=guid` format name.
@@ -135,20 +133,8 @@ fn queue_name(entry: &Entry) -> Result<String, InvalidAttribute> {
 
 /// Returns the `cn` prefix for a queue name that is too long for a `cn`, or `None` if it fits.
 fn front(name: &str) -> Option<String> {
-    const ESCAPED: [char; 6] = ['\n', '/', '#', '>', '<', '='];
-    let mut escaped = String::with_capacity(name.len());
-    for letter in name.chars() {
-        if ESCAPED.contains(&letter) {
-            escaped.push('\\');
-        }
-        escaped.push(letter);
-    }
-    if escaped.encode_utf16().count() < WHOLE {
-        return None;
-    }
-    let mut front = front_of(&escaped, FRONT);
-    front.retain(|letter| letter != '\\');
-    Some(front)
+    let (common_name, rest) = queue_names(name);
+    rest.and(common_name.rsplit_once('-')).map(|(front, _)| front.to_owned())
 }
 
 /// Returns the first `units` UTF-16 units, without splitting a character.

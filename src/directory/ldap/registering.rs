@@ -93,7 +93,7 @@ impl Registrar {
         let queues = match &manager {
             Some(manager) => {
                 let class = filter::class("mSMQQueue");
-                self.search(&manager.dn, Scope::OneLevel, &class, &ExistingObjects::ATTRIBUTES, true).await?
+                self.search(&manager.dn, Scope::OneLevel, &class, &ExistingObjects::attributes(), true).await?
             }
             None => Vec::new(),
         };
@@ -121,7 +121,7 @@ impl Registrar {
     /// error.
     async fn object(&self, dn: &str) -> Result<Option<Object>, String> {
         let filter = filter::text("distinguishedName", dn);
-        let found = self.search(&self.base, Scope::Subtree, &filter, &ExistingObjects::ATTRIBUTES, false).await?;
+        let found = self.search(&self.base, Scope::Subtree, &filter, &ExistingObjects::attributes(), false).await?;
         Ok(found.first().map(object))
     }
 
@@ -143,7 +143,10 @@ fn object(entry: &Entry) -> Object {
         let values = entry.values(name).to_vec();
         (!values.is_empty()).then_some(Attribute { name, values, is_kept: false })
     };
-    Object { dn: entry.dn.clone(), attributes: ExistingObjects::ATTRIBUTES.into_iter().filter_map(attribute).collect() }
+    Object {
+        dn: entry.dn.clone(),
+        attributes: ExistingObjects::attributes().into_iter().filter_map(attribute).collect(),
+    }
 }
 
 fn values(attribute: &Attribute) -> HashSet<Vec<u8>> {

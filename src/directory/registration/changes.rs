@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{RegisteredQueue, Registration, digest_value};
+use super::{REQUIRED_OF_COMPUTER, RegisteredQueue, Registration, digest_value};
 use crate::directory::published::{add_sign_certificate, read_sign_certificates, sign_certificate_identifier};
 use crate::mqqb::wire::Guid;
 
@@ -106,6 +106,11 @@ impl ExistingObjects {
         "nTSecurityDescriptor",
     ];
 
+    /// Returns [`Self::ATTRIBUTES`], whose length is part of the public API, and the further ones that are needed.
+    pub(crate) fn attributes() -> Vec<&'static str> {
+        [&Self::ATTRIBUTES[..], &["servicePrincipalName", "userAccountControl"]].concat()
+    }
+
     /// Returns a state in which only the computer object exists, with no known attributes.
     pub fn computer_alone(dn: &str) -> Self {
         Self { computer: Some(Object { dn: dn.to_owned(), attributes: Vec::new() }), ..Self::default() }
@@ -157,7 +162,7 @@ pub struct UnreadableCertificates {
 pub fn changes(wanted: &Registration, found: &ExistingObjects) -> Result<Vec<Change>, UnreadableCertificates> {
     let mut changes = Vec::new();
     if let Some(computer) = &found.computer {
-        changes.extend(of_certificate(wanted, computer)?);
+        changes.extend(of_computer(wanted, computer)?);
     } else {
         let mut object = wanted.computer.clone();
         object.attributes.extend(certificate_attributes(wanted, &object)?);
@@ -197,10 +202,16 @@ pub fn first_certificate(user_dn: &str, certificate: &Bytes) -> Result<Change, U
     Ok(Change::Modify { what, dn: user.dn, removed: Vec::new(), replaced: Vec::new(), added })
 }
 
-/// Returns the change that adds the bridge's certificate to the computer's list, if needed (MS-MQDSSM 3.1.6.1.1.9).
-fn of_certificate(wanted: &Registration, computer: &Object) -> Result<Option<Change>, UnreadableCertificates> {
+/// Returns the change that adds what the computer lacks: its names, and the bridge's certificate (MS-MQDSSM 3.1.6.1.1.9).
+fn of_computer(wanted: &Registration, computer: &Object) -> Result<Option<Change>, UnreadableCertificates> {
     const LIST: &str = "mSMQSignCertificates";
-    let added = certificate_attributes(wanted, computer)?;
+    let mut added = certificate_attributes(wanted, computer)?;
+    // A computer that has not been read may have them, and the server would then refuse the change.
+    if !computer.attributes.is_empty() {
+        let is_missing =
+            |it: &&Attribute| REQUIRED_OF_COMPUTER.contains(&it.name) && computer.values(it.name).is_empty();
+        added.extend(wanted.computer.attributes.iter().filter(is_missing).cloned());
+    }
     if added.is_empty() {
         return Ok(None);
     }

@@ -23,8 +23,8 @@ const ADMINISTRATORS: &[u8] = &[1, 2, 0, 0, 0, 0, 0, 5, 32, 0, 0, 0, 0x20, 2, 0,
 /// S-1-3-4, the object's owner.
 const OWNER: &[u8] = &[1, 1, 0, 0, 0, 0, 0, 3, 4, 0, 0, 0];
 
-/// Builds a descriptor that lets everyone send, as for a new Windows queue, and lets authenticated users read. The
-/// schema's default would let only administrators send. The route or an administrator can restrict senders further.
+/// Builds a descriptor that lets everyone send, and lets authenticated users read. The schema's default would let
+/// only administrators send. The route or an administrator can restrict senders further.
 ///
 /// It uses Active Directory's access masks: there, MSMQ's mask for sending would let everyone change the queue's
 /// properties.

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 
+use super::ldap::dns_domain;
 use super::published::write_public_keys;
 use super::{PublicKeys, digest};
 use crate::config::{Accepts, Authenticate, Config, Privacy, Route};
@@ -24,9 +25,10 @@ use crate::security::Provider;
 
 pub use changes::{Attribute, Change, ExistingObjects, Object, UnreadableCertificates, changes, first_certificate};
 pub use ldif::render;
+pub(super) use names::queue_names;
 pub use names::{MAX_COMPUTER_NAME, child, computer_account, computer_name, has_too_long_a_name};
 pub use report::{Finding, as_foreign, report, signing, too_long_a_name};
-pub(crate) use report::{has_other_keys, report_of_foreign};
+pub(crate) use report::{has_other_keys, report_of_foreign, signed_messages};
 
 #[doc(hidden)]
 pub use crate::compat::names::directory_registration::*;
@@ -105,8 +107,12 @@ const OS_SERVER: u32 = 0x0000_0400;
 const OS_FOREIGN: u32 = 0x0000_0100;
 /// `mSMQServiceType` value for neither a routing nor a directory server (MS-MQDSSM 3.1.6.1.1.5).
 const NO_SERVICE: u32 = 0x0000_0000;
-/// `WORKSTATION_TRUST_ACCOUNT` and `ACCOUNTDISABLE`: a computer account that cannot log in.
-const DISABLED_COMPUTER: u32 = 0x1000 | 0x0002;
+/// `ACCOUNTDISABLE` in `userAccountControl`.
+const DISABLED: u32 = 0x0002;
+/// With `WORKSTATION_TRUST_ACCOUNT`. The account has no password, so it must not be able to log in.
+const DISABLED_COMPUTER: u32 = 0x1000 | DISABLED;
+/// A sender cannot read a queue manager whose computer lacks one of these (MS-MQDSSM 3.1.6.11.1).
+const REQUIRED_OF_COMPUTER: [&str; 2] = ["dNSHostName", "servicePrincipalName"];
 /// `Queue.BasePriority`.
 const BASE_PRIORITY: u32 = 0;
 
@@ -151,7 +157,11 @@ fn computer(name: &str, other_names: &[String], choices: &RegistrationOptions) -
         Attribute::once("sAMAccountName", computer_account(name)),
         Attribute::once("userAccountControl", DISABLED_COMPUTER.to_string()),
     ];
-    attributes.extend(long.map(|long| Attribute::once("dNSHostName", long.to_owned())));
+    let long = long.map(str::to_owned).or_else(|| Some(format!("{short}.{}", dns_domain(&choices.computer_dn)?)));
+    if let Some(long) = long {
+        attributes.push(Attribute::once("servicePrincipalName", format!("HOST/{long}")));
+        attributes.push(Attribute::once("dNSHostName", long));
+    }
     Object { dn: choices.computer_dn.clone(), attributes }
 }
 
@@ -189,7 +199,7 @@ impl RegisteredQueue {
             Privacy::Optional => 1,
             Privacy::Required => 2,
         };
-        let (common_name, rest) = names::queue_names(name);
+        let (common_name, rest) = queue_names(name);
         let mut attributes = vec![
             Attribute::once("objectClass", "mSMQQueue"),
             // Set only on creation, so that an administrator's label is preserved.

@@ -47,17 +47,21 @@ pub fn computer_account(name: &str) -> String {
 }
 
 /// Splits a queue name into the object's `cn` and the remainder that does not fit (MS-MQDSSM 3.1.6.1.2.5).
-pub(super) fn queue_names(queue: &str) -> (String, Option<String>) {
-    if queue.encode_utf16().count() <= MAX_COMMON_NAME {
+pub(crate) fn queue_names(queue: &str) -> (String, Option<String>) {
+    // The escapes of the distinguished name count for the length and the hash.
+    let escaped = ['\n', '/', '#', '>', '<', '=']
+        .iter()
+        .fold(queue.to_owned(), |name, letter| name.replace(*letter, &format!("\\{letter}")));
+    if escaped.encode_utf16().count() <= MAX_COMMON_NAME {
         return (queue.to_owned(), None);
     }
     let mut units = 0;
-    let cut = queue.char_indices().find(|(_, letter)| {
+    let cut = escaped.char_indices().find(|(_, letter)| {
         units += letter.len_utf16();
         units > KEPT
     });
-    let (kept, rest) = queue.split_at(cut.map_or(queue.len(), |(at, _)| at));
-    (format!("{kept}-{:08x}", hash(queue)), Some(rest.to_owned()))
+    let (kept, rest) = escaped.split_at(cut.map_or(escaped.len(), |(at, _)| at));
+    (format!("{}-{:08x}", kept.replace('\\', ""), hash(&escaped)), Some(rest.to_owned()))
 }
 
 /// Hashes a queue name (MS-MQDSSM 2.2.5): a CRC over its lower-case UTF-16 units, high byte first. The polynomial is
@@ -95,6 +99,9 @@ mod tests {
         assert_eq!(name.len(), 64);
         assert_eq!(name, format!("{}-{:08x}", "Q".repeat(55), hash(&long)));
         assert_eq!(rest.as_deref(), Some("QQQQQQQQQ"));
+        let tail = "q".repeat(62);
+        let name = format!("#{}-{:08x}", "q".repeat(53), hash(&format!("\\#{tail}")));
+        assert_eq!(queue_names(&format!("#{tail}")), (name, Some("q".repeat(9))));
     }
 
     #[test]

@@ -5,10 +5,11 @@ use std::net::Ipv4Addr;
 use bytes::Bytes;
 
 use super::{
-    Attribute, ExistingObjects, MAX_COMPUTER_NAME, Object, RegisteredQueue, Registration, UnloadedKey,
-    has_too_long_a_name,
+    Attribute, DISABLED, ExistingObjects, MAX_COMPUTER_NAME, Object, REQUIRED_OF_COMPUTER, RegisteredQueue,
+    Registration, UnloadedKey, has_too_long_a_name,
 };
 use crate::config::own_names::OwnNames;
+use crate::config::{Settings, SignAs};
 use crate::directory::PublicKeys;
 use crate::directory::published::{access_list, read_public_keys, read_sign_certificates};
 use crate::mqqb::wire::{DirectName, Guid, Protocol, QueuePath};
@@ -141,6 +142,32 @@ pub fn signing(wanted: &Registration, signers: Result<usize, String>) -> Finding
     }
 }
 
+/// Reports for each route that signs whether Windows accepts the sender that it names (MS-MQQB 3.1.5.8.3).
+pub(crate) fn signed_messages(settings: &Settings, found: &ExistingObjects) -> Vec<Finding> {
+    let Some(computer) = &found.computer else { return Vec::new() };
+    let account = super::computer_account(&settings.queue_manager.name);
+    let is_disabled = text(computer.values("userAccountControl")).parse().is_ok_and(|flags: u32| flags & DISABLED != 0);
+    let enable = format!(
+        "give the account a long random password, which the bridge does not need, and enable it: Set-ADAccountPassword \
+         '{account}' -Reset; Enable-ADAccount '{account}'"
+    );
+    let finding = |route: &str| {
+        let (answer, next) = match settings.options.return_route(route).signing.sign_as {
+            Some(SignAs::QueueManager) => ("only other bridges do, because of its security.sign_as".to_owned(), None),
+            Some(SignAs::Anonymous) => ("yes, in queues that admit anonymous senders".to_owned(), None),
+            // The access check needs a token for the account.
+            _ if is_disabled => (format!("no, {account} is disabled: {enable}"), Some(enable.clone())),
+            Some(SignAs::Account) => (format!("yes, in queues that admit {account}"), None),
+            None => (
+                "only if the domain knows the destination's name; write security.sign_as = \"account\"".to_owned(),
+                None,
+            ),
+        };
+        Finding { is_good: next.is_none(), text: format!("accept the sender of route {route}: {answer}"), next }
+    };
+    settings.return_routes.iter().filter(|route| route.signs()).map(|route| finding(&route.name)).collect()
+}
+
 /// Returns the error message for a computer name that is too long to register.
 pub fn too_long_a_name(name: &str) -> String {
     format!(
@@ -196,11 +223,17 @@ impl FindingsBuilder<'_> {
                 computer.dn
             ));
         }
+        let missing: Vec<_> =
+            REQUIRED_OF_COMPUTER.into_iter().filter(|name| computer.values(name).is_empty()).collect();
+        if !missing.is_empty() {
+            self.unregistered(&format!(
+                "look up the host of its queues: no, {} has no {}",
+                computer.dn,
+                missing.join(" and no ")
+            ));
+        }
         match computer.values("dNSHostName") {
-            [] => self.good(format!(
-                "find the bridge's address: by the name {} only, because {} has no dNSHostName",
-                wanted.name, computer.dn
-            )),
+            [] => {}
             [name] if !is_accepted(wanted, &String::from_utf8_lossy(name)) => {
                 let name = text(std::slice::from_ref(name));
                 self.bad(format!(
@@ -293,11 +326,12 @@ impl FindingsBuilder<'_> {
                 self.left(&format!("encrypt with {what}: no"), sighup(unread));
             }
             // Not a failure, because few senders use this provider.
-            (Some(ours), Some(theirs)) if ours == theirs && !provider.imports_key_of(ours.bits()) => self.good(format!(
-                "encrypt with {what}: not with this RSA key of {} bits; senders that use it need one of 1024 bits{}",
-                ours.bits(),
-                if self.is_foreign { "" } else { " in [keys.base]" }
-            )),
+            (Some(ours), Some(theirs)) if ours == theirs && !provider.imports_key_of(ours.bits()) => {
+                self.good(format!(
+                    "encrypt with {what}: not with this RSA key of {} bits; Windows Vista and later use AES instead",
+                    ours.bits()
+                ));
+            }
             (Some(ours), Some(theirs)) if ours == theirs => {
                 self.good(format!("encrypt with {what}: yes, RSA key of {} bits", ours.bits()));
             }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::BadSignature;
+use super::{BadSignature, NO_SIGNATURE};
 use crate::security::{HashAlgorithm, PublicKey};
 
 /// The hash recovered from a signature with a certificate's key.
@@ -77,7 +77,7 @@ impl SignedHash {
 
 /// Splits an oversized field into its signature-sized first and last parts, where they exist.
 fn parts(value: &[u8], size: usize) -> (Option<&[u8]>, Option<&[u8]>) {
-    match value.strip_prefix(&[0; 4]) {
+    match value.strip_prefix(&NO_SIGNATURE) {
         Some(rest) if rest.len() == size => (None, Some(rest)),
         _ => match value.split_at_checked(size) {
             Some((beginning, end)) if end.len() == size => (Some(beginning), Some(end)),

@@ -6,6 +6,7 @@ mod fixture;
 mod jose;
 mod outgoing;
 mod reencryption;
+mod signing;
 mod transparent;
 
 use test_support::wait::{eventually, pass, until};

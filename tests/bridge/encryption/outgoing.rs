@@ -34,7 +34,7 @@ fn assert_signed_by_the_bridge(setup: &KeyedBridge, message: &UserMessage) {
     let mut body = opened(message);
     let authenticity = Authenticity::of(message, &mut body, &ANY_HASH).unwrap();
     let proof = authenticity.proof().expect("signed");
-    assert_eq!((proof.version(), proof.hash()), (SignatureVersion::V2, HashAlgorithm::Sha256));
+    assert_eq!((proof.version(), proof.hash()), (SignatureVersion::V2, HashAlgorithm::Sha512));
     let registered = [setup.credentials.certificate.der().clone()];
     let owner = SenderIdentity::of(message, &authenticity, |sender| {
         assert_eq!(*sender, SenderId::QueueManager(KeyedBridge::own()));

@@ -96,12 +96,9 @@ def verify(packet: Packet, body: bytes) -> str:
 
 def check_identity(packet: Packet) -> None:
     """The certificate must be registered for the sender."""
-    if packet.sender_type == SID_SENDER:
-        account = directory.user(packet.sender_id, BAD_SIGNATURE)
-    else:
-        # Reading: a GUID never equals a SID, so use the queue manager's own certificates (MS-MQDSSM 3.1.6.11.1).
-        manager = directory.find("mSMQConfiguration", "objectGUID", packet.sender_id, BAD_SIGNATURE)
-        account = directory.computer_of(manager, BAD_SIGNATURE)
+    # Reading: MS-MQMQ 2.2.20.6 lets a queue manager sign, but this step looks up every sender id as a user's SID.
+    require(packet.sender_type == SID_SENDER, BAD_SIGNATURE, "MS-MQQB 3.1.5.8.3: no user has a GUID as its SID")
+    account = directory.user(packet.sender_id, BAD_SIGNATURE)
     reader = Reader(account.value("mSMQSignCertificates") or bytes(4), BAD_SIGNATURE, "MS-MQMQ 2.2.22")
     for _ in range(reader.number()):
         digest, _identifier, certificate = reader.take(16), reader.guid(), reader.take(reader.number())

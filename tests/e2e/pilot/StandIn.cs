@@ -133,6 +133,7 @@ namespace System.Messaging
         public MessageQueue AdministrationQueue { get => Get<MessageQueue>(null); set => Given[nameof(AdministrationQueue)] = value; }
         public int AppSpecific { get => Get(0); set => Set(value); }
         public bool AttachSenderId { get => Get(true); set => Set(value); }
+        public bool Authenticated => Received<bool>();
         public string CorrelationId { get => Get(""); set => Set(value == "" ? value : Normalized(value)); }
         public EncryptionAlgorithm EncryptionAlgorithm { get => Get(EncryptionAlgorithm.Rc2); set => Set(Defined(value)); }
         public byte[] Extension { get => Get(new byte[0]); set => Set(value); }
@@ -251,6 +252,7 @@ namespace System.Messaging
     {
         public bool Acknowledgment = true, Body = true, Id = true, Label = true;
         public bool AppSpecific, CorrelationId, Extension, Priority, SenderCertificate, SenderId, TimeToBeReceived;
+        public bool Authenticated, EncryptionAlgorithm, HashAlgorithm, UseEncryption;
 
         internal bool Has(string name) => GetType().GetField(name)?.GetValue(this) is true;
         internal MessagePropertyFilter Copy() => (MessagePropertyFilter)MemberwiseClone();
@@ -377,6 +379,9 @@ namespace System.Messaging
                 TimeToBeReceived = TimeSpan.FromSeconds((uint)fields["TimeToBeReceived"]),
             };
             m.Given[nameof(m.Acknowledgment)] = (Acknowledgment)(int)fields["Acknowledgment"];
+            m.Given[nameof(m.EncryptionAlgorithm)] = (EncryptionAlgorithm)(int)fields["EncryptionAlgorithm"];
+            m.Given[nameof(m.HashAlgorithm)] = (HashAlgorithm)(int)fields["HashAlgorithm"];
+            foreach (var name in new[] { nameof(m.Authenticated), nameof(m.UseEncryption) }) m.Given[name] = (bool)fields[name];
             foreach (var name in new[] { nameof(m.CorrelationId), nameof(m.Id) }) m.Given[name] = (string)fields[name];
             foreach (var name in new[] { nameof(m.SenderCertificate), nameof(m.SenderId) })
                 m.Given[name] = Convert.FromBase64String((string)fields[name] ?? "");

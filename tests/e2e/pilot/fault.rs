@@ -43,7 +43,7 @@ const NO_LIMIT: InjectedFault =
 const PROVIDER: InjectedFault = InjectedFault::Altered(|message| message.properties.privacy_level = 2);
 
 /// Each row after "connection", with its fault, the expected end of its detail text, and a word of its probable cause.
-pub(super) const FAULTS: [(&str, InjectedFault, &str, &str); 32] = [
+pub(super) const FAULTS: [(&str, InjectedFault, &str, &str); 40] = [
     ("answer with the bridge's id", InjectedFault::Misdirected("pilot"), "an id of this machine", "routes"),
     ("express by DIRECT=OS", InjectedFault::Misdirected("other"), "refused: BadDestinationQueue", "routes"),
     ("recoverable by DIRECT=OS", SLOW_CLOCK, "refused: ReachQueueTimeout", "clocks"),
@@ -62,6 +62,7 @@ pub(super) const FAULTS: [(&str, InjectedFault, &str, &str); 32] = [
     ("ActiveX formatter", BODY_TYPE, "changed: body type", "changes"),
     ("binary formatter", BODY, "changed: body", "changes"),
     ("label in all scripts", LABEL, "changed: label", "changes"),
+    ("no label", BODY, "changed: body", "changes"),
     ("extension in all scripts", EXTENSION, "changed: extension", "changes"),
     ("body of 0 bytes", BODY, "changed: body", "changes"),
     ("body of 1 KiB", APPLICATION, "changed: application value", "changes"),
@@ -82,8 +83,15 @@ pub(super) const FAULTS: [(&str, InjectedFault, &str, &str); 32] = [
     ),
     ("signed with SHA-1", APPLICATION, "refused: BadSignature", "certificate"),
     ("signed with MD5", BODY, "refused: BadSignature", "certificate"),
+    ("signed without a label", BODY, "refused: BadSignature", "certificate"),
     ("encrypted with RC2", PROVIDER, "refused: BadEncryption", "key"),
     ("encrypted with RC4", BODY, "changed: body", "changes"),
     ("signed and encrypted", APPLICATION, "refused: BadSignature", "certificate"),
+    ("transparent route", BODY, "changed: body", "changes"),
+    ("signed via transparent route", InjectedFault::Misdirected("pilot"), "not authenticated", "changes"),
+    ("signed 1.0 to Windows", InjectedFault::Misdirected("pilot"), "not authenticated", "changes"),
+    ("signed 2.0 to Windows", InjectedFault::Lost(&[ECHO]), "s: echo", "refused the signature"),
+    ("encrypted to Windows", InjectedFault::Misdirected("pilot"), "not encrypted", "changes"),
+    ("signed by the account", InjectedFault::Misdirected("pilot-aes"), "not authenticated", "changes"),
     ("bridge with an empty state", InjectedFault::Gap(6), "overtook 1 before it", "consumer"),
 ];

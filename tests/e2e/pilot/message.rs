@@ -8,15 +8,21 @@ use mqbridge::mqqb::wire::{
 };
 use mqbridge::net::Clock;
 use mqbridge::security::{
-    BodyEncryptionKey, Certificate, Cipher, HashAlgorithm, PrivateKey, Provider, SignatureForm, SignatureVersion,
-    Signer,
+    Authenticity, BodyEncryptionKey, Certificate, Cipher, ClearBody, HashAlgorithm, Keyring, PrivateKey, Provider,
+    SignatureForm, SignatureVersion, Signer,
 };
 use serde_json::{Value, json};
+use test_support::vectors::{self, ANY_HASH, any_cipher};
 
 pub(super) const USER: &str = "S-1-5-21-1-2-3-1104";
 pub(super) const USER_CERTIFICATE: &str = "tests/fixtures/vectors/keys/user-a-1024-internal.der";
 const USER_KEY: &str = "tests/fixtures/vectors/keys/user-a-1024.pem";
 pub(super) const BRIDGE_KEY: &str = "tests/fixtures/vectors/keys/qm-local-2048.pem";
+
+/// The key for which the bridge encrypts its answers.
+pub(super) fn machine_key() -> PrivateKey {
+    vectors::key("qm-other-1024")
+}
 
 pub(super) fn queue(name: &str) -> QueueField {
     QueueField::naming(&name.parse().unwrap(), Guid::NULL).unwrap()
@@ -63,10 +69,15 @@ pub(super) fn from_call(id: MessageId, call: &Value, body: Bytes) -> UserMessage
         let signer = Signer { key: &key(USER_KEY), certificate: &certificate, hash, form: SignatureForm::Property };
         signer.sign(&mut message, SignatureVersion::V1, &mut rand::rng()).unwrap();
     }
+    // An empty label is signed, but need not be sent.
+    message.properties.label.take_if(|label| label.units() == 0);
     if call["UseEncryption"] == true {
-        let cipher = chosen("EncryptionAlgorithm").map_or(Cipher::Rc2, |id| Cipher::from_calg(id).unwrap());
-        // System.Messaging asks for 40-bit keys.
-        let sealing = BodyEncryptionKey::generate(Provider::Base, cipher, key(BRIDGE_KEY).public(), &mut rand::rng());
+        // MS-MQQB 3.1.7.1.5 chooses AES. The request for RC4 plays a machine that does as it is asked.
+        let (provider, cipher) = match chosen("EncryptionAlgorithm").and_then(Cipher::from_calg) {
+            Some(Cipher::Rc4) => (Provider::Base, Cipher::Rc4),
+            _ => (Provider::Aes, Cipher::Aes256),
+        };
+        let sealing = BodyEncryptionKey::generate(provider, cipher, key(BRIDGE_KEY).public(), &mut rand::rng());
         sealing.unwrap().seal(&mut message).unwrap();
     }
     message
@@ -88,7 +99,14 @@ pub(super) fn order_ack(id: MessageId, header: &TransactionHeader) -> UserMessag
 pub(super) fn to_answer(message: &UserMessage) -> (Value, Bytes) {
     let properties = &message.properties;
     let security = message.security.as_ref();
+    let decrypt = || ClearBody::open(message, &Keyring::new(&machine_key()), &any_cipher(), &mut rand::rng()).unwrap();
+    let mut body = ClearBody::of(message).unwrap_or_else(decrypt);
+    let authenticity = Authenticity::of(message, &mut body, &ANY_HASH).unwrap();
     let fields = json!({
+        "Authenticated": authenticity.proof().is_some(),
+        "EncryptionAlgorithm": properties.encryption_algorithm,
+        "HashAlgorithm": properties.hash_algorithm,
+        "UseEncryption": message.is_encrypted(),
         "Acknowledgment": properties.class.0,
         "AppSpecific": properties.app_specific,
         "BodyType": properties.body_type,
@@ -101,5 +119,5 @@ pub(super) fn to_answer(message: &UserMessage) -> (Value, Bytes) {
         "SenderId": security.map(|header| Base64::encode_string(&header.sender_id.data)),
         "TimeToBeReceived": message.user.time_to_be_received,
     });
-    (fields, properties.body.clone())
+    (fields, body.plaintext().clone())
 }

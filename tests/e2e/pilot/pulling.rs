@@ -41,7 +41,7 @@ fn arguments(skipped: &[&str]) -> String {
 fn the_bridge_pulls_every_kind_of_message() {
     let Some(mut pilot) = with_password(PASSWORD) else { return };
     let outcome = pilot.run(&arguments(&[]));
-    assert_eq!((outcome.code, outcome.with("ok").iter().filter(|row| row.starts_with("pull ")).count()), (0, 19));
+    assert_eq!((outcome.code, outcome.with("ok").iter().filter(|row| row.starts_with("pull ")).count()), (0, 20));
     let server = &pilot.windows.pulled.server;
     assert_eq!((server.deleted(PLAIN).len(), server.deleted(TRANSACTIONAL).len()), (71, 71));
     assert_eq!((server.remaining_count(PLAIN), server.remaining_count(TRANSACTIONAL)), (0, 0));

@@ -261,9 +261,12 @@ impl FakeQueueManager {
     }
 }
 
-/// Returns the name of a message's row, which the pilot puts at the start of the label.
+/// Returns the name of a message's row, which the pilot puts at the start of the label, and into the extension.
 pub(super) fn row(sent: &UserMessage) -> String {
-    sent.properties.label.as_ref().unwrap().to_text().split(':').next().unwrap().to_owned()
+    match &sent.properties.label {
+        Some(label) => label.to_text().split(':').next().unwrap().to_owned(),
+        None => String::from_utf8(sent.properties.extension.to_vec()).unwrap(),
+    }
 }
 
 fn path(name: &str) -> &str {

@@ -109,9 +109,11 @@ signature_form = \"wire\"
 
 #[test]
 fn a_route_to_msmq_accepts_all_options() {
-    assert_eq!(with_directory(TO_MSMQ), NOTHING);
     let asking = TO_MSMQ.replace("journal = false", "journal = true").replace("\"recoverable\"", "\"transactional\"");
-    assert_eq!(with_directory(&asking), NOTHING);
+    for route in [TO_MSMQ, &asking] {
+        let problems = with_directory(route);
+        assert!(matches!(&problems[..], [only] if only.contains("warning: security.sign: ")), "{problems:?}");
+    }
 }
 
 /// Returns the problems of `route` when the main file configures a directory.
@@ -120,9 +122,24 @@ fn with_directory(route: &str) -> Vec<String> {
 }
 
 #[test]
+fn a_route_that_signs_is_told_what_windows_refuses() {
+    for (security, expected) in [
+        ("sign = true", "7: warning: security.sign: Windows refuses these messages"),
+        ("sign = true", "write sign_as = \"account\""),
+        ("sign = true\nsign_as = 'account'", "8: security.sign_as: there is no [directory]"),
+        ("sign = true\nsign_as = 'anonymous'\nsignature_version = '3.0'", "is not \"1.0\" or \"2.0\""),
+        ("signature_version = '2.0'", "7: warning: security.signature_version: has no effect without sign = true"),
+    ] {
+        let problems = wrong_in_route(&format!("{PLAIN_TO_MSMQ}[security]\n{security}\n"));
+        assert!(matches!(&problems[..], [problem] if problem.contains(expected)), "{problems:?}");
+    }
+}
+
+#[test]
 fn invalid_security_settings_are_reported() {
     let no_directory = "needs the receiver's public key, and there is no [directory] in the main file to look it up in";
-    assert_eq!(wrong_in_route(TO_MSMQ), [format!("routes/orders.toml:19: security.encrypt: {no_directory}")]);
+    let signing = format!("{TO_MSMQ}sign_as = 'anonymous'");
+    assert_eq!(wrong_in_route(&signing), [format!("routes/orders.toml:19: security.encrypt: {no_directory}")]);
     let reseal = route_to("[security]\nreseal_for = \"warehouse\"\nreseal_as = \"jwe\"");
     assert_eq!(wrong_in_route(&reseal), [format!("routes/orders.toml:7: security.reseal_for: {no_directory}")]);
     assert_eq!(with_directory(&reseal), NOTHING);

@@ -10,11 +10,12 @@ use crate::{api, python, step};
 
 const WINDOWS: &str = "x86_64-pc-windows-msvc";
 
+const JUDGE: &str = "tests/domain/judge";
 const PROTON_BROKER: &str = "tests/testkit/src/proton_broker";
 const SCAPY_SERVER: &str = "tests/testkit/src/scapy_server";
 
 /// The Python scripts that Ruff checks.
-const PYTHON_SCRIPTS: [&str; 3] = ["tests/e2e/replies", PROTON_BROKER, SCAPY_SERVER];
+const PYTHON_SCRIPTS: [&str; 4] = ["tests/e2e/replies", JUDGE, PROTON_BROKER, SCAPY_SERVER];
 
 pub(super) fn run(scope: Scope) -> Report {
     let mut report = Report::default();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use connector_api::{Delivery, Inlet, InletError, QueueCounts};
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 
 use super::burst::Burst;
 use super::prefetch::Prefetch;
@@ -12,8 +13,11 @@ use super::preparation::Packet;
 use super::queue_watch::QueueWatch;
 use super::rivals::Rivals;
 use super::shared_ledger::LedgerLink;
+use super::signing::{Batch, SigningQueue};
 use super::{ConsumerTask, OpenChannel, broker_fault, completion};
-use crate::bridge::amqp_in::consumer::{Action, CloseReason, Consumer, Event, Returned, SharingAction};
+use crate::bridge::amqp_in::consumer::{
+    Action, CloseReason, Consumer, Event, PreparedMessage, Returned, SharingAction,
+};
 use crate::bridge::routes::sharing::Conflict;
 use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::fairness;
@@ -36,6 +40,7 @@ struct Channel<'a> {
     /// `None` while the bridge stands by, and once the deliveries have gone back because the disk hangs.
     inlet: Option<Box<dyn Inlet>>,
     has_given_back: bool,
+    signing: SigningQueue,
     watch: QueueWatch<'a>,
     rivals: &'a mut Rivals,
     /// The route's progress before this channel, and the channel's own when it was last noted.
@@ -79,7 +84,7 @@ impl ConsumerTask {
                         event = Some(channel.perform(pin!(self.prepare(job)), Some(Awaited::Preparation)).await);
                     }
                     Ok(Action::Store(message)) => {
-                        channel.perform(pin!(burst.add(message)), Some(Awaited::Preparation)).await;
+                        channel.store(message, &burst).await;
                         stored = stored.wrapping_add(1);
                         if link.is_some() && stored.is_multiple_of(LEDGER_INTERVAL) && !channel.consumer.is_lost() {
                             event = LedgerLink::event(link.as_mut()).now_or_never();
@@ -93,10 +98,7 @@ impl ConsumerTask {
                         let mut resending = Box::pin(self.resend(link, job, id, position));
                         event = channel.perform(resending.as_mut(), Some(Awaited::Takeover)).await.err();
                     }
-                    Ok(Action::RoundTrip) => {
-                        let answer = channel.inlet.as_ref().and_then(|inlet| inlet.round_trip());
-                        round_trip = Some(answer.unwrap_or_else(|| std::future::ready(()).boxed()));
-                    }
+                    Ok(Action::RoundTrip) => round_trip = Some(channel.round_trip()),
                     Ok(Action::Sharing(SharingAction::Subscribe)) => subscribing = Some(self.inlet(prefetch)),
                     Ok(Action::Sharing(action)) => {
                         let Some(link) = &mut link else { continue };
@@ -109,13 +111,17 @@ impl ConsumerTask {
                     }
                     Ok(Action::Close(end)) => break end,
                     Err(deadline) => {
-                        let Channel { consumer, inlet, watch, has_given_back, .. } = &mut channel;
+                        let Channel { consumer, inlet, signing, watch, has_given_back, .. } = &mut channel;
                         event = tokio::select! {
                             biased;
                             Some(completion) = completions.recv() => Some(self.on_completion(completion)),
                             event = &mut interruption, if !consumer.is_draining() => Some(event),
                             event = LedgerLink::event(link.as_mut()), if !consumer.is_lost() => Some(event),
                             () = completion(&mut round_trip) => Some(Event::RoundTrip),
+                            batch = signing.next(), if !signing.is_empty() => {
+                                channel.on_signed(batch, &burst).await;
+                                None
+                            }
                             (received, marks_redeliveries) = receive(inlet), if consumer.wants_delivery() => {
                                 Some(self.on_received(received, marks_redeliveries, has_former_records).await)
                             }
@@ -184,8 +190,16 @@ impl<'a> Channel<'a> {
         if rivals.are_suspected() {
             watch.hurry(if let Some(Awaited::Delivery(ready)) = wait.awaited { ready } else { 0 }, now);
         }
-        let channel =
-            Self { task, consumer, inlet, has_given_back: false, watch, rivals, progress: (wait.progress, 0) };
+        let channel = Self {
+            task,
+            consumer,
+            inlet,
+            has_given_back: false,
+            signing: SigningQueue::default(),
+            watch,
+            rivals,
+            progress: (wait.progress, 0),
+        };
         channel.show_rivals();
         channel
     }
@@ -225,6 +239,38 @@ impl<'a> Channel<'a> {
                 consumer.deadline(tracker).into_iter().chain(watch.deadline()).min()
             })
         })
+    }
+
+    fn round_trip(&self) -> BoxFuture<'static, ()> {
+        let answer = self.inlet.as_ref().and_then(|inlet| inlet.round_trip());
+        answer.unwrap_or_else(|| std::future::ready(()).boxed())
+    }
+
+    async fn store(&mut self, message: PreparedMessage<Packet>, burst: &Burst<'_>) {
+        if message.content.signing.is_none() && self.signing.is_empty() {
+            return self.perform(pin!(burst.add(message)), Some(Awaited::Preparation)).await;
+        }
+        self.signing.push(message);
+        if self.signing.is_full() {
+            let batch = self.signing.next().await;
+            self.on_signed(batch, burst).await;
+        }
+    }
+
+    async fn on_signed(&mut self, batch: Batch, burst: &Burst<'_>) {
+        match batch {
+            Batch::Signed(messages) => {
+                for message in messages {
+                    self.perform(pin!(burst.add(message)), Some(Awaited::Preparation)).await;
+                }
+            }
+            // The channel ends without a retry, and the broker delivers these messages again.
+            Batch::Failed(fault, messages) => self.task.deliveries.with(|tracker, now| {
+                for event in messages.into_iter().map(Event::StoreFailed).chain([Event::ChannelLost(fault)]) {
+                    self.consumer.handle(event, tracker, now);
+                }
+            }),
+        }
     }
 
     fn on_subscribed(&mut self, inlet: Box<dyn Inlet>) {

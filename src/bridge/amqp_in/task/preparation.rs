@@ -4,6 +4,7 @@ use bytes::Bytes;
 use connector_api::{Fault, FaultKind, IncomingMessage};
 
 use super::request::ReplyError;
+use super::signing::{Frame, SigningTask};
 use super::{ConsumerTask, jose};
 use crate::bridge::amqp_in::consumer::{Event, PreparedMessage, TranslationJob};
 use crate::bridge::deliveries::tracker::EntryNumber;
@@ -30,17 +31,19 @@ pub(super) struct Packet {
     pub(super) id: MessageId,
     pub(super) priority: u8,
     pub(super) kind: Kind,
+    /// Empty until `signing` has ended.
     pub(super) frame: Bytes,
+    pub(super) signing: Option<SigningTask>,
     pub(super) request: Option<Box<PendingRequest>>,
     /// Keeps the queue from being dropped as idle while the packet waits for space.
-    _in_use: Option<OutgoingQueueGuard>,
+    pub(super) _in_use: Option<OutgoingQueueGuard>,
 }
 
 /// A delivery translated to an MSMQ message, with its encoded packet.
 pub(super) struct PreparedPacket {
     /// Boxed, because it is large and passes through several futures.
     pub(super) message: Box<UserMessage>,
-    pub(super) packet: Bytes,
+    pub(super) packet: Frame,
     pub(super) destination: FormatName,
     /// Why the body could not be converted to the format that the route requests.
     unwritten: Option<String>,
@@ -92,9 +95,21 @@ impl ConsumerTask {
                     DeliveryMode::Recoverable => Kind::Recoverable,
                     DeliveryMode::Transactional(_) => Kind::Transactional,
                 };
-                let (id, priority, bytes) = (message.id(), message.base.priority(), packet.len());
+                let bytes = packet.size();
+                let (frame, signing) = match packet {
+                    Frame::Final(frame) => (frame, None),
+                    Frame::Unsigned { .. } => (Bytes::new(), Some(tokio::spawn(packet.finish()))),
+                };
                 let request = request.ok().flatten().map(Box::new);
-                let content = Packet { id, priority, kind, frame: packet, request, _in_use: self.outgoing.hold(queue) };
+                let content = Packet {
+                    id: message.id(),
+                    priority: message.base.priority(),
+                    kind,
+                    frame,
+                    signing,
+                    request,
+                    _in_use: self.outgoing.hold(queue),
+                };
                 Event::Prepared(PreparedMessage { number: job.number, queue, bytes, content })
             }
             Err(why) if why.is_waited_for(&config.to.queue) => self.defer(job, why.into_fault()),
@@ -156,9 +171,10 @@ impl ConsumerTask {
             renumber(&mut message, world.fresh);
         }
         let request = self.track_request(incoming, &destination, &mut message, world.fresh);
-        let message = Box::new(self.protector.seal(message, &destination, config.protection).await?);
-        let packet = encode(&message).map_err(|why| unsendable(&why))?;
-        self.check_size(packet.len())?;
+        let (message, signature) =
+            self.protector.seal(Box::new(message), &destination, config.protection, self.route.signing()).await?;
+        let packet = Frame::new(encode(&message).map_err(|why| unsendable(&why))?, &message, signature);
+        self.check_size(packet.size())?;
         // Only a replay may stop before it asks for the queue, which makes the same check.
         if number.is_none() {
             self.outgoing.check_destination(&destination, QueuePurpose::Messages).map_err(no_queue)?;

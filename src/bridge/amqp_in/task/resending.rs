@@ -74,6 +74,7 @@ impl ConsumerTask {
                 Err(why) if why.is_waited_for(&self.route.config.to.queue) => return Err(Event::ResendDeferred(job)),
                 Err(why) => return Err(failed(why.into_reason())),
             };
+        let packet = packet.finish().await.map_err(|why| Event::ChannelLost(why.into_fault()))?;
         let own_session =
             self.connections.open(&self.connections.locator.session_key(&destination), &destination).await;
         let own_session = own_session.map_err(|unreachable| Event::Unreachable(unreachable.fault))?;

@@ -157,6 +157,7 @@ impl ConsumerTask {
         if is_dry_run {
             return Ok((destination, None));
         }
+        let packet = packet.finish().await?;
         let (to, quota) = (self.queue_for(&destination, &message).await?, self.route.config.to.quota);
         self.note_queue(to);
         if let Ok(Some(mut request)) = request {

@@ -94,7 +94,7 @@ pub(super) fn text(queue: &Queue, route: &str, machine: &str, connector: &str) -
         Privacy::Optional => {}
         Privacy::None => file.text("privacy", "none"),
         Privacy::Body => {
-            file.decide("Senders need the bridge's key (mqbridge id), and RC2 and RC4 need from.ciphers.");
+            file.decide("Senders need the bridge's key (mqbridge id).");
             file.text("privacy", "required");
         }
     }

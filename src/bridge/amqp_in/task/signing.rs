@@ -1,0 +1,141 @@
+//! Lets one route sign several messages at once, and passes them on in their order.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use connector_api::Fault;
+use tokio::task::JoinHandle;
+
+use super::preparation::Packet;
+use crate::bridge::amqp_in::consumer::PreparedMessage;
+use crate::bridge::encryption::protector::ProtectError;
+use crate::bridge::encryption::signing::PendingSignature;
+use crate::bridge::translate::encode;
+use crate::mqqb::wire::UserMessage;
+
+/// During a backlog, this many messages are passed on together. One commit for each would cost half a signature.
+const BATCH: usize = 64;
+/// The next batch is signed while one is stored. A route that stops has to wait for this many signatures.
+const CAPACITY: usize = 2 * BATCH;
+
+/// An encoded message, which may still lack its signature.
+pub(super) enum Frame {
+    Final(Bytes),
+    Unsigned { size: usize, parts: Box<(UserMessage, PendingSignature)> },
+}
+
+impl Frame {
+    pub(super) fn new(packet: Bytes, message: &UserMessage, signature: Option<PendingSignature>) -> Self {
+        match signature {
+            Some(signature) => Self::Unsigned { size: packet.len(), parts: Box::new((message.clone(), signature)) },
+            None => Self::Final(packet),
+        }
+    }
+
+    pub(super) const fn size(&self) -> usize {
+        match self {
+            Self::Final(packet) => packet.len(),
+            Self::Unsigned { size, .. } => *size,
+        }
+    }
+
+    pub(super) async fn finish(self) -> Result<Bytes, ProtectError> {
+        let (message, signature) = match self {
+            Self::Final(packet) => return Ok(packet),
+            Self::Unsigned { parts, .. } => *parts,
+        };
+        encode(&signature.complete(message).await?).map_err(|why| ProtectError::later(why.to_string()))
+    }
+}
+
+/// The task that finishes a frame.
+pub(super) type SigningTask = JoinHandle<Result<Bytes, ProtectError>>;
+
+/// The prepared messages that wait for their signature, or for that of an earlier one.
+#[derive(Default)]
+pub(super) struct SigningQueue(VecDeque<PreparedMessage<Packet>>);
+
+impl SigningQueue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.0.len() >= CAPACITY
+    }
+
+    pub(super) fn push(&mut self, message: PreparedMessage<Packet>) {
+        self.0.push_back(message);
+    }
+
+    /// Returns the oldest messages once they are signed. Cancel safe.
+    pub(super) async fn next(&mut self) -> Batch {
+        let count = self.0.len().min(BATCH);
+        // The last one usually ends last, so this order wakes the route only once.
+        for PreparedMessage { content, .. } in self.0.range_mut(..count).rev() {
+            let Some(task) = &mut content.signing else { continue };
+            match task.await.unwrap_or_else(|why| Err(ProtectError::later(why.to_string()))) {
+                Ok(frame) => content.frame = frame,
+                Err(why) => return Batch::Failed(why.into_fault(), self.0.drain(..).collect()),
+            }
+            content.signing = None;
+        }
+        Batch::Signed(self.0.drain(..count).collect())
+    }
+}
+
+pub(super) enum Batch {
+    Signed(Vec<PreparedMessage<Packet>>),
+    /// One signature has failed. These are all waiting messages, because none may overtake it.
+    Failed(Fault, Vec<PreparedMessage<Packet>>),
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::bridge::deliveries::tracker::EntryNumber;
+    use crate::mqqb::wire::{Guid, MessageId};
+    use crate::store::QueueId;
+    use crate::telemetry::Kind;
+
+    /// Adds a message, and returns the sender of its frame. Dropping that fails the signature.
+    fn push(queue: &mut SigningQueue) -> oneshot::Sender<Bytes> {
+        let (sender, frame) = oneshot::channel();
+        let content = Packet {
+            id: MessageId { source: Guid::NULL, ordinal: 1 },
+            priority: 3,
+            kind: Kind::Express,
+            frame: Bytes::new(),
+            signing: Some(tokio::spawn(async { frame.await.map_err(|_| ProtectError::later("failed")) })),
+            request: None,
+            _in_use: None,
+        };
+        queue.push(PreparedMessage { number: EntryNumber::default(), queue: QueueId(1), bytes: 1, content });
+        sender
+    }
+
+    #[tokio::test]
+    async fn a_message_that_is_signed_early_waits_for_the_one_before_it() {
+        let mut queue = SigningQueue::default();
+        let first = push(&mut queue);
+        push(&mut queue).send("second".into()).unwrap();
+        tokio::task::yield_now().await;
+        assert!(queue.next().now_or_never().is_none());
+        first.send("first".into()).unwrap();
+        let Batch::Signed(messages) = queue.next().await else { panic!("a signature has failed") };
+        assert_eq!(messages.iter().map(|message| &message.content.frame).collect::<Vec<_>>(), ["first", "second"]);
+    }
+
+    #[tokio::test]
+    async fn no_message_overtakes_a_failed_one() {
+        let mut queue = SigningQueue::default();
+        drop(push(&mut queue));
+        while !queue.is_full() {
+            push(&mut queue).send("later".into()).unwrap();
+        }
+        assert!(matches!(queue.next().await, Batch::Failed(_, messages) if messages.len() == CAPACITY));
+    }
+}
