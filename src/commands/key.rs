@@ -212,7 +212,7 @@ fn new_certificate(config: &Config, now: Timestamp) -> Result<CommandOutput, Ide
     let json = json!({ "file": file, "md5": digest(made.der()).to_string(), "owner": identity.guid.to_string() });
     let text = format!(
         "made certificate {} (MD5 {})\n\nNext:\n\
-         - Register it for {} where receivers look up senders, beside the former one.\n\
+         - Register it for {} where receivers look up senders, beside the former one (in a domain: \"mqbridge directory register\").\n\
          - Only then run \"mqbridge reload\": the bridge signs with the new certificate after it, or after a restart.\n\
          - Remove the former one when no signed messages wait any more (\"mqbridge status\", destinations).\n",
         file.display(),

@@ -14,9 +14,14 @@ pub(crate) enum SignAs {
     QueueManager,
 }
 
+impl SignAs {
+    pub(crate) const ADVICE: &str = "set security.sign_as to \"account\" for Windows in a domain, \"anonymous\" for Windows \
+                                     without one, or \"queue-manager\" for another bridge";
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SigningOptions {
-    /// Without it, the bridge names its account only within its domain, because a bridge elsewhere knows only its GUID.
+    /// `None` signs as the queue manager: the receiver may be a bridge that knows this one only by its GUID.
     pub(crate) sign_as: Option<SignAs>,
     pub(crate) version: SignatureVersion,
 }
@@ -39,10 +44,11 @@ impl SigningOptions {
                 security.key_warning(key, "has no effect without sign = true".to_owned());
             }
         } else if !security.has("sign_as") {
-            let text = "Windows refuses these messages unless the bridge finds both its certificate and the destination \
-                        in Active Directory; write sign_as = \"account\" for Windows in a domain, \"anonymous\" for \
-                        Windows without one, or \"queue-manager\" for another bridge";
-            security.key_warning("sign", text.to_owned());
+            let text = format!(
+                "Windows refuses these messages, because they name a queue manager as their sender; {}",
+                SignAs::ADVICE
+            );
+            security.key_warning("sign", text);
         } else if sign_as == Some(SignAs::Account) && has_directory == Some(false) {
             let text =
                 "there is no [directory] in the main file to look the account up in; add one, or write \"anonymous\"";
@@ -64,8 +70,7 @@ impl SigningOptions {
         let sender = match self.sign_as {
             Some(SignAs::Account) => "the account that has the bridge's certificate",
             Some(SignAs::Anonymous) => "no sender",
-            Some(SignAs::QueueManager) => "the queue manager, which Windows refuses (security.sign_as)",
-            None => "the bridge's account within its domain, and otherwise the queue manager",
+            Some(SignAs::QueueManager) | None => "the queue manager, which Windows refuses (security.sign_as)",
         };
         format!("signatures have version {}, and name {sender}", self.version)
     }

@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{Frame, SenderId, Sid, UserMessage};
+use mqbridge::mqqb::wire::{Frame, SecurityHeader, SenderId, Sid, UserMessage};
 use serde_json::{Value, json};
 use test_support::hex;
 use test_support::machine::FakeQueueManager;
@@ -101,7 +101,7 @@ fn what_version_0_4_sent_and_registered_is_refused_and_registering_again_repairs
 fn a_sender_finds_the_host_and_the_key_of_a_new_registration() {
     let Some(domain) = domain() else { return };
     let machine = installation(&domain, "judged", BRIDGE_KEY, "");
-    let long = format!("a#b={}", "q".repeat(59));
+    let long = format!("a#b#{}", "q".repeat(59));
     machine.route("long", &long, "");
     assert_eq!(machine.register(&["--create-computer"]).code, Some(0));
     assert_found(&domain, &machine, "judged");
@@ -109,7 +109,7 @@ fn a_sender_finds_the_host_and_the_key_of_a_new_registration() {
     assert_eq!(found["host"], "judged.test.lan", "{found}");
 }
 
-/// A registered bridge, and the machine `judge-win` of the same domain, which is also known as `elsewhere`.
+/// A registered bridge, and the machine `judge-win` of the same domain.
 struct Signing {
     bridge: BridgeInstallation,
     windows: FakeQueueManager,
@@ -125,8 +125,7 @@ impl Signing {
         let mut windows = FakeQueueManager::new("judge-win");
         windows.guid = registered.guid().parse().unwrap();
         windows.switch_on().await;
-        let more =
-            format!("[log]\nformat = 'json'\n[addresses]\njudge-win = '{0}'\nelsewhere = '{0}'", windows.address);
+        let more = format!("[log]\nformat = 'json'\n[addresses]\njudge-win = '{}'", windows.address);
         let bridge = installation(domain, "judge-signs", BRIDGE_KEY, &more);
         edit(&bridge, NO_BROKER, &vhost.uri());
         assert_eq!(bridge.run(&["key", "new-cert"]).code, Some(0));
@@ -173,9 +172,9 @@ async fn a_receiver_accepts_what_the_guide_makes_the_bridge_sign() {
 
     let private_queue = format!(r"PRIVATE={}\0000000a", setup.windows.guid);
     for (queue, security, version) in [
-        (DIRECT, "", "2.0"),
+        (DIRECT, "sign_as = 'account'", "2.0"),
         (DIRECT, "sign_as = 'anonymous'", "2.0"),
-        (r"DIRECT=OS:elsewhere\orders", "sign_as = 'account'\nsignature_version = '1.0'", "1.0"),
+        (DIRECT, "sign_as = 'account'\nsignature_version = '1.0'", "1.0"),
         (&setup.public_queue, "sign_as = 'account'\nencrypt = 'aes256'", "2.0"),
         (&private_queue, "sign_as = 'account'", "2.0"),
     ] {
@@ -194,11 +193,17 @@ async fn a_receiver_accepts_what_the_guide_makes_the_bridge_sign() {
         assert_refused(&receive(domain, &message), "not a valid");
     }
 
-    // A bridge outside the domain knows this one only by its GUID.
-    let for_a_bridge = setup.send(r"DIRECT=OS:elsewhere\orders", "").await;
+    // Even a registered receiver may be a bridge whose directory file knows this one only by its GUID.
+    let for_a_bridge = setup.send(DIRECT, "").await;
     let sender = for_a_bridge.security.as_ref().unwrap().sender().unwrap();
     assert_eq!(sender, SenderId::QueueManager(setup.bridge.guid().parse().unwrap()));
-    assert_refused(&receive(Some(&domain), &for_a_bridge), "no user has a GUID");
+    let verified = setup.bridge.verify();
+    assert!(verified.code == Some(1) && verified.out.contains("set security.sign_as"), "{}", verified.out);
+    // That sender alone makes Windows refuse a message.
+    let mut message = setup.send(DIRECT, "sign_as = 'account'").await;
+    let signature = message.security.unwrap().signature;
+    message.security = Some(SecurityHeader { signature, ..for_a_bridge.security.unwrap() });
+    assert_refused(&receive(Some(&domain), &message), "no user has a GUID");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -135,7 +135,7 @@ impl Echo {
         let message = arrival.message.as_ref();
         let destination = message.destination_text().unwrap_or_default();
         let path = destination.split_once('\\').map_or("", |(_, path)| path);
-        let suffixes = ["", NEW_ID, TRANSACTIONAL];
+        let suffixes = ["", "-transparent", NEW_ID, TRANSACTIONAL];
         let suffix = suffixes.into_iter().find(|suffix| path.eq_ignore_ascii_case(&format!("{}{suffix}", self.queue)));
         let is_known = suffix.is_some();
         let mut answers = Vec::new();

@@ -108,7 +108,7 @@ impl MessageProtector {
         cpu_pool: CpuPool,
         clock: Clock,
     ) -> Self {
-        let signer = MessageSigner::new(own, credentials, locator.clone());
+        let signer = MessageSigner::new(own, credentials, locator.directory());
         Self(Arc::new(Inner { signer, locator, keys, cpu_pool, clock }))
     }
 
@@ -128,7 +128,7 @@ impl MessageProtector {
     ) -> Result<(Box<UserMessage>, Option<PendingSignature>), ProtectError> {
         let Protection::Own { sign, encrypt } = protection else { return Ok((message, None)) };
         let signature = match sign {
-            Some(form) => Some(self.0.signer.begin(&mut message, destination, form, signing).await?),
+            Some(form) => Some(self.0.signer.begin(&mut message, form, signing).await?),
             None => None,
         };
         let Some(cipher) = encrypt else { return Ok((message, signature)) };

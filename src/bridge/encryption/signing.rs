@@ -6,18 +6,17 @@ use std::sync::{Arc, PoisonError, RwLock};
 use connector_api::{Fault, FaultKind};
 
 use super::protector::{Credentials, ProtectError};
-use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{SignAs, SigningOptions};
-use crate::directory::{CertificateDigest, Directory, Unavailable};
-use crate::mqqb::wire::{FormatName, Guid, SecurityHeader, SecurityItem, SenderId, Sid, UserMessage};
+use crate::directory::{CertificateDigest, Directory};
+use crate::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
 use crate::security::{Certificate, SignError, SignatureForm, SignatureVersion, Signer, fill_signed_defaults};
 
 #[derive(Debug)]
 pub(super) struct MessageSigner {
     own: Guid,
     credentials: RwLock<Option<Arc<Credentials>>>,
-    locator: Locator,
+    directory: Option<Arc<dyn Directory>>,
     /// Its own, so that a backlog to sign does not delay the decryption of incoming messages.
     cpu_pool: CpuPool,
 }
@@ -33,8 +32,8 @@ pub(crate) struct PendingSignature {
 }
 
 impl MessageSigner {
-    pub(super) fn new(own: Guid, credentials: Option<Credentials>, locator: Locator) -> Self {
-        Self { own, credentials: RwLock::new(credentials.map(Arc::new)), locator, cpu_pool: CpuPool::all() }
+    pub(super) fn new(own: Guid, credentials: Option<Credentials>, directory: Option<Arc<dyn Directory>>) -> Self {
+        Self { own, credentials: RwLock::new(credentials.map(Arc::new)), directory, cpu_pool: CpuPool::all() }
     }
 
     pub(super) fn replace(&self, credentials: Option<Credentials>) {
@@ -50,24 +49,23 @@ impl MessageSigner {
     pub(super) async fn begin(
         &self,
         message: &mut UserMessage,
-        destination: &FormatName,
         form: SignatureForm,
         SigningOptions { sign_as, version }: SigningOptions,
     ) -> Result<PendingSignature, ProtectError> {
         const QUEUE_MANAGER: u16 = 2;
         let credentials = self.credentials()?;
-        let sender = self.sender(sign_as, &credentials.certificate, destination).await?;
-        let security = message.security.insert(SecurityHeader::default());
-        match &sender {
-            SenderId::None => {}
-            SenderId::Sid(sid) => security.set_user(sid),
-            SenderId::QueueManager(guid) => {
+        let mut security = SecurityHeader::default();
+        match sign_as {
+            Some(SignAs::Account) => security.set_user(&self.account(&credentials.certificate).await?),
+            Some(SignAs::Anonymous) => {}
+            Some(SignAs::QueueManager) | None => {
                 security.flags = QUEUE_MANAGER;
-                security.sender_id = SecurityItem::new(guid.to_wire().to_vec().into());
+                security.sender_id = SecurityItem::new(self.own.to_wire().to_vec().into());
             }
         }
+        message.security = Some(security);
         // Only bridges accept a queue manager, and their consumers would see the empty label.
-        if !matches!(sender, SenderId::QueueManager(_)) {
+        if matches!(sign_as, Some(SignAs::Account | SignAs::Anonymous)) {
             fill_signed_defaults(message, version);
         }
         let signed_bytes =
@@ -75,31 +73,12 @@ impl MessageSigner {
         Ok(PendingSignature { credentials, form, version, signed_bytes, cpu_pool: self.cpu_pool.clone() })
     }
 
-    async fn sender(
-        &self,
-        sign_as: Option<SignAs>,
-        certificate: &Certificate,
-        destination: &FormatName,
-    ) -> Result<SenderId, ProtectError> {
-        let has_domain = self.locator.directory().is_some_and(Directory::is_kept_elsewhere);
-        let queue_manager = SenderId::QueueManager(self.own);
-        Ok(match sign_as {
-            Some(SignAs::Anonymous) => SenderId::None,
-            Some(SignAs::Account) => {
-                SenderId::Sid(self.account(certificate).await?.ok_or_else(|| no_account(has_domain))?)
-            }
-            None if has_domain && self.locator.machine(destination).await?.is_some() => {
-                self.account(certificate).await?.map_or(queue_manager, SenderId::Sid)
-            }
-            None | Some(SignAs::QueueManager) => queue_manager,
-        })
-    }
-
     /// Returns the account in which a receiver will find `certificate`.
-    async fn account(&self, certificate: &Certificate) -> Result<Option<Sid>, Unavailable> {
-        let Some(directory) = self.locator.directory() else { return Ok(None) };
+    async fn account(&self, certificate: &Certificate) -> Result<Sid, ProtectError> {
+        let directory = self.directory.as_ref().ok_or_else(|| no_account(false))?;
         let user = directory.user_by_certificate(CertificateDigest(certificate.digest())).await?;
-        Ok(user.filter(|user| user.certificates.contains(certificate.der())).map(|user| user.sid.clone()))
+        let user = user.filter(|user| user.certificates.contains(certificate.der()));
+        user.map(|user| user.sid.clone()).ok_or_else(|| no_account(directory.is_kept_elsewhere()))
     }
 }
 

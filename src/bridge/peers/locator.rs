@@ -89,8 +89,8 @@ impl Locator {
         Self { directory, return_addresses, configured: watch::Sender::default() }
     }
 
-    pub(crate) fn directory(&self) -> Option<&dyn Directory> {
-        self.directory.as_deref()
+    pub(crate) fn directory(&self) -> Option<Arc<dyn Directory>> {
+        self.directory.clone()
     }
 
     /// Sets the `[addresses]` table from a configuration.

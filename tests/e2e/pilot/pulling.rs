@@ -43,7 +43,7 @@ fn the_bridge_pulls_every_kind_of_message() {
     let outcome = pilot.run(&arguments(&[]));
     assert_eq!((outcome.code, outcome.with("ok").iter().filter(|row| row.starts_with("pull ")).count()), (0, 20));
     let server = &pilot.windows.pulled.server;
-    assert_eq!((server.deleted(PLAIN).len(), server.deleted(TRANSACTIONAL).len()), (71, 71));
+    assert_eq!((server.deleted(PLAIN).len(), server.deleted(TRANSACTIONAL).len()), (72, 71));
     assert_eq!((server.remaining_count(PLAIN), server.remaining_count(TRANSACTIONAL)), (0, 0));
     assert!(outcome.pulling["time to be received"].as_str().unwrap().contains(" s of 600 s with 300 s to reach"));
     for (name, fact) in [

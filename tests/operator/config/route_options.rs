@@ -125,7 +125,7 @@ fn with_directory(route: &str) -> Vec<String> {
 fn a_route_that_signs_is_told_what_windows_refuses() {
     for (security, expected) in [
         ("sign = true", "7: warning: security.sign: Windows refuses these messages"),
-        ("sign = true", "write sign_as = \"account\""),
+        ("sign = true", "set security.sign_as to \"account\""),
         ("sign = true\nsign_as = 'account'", "8: security.sign_as: there is no [directory]"),
         ("sign = true\nsign_as = 'anonymous'\nsignature_version = '3.0'", "is not \"1.0\" or \"2.0\""),
         ("signature_version = '2.0'", "7: warning: security.signature_version: has no effect without sign = true"),
