@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use test_support::process::{BridgeProcess, mqbridge};
+use test_support::process::{BridgeProcess, mqbridge, until};
 use testkit::PortBlock;
 
 use super::site::{Report, Site, Statistics};
@@ -20,7 +20,15 @@ fn import(site: &Site, file: &Path) {
 /// Runs the bridge until its routes have created what they need.
 fn declare(config: &Path) {
     let routes = fs::read_dir(config.with_file_name("routes")).unwrap().count();
-    BridgeProcess::start(config).wait_for_events("route_forwarding", routes);
+    let bridge = BridgeProcess::start(config);
+    // With more than ten routes, the log omits their states. But only the log shows a route that cannot pull as ready.
+    until("all routes are forwarding", || {
+        let output = mqbridge(&["status", "--json", "--config"]).arg(config).output().unwrap();
+        let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let all = ["routes", "return_routes"].into_iter().filter_map(|kind| status[kind].as_array()).flatten();
+        all.filter(|route| route["state"] == "forwarding").count() == routes
+            || bridge.count("route_forwarding") >= routes
+    });
 }
 
 /// Lets the bridge log JSON and answer no pings, and points its Windows machine at a port on which nothing listens.
