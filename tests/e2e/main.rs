@@ -42,5 +42,6 @@ mod simulated_sender;
 mod stalled_peers;
 mod swarm;
 mod tapping;
+mod transparent_examples;
 mod upgrade;
 mod volume;

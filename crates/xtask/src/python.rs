@@ -5,10 +5,10 @@ use std::process::Command;
 
 use crate::command::{TaskError, headline, root, run, succeeds};
 
-/// An independent RabbitMQ client, and a library that decrypts our messages.
+/// Independent RabbitMQ clients, and a library that decrypts our messages.
 /// pika 2 will drop `BlockingConnection`.
-const PACKAGES: [&str; 2] = ["pika<2", "cryptography"];
-const IMPORTS: &str = "import pika, cryptography";
+const PACKAGES: [&str; 4] = ["pika<2", "aio-pika", "kombu", "cryptography"];
+const IMPORTS: &str = "import pika, aio_pika, kombu, cryptography";
 
 /// Returns a Python that has [`PACKAGES`]: the system's, or else one in a virtual environment under `target/`.
 pub(crate) fn with_test_packages() -> Result<PathBuf, TaskError> {
@@ -29,8 +29,8 @@ fn has_packages(python: &Path) -> bool {
 
 fn needs_python(cause: impl std::fmt::Display) -> TaskError {
     TaskError::Other(format!(
-        "the tests need Python 3 with pika and cryptography ({cause}); install them with `apt-get install \
-         python3-pika python3-cryptography`"
+        "the tests need Python 3 with pika, aio-pika, kombu and cryptography ({cause}); install them with pip, or run \
+         `apt-get install python3-venv` so that this task can"
     ))
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn with_programs(programs: &[&str], packages: &[&str]) -> Result<Path
 
 /// Creates a virtual environment and installs prebuilt packages into it.
 fn install(environment: &Path, packages: &[&str]) -> Result<(), TaskError> {
-    headline(&format!("installing the Python packages {}", packages.join(" and ")));
+    headline(&format!("installing the Python packages {}", packages.join(", ")));
     run(Command::new("python3").args(["-m", "venv"]).arg(environment))?;
     let mut pip = Command::new(environment.join("bin/python"));
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--only-binary", ":all:"]);

@@ -13,9 +13,16 @@ const WINDOWS: &str = "x86_64-pc-windows-msvc";
 const JUDGE: &str = "tests/domain/judge";
 const PROTON_BROKER: &str = "tests/testkit/src/proton_broker";
 const SCAPY_SERVER: &str = "tests/testkit/src/scapy_server";
+const TRANSPARENT_EXAMPLES: &str = "examples/transparent";
+const TRANSPARENT_DRIVERS: &str = "tests/e2e/transparent_examples";
 
 /// The Python scripts that Ruff checks.
-const PYTHON_SCRIPTS: [&str; 4] = ["tests/e2e/replies", JUDGE, PROTON_BROKER, SCAPY_SERVER];
+const PYTHON_SCRIPTS: [&str; 6] =
+    ["tests/e2e/replies", JUDGE, PROTON_BROKER, SCAPY_SERVER, TRANSPARENT_EXAMPLES, TRANSPARENT_DRIVERS];
+
+/// The name and folder of each project that `dotnet format` checks.
+const CSHARP_PROJECTS: [(&str, &str); 3] =
+    [("orders", "examples/dotnet"), ("transparent", TRANSPARENT_EXAMPLES), ("driver", TRANSPARENT_DRIVERS)];
 
 pub(super) fn run(scope: Scope) -> Report {
     let mut report = Report::default();
@@ -34,9 +41,9 @@ pub(super) fn run(scope: Scope) -> Report {
             let mut ruff = Command::new(folder.join("ruff"));
             check(&mut report, "ruff", ruff.args(["check", "--no-cache"]).args(PYTHON_SCRIPTS));
             let mut mypy = Command::new(folder.join("mypy"));
-            // This virtual environment sees neither Proton, which is a Debian package, nor Scapy.
+            // This virtual environment has none of the packages that the scripts import.
             mypy.args(["--strict", "--ignore-missing-imports", "--cache-dir=/dev/null"]);
-            check(&mut report, "mypy", mypy.args([PROTON_BROKER, SCAPY_SERVER]));
+            check(&mut report, "mypy", mypy.args([PROTON_BROKER, SCAPY_SERVER, TRANSPARENT_EXAMPLES]));
         }
         Err(error) => {
             report.skip("ruff", "ruff", &error);
@@ -51,10 +58,12 @@ pub(super) fn run(scope: Scope) -> Report {
     }
     if let Some(program) = report.require("dotnet format", "dotnet", testkit::dotnet()) {
         // The other analyzers and the compiler would need RabbitMQ's client from NuGet.
-        let mut format = Command::new(program);
-        format.args(["format", "whitespace", "examples/dotnet", "--folder", "--verify-no-changes"]);
-        let settings = ["DOTNET_CLI_TELEMETRY_OPTOUT", "DOTNET_NOLOGO", "DOTNET_SYSTEM_GLOBALIZATION_INVARIANT"];
-        check(&mut report, "dotnet format", format.envs(settings.map(|name| (name, "1"))));
+        for (name, folder) in CSHARP_PROJECTS {
+            let mut format = Command::new(&program);
+            format.args(["format", "whitespace", folder, "--folder", "--verify-no-changes"]);
+            let settings = ["DOTNET_CLI_TELEMETRY_OPTOUT", "DOTNET_NOLOGO", "DOTNET_SYSTEM_GLOBALIZATION_INVARIANT"];
+            check(&mut report, &format!("dotnet format {name}"), format.envs(settings.map(|name| (name, "1"))));
+        }
     }
     if let Some(program) = report.require("workflows", "actionlint", testkit::actionlint()) {
         let workflows = ["release", "test", "windows"].map(|name| format!(".github/workflows/{name}.yml"));
