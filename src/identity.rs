@@ -30,6 +30,7 @@ pub use card::{FormerKeyCard, IdentityCard, PublicKeyCard};
 pub use inspection::inspect_state;
 pub(crate) use modes::{configured_keys, repair_modes};
 pub use private_keys::{FormerKey, PrivateKeys, PublishedKey};
+pub(crate) use rotation::LastCopy;
 pub use rotation::{FormerKeySelector, KeyLock, RetiredKey, RotationError, RotationResult, new_key_file};
 
 use certificate::CERTIFICATE_FILE;

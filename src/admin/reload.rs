@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::bridge::{ChangedNames, ReloadChanges, Stopping};
+use crate::bridge::{ChangedNames, KeyUse, ReloadChanges, Stopping};
 use crate::config::{LogLevel, Problem, Problems};
 
 /// The reply channel of a reload request.
@@ -128,6 +128,35 @@ impl fmt::Display for ReloadReport {
             writeln!(f, "{key} has changed and takes effect at the next start")?;
         }
         Ok(())
+    }
+}
+
+/// The released report, and the changes of the private keys.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReloadAnswer {
+    #[serde(flatten)]
+    pub(crate) report: ReloadReport,
+    /// One line for each change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    keys: Vec<String>,
+}
+
+impl ReloadAnswer {
+    pub(super) fn new(report: ReloadReport, before: &[KeyUse], now: &[KeyUse]) -> Self {
+        let role_in =
+            |keys: &[KeyUse], key: &KeyUse| keys.iter().find(|it| it.fingerprint == key.fingerprint).map(KeyUse::role);
+        let changed = now.iter().filter(|key| role_in(before, key) != Some(key.role()));
+        let changed = changed.map(|key| format!("private key {}: now a {} key", key.fingerprint, key.role()));
+        let removed = before.iter().filter(|key| role_in(now, key).is_none());
+        let removed = removed.map(|key| format!("private key {}: removed, {}", key.fingerprint, key.last_use()));
+        Self { report, keys: changed.chain(removed).collect() }
+    }
+}
+
+impl fmt::Display for ReloadAnswer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.report.fmt(f)?;
+        self.keys.iter().try_for_each(|line| writeln!(f, "{line}"))
     }
 }
 

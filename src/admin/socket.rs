@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::pin::{self, PinRequest};
 use super::queues::{self, order::QueueOrder};
 use super::read_gate::BlockingReadGate;
-use super::reload::ReloadReply;
+use super::reload::{ReloadAnswer, ReloadReply};
 use super::resend::{self, ResendRequest};
 use super::stored_names::{self, NamesRequest};
 use super::tap::{self, TapRequest};
@@ -309,6 +309,7 @@ impl ControlHandler {
     /// Requests a reload and responds with its report. Sends progress lines meanwhile, since the files may be on a slow
     /// network file system.
     async fn reload(&self, lines: &mut JsonLines<OwnedReadHalf, OwnedWriteHalf>) -> io::Result<()> {
+        let keys_before = self.view.key_use();
         let (asked, mut answer) = oneshot::channel();
         let stopping = || json!({ "error": Stopping.to_string() });
         if self.reload.send(asked).await.is_err() {
@@ -323,7 +324,7 @@ impl ControlHandler {
                 }
             };
             let end = match outcome {
-                Ok(Ok(report)) => json!({ "ok": report }),
+                Ok(Ok(report)) => json!({ "ok": ReloadAnswer::new(report, &keys_before, &self.view.key_use()) }),
                 Ok(Err(Stopping)) | Err(_) => stopping(),
             };
             return lines.send(&end).await;

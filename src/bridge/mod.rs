@@ -35,10 +35,13 @@ pub(crate) use acks::consumed::ConsumedAcks;
 #[cfg(any(test, fuzzing))]
 pub use deliveries::ledger::oracle::check_ledger;
 pub use encryption::decryptor::{BodyDecryptor, DecryptionStats};
+pub(crate) use encryption::key_use::KeyUse;
 pub use encryption::protector::{Credentials, MessageProtector};
 pub use encryption::reencryptor::Reencryptor;
+pub(crate) use encryption::stored::KeyMatcher;
 pub(crate) use explain::{
-    Breakdown, Extremes, Rehearsal, RehearsalFindings, RehearsedMessage, RouteDescription, StoredNames,
+    Breakdown, ExampleEncryption, Extremes, Rehearsal, RehearsalFindings, RehearsedMessage, RouteDescription,
+    StoredNames,
 };
 pub use explain::{
     Example, ExampleDelivery, ExampleOutcome, ExplainError, ExplainedProperty, Explainer, ExplanationRow,

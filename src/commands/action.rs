@@ -9,13 +9,15 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser};
 
 use super::check::ReportingCheckArgs;
 use super::context::{CommandContext, Exit, report_failure};
+use super::directory::public_key::PublicKeyArgs;
 use super::init::FirstStartArgs;
+use super::key::{RetireArgs, retire};
 use super::key_pair::{self, KeyPairArgs};
 use super::new::{self, NewArgs};
 use super::queue::job::QueueJob;
 use super::queue::remote::RemotePeekArgs;
 use super::receive::{self, ReceiveArgs};
-use super::route::{PullImportArgs, RehearseArgs, ResendArgs};
+use super::route::{ExplainArgs, PullImportArgs, RehearseArgs, ResendArgs};
 use super::store::{self, StoreArgs};
 use super::tap::{self, TapArgs};
 use super::version::VERSION;
@@ -23,6 +25,7 @@ use super::{
     ABOUT, AFTER_HELP, BuiltInConnectors, Command, check, completions, decode, directory, help, id, init, key, man,
     queue, reload, route, run, send, status, version,
 };
+use crate::bridge::ExampleEncryption;
 
 /// What a command line asks for. The help text of a variant is the documentation of its arguments' type.
 #[derive(Debug, Parser)]
@@ -39,6 +42,12 @@ pub(super) enum Action {
     FirstStart(FirstStartArgs),
     #[command(skip)]
     KeyPair(KeyPairArgs),
+    #[command(skip)]
+    ForcedRetire(RetireArgs),
+    #[command(skip)]
+    PublicKey(PublicKeyArgs),
+    #[command(skip)]
+    ExplainEncrypted(Box<ExplainArgs>),
     #[command(skip)]
     PullImport(PullImportArgs),
     #[command(skip)]
@@ -73,6 +82,17 @@ const EXTENSIONS: &[Extension] = &[
         parse: |init| FirstStartArgs::of(init).map(Action::FirstStart),
     },
     Extension { command: "key", augment: KeyPairArgs::augment, parse: |key| KeyPairArgs::of(key).map(Action::KeyPair) },
+    Extension { command: "key", augment: retire::augment, parse: |key| retire::forced(key).map(Action::ForcedRetire) },
+    Extension {
+        command: "directory",
+        augment: PublicKeyArgs::augment,
+        parse: |directory| PublicKeyArgs::of(directory).map(Action::PublicKey),
+    },
+    Extension {
+        command: "route",
+        augment: ExplainArgs::augment,
+        parse: |route| ExplainArgs::encrypted(route).map(Action::ExplainEncrypted),
+    },
     Extension {
         command: "queue",
         augment: RemotePeekArgs::augment,
@@ -135,6 +155,11 @@ impl Action {
             Self::Store(args) => wait_for(async |world| store::run(args, world).await, context),
             Self::FirstStart(args) => args.run(context),
             Self::KeyPair(args) => key_pair::run(&args, context),
+            Self::ForcedRetire(args) => retire::run(&args, true, context),
+            Self::PublicKey(args) => wait_for(async |world| args.run(world).await, context),
+            Self::ExplainEncrypted(args) => {
+                wait_for(async |world| route::run_explain(&args, ExampleEncryption::Always, world).await, context)
+            }
             Self::PullImport(args) => args.run(context),
             Self::RemotePeek(args) => wait_for(async |world| args.run(world).await, context),
             Self::QueueJob(args) => wait_for(async |world| args.run(world).await, context),

@@ -17,11 +17,14 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::directory::domain::check_domain_with;
 use super::output::{said_as_json, write_escaped};
 use super::problem_report::ReportArgs;
-use crate::config::{Config, DirectoryConfig, Problem, Problems, Route, Settings, Severity};
+use crate::config::{
+    Acknowledge, Config, DirectoryConfig, Privacy, Problem, Problems, Route, SecurityMode, Settings, Severity,
+};
 use crate::daemon::configuration::read;
 use crate::daemon::configuration::references;
 use crate::daemon::{MakeConnector, STORE_FILE, connectors};
 use crate::identity::inspect_state;
+use crate::mqqb::wire::QueuePath;
 use crate::store::recovery::{self, Compatibility};
 
 /// Replaces the advice to declare: RabbitMQ would refuse an endpoint whose queue the bridge has created.
@@ -94,7 +97,29 @@ pub(crate) fn check(
     if let Some(snapshot) = &snapshot {
         let _ = write!(context.out, "{}", references::senders(&config, snapshot));
     }
+    for note in notes_for_several_bridges(&config) {
+        let _ = write_escaped!(context.out, "note: {note}");
+    }
     (Ok(config), found)
+}
+
+/// Says what `shared = true` does not share. These are no warnings, because a single bridge may have such routes too.
+fn notes_for_several_bridges(config: &Config) -> impl Iterator<Item = String> {
+    let note = |applies: fn(&Route) -> bool, text: &str| {
+        let shared = config.routes.iter().filter(|route| route.from.acknowledge == Acknowledge::Confirmed);
+        let names: Vec<_> = shared.filter(|route| applies(route)).map(|route| route.name.as_str()).collect();
+        (!names.is_empty()).then(|| format!("{text} (routes: {})", names.join(", ")))
+    };
+    let public = note(
+        |route| matches!(route.from.queue, QueuePath::Public { .. }),
+        "several bridges can share a public queue only under a DIRECT= name, for which Windows does not encrypt; its \
+         path name and its PUBLIC= name lead to one bridge",
+    );
+    let decrypting = note(
+        |route| route.mode == SecurityMode::NonTransparent && route.from.privacy == Privacy::Required,
+        "bridges that share a name need the same private key to decrypt; compare \"mqbridge key show\" on each",
+    );
+    public.into_iter().chain(decrypting)
 }
 
 /// Reports a pending conversion of the store, or a store format that this version can't read.

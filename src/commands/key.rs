@@ -1,5 +1,7 @@
 //! `mqbridge key`.
 
+pub(super) mod retire;
+
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -14,8 +16,8 @@ use super::output::CommandOutput;
 use crate::config::Config;
 use crate::directory::digest;
 use crate::identity::{
-    FormerKeyCard, FormerKeySelector, Identity, IdentityError, KeyLock, PrivateKeys, PublicKeyCard, PublishedKey,
-    RotationError, new_key_file,
+    FormerKeyCard, Identity, IdentityError, KeyLock, PrivateKeys, PublicKeyCard, PublishedKey, RotationError,
+    new_key_file,
 };
 
 /// Arguments of `key`.
@@ -43,9 +45,10 @@ pub enum KeyCommand {
     /// For the key in the state directory. A running bridge uses the new key after "mqbridge reload".
     #[command(after_help = "Example:\n  mqbridge key rotate --config /etc/mqbridge/mqbridge.toml")]
     Rotate(JsonArgs),
-    /// Delete a former key. Bodies that were encrypted for it can no longer be decrypted
+    /// Delete a former key, unless a stored message is encrypted for it
     ///
-    /// For former keys in the state directory. A running bridge uses the key until "mqbridge reload".
+    /// If the running bridge knows senders that may still use the key, the command leaves a copy that you can restore. The bridge
+    /// uses the key until "mqbridge reload". For a key outside the state directory, the command only checks the stored messages.
     #[command(after_help = "Examples:\n  mqbridge key retire --former 1\n  mqbridge key retire qm-key.former-1.pem")]
     Retire(RetireArgs),
     /// Replace the certificate with a new one for the current key
@@ -93,7 +96,7 @@ pub fn run(args: &KeyArgs, context: &mut CommandContext<'_>) -> Exit {
             (load(&args.config.config, context).map(|config| Ok(KeysView::of(&config)?.said())), args.json)
         }
         KeyCommand::Rotate(args) => (load(&args.config.config, context).map(|config| rotate(&config, now)), args.json),
-        KeyCommand::Retire(args) => (load(&args.config.config, context).map(|config| retire(&config, args)), args.json),
+        KeyCommand::Retire(args) => return retire::run(args, false, context),
         KeyCommand::NewCert(args) => {
             (load(&args.config.config, context).map(|config| Ok(new_certificate(&config, now)?)), args.json)
         }
@@ -171,7 +174,7 @@ fn rotate(config: &Config, now: Timestamp) -> Result<CommandOutput, RotationErro
     let _ = writeln!(
         text,
         "- Run \"mqbridge reload\", and publish the new key (\"mqbridge id\").\n\
-         - When all senders have the new key and no message for the former one waits: mqbridge key retire --former {}",
+         - When \"mqbridge status --keys\" shows that the former key is no longer used: mqbridge key retire --former {}",
         rotated.former
     );
     let json = json!({
@@ -185,22 +188,6 @@ fn rotate(config: &Config, now: Timestamp) -> Result<CommandOutput, RotationErro
         },
     });
     Ok(CommandOutput::new(text, json))
-}
-
-fn retire(config: &Config, args: &RetireArgs) -> Result<CommandOutput, RotationError> {
-    let former = match (&args.file, args.former) {
-        (Some(file), _) => FormerKeySelector::File(file.clone()),
-        (None, number) => FormerKeySelector::Number(number.unwrap_or_default()),
-    };
-    let retired = Identity::retire(&config.queue_manager.state_dir, &config.keys, &former)?;
-    let what = match &retired.remains_in {
-        None => "Bodies that were encrypted for it can no longer be decrypted. Such messages in the queues of the \
-             bridge will be set aside. A running bridge uses the key until \"mqbridge reload\"."
-            .to_owned(),
-        Some(place) => format!("The same key is also in {}, so nothing is lost.", place.display()),
-    };
-    let json = json!({ "file": retired.file, "remains_in": retired.remains_in });
-    Ok(CommandOutput::new(format!("removed former key {}\n{what}\n", retired.file.display()), json))
 }
 
 fn new_certificate(config: &Config, now: Timestamp) -> Result<CommandOutput, IdentityError> {

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
-use crate::admin::reload::ReloadReport;
+use crate::admin::reload::ReloadAnswer;
 use crate::admin::socket::{ControlError, Request, ask};
 use crate::config::{self, LogLevel};
 
@@ -55,10 +55,10 @@ pub async fn run(args: &ReloadArgs, context: &mut CommandContext<'_>) -> Exit {
 async fn reload(socket: &Path, json: bool, context: &mut CommandContext<'_>) -> Result<Exit, ControlError> {
     let answer = ask(socket, Request::Reload).await?;
     let unknown = || ControlError::Unknown { socket: socket.display().to_string() };
-    let report: ReloadReport = serde_json::from_value(answer).map_err(|_| unknown())?;
-    let out = if report.taken || json { &mut *context.out } else { &mut *context.err };
-    CommandOutput::new(report.to_string(), json!(report)).print(json, out);
-    Ok(if report.taken { Exit::Done } else { Exit::Configuration })
+    let answer: ReloadAnswer = serde_json::from_value(answer).map_err(|_| unknown())?;
+    let out = if answer.report.taken || json { &mut *context.out } else { &mut *context.err };
+    CommandOutput::new(answer.to_string(), json!(answer)).print(json, out);
+    Ok(if answer.report.taken { Exit::Done } else { Exit::Configuration })
 }
 
 async fn change_level(

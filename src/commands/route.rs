@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use clap::{Args, Subcommand};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use serde_json::json;
 
 use super::configuration::{ConfigArgs, show};
@@ -20,8 +20,8 @@ use super::send::{Delivery, label, number};
 use crate::admin::socket::ask_status;
 use crate::admin::stored_names;
 use crate::bridge::{
-    Example, ExampleDelivery, ExampleOutcome, ExplainedProperty, Explainer, ExplanationRow, NameExplanation,
-    QueueStatus, RefusalCode, RouteDescription, StatusReport, StoredNames, Verdict,
+    Example, ExampleDelivery, ExampleEncryption, ExampleOutcome, ExplainedProperty, Explainer, ExplanationRow,
+    NameExplanation, QueueStatus, RefusalCode, RouteDescription, StatusReport, StoredNames, Verdict,
 };
 use crate::config::promise::Promise;
 use crate::config::{Config, DirectoryConfig, Secret, Settings, TargetForm};
@@ -109,6 +109,26 @@ pub struct ExplainArgs {
     pub json: bool,
 }
 
+impl ExplainArgs {
+    const COMMAND: &str = "explain";
+    const ENCRYPTED: &str = "encrypted";
+
+    /// Adds `--encrypted` to the command `route`. These released arguments have no field for it.
+    pub(super) fn augment(route: Command) -> Command {
+        let flag = Arg::new(Self::ENCRYPTED).long(Self::ENCRYPTED).action(ArgAction::SetTrue);
+        let flag = flag.help("The body is encrypted. By default it is encrypted only if the queue requires that");
+        route.mut_subcommands(
+            |command| if command.get_name() == Self::COMMAND { command.arg(flag.clone()) } else { command },
+        )
+    }
+
+    /// Returns the arguments if the command is `route explain --encrypted`.
+    pub(super) fn encrypted(route: &ArgMatches) -> Option<Box<Self>> {
+        let explain = route.subcommand_matches(Self::COMMAND).filter(|explain| explain.get_flag(Self::ENCRYPTED))?;
+        Box::from_arg_matches(explain).ok()
+    }
+}
+
 /// The queues given on the command line, as format names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Names(pub Vec<FormatName>);
@@ -141,15 +161,22 @@ fn path_name(text: &str) -> Result<FormatName, String> {
 
 /// Runs `mqbridge route`.
 pub async fn run(args: RouteArgs, context: &mut CommandContext<'_>) -> Exit {
-    let args = match args.command {
-        RouteCommand::Explain(args) => args,
-        RouteCommand::Import(args) => return import::run(&args, import::RouteKind::Listening, context),
-    };
+    match args.command {
+        RouteCommand::Explain(args) => run_explain(&args, ExampleEncryption::IfRequired, context).await,
+        RouteCommand::Import(args) => import::run(&args, import::RouteKind::Listening, context),
+    }
+}
+
+pub(super) async fn run_explain(
+    args: &ExplainArgs,
+    encryption: ExampleEncryption,
+    context: &mut CommandContext<'_>,
+) -> Exit {
     let (config, snapshot, problems) = read_for(&args.config.config, context.environment, &[Secret::Directory]);
     show(&problems, context.err);
     let Some(config) = config.filter(|_| problems.is_fine()) else { return Exit::Configuration };
     let mut promises: BTreeMap<_, _> = config.promises().map(|(route, promise)| (route.to_owned(), promise)).collect();
-    match explain(config, snapshot, &args).await {
+    match explain(config, snapshot, args, encryption).await {
         Ok((elements, notes)) => {
             let is_refused = elements.iter().any(is_refused);
             promises.retain(|route, _| elements.iter().any(|element| has_route(element, route)));
@@ -178,6 +205,7 @@ async fn explain(
     config: Settings,
     snapshot: Option<Snapshot>,
     args: &ExplainArgs,
+    encryption: ExampleEncryption,
 ) -> Result<(Vec<NameExplanation>, Vec<String>), String> {
     let clock = Clock::start();
     let mut notes = Vec::new();
@@ -201,7 +229,7 @@ async fn explain(
     };
     let mut elements = Vec::new();
     for name in &args.names.0 {
-        let mut element = explainer.explain(name, &example).await.map_err(|why| why.to_string())?;
+        let mut element = explainer.explain_with(name, &example, encryption).await.map_err(|why| why.to_string())?;
         if let FormatName::Direct(direct) = name {
             explain_routeless_queue(&mut element, &direct.queue.to_string(), &routeless);
         }
@@ -210,7 +238,7 @@ async fn explain(
     Ok((elements, notes))
 }
 
-fn directory_of(config: &Config, snapshot: Option<Snapshot>, clock: Clock) -> Option<Arc<dyn Directory>> {
+pub(super) fn directory_of(config: &Config, snapshot: Option<Snapshot>, clock: Clock) -> Option<Arc<dyn Directory>> {
     match (&config.directory, snapshot) {
         (Some(DirectoryConfig::File(path)), Some(snapshot)) => Some(Arc::new(FileDirectory::of(path, snapshot))),
         (Some(DirectoryConfig::Ldap(ldap)), _) => Some(Arc::new(LdapDirectory::new(ldap.clone(), clock))),
@@ -318,6 +346,9 @@ fn in_words(elements: &[NameExplanation], promises: &BTreeMap<String, Promise>, 
 fn element_in_words(element: &NameExplanation) -> String {
     let mut text = String::new();
     let verdict = match element.verdict {
+        Verdict::Taken if matches!(element.example, Some(ExampleOutcome::Refused { .. })) => {
+            "has a route, which refuses such a message"
+        }
         Verdict::Taken => "accepted",
         Verdict::LeadsElsewhere => "leads to another machine",
         Verdict::Refused if matches!(element.example, Some(ExampleOutcome::Held { .. })) => "undecided",

@@ -11,8 +11,8 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::output::{print_json, write_escaped};
 use crate::admin::socket::{ControlError, Request, ask};
 use crate::bridge::{
-    DirectoryStatus, FullStatus, KeyCacheStatus, OutgoingStatus, PrivateKeyStatus, Problem, PullStatus, QueueStatus,
-    RouteBalance, SharedRoutes, StatusReport,
+    DirectoryStatus, FullStatus, KeyCacheStatus, KeyUse, OutgoingStatus, PrivateKeyStatus, Problem, PullStatus,
+    QueueStatus, RouteBalance, SharedRoutes, StatusReport,
 };
 use crate::config::problem::Escaped;
 use crate::directory::cached::CacheCounts;
@@ -27,7 +27,7 @@ pub struct StatusArgs {
     /// Print one JSON object
     #[arg(long)]
     pub json: bool,
-    /// Show only the private keys and the key cache
+    /// Show only the private keys, who uses them, and the key cache
     #[arg(long)]
     pub keys: bool,
 }
@@ -45,7 +45,7 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
             let _ = match (args.json, args.keys) {
                 (true, true) => print_json(&status.report.key_cache, out),
                 (true, false) => print_json(&status, out),
-                (false, true) => out.write_all(render_keys(&status.report.key_cache).as_bytes()),
+                (false, true) => out.write_all(render_keys_with(&status.report.key_cache, &status.key_use).as_bytes()),
                 (false, false) => out.write_all(render_full(status).as_bytes()),
             };
             Exit::Done
@@ -54,12 +54,12 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
     }
 }
 
-async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
+pub(super) async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
     let answer = ask(socket, Request::Status).await?;
     serde_json::from_value(answer).map_err(|_| ControlError::Unknown { socket: socket.display().to_string() })
 }
 
-fn render_full(FullStatus { mut report, problems, pulls, balances, bridges }: FullStatus) -> String {
+fn render_full(FullStatus { mut report, problems, pulls, balances, bridges, .. }: FullStatus) -> String {
     // The report has a reason for each route, where the problems have one for each cause.
     if !report.not_ready.is_empty() && !problems.is_empty() {
         report.not_ready = vec!["see the problems above".to_owned()];
@@ -107,13 +107,32 @@ fn render_with(
 
 /// Formats the private keys and key cache statistics for a terminal.
 pub fn render_keys(status: &KeyCacheStatus) -> String {
+    render_keys_with(status, &[])
+}
+
+fn render_keys_with(status: &KeyCacheStatus, key_use: &[KeyUse]) -> String {
     let mut out = String::new();
     // Writing to a string can't fail.
-    let _ = write_keys(status, &mut out);
+    let _ = write_keys(status, key_use, &mut out);
     out
 }
 
-fn write_keys(status: &KeyCacheStatus, out: &mut String) -> std::fmt::Result {
+fn write_key_use(key: &KeyUse, out: &mut String) -> std::fmt::Result {
+    const LISTED: usize = 10;
+    writeln!(out, "    {}", key.last_use())?;
+    if !key.senders.is_empty() {
+        writeln!(out, "    senders that have used it, and may still lack the current key:")?;
+    }
+    for sender in key.senders.iter().take(LISTED) {
+        writeln!(out, "      {sender}")?;
+    }
+    if key.senders.len() > LISTED {
+        writeln!(out, "      and {} more, under key_use in \"mqbridge status --json\"", key.senders.len() - LISTED)?;
+    }
+    Ok(())
+}
+
+fn write_keys(status: &KeyCacheStatus, key_use: &[KeyUse], out: &mut String) -> std::fmt::Result {
     let KeyCacheStatus { machines, keys, hits, misses, joined, evictions, rsa_operations, rsa_ms, private_keys } =
         status;
     writeln!(out, "private keys")?;
@@ -122,6 +141,9 @@ fn write_keys(status: &KeyCacheStatus, out: &mut String) -> std::fmt::Result {
         let former = (!former.is_empty()).then(|| format!("former key for {}", former.join(", ")));
         let uses: Vec<String> = current.into_iter().chain(former).collect();
         writeln!(out, "  {fingerprint}, {bits} bits, {}", uses.join("; "))?;
+        if let Some(key) = key_use.iter().find(|key| key.fingerprint == *fingerprint) {
+            write_key_use(key, out)?;
+        }
     }
     writeln!(out, "\nkey cache (since the start)")?;
     let (keys, machines) = (counted(*keys, "key"), counted(*machines, "machine"));

@@ -208,6 +208,7 @@ pub(super) fn read(
     let protection = read_protection(security, mode, surroundings);
     let signs = matches!(protection, Protection::Own { sign: Some(_), .. });
     let signing = super::SigningOptions::read(security, signs, surroundings.has_directory);
+    let keep_destination = read_keep_destination(security, mode, is_transactional);
     // A load balancer must not drop all bridges while one Windows machine is off.
     let required = required.unwrap_or(!shared.is_set());
     let route = ReturnRoute { name, from: source?, to: target?, protection, required };
@@ -229,11 +230,26 @@ pub(super) fn read(
             ledger,
             is_shared: shared.is_set(),
             signing,
+            keep_destination,
             label,
             priority,
             ..ReturnOptions::default()
         },
     ))
+}
+
+fn read_keep_destination(security: &Section<'_>, mode: SecurityMode, is_transactional: bool) -> bool {
+    const KEY: &str = "keep_destination";
+    let Some(flag) = security.flag(KEY).filter(|flag| flag.value) else { return false };
+    let why = match mode {
+        SecurityMode::NonTransparent => "only a transparent route passes signatures on",
+        SecurityMode::Transparent if is_transactional => {
+            "a transactional message gets a new id, which invalidates a 2.0 signature anyway"
+        }
+        SecurityMode::Transparent => return true,
+    };
+    security.error(KEY, flag.line, format!("{why}; remove this line"));
+    false
 }
 
 fn read_protection(security: &Section<'_>, mode: SecurityMode, surroundings: RouteContext<'_>) -> Protection {

@@ -84,6 +84,8 @@ pub(crate) struct ReturnOptions {
     /// `shared = true`. Read it through [`Self::expects_other_bridges`].
     pub(super) is_shared: bool,
     pub(crate) signing: SigningOptions,
+    /// `security.keep_destination`: a signed message keeps the machine name that its sender wrote.
+    pub(crate) keep_destination: bool,
     /// `to.label`.
     pub(crate) label: Option<String>,
     pub(crate) priority: Option<PriorityRule>,
@@ -289,6 +291,7 @@ impl Default for ReturnOptions {
             ledger: None,
             is_shared: false,
             signing: SigningOptions::default(),
+            keep_destination: false,
             label: None,
             priority: None,
         }
@@ -316,6 +319,7 @@ impl ReturnOptions {
             ref ledger,
             is_shared,
             signing,
+            keep_destination,
             ref label,
             ref priority,
         } = *self;
@@ -324,6 +328,7 @@ impl ReturnOptions {
             ("shared", is_shared),
             ("from.acknowledge", !is_safe && !is_shared),
             ("from.ledger", ledger.is_some() && !is_shared),
+            ("security.keep_destination", keep_destination),
             ("to.label", label.is_some()),
             ("to.priority", priority.is_some()),
             ("to.message_id", is_safe && !keep_message_id),

@@ -13,7 +13,7 @@ use super::keys::KeySource;
 use super::systemd::SystemdNotifier;
 use super::{MakeConnector, configuration, environment};
 use crate::admin::reload::{ReloadReply, ReloadReport, ReloadRequests};
-use crate::bridge::{BridgeView, Credentials, KeySlots, ReloadInput, ReloadPlan, Reloader, Stopping};
+use crate::bridge::{BridgeView, Credentials, KeySlots, KeyUse, ReloadInput, ReloadPlan, Reloader, Stopping};
 use crate::config::{
     ActiveConfig, Config, FileFingerprints, LdapConfig, Options, Problem, Problems, Settings, Severity,
 };
@@ -161,6 +161,7 @@ impl ReloadTask {
             event = "keys_reloaded",
             published,
             former = holdings.len() - published,
+            private_keys = KeyUse::summary(&self.view.key_use()),
             "reloaded the keys that decrypt messages"
         );
         let changes = self.refit.carry_out(plan).await?;

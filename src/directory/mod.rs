@@ -21,6 +21,7 @@ pub mod ldap;
 pub mod published;
 pub mod registration;
 mod registration_status;
+mod remedy;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -36,6 +37,7 @@ pub use entries::{
 };
 pub use health::{DirectoryHealth, Reachability};
 pub use registration_status::RegistrationStatus;
+pub(crate) use remedy::{remedy_for_unknown_destination, remedy_for_unknown_machine};
 
 #[doc(hidden)]
 pub use crate::compat::names::directory::*;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use rand::CryptoRng;
 
-use super::files::{create_once, sync_directory, write_beside};
+use super::files::{create_once, replace, sync_directory, write_beside};
 use super::private_keys::{PrivateKeys, former_file, is_same_file, numbers_in, read};
 use super::{IDENTITY_FILE, Identity, IdentityError, KEY_FILE, is_absent};
 use crate::config::{KeysConfig, QueueManagerConfig};
@@ -45,6 +45,15 @@ pub struct RetiredKey {
     /// Another file that still holds the same key, for example after an interrupted rotation. If `None`, messages
     /// encrypted for the key can no longer be decrypted.
     pub remains_in: Option<PathBuf>,
+}
+
+/// A former key of which the bridge has no second copy.
+pub(crate) struct LastCopy {
+    pub(crate) key: PrivateKey,
+    /// The keys that remain without it.
+    pub(crate) others: Keyring,
+    /// Whether `keys.former_key_files` lists it, so that only the operator can retire it.
+    pub(crate) is_configured: bool,
 }
 
 /// Errors from rotating or retiring a key. The messages include a remedy.
@@ -194,6 +203,35 @@ impl Identity {
             .and_then(|()| sync_directory(state_dir))
             .map_err(|why| IdentityError::Write { path: file.clone(), why })?;
         Ok(RetiredKey { file, remains_in })
+    }
+}
+
+impl LastCopy {
+    /// Loads a former key. Returns `None` if the bridge also has it from another file.
+    pub(crate) fn find(
+        state_dir: &Path,
+        config: &KeysConfig,
+        former: &FormerKeySelector,
+    ) -> Result<Option<Self>, RotationError> {
+        let _alone = KeyLock::wait(state_dir, KeyLock::COMMAND)?;
+        let identity = Identity::open(state_dir, config.private_key_file.as_deref())?;
+        let (file, is_configured) = match find_former(&identity, state_dir, config, former) {
+            Err(RotationError::ConfiguredFormer(file)) => (file, true),
+            found => (found?, false),
+        };
+        let key = read(state_dir, &file, PublicKey::MIN_BITS)?;
+        let rest = PrivateKeys::open_without(Some(&file), &identity, state_dir, config)?;
+        Ok(rest.place_of(key.public()).is_none().then(|| Self { key, others: rest.keyring(), is_configured }))
+    }
+
+    /// Writes the key to a file that the bridge does not load, and returns its path.
+    pub(crate) fn archive<R: CryptoRng>(&self, state_dir: &Path, random: &mut R) -> Result<PathBuf, IdentityError> {
+        let name = format!("qm-key.retired-{}.pem", self.key.fingerprint());
+        let path = state_dir.join(&name);
+        let pem = self.key.to_pem().map_err(|why| IdentityError::Key { path: path.clone(), why })?;
+        replace(state_dir, &name, pem.as_bytes(), random)
+            .map_err(|why| IdentityError::Write { path: path.clone(), why })?;
+        Ok(path)
     }
 }
 

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use super::key_cache::KeyId;
 use super::simple_blob::SimpleBlob;
-use super::{Cipher, KeyForm, Keyring, KnownKeyForms, Provider};
+use super::{Cipher, KeyFingerprint, KeyForm, Keyring, KnownKeyForms, PrivateKey, Provider};
 use crate::mqqb::wire::{Guid, UserMessage};
 
 /// A plaintext body: either never encrypted or successfully decrypted. Only [`ClearBody::of`] and [`EncryptedBody::open`]
@@ -19,6 +19,7 @@ use crate::mqqb::wire::{Guid, UserMessage};
 pub struct ClearBody {
     plaintext: Bytes,
     sealed_with: Option<EncryptionParameters>,
+    private_key: Option<KeyFingerprint>,
     alternative: Option<(Bytes, KeyForm)>,
     /// Whether `alternative` may as well be the right plaintext.
     is_ambiguous: bool,
@@ -87,6 +88,7 @@ impl ClearBody {
         (!message.is_encrypted()).then_some(Self {
             plaintext,
             sealed_with: None,
+            private_key: None,
             alternative: None,
             is_ambiguous: false,
         })
@@ -114,6 +116,11 @@ impl ClearBody {
     /// Returns the encryption parameters, or `None` if the body was not encrypted.
     pub const fn sealed_with(&self) -> Option<EncryptionParameters> {
         self.sealed_with
+    }
+
+    /// Returns the private key that the body was encrypted for.
+    pub(crate) const fn private_key(&self) -> Option<KeyFingerprint> {
+        self.private_key
     }
 
     /// Returns whether [`plaintext`](Self::plaintext) is only one of two possible plaintexts, and must not be used.
@@ -229,17 +236,13 @@ impl EncryptedBody {
     /// Decrypts the body with the candidate keys. Also returns the key that worked, for the cache.
     pub fn open(&self, keys: &UnwrappedKeys, policy: &CipherPolicy) -> Result<(ClearBody, ProvenKey), DecryptError> {
         let least = policy.min_key_bits;
-        let (allowed, short): (Vec<_>, Vec<_>) = keys.keys.iter().partition(|key| key.key_bits >= least);
+        let (allowed, short): (Vec<_>, Vec<_>) = keys.keys.iter().partition(|key| usize::from(key.key_bits) >= least);
         if let (Some(short), true) = (short.first(), allowed.is_empty()) {
-            return Err(DecryptError::ShortKey { found: short.key_bits, least });
+            return Err(DecryptError::ShortKey { found: short.key_bits.into(), least });
         }
-        let mut opened = allowed.into_iter().filter_map(|key| Some((key, self.open_with(key)?)));
-        let (key, body) = opened.next().ok_or(DecryptError::Closed)?;
-        if opened.next().is_some() {
-            // A wrong private key yields a fake key of the right length about once in a hundred times, and RC4 has no
-            // padding to detect it. Refuse rather than risk a garbled body.
-            return Err(DecryptError::Closed);
-        }
+        // At most one key is usable. Try them all, so that the time does not show which.
+        let opened = allowed.into_iter().map(|key| Some((key, self.open_with(key)?))).fold(None, Option::or);
+        let (key, body) = opened.ok_or(DecryptError::Closed)?;
         let proven = ProvenKey {
             source: self.source,
             id: self.key_id.clone(),
@@ -254,7 +257,7 @@ impl EncryptedBody {
         let mut found: Vec<_> = Vec::new();
         for form in forms {
             let decrypted = self.cipher().decrypt(&key.octets, *form, &self.body)?;
-            if (decrypted.well_padded & key.genuine()).into() {
+            if (decrypted.well_padded & key.is_usable()).into() {
                 found.push((decrypted, *form));
             }
         }
@@ -265,9 +268,19 @@ impl EncryptedBody {
             && matches!(&found[..], [(first, _), (second, _)] if first.padding() - second.padding() < DECISIVE_PADDING);
         let mut found = found.into_iter().map(|(decrypted, form)| (Bytes::from(decrypted.into_plaintext()), form));
         let (plaintext, form) = found.next()?;
-        let sealed_with =
-            EncryptionParameters { provider: self.provider(), cipher: self.cipher(), key_bits: key.key_bits, form };
-        Some(ClearBody { plaintext, sealed_with: Some(sealed_with), alternative: found.next(), is_ambiguous })
+        let sealed_with = EncryptionParameters {
+            provider: self.provider(),
+            cipher: self.cipher(),
+            key_bits: key.key_bits.into(),
+            form,
+        };
+        Some(ClearBody {
+            plaintext,
+            sealed_with: Some(sealed_with),
+            private_key: Some(key.private_key),
+            alternative: found.next(),
+            is_ambiguous,
+        })
     }
 }
 
@@ -295,24 +308,38 @@ impl UnwrappedKeys {
 #[derive(Clone)]
 pub(super) struct UnwrappedKey {
     octets: Zeroizing<Vec<u8>>,
-    /// 1 if the RSA result had the required length, else 0.
-    right_length: u8,
-    key_bits: usize,
+    /// 0 if the RSA result had the wrong length, or another candidate is the right one; else 1.
+    is_usable: u8,
+    key_bits: u16,
+    private_key: KeyFingerprint,
 }
 
 impl UnwrappedKey {
-    pub(super) fn new(provider: Provider, cipher: Cipher, opened: &[u8], key_bits: usize) -> Self {
+    pub(super) fn new(provider: Provider, cipher: Cipher, opened: &[u8], private: &PrivateKey) -> Self {
         let size = provider.key_size(cipher).unwrap_or_default();
         let mut octets = Zeroizing::new(vec![0; size]);
         // Copy the same number of bytes for any result length, to keep the time constant.
         for (octet, opened) in octets.iter_mut().zip(opened.iter().chain(std::iter::repeat(&0))) {
             *octet = *opened;
         }
-        Self { octets, right_length: opened.len().ct_eq(&size).unwrap_u8(), key_bits }
+        Self {
+            octets,
+            is_usable: opened.len().ct_eq(&size).unwrap_u8(),
+            key_bits: private.public().bits().try_into().unwrap_or(u16::MAX),
+            private_key: private.fingerprint(),
+        }
     }
 
-    fn genuine(&self) -> Choice {
-        Choice::from(self.right_length)
+    pub(super) fn size(&self) -> usize {
+        self.octets.len()
+    }
+
+    pub(super) fn is_usable(&self) -> Choice {
+        Choice::from(self.is_usable)
+    }
+
+    pub(super) fn set_usable(&mut self, is_usable: Choice) {
+        self.is_usable = is_usable.unwrap_u8();
     }
 }
 

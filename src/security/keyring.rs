@@ -1,4 +1,5 @@
 use rand::TryCryptoRng;
+use subtle::Choice;
 use zeroize::Zeroizing;
 
 use super::{EncryptedBody, PrivateKey, Provider, PublicKey, UnwrappedKey, UnwrappedKeys};
@@ -99,7 +100,7 @@ impl Keyring {
     }
 
     /// Returns the distinct private keys of all providers.
-    pub(super) fn private_keys(&self) -> Vec<&PrivateKey> {
+    pub(crate) fn private_keys(&self) -> Vec<&PrivateKey> {
         let mut keys: Vec<&PrivateKey> = Vec::new();
         for (_, key) in &self.keys {
             if !keys.iter().any(|held| held.public() == key.public()) {
@@ -128,7 +129,8 @@ impl Keyring {
     /// The results are candidates: only decrypting the body shows which one is right. An empty result is also reported
     /// only then.
     pub fn unwrap<R: TryCryptoRng + ?Sized>(&self, body: &EncryptedBody, random: &mut R) -> UnwrappedKeys {
-        let (mut keys, mut operations) = (Vec::new(), 0);
+        let mut candidates = Vec::new();
+        let mut operations = 0;
         for private in self.of(body.provider()) {
             let Some(value) = body.blob().value_for(private.public().size()) else { continue };
             operations += 1;
@@ -136,9 +138,39 @@ impl Keyring {
                 // The result's length would reveal a failure. Zeroize the remainder too, so that the total is always
                 // the modulus length.
                 let _rest = Zeroizing::new(vec![0_u8; private.public().size().saturating_sub(opened.len())]);
-                keys.push(UnwrappedKey::new(body.provider(), body.cipher(), &opened, private.public().bits()));
+                let key = UnwrappedKey::new(body.provider(), body.cipher(), &opened, private);
+                candidates.push(Candidate { private, value, key });
             }
         }
-        UnwrappedKeys::new(keys, operations)
+        operations += keep_one(&mut candidates, random);
+        UnwrappedKeys::new(candidates.into_iter().map(|candidate| candidate.key).collect(), operations)
     }
+}
+
+/// The symmetric key that a private key yields for a wrapped `value`.
+struct Candidate<'a> {
+    private: &'a PrivateKey,
+    value: Vec<u8>,
+    key: UnwrappedKey,
+}
+
+/// Leaves at most one candidate usable, and returns the number of RSA operations that this took.
+///
+/// A wrong private key yields a pseudorandom key of the right length about once in a hundred times, and RC4 has no
+/// padding to detect it. The RSA padding decides such a tie. If it is invalid for all, the last candidate stays, so
+/// that neither the outcome nor the time tells a sender whether it was valid.
+fn keep_one<R: TryCryptoRng + ?Sized>(candidates: &mut [Candidate<'_>], random: &mut R) -> u64 {
+    if candidates.iter().map(|candidate| candidate.key.is_usable().unwrap_u8()).sum::<u8>() < 2 {
+        return 0;
+    }
+    let mut tied: Vec<_> = candidates.iter_mut().filter(|candidate| candidate.key.is_usable().into()).collect();
+    let Some((last, others)) = tied.split_last_mut() else { return 0 };
+    let mut is_decided = Choice::from(0);
+    for Candidate { private, value, key } in others.iter_mut().map(|candidate| &mut **candidate) {
+        let is_recipient = private.is_recipient(value, key.size(), random);
+        key.set_usable(is_recipient & !is_decided);
+        is_decided |= is_recipient;
+    }
+    last.key.set_usable(!is_decided);
+    others.len() as u64
 }

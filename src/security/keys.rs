@@ -3,6 +3,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use base64ct::{Base64UrlUnpadded, Encoding};
+use bytes::Bytes;
 use crypto_bigint::modular::BoxedMontyForm;
 use mqbridge_tls::TlsError;
 use mqbridge_tls::key_file::{self, Content};
@@ -18,9 +19,11 @@ use rsa::traits::PublicKeyParts;
 use rsa::{BoxedUint, Pkcs1v15Encrypt, pkcs1};
 use rustls_pki_types::PrivateKeyDer;
 use sha2::Digest;
+use subtle::{Choice, ConstantTimeEq};
 use zeroize::Zeroizing;
 
-use super::{HashAlgorithm, public_key_blob as blob};
+use super::simple_blob::SimpleBlob;
+use super::{Cipher, HashAlgorithm, Provider, public_key_blob as blob};
 
 /// An RSA private key of this queue manager. Never printed. Zeroized when dropped, except for the copy that `ring`
 /// keeps of a key that has signed.
@@ -29,6 +32,7 @@ pub struct PrivateKey {
     key: rsa::PrivateKey,
     /// Validated once, at construction.
     public: PublicKey,
+    fingerprint: KeyFingerprint,
     /// Made by the first signature; `None` if `ring` does not support the key.
     for_ring: Arc<OnceLock<Option<RsaKeyPair>>>,
 }
@@ -39,6 +43,16 @@ pub struct PublicKey {
     key: rsa::PublicKey,
     /// The public exponent, as a PUBLICKEYBLOB stores it.
     exponent: u32,
+}
+
+/// [`PublicKey::fingerprint`] as a number, which identifies a private key without holding it in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct KeyFingerprint(u64);
+
+impl fmt::Display for KeyFingerprint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
 }
 
 /// An error in reading, generating or encoding an RSA key.
@@ -124,7 +138,8 @@ impl PrivateKey {
 
     fn new(key: rsa::PrivateKey) -> Result<Self, KeyError> {
         let public = PublicKey::new(key.to_public_key())?;
-        Ok(Self { key, public, for_ring: Arc::default() })
+        let fingerprint = public.numeric_fingerprint()?;
+        Ok(Self { key, public, fingerprint, for_ring: Arc::default() })
     }
 
     /// Encodes the key as PKCS#8 PEM. Use this only to write the key file.
@@ -135,6 +150,10 @@ impl PrivateKey {
     /// Returns the public key.
     pub const fn public(&self) -> &PublicKey {
         &self.public
+    }
+
+    pub(crate) const fn fingerprint(&self) -> KeyFingerprint {
+        self.fingerprint
     }
 
     /// Signs `bytes` with RSASSA-PKCS1-v1_5 and returns the big-endian signature. Returns `None` if the hash is obsolete,
@@ -181,6 +200,32 @@ impl PrivateKey {
     /// from a real key. Returns `None` only for a value that cannot be an RSA ciphertext.
     pub(super) fn decrypt<R: TryCryptoRng + ?Sized>(&self, value: &[u8], random: &mut R) -> Option<Zeroizing<Vec<u8>>> {
         self.key.decrypt_blinded(random, Pkcs1v15Encrypt, value).ok().map(Zeroizing::new)
+    }
+
+    /// Returns whether a big-endian value is an RSAES-PKCS1-v1_5 encryption of `length` bytes for this key (RFC 8017
+    /// 7.2.2). This is what [`Self::decrypt`] hides, so a sender must never be able to observe the result.
+    pub(super) fn is_recipient<R: TryCryptoRng + ?Sized>(&self, value: &[u8], length: usize, random: &mut R) -> Choice {
+        let mut check = || {
+            let value = BoxedUint::from_be_slice(value, self.key.n().bits_precision()).ok()?;
+            let number =
+                Zeroizing::new(rsa::hazmat::rsa_decrypt_and_check(&self.key, Some(&mut *random), &value).ok()?);
+            let bytes = Zeroizing::new(number.to_be_bytes());
+            let padding = bytes.len().checked_sub(self.public.size())?..bytes.len().checked_sub(length)?;
+            let [first, block_type, filler @ .., separator] = bytes.get(padding)? else { return None };
+            let is_framed = [*first, *block_type, *separator].ct_eq(&[0, 2, 0]);
+            Some(filler.iter().fold(is_framed, |is_valid, byte| is_valid & byte.ct_ne(&0)))
+        };
+        check().unwrap_or_else(|| Choice::from(0))
+    }
+
+    /// Returns whether a message's `EncryptionKey` is for this key. Only for the operator's commands: see
+    /// [`Self::is_recipient`].
+    pub(crate) fn can_unwrap<R: TryCryptoRng + ?Sized>(&self, encryption_key: &Bytes, random: &mut R) -> bool {
+        let Some(blob) = SimpleBlob::decode(encryption_key) else { return false };
+        let Some(value) = blob.value_for(self.public.size()) else { return false };
+        let mut lengths =
+            Provider::ALL.into_iter().filter_map(|provider| provider.key_size(Cipher::from_calg(blob.calg)?));
+        lengths.any(|length| self.is_recipient(&value, length, random).into())
     }
 
     /// Decrypts a big-endian value with RSAES-OAEP and SHA-256. Returns `None` if it is invalid.
@@ -359,10 +404,14 @@ impl PublicKey {
     /// Returns a short identifier for display: the first eight bytes of the SHA-256 hash of `SubjectPublicKeyInfo`, in
     /// hexadecimal.
     pub fn fingerprint(&self) -> Result<String, KeyError> {
+        self.numeric_fingerprint().map(|fingerprint| fingerprint.to_string())
+    }
+
+    fn numeric_fingerprint(&self) -> Result<KeyFingerprint, KeyError> {
         let info = self.key.to_public_key_der().map_err(|_| KeyError::Encoding)?;
         let hash = sha2::Sha256::digest(info.as_bytes());
         let first = hash.first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
-        Ok(format!("{first:016x}"))
+        Ok(KeyFingerprint(first))
     }
 
     /// Returns the JOSE thumbprint: the SHA-256 hash of the key as a JWK, in base64url (RFC 7638).

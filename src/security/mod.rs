@@ -53,14 +53,15 @@ pub use jwe::{BadJwe, DecryptedJwe, Jwe, JweDecryptError, JweEncryptError, Recei
 pub(crate) use key_cache::{CacheLimit, LookupKind};
 pub use key_cache::{CacheLimits, KeyCache, KeyCacheStats, Lookup};
 pub use keyring::{Keyring, PrivateKeyInfo};
-pub(crate) use keys::KeyFileError;
 pub use keys::{KeyError, PrivateKey, PublicKey};
+pub(crate) use keys::{KeyFileError, KeyFingerprint};
 pub use owner::{ClaimedSender, DirectoryAnswer, SenderIdentity, WrongOwner};
 pub use provider::Provider;
 pub use send_key_cache::SendKeyCache;
 pub use signature_layout::{FormatNameLists, QueueNames, SignatureLayout, SignatureVersion};
 pub(crate) use signing::fill_signed_defaults;
 pub use signing::{SignError, SignatureForm, Signer};
+pub(crate) use simple_blob::check_encryption;
 pub use single_flight::{KeyUnwrapFuture, KeyUnwrapGuard};
 pub use trust::{BadAuthority, ChainPosition, Trust, Trusted, Untrusted};
 

@@ -1,6 +1,7 @@
 use bytes::Bytes;
 
-use super::Cipher;
+use super::{Cipher, Provider, PublicKey};
+use crate::mqqb::wire::UserMessage;
 
 /// `bType` SIMPLEBLOB, `bVersion`, reserved.
 const PREFIX: [u8; 4] = [0x01, 0x02, 0x00, 0x00];
@@ -49,4 +50,40 @@ impl SimpleBlob {
         let (value, beyond) = self.value.split_at_checked(size)?;
         beyond.iter().all(|byte| *byte == 0).then(|| value.iter().rev().copied().collect())
     }
+}
+
+/// Why no private key can decrypt a body. The texts name the AMQP headers from which a publisher's fields come.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidEncryption {
+    #[error("msmq-dest-symm-key lacks its 12-byte header, which is 01 02 00 00, the algorithm, and 00 A4 00 00")]
+    NoHeader,
+    #[error("the 12-byte header of msmq-dest-symm-key names another algorithm than msmq-encryption-alg")]
+    OtherAlgorithm,
+    #[error("msmq-dest-symm-key is too short to be encrypted with RSA")]
+    ShortKey,
+    #[error("msmq-privacy-level does not permit {0}; it is 5 for AES, and 3 or 1 for RC2 and RC4")]
+    PrivacyLevel(Cipher),
+    #[error("its body does not consist of whole blocks of {0}")]
+    BodyLength(Cipher),
+}
+
+/// Checks the wrapped key of an encrypted message against its other fields, which needs no private key.
+pub(crate) fn check_encryption(message: &UserMessage) -> Result<(), InvalidEncryption> {
+    let Some(security) = message.security.as_ref().filter(|security| security.is_encrypted()) else { return Ok(()) };
+    let properties = &message.properties;
+    let blob = SimpleBlob::decode(&security.encryption_key.data).ok_or(InvalidEncryption::NoHeader)?;
+    if blob.calg != properties.encryption_algorithm {
+        return Err(InvalidEncryption::OtherAlgorithm);
+    }
+    if blob.value.len() < PublicKey::MIN_BITS / 8 {
+        return Err(InvalidEncryption::ShortKey);
+    }
+    // The receiver may know more ciphers than the bridge.
+    let Some(cipher) = Cipher::from_calg(blob.calg) else { return Ok(()) };
+    let provider = Provider::of_privacy_level(properties.privacy_level);
+    provider.and_then(|provider| provider.key_size(cipher)).ok_or(InvalidEncryption::PrivacyLevel(cipher))?;
+    if !properties.body.is_empty() && !cipher.may_have_length(properties.body.len()) {
+        return Err(InvalidEncryption::BodyLength(cipher));
+    }
+    Ok(())
 }

@@ -19,6 +19,11 @@ const EXPIRED: &str = "expired";
 /// A message that is at most this many seconds old shows that its sender's clock is right.
 const ON_TIME: u64 = 60;
 
+/// The remedy for a body that none of the bridge's keys decrypts. Changing the sender's key comes last: it does not make
+/// the kept message readable, and may make the next ones unreadable for the other bridges.
+pub(crate) const OTHER_KEY_REMEDY: &str = "add a retired or another bridge's key to keys.former_key_files, set mode = \
+    \"transparent\" for a consumer's, or give the sender the current key";
+
 /// Outcome, cause and remedy. docs/events.md lists the outcomes with their classes.
 #[rustfmt::skip]
 const EXPLANATIONS: [(&str, &str, &str); 20] = [
@@ -37,7 +42,7 @@ const EXPLANATIONS: [(&str, &str, &str); 20] = [
     ("untrusted", "from.trust rejects the certificate", "renew the certificate, or add its authority"),
     ("unproven", "not signed by a known sender", "sign the messages, or set from.authenticate = \"optional\""),
     ("access-denied", "the sender has no permission", "add its SID to from.senders, or to the queue's access list"),
-    ("unopened", "bodies are encrypted for another key", "give the sender the current key; see mqbridge status --keys"),
+    ("unopened", "bodies are encrypted for another key", OTHER_KEY_REMEDY),
     ("not-encrypted", "encryption is required", "encrypt the messages, or change from.privacy"),
     ("privacy", "encryption is forbidden", "send without encryption, or change from.privacy"),
     ("queue-full", "the queue has no room within from.quota", "raise the quota, or find out why the queue does not drain"),

@@ -3,12 +3,17 @@
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod crash_recovery;
+mod key_change;
+mod readability;
 mod round_trip;
 mod security_modes;
 mod transactions;
 
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
+use mqbridge::security::PrivateKey;
+use test_support::blocking_machine::BlockingMachine;
+use test_support::setup::Setup;
 use testkit::{BrokerOptions, PrivateBroker, TestkitError};
 
 /// Returns the running broker. The tests take turns, because one of them kills it.
@@ -19,4 +24,13 @@ fn broker() -> MutexGuard<'static, PrivateBroker> {
     let broker = broker.lock().unwrap_or_else(PoisonError::into_inner);
     broker.start().unwrap();
     broker
+}
+
+/// Starts the machine `win01`, and adds it to the directory with this key.
+fn machine_with_key(setup: &Setup, key: &PrivateKey) -> BlockingMachine {
+    let machine = BlockingMachine::known_to(setup, "win01");
+    setup.write("win01.pub", key.public().to_pem().unwrap());
+    let directory = std::fs::read_to_string(setup.path().join("directory.toml")).unwrap();
+    setup.write("directory.toml", directory + "key_files = ['win01.pub']\n");
+    machine
 }

@@ -7,6 +7,7 @@ mod captures;
 mod command_line;
 mod config;
 mod directory;
+mod encrypted_routes;
 mod encrypting;
 mod first_start;
 mod first_use;

@@ -361,25 +361,24 @@ fn former_keys_decrypt_until_they_are_retired() {
 
 /// While two keys overlap, the wrong one may produce a plausible body: about 1% of the time with RC4.
 #[test]
-fn a_body_that_two_keys_decrypt_is_refused_rather_than_garbled() {
+fn a_body_that_two_keys_seem_to_decrypt_gets_the_right_plaintext() {
     let (former, new) = (key("qm-local-1024"), key("qm-other-1024"));
     let mut ring = Keyring::new(&former);
-    assert!(ring.put(Provider::Enhanced, new));
-    let (mut refused, mut chance) = (0, SeededRng::default());
-    for _ in 0..600 {
-        let sealing =
-            BodyEncryptionKey::generate(Provider::Enhanced, Cipher::Rc4, former.public(), &mut chance).unwrap();
-        let mut message = message(b"body");
-        sealing.seal(&mut message).unwrap();
-        match ClearBody::open(&message, &ring, &any_cipher(), &mut chance) {
-            Ok(body) => assert_eq!(body.plaintext(), &b"body"[..]),
-            Err(error) => {
-                assert_eq!(error, DecryptError::Closed);
-                refused += 1;
-            }
+    assert!(ring.put(Provider::Enhanced, new.clone()));
+    let mut chance = SeededRng::default();
+    for receiver in [former, new] {
+        let mut ties = 0;
+        for _ in 0..600 {
+            let sealing = BodyEncryptionKey::generate(Provider::Enhanced, Cipher::Rc4, receiver.public(), &mut chance);
+            let mut message = message(b"body");
+            sealing.unwrap().seal(&mut message).unwrap();
+            let body = EncryptedBody::of(&message, &any_cipher()).unwrap();
+            let keys = ring.unwrap(&body, &mut chance);
+            assert_eq!(body.open(&keys, &any_cipher()).unwrap().0.plaintext(), &b"body"[..]);
+            ties += keys.operations() - 2;
         }
+        assert!((1..30).contains(&ties), "{ties}");
     }
-    assert!((1..30).contains(&refused), "{refused}");
 }
 
 #[test]

@@ -170,7 +170,7 @@ impl Page {
     }
 
     fn status(&self) -> StatusJson {
-        let FullStatus { report, problems, pulls, balances, bridges } = self.view.full_status(Audience::Anyone);
+        let FullStatus { report, problems, pulls, balances, bridges, .. } = self.view.full_status(Audience::Anyone);
         let outcomes = report.refusals.iter().map(|refusal| &refusal.outcome);
         let refusal_causes =
             outcomes.filter_map(|outcome| Some((outcome.clone(), explain_refusal(outcome)?.0))).collect();

@@ -33,6 +33,7 @@ use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMes
 use crate::net::Clock;
 use crate::security::{Authenticity, CipherPolicy, ClearBody, EncryptedBody};
 use crate::store::StoredMessage;
+use crate::telemetry::refusal_causes::OTHER_KEY_REMEDY;
 
 /// The context for preparing the messages of one burst.
 pub(super) struct PublishPreparer<'a> {
@@ -206,6 +207,7 @@ impl<'a> PublishPreparer<'a> {
         let encrypted = EncryptedBody::of(message, ciphers).map_err(|why| invalid(why.to_string()))?;
         let mut body = match decryptor.decrypt(&encrypted, ciphers, DecryptionRequester::Route).await {
             Ok(body) => body,
+            Err(failure) if failure.depends_on_key() => return Err(invalid(format!("{failure}; {OTHER_KEY_REMEDY}"))),
             Err(DecryptFailure::Invalid(why)) => return Err(invalid(why.to_string())),
             Err(DecryptFailure::Interrupted(why)) => {
                 return Err(StepError::Later(Fault::plain(FaultKind::Other, why.to_string())));

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
+pub(crate) use self::jwe::JweOutcome;
+use super::key_use::{KeyUse, KeyUseTable, KeyUser};
 use super::misses::KeyCacheMisses;
 use super::rate_limit::{RsaRateLimiter, TokenGrant};
 use super::throttle::{DecryptionAttempt, DecryptionThrottle};
@@ -19,8 +21,8 @@ use crate::config::{Config, KeyCacheConfig, Options};
 use crate::mqqb::Moment;
 use crate::net::Clock;
 use crate::security::{
-    CacheLimits, CipherPolicy, ClearBody, DecryptError, EncryptedBody, KeyCache, KeyCacheStats, Keyring, Lookup,
-    LookupKind, PrivateKeyInfo, UnwrappedKeys,
+    CacheLimits, CipherPolicy, ClearBody, DecryptError, EncryptedBody, KeyCache, KeyCacheStats, KeyFingerprint,
+    Keyring, Lookup, LookupKind, PrivateKeyInfo, UnwrappedKeys,
 };
 
 /// After a suspect sender's RSA operation, all suspects pause for this multiple of its duration.
@@ -38,6 +40,7 @@ struct Inner {
     keyring: RwLock<Arc<Keyring>>,
     cache: KeyCache,
     misses: KeyCacheMisses,
+    key_use: KeyUseTable,
     /// Total time spent in RSA, in nanoseconds.
     rsa_time: AtomicU64,
     /// Runs RSA operations in FIFO order, so that a session with many new keys cannot starve the others.
@@ -103,10 +106,13 @@ impl BodyDecryptor {
     }
 
     fn new(keyring: Keyring, cache: KeyCache, cpu_pool: CpuPool, clock: Clock) -> Self {
+        let key_use = KeyUseTable::default();
+        key_use.set_keys(&keyring, clock.now());
         Self(Arc::new(Inner {
             keyring: RwLock::new(Arc::new(keyring)),
             cache,
             misses: KeyCacheMisses::new(),
+            key_use,
             rsa_time: AtomicU64::new(0),
             cpu_pool,
             suspects: Semaphore::new(1),
@@ -253,10 +259,20 @@ impl BodyDecryptor {
     pub(crate) fn replace(&self, keyring: Keyring) {
         let mut current = self.0.keyring.write().unwrap_or_else(PoisonError::into_inner);
         let is_all_kept = keyring.opens_all_of(&current);
+        self.0.key_use.set_keys(&keyring, self.0.clock.now());
         *current = Arc::new(keyring);
         if !is_all_kept {
             self.0.cache.clear();
         }
+    }
+
+    /// Records that `user` has sent a valid message for a private key.
+    pub(crate) fn record_use(&self, key: KeyFingerprint, user: &KeyUser) {
+        self.0.key_use.record(key, user, self.0.clock.now());
+    }
+
+    pub(crate) fn key_use(&self) -> Vec<KeyUse> {
+        self.0.key_use.report(self.0.clock.now())
     }
 
     /// Removes expired keys from the cache.

@@ -7,10 +7,12 @@ use super::signing::{MessageSigner, PendingSignature};
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::services::cpu_pool::CpuPool;
 use crate::config::{Destination, Protection, SigningOptions};
-use crate::directory::{Machine, NoKey, Unavailable};
+use crate::directory::{Machine, NoKey, Unavailable, remedy_for_unknown_destination};
 use crate::mqqb::wire::{FormatName, Guid, UserMessage};
 use crate::net::Clock;
-use crate::security::{Certificate, Cipher, EncryptError, PrivateKey, Provider, PublicKey, SendKeyCache};
+use crate::security::{
+    Certificate, Cipher, EncryptError, PrivateKey, Provider, PublicKey, SendKeyCache, check_encryption,
+};
 
 /// The signing key and certificate of this queue manager.
 #[derive(Clone, Debug)]
@@ -118,7 +120,7 @@ impl MessageProtector {
     }
 
     /// Begins the message's signature, then encrypts it for the machine of `destination`, as `protection` requires. All
-    /// other fields must be final.
+    /// other fields must be final. On a transparent route, only checks the form of the publisher's encryption.
     pub(crate) async fn seal(
         &self,
         mut message: Box<UserMessage>,
@@ -126,7 +128,12 @@ impl MessageProtector {
         protection: Protection,
         signing: SigningOptions,
     ) -> Result<(Box<UserMessage>, Option<PendingSignature>), ProtectError> {
-        let Protection::Own { sign, encrypt } = protection else { return Ok((message, None)) };
+        let Protection::Own { sign, encrypt } = protection else {
+            check_encryption(&message).map_err(|why| {
+                ProtectError::refused(format!("nobody could decrypt it: {why}"), "correct the publisher's encryption")
+            })?;
+            return Ok((message, None));
+        };
         let signature = match sign {
             Some(form) => Some(self.0.signer.begin(&mut message, form, signing).await?),
             None => None,
@@ -176,10 +183,11 @@ impl MessageProtector {
         let machine = self.0.locator.machine(destination).await?.ok_or_else(|| {
             let cause =
                 format!("cannot encrypt the message: the directory has no machine for {destination}, and so no key");
+            let is_domain = self.0.locator.directory().is_some_and(|directory| directory.is_kept_elsewhere());
             ProtectError::Lacking(Fault::new(
                 FaultKind::Other,
                 cause,
-                "the destination must give the machine's name, not its address",
+                remedy_for_unknown_destination(destination, is_domain),
             ))
         })?;
         RecipientKey::of(&machine, cipher).map_err(|why| no_key(&machine, &why))

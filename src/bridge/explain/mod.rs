@@ -6,6 +6,7 @@
 
 mod breakdown;
 mod descriptions;
+mod encrypted;
 mod memory;
 mod pulled;
 mod rehearsal;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 pub(crate) use self::breakdown::{Breakdown, Extremes};
+pub(crate) use self::encrypted::ExampleEncryption;
 use self::memory::MemoryMedium;
 pub(crate) use self::rehearsal::{Rehearsal, RehearsalFindings, RehearsedMessage};
 pub(crate) use self::stored::StoredNames;
@@ -392,9 +394,19 @@ impl Explainer {
     /// # Errors
     /// Fails if the directory is unavailable.
     pub async fn explain(&self, name: &FormatName, example: &Example) -> Result<NameExplanation, ExplainError> {
+        self.explain_with(name, example, ExampleEncryption::Never).await
+    }
+
+    /// Like [`Self::explain`], for a message that may be encrypted.
+    pub(crate) async fn explain_with(
+        &self,
+        name: &FormatName,
+        example: &Example,
+        encryption: ExampleEncryption,
+    ) -> Result<NameExplanation, ExplainError> {
         let called = example.called.unwrap_or(IpAddr::from([127, 0, 0, 1]));
         let rejection = match self.admission.find(name, called) {
-            Ok(route) => return Ok(self.taken(name, &route, example, called).await),
+            Ok(route) => return Ok(self.taken(name, &route, example, called, encryption).await),
             Err(rejection) => rejection,
         };
         if let Some(pulled) = self.pulled(name, example).await? {
@@ -416,7 +428,14 @@ impl Explainer {
         }
     }
 
-    async fn taken(&self, name: &FormatName, route: &RouteEntry, example: &Example, called: IpAddr) -> NameExplanation {
+    async fn taken(
+        &self,
+        name: &FormatName,
+        route: &RouteEntry,
+        example: &Example,
+        called: IpAddr,
+        encryption: ExampleEncryption,
+    ) -> NameExplanation {
         let config = &route.config;
         let mut notes = descriptions::notes(config, route.body_reading());
         let mut format_names = route.format_names(self.own);
@@ -431,7 +450,10 @@ impl Explainer {
             notes.push("the queue gets its PRIVATE= number when the bridge first runs with this route".to_owned());
             format_names.retain(|name| !matches!(name, FormatName::Private { .. }));
         }
-        let message = self.message(name, route, example);
+        let mut message = self.message(name, route, example);
+        if self.must_encrypt(encryption, &message, route).await {
+            notes.push(encrypted::mark(&mut message, route));
+        }
         NameExplanation {
             format_name: name.to_string(),
             verdict: Verdict::Taken,
@@ -512,7 +534,7 @@ impl Explainer {
 
     /// Passes a message through encoding, admission, the security checks and translation, like a real one.
     async fn outcome(&self, message: UserMessage, called: IpAddr) -> ExampleOutcome {
-        let (message, size) = match over_the_wire(&message) {
+        let (mut message, size) = match over_the_wire(&message) {
             Ok(arrived) => arrived,
             Err(why) => return ExampleOutcome::Held { why },
         };
@@ -524,7 +546,12 @@ impl Explainer {
         let marks = if SecurityChecker::is_needed(&message, &route) {
             let (_open, mut session) = SessionLiveness::begin();
             let requester = DecryptionRequester::Sender { address: called, trust_level: SenderTrustLevel::Good };
-            match self.checker.examine(&message, &route, requester, &mut session).await {
+            let checked = if message.is_encrypted() {
+                self.check_encrypted(&mut message, &route).await
+            } else {
+                self.checker.examine(&message, &route, requester, &mut session).await
+            };
+            match checked {
                 Ok(examined) => examined.marks,
                 Err(NotAdmitted::Refused(rejection)) => return ExampleOutcome::refused(&rejection),
                 Err(NotAdmitted::Later(why)) => return ExampleOutcome::Held { why },

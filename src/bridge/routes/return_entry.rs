@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use connector_api::QueueDeclaration;
@@ -20,6 +21,8 @@ pub(crate) struct ReturnEntry {
     /// The route's counters.
     pub(crate) counters: Arc<RouteCounters>,
     pub(crate) sharing: Arc<SharingState>,
+    /// Whether `signature_at_risk` has been logged for this configuration.
+    pub(crate) has_risked_signature: AtomicBool,
 }
 
 impl ReturnEntry {
@@ -29,7 +32,7 @@ impl ReturnEntry {
         let options = options.return_route(&config.name);
         let (counters, sharing) =
             previous.map(|it| (Arc::clone(&it.counters), Arc::clone(&it.sharing))).unwrap_or_default();
-        Self { config, options, counters, sharing }
+        Self { config, options, counters, sharing, has_risked_signature: false.into() }
     }
 
     /// Returns whether `options` leave this route's own unchanged.
@@ -91,6 +94,11 @@ impl ReturnEntry {
     /// `security.sign_as` and `security.signature_version`.
     pub(crate) const fn signing(&self) -> SigningOptions {
         self.options.signing
+    }
+
+    /// `security.keep_destination`.
+    pub(crate) const fn keeps_destination(&self) -> bool {
+        self.options.keep_destination
     }
 
     /// `to.label`.

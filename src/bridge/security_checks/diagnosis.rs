@@ -4,7 +4,7 @@ use crate::bridge::routes::rejection::{Rejection, wrong_form};
 use crate::config::{CipherChoice, Route, SecurityMode, ciphers_line};
 use crate::mqqb::wire::UserMessage;
 use crate::security::{BadSignature, Cipher, DecryptError, Provider, WrongOwner};
-use crate::telemetry::refusal_causes::{Dependency, RefusalAdvice, RefusalCause, RouteSetting};
+use crate::telemetry::refusal_causes::{Dependency, OTHER_KEY_REMEDY, RefusalAdvice, RefusalCause, RouteSetting};
 
 /// The explanation of a refusal for the operator.
 pub(crate) struct RefusalDiagnosis {
@@ -18,6 +18,7 @@ impl RefusalDiagnosis {
     pub(crate) fn of(rejection: &Rejection, message: &UserMessage, route: Option<&Route>) -> Self {
         let advice = route.and_then(|route| advise(rejection, message, route));
         let reason = match (&advice, rejection) {
+            (None, Rejection::Unopened(DecryptError::Closed)) => format!("{rejection}; {OTHER_KEY_REMEDY}"),
             (None, _) => rejection.to_string(),
             // The rejection's own text identifies the certificate.
             (Some(advice), Rejection::WrongOwner { .. }) => format!("{rejection}; {}", advice.remedy),

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use self::certificates::CertificateCache;
 use crate::bridge::encryption::decryptor::{BodyDecryptor, DecryptFailure, DecryptionRequester};
+use crate::bridge::encryption::key_use::KeyUser;
 use crate::bridge::encryption::throttle::DecryptionAttempt;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::rejection::Rejection;
@@ -185,7 +186,7 @@ impl SecurityChecker {
     }
 
     /// Without the plaintext, the signature cannot be verified. The route forwards it as evidence.
-    async fn check_transparent(
+    pub(crate) async fn check_transparent(
         &self,
         message: &UserMessage,
         route: &RouteEntry,
@@ -229,6 +230,9 @@ impl SecurityChecker {
         self.counters.bodies.count(OPENED);
         let (marks, body) = self.authenticate(message, route, sender, body).await?;
         mark_harmless(attempt);
+        if let (DecryptionRequester::Sender { address, .. }, Some(key)) = (requester, body.private_key()) {
+            decryptor.record_use(key, &KeyUser::Machine(encrypted.source(), address));
+        }
         Ok(SecurityCheckResult { marks, decrypted: Some(body) })
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::BridgeView;
 use super::problems::lifecycle::ProblemTracker;
+use crate::bridge::encryption::key_use::KeyUse;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::active_routes::ActiveRoutes;
@@ -181,6 +182,7 @@ impl Summaries {
                 key_cache_machines = cache.machines,
                 key_cache_keys = cache.keys,
                 most_misses = view.decryptor.most_misses(),
+                private_keys = KeyUse::summary(&view.key_use()),
                 "key cache statistics since startup"
             );
         }

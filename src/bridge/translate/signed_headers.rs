@@ -95,6 +95,18 @@ impl SignedHeaders {
         (text(headers, "msmq-label")? == label.to_text()).then(|| label.clone())
     }
 
+    /// Restores the destination as it was signed, if it differs from `destination` only in the machine. So a publisher
+    /// cannot choose another queue.
+    pub(super) fn restore_destination(self, destination: &FormatName, message: &mut UserMessage) {
+        if let Some(original) = self.original
+            && let (Some(FormatName::Direct(signed)), FormatName::Direct(configured)) =
+                (original.destination(), destination)
+            && signed.queue.to_string().eq_ignore_ascii_case(&configured.queue.to_string())
+        {
+            message.user.destination = original.user.destination;
+        }
+    }
+
     /// Restores the fields that have no readable header, and the signed encoding of the queue names.
     pub(super) fn restore(self, headers: &Headers, destination: &FormatName, message: &mut UserMessage) {
         let Some(original) = self.original else { return };
@@ -143,25 +155,42 @@ fn relative_to(message: &UserMessage, original: &UserMessage, field: &QueueField
     }
 }
 
-/// Returns the reason if the delivery's signature is known to be invalid for the translated message.
-pub(in crate::bridge) fn why_invalidated(
-    headers: &Headers,
-    destination: &FormatName,
-    message: &UserMessage,
-) -> Option<&'static str> {
-    let version = version(headers).filter(|version| is_signed(headers) && *version > SignatureVersion::V1)?;
+/// The change of a field that a delivery's signature covers, or may cover.
+pub(in crate::bridge) struct Invalidation {
+    pub(in crate::bridge) reason: &'static str,
+    /// False if the version of the signature is unknown.
+    pub(in crate::bridge) is_certain: bool,
+}
+
+/// Compares a signed delivery with its translation. Every route keeps the fields of a 1.0 signature.
+pub(in crate::bridge) fn why_invalidated(headers: &Headers, message: &UserMessage) -> Option<Invalidation> {
+    use SignatureVersion::{V1, V2, V3};
+    let SignedHeaders { version, original } = SignedHeaders::read(headers).ok()??;
+    // Only a message to a list of queues gets a 3.0 signature.
+    let assumed = version.unwrap_or(if message.multi_queue.is_some() { V3 } else { V2 });
     let source = text(headers, "msmq-source-machine").and_then(|source| source.parse::<Guid>().ok());
-    if source.is_some_and(|source| source != message.id().source) {
-        Some("the signature covers the source machine, and the message was given an ID of this bridge")
-    } else if version == SignatureVersion::V2
-        && text(headers, "msmq-destination").is_some_and(|signed| !is_same(signed, destination))
-    {
-        Some("the signature covers the destination, and to.queue is a different queue")
-    } else if version == SignatureVersion::V3 && headers.get("msmq-extension-omitted").is_some() {
-        Some("the signature covers the extension, which was longer than to.extension_limit")
-    } else {
-        headers.get(OMITTED).map(|_| "the signed headers were too long for AMQP")
-    }
+    let is_redirected = |signed| !message.destination().is_some_and(|name| is_same(signed, &name));
+    let settings = |it: &UserMessage| (it.is_recoverable(), it.user.flags & JOURNAL_FLAGS, it.properties.body_type);
+    let reason = match assumed {
+        V1 => return None,
+        _ if source.is_some_and(|source| source != message.id().source) => {
+            "the signature covers the source machine, and the message was given an ID of this bridge"
+        }
+        V2 if text(headers, "msmq-destination").is_some_and(is_redirected) => {
+            "the signature covers the destination, and to.queue is a different queue; see security.keep_destination"
+        }
+        V3 if headers.get("msmq-extension-omitted").is_some() => {
+            "the signature covers the extension, which was longer than to.extension_limit"
+        }
+        V3 if headers.get("msmq-extension").is_none() && !message.properties.extension.is_empty() => {
+            "the signature covers the extension, which to.carry_headers or to.pack has filled"
+        }
+        _ if original.is_some_and(|original| settings(&original) != settings(message)) => {
+            "the signature covers a field that to.delivery, to.body_type, to.journal or to.dead_letter has changed"
+        }
+        _ => headers.get(OMITTED).map(|_| "the signed headers were too long for AMQP")?,
+    };
+    Some(Invalidation { reason, is_certain: version.is_some() })
 }
 
 fn is_signed(headers: &Headers) -> bool {

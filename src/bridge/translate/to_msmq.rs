@@ -1,5 +1,5 @@
 pub(super) mod header_values;
-mod security_header;
+pub(super) mod security_header;
 
 use bytes::{Bytes, BytesMut};
 use connector_api::{Address, Headers, IncomingMessage, Value};
@@ -107,10 +107,11 @@ pub fn to_msmq(
     route: &ReturnRoute,
     world: &TranslationContext<'_>,
 ) -> Result<Translated, Unsendable> {
+    security_header::check_mode(&incoming.headers, route.protection)?;
     with_endpoints(incoming, route, world, None)
 }
 
-/// Like [`to_msmq`], with the route's options.
+/// Like [`to_msmq`], with the route's options. The caller has run [`security_header::check_mode`].
 pub(in crate::bridge) fn returned(
     incoming: &IncomingMessage,
     route: &ReturnEntry,
@@ -129,6 +130,11 @@ pub(in crate::bridge) fn returned(
         }
         translated => translated?,
     };
+    if route.keeps_destination()
+        && let Ok(Some(signed)) = SignedHeaders::read(&incoming.headers)
+    {
+        signed.restore_destination(&translated.destination, &mut translated.message);
+    }
     if may_override {
         let message = &mut translated.message;
         if let Some(label) = route.label() {

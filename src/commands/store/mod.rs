@@ -2,7 +2,7 @@
 
 mod archive;
 mod backup;
-mod reading;
+pub(super) mod reading;
 mod repair;
 mod restore;
 
@@ -73,7 +73,7 @@ struct FileArgs {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum StoreCommandError {
+pub(super) enum StoreCommandError {
     #[error("{0}")]
     Configuration(Problems),
     #[error(transparent)]

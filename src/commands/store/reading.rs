@@ -15,7 +15,7 @@ use crate::store::recovery::{RecoveryProgress, StoreFile};
 const TICK: Duration = Duration::from_millis(100);
 
 /// Runs `job` on a consistent snapshot of the store.
-pub(super) async fn read_store<T: Send + 'static>(
+pub(in crate::commands) async fn read_store<T: Send + 'static>(
     state: &StatePaths,
     job: impl FnOnce(&StoreFile, &RecoveryProgress) -> Result<T, StoreCommandError> + Send + 'static,
 ) -> Result<T, StoreCommandError> {

@@ -11,7 +11,7 @@ use crate::config::{
     Settings, Severity,
 };
 use crate::directory::file::{NameMatch, Snapshot, material, whose_name};
-use crate::directory::{Machine, PathName, User};
+use crate::directory::{Machine, PathName, User, remedy_for_unknown_destination};
 use crate::mqqb::wire::{FormatName, Sid};
 use crate::security::{Cipher, PublicKey};
 
@@ -148,8 +148,8 @@ impl ReferenceChecker<'_> {
         let text = match self.machine_of(name) {
             Some(machine) => format!("{}; the route will wait for one", machine.key_for(cipher).err()?),
             None => format!(
-                "the directory has no machine for {name} (machines are found by name, not by address), and so \
-                 no key for it; the route will wait for one"
+                "the directory has no machine for {name}, and so no key for it; the route will wait for one: {}",
+                remedy_for_unknown_destination(name, false)
             ),
         };
         Some(route_warning(self.config, &route.name, "security.encrypt", text))

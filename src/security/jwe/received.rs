@@ -6,7 +6,7 @@ use zeroize::Zeroizing;
 
 use super::content::ContentEncryption;
 use super::serialized::{Header, JweRecipient, ParsedJwe};
-use crate::security::{Keyring, PrivateKey, PublicKey};
+use crate::security::{KeyFingerprint, Keyring, PrivateKey, PublicKey};
 
 /// A parsed incoming JWE (RFC 7516), which may be for any recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,16 +75,16 @@ impl ReceivedJwe {
         keyring: &Keyring,
         random: &mut R,
     ) -> Result<Option<DecryptedJwe>, BadJwe> {
-        self.open_with_min_bits(keyring, PublicKey::MIN_JWE_BITS, random)
+        Ok(self.open_with_min_bits(keyring, PublicKey::MIN_JWE_BITS, random)?.map(|(jwe, _)| jwe))
     }
 
-    /// Like [`Self::open`], with another minimum length for the RSA key.
+    /// Like [`Self::open`], with another minimum length for the RSA key. Also returns which key that was.
     pub(crate) fn open_with_min_bits<R: TryCryptoRng + ?Sized>(
         &self,
         keyring: &Keyring,
         min_bits: usize,
         random: &mut R,
-    ) -> Result<Option<DecryptedJwe>, BadJwe> {
+    ) -> Result<Option<(DecryptedJwe, KeyFingerprint)>, BadJwe> {
         let Some(MatchedRecipient { header, private, content_key }) = self.find(keyring, random)? else {
             return Ok(None);
         };
@@ -100,7 +100,8 @@ impl ReceivedJwe {
             return Err(BadJwe::ShortKey(bits));
         }
         let plaintext = encryption.open(&content_key, &self.0.sealed).ok_or(BadJwe::Closed)?;
-        Ok(Some(DecryptedJwe { plaintext: plaintext.into(), content_type: header.cty.as_deref().map(media_type) }))
+        let jwe = DecryptedJwe { plaintext: plaintext.into(), content_type: header.cty.as_deref().map(media_type) };
+        Ok(Some((jwe, private.fingerprint())))
     }
 
     /// Finds the recipient whose `kid` names one of the keys. Senders may use key names of their own, so otherwise it

@@ -43,8 +43,7 @@ pub(super) fn run<'a>(
     survey: &'a IntegrityCheck<'a>,
     target: Option<(&'a mut StoreBuilder, CopyPurpose)>,
 ) -> Result<Report, DatabaseFailure> {
-    let total = survey.queues.values().fold(0_u64, |sum, queue| sum.saturating_add(queue.messages));
-    survey.file.meter.total.store(total, Ordering::Relaxed);
+    survey.begin_progress();
     let next_arrival = next_arrival(&survey.queues);
     let mut copy = Copy { survey, target, queues: BTreeMap::new(), unreadable: HashSet::new(), next_arrival };
     copy.messages()?;

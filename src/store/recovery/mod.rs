@@ -21,11 +21,14 @@ mod survey;
 mod tests;
 mod tree;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
+
+use bytes::Bytes;
 
 use self::copy::CopyPurpose;
 use self::header::Header;
@@ -91,6 +94,15 @@ impl StoreFile {
     /// Checks every page and row. The report lists what [`Self::salvage`] would recover.
     pub(crate) fn verify(&self, meter: &RecoveryProgress) -> Result<Report, StoreError> {
         self.survey(meter).and_then(|survey| copy::run(&survey, None)).map_err(|fault| self.failed(&fault.why))
+    }
+
+    /// Counts the messages whose frames satisfy `matches`, by queue. Fails if any message cannot be read.
+    pub(crate) fn count(
+        &self,
+        meter: &RecoveryProgress,
+        matches: impl FnMut(&Bytes) -> bool,
+    ) -> Result<BTreeMap<String, u64>, StoreError> {
+        self.survey(meter).and_then(|survey| survey.count(matches)).map_err(|fault| self.failed(&fault.why))
     }
 
     /// Appends a copy of the store to `target`, in the same format. The copy is unusable if the report shows damage.

@@ -2,7 +2,9 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
+use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use redb::TableHandle;
 
 use super::FileProtection;
@@ -149,6 +151,41 @@ impl<'a> IntegrityCheck<'a> {
         let is_outgoing =
             self.queues.get(&queue_of(&orphan.key)).is_some_and(|queue| queue.name.starts_with("outgoing:"));
         is_outgoing && schema::position_of(&orphan.key).priority() == 0 && arrival(orphan) < first_epoch
+    }
+
+    /// See [`super::StoreFile::count`].
+    pub(super) fn count(
+        &self,
+        mut matches: impl FnMut(&Bytes) -> bool,
+    ) -> Result<BTreeMap<String, u64>, DatabaseFailure> {
+        let damaged = || DatabaseFailure::new("the store is damaged; see \"mqbridge store verify\"");
+        if self.report.is_damaged() {
+            return Err(damaged());
+        }
+        self.begin_progress();
+        let mut counts = BTreeMap::new();
+        self.root.table(&MESSAGES).try_walk(&self.file, None, |row| {
+            self.file.meter.done.fetch_add(1, Ordering::Relaxed);
+            let (queue, frame) = self.message(row.key, row.value).ok_or_else(damaged)?;
+            if matches(&frame) {
+                *counts.entry(queue.to_owned()).or_default() += 1;
+            }
+            Ok::<_, DatabaseFailure>(())
+        })?;
+        Ok(counts)
+    }
+
+    pub(super) fn begin_progress(&self) {
+        let total = self.queues.values().fold(0_u64, |sum, queue| sum.saturating_add(queue.messages));
+        self.file.meter.total.store(total, Ordering::Relaxed);
+    }
+
+    /// Returns the queue and the frame of an intact message.
+    fn message(&self, key: &[u8], value: &[u8]) -> Option<(&str, Bytes)> {
+        let key = array(key, 0)?;
+        let mut frame = self.check_frame(&key, value)?.0.concat();
+        frame.extend_from_slice(Row::decode(&key, value).ok()?.inline);
+        Some((&self.queues.get(&queue_of(&key))?.name, frame.into()))
     }
 
     /// Verifies a message's row header and frame. Returns its slices, and whether any was below a damaged or repaired

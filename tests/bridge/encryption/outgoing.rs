@@ -174,14 +174,13 @@ async fn the_provider_depends_on_the_cipher_and_the_available_keys() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_plaintext_is_sent_when_the_machine_has_no_key() {
     const OLD_KEYS: &str = "key_files = { base = \"win-a.pem\", enhanced = \"win-a.pem\" }";
-    const NO_MACHINE: &str = "the directory has no machine for";
     for (destination, keys, missing) in [
         (HERE, "", "machine win-a has no key for aes256 in the directory"),
         (HERE, OLD_KEYS, "machine win-a has no key for aes256 in the directory"),
         (HERE, "key_files = { aes = \"short.pem\" }", "has 512 bits; the minimum is 1024"),
-        (r"DIRECT=OS:nobody\private$\q", ALL_KEYS, NO_MACHINE),
-        (r"DIRECT=TCP:192.0.2.1\private$\q", ALL_KEYS, NO_MACHINE),
-        ("PUBLIC=b0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a", ALL_KEYS, NO_MACHINE),
+        (r"DIRECT=OS:nobody\private$\q", ALL_KEYS, "no key; run \"mqbridge directory add-machine"),
+        (r"DIRECT=TCP:192.0.2.1\private$\q", ALL_KEYS, "no key; give the machine's name, not its address"),
+        ("PUBLIC=b0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a", ALL_KEYS, "no key; add its [[queue]] and [[machine]]"),
     ] {
         let setup = KeyedBridge::start(&route_out(destination, "encrypt = \"aes256\""), keys).await;
         setup.put(SECRET);

@@ -4,10 +4,11 @@ use bytes::Bytes;
 use connector_api::{Headers, IncomingMessage, Value};
 use mqbridge::mqqb::wire::{DeliveryMode, FormatName, Guid, QueueField, SecurityItem, UserMessage};
 use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureVersion};
+use test_support::thread_log;
 use test_support::vectors::{ANY_HASH, any_cipher, key, message, sign};
 
-use super::eventually;
 use super::fixture::{ALL_KEYS, KeyedBridge, route_out};
+use super::{eventually, reencryption};
 
 /// SID of the user who sent the test vector messages.
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
@@ -158,4 +159,103 @@ async fn invalid_security_headers_are_refused() {
         eventually(name, || setup.system.refused("out").pop()).await;
     }
     assert_eq!(setup.bridge.view().report().outgoing.iter().map(|queue| queue.queue_messages).sum::<u64>(), 0);
+}
+
+fn encrypt(message: &mut UserMessage) {
+    let key =
+        BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, key("qm-other-1024").public(), &mut rand::rng());
+    key.unwrap().seal(message).unwrap();
+}
+
+/// Waits until the route has kept a delivery, and returns its line in the log.
+async fn kept() -> String {
+    let line = eventually("a refusal", || thread_log::take_lines("delivery_refused").pop()).await;
+    assert!(line.contains("and keeps it"), "{line}");
+    line
+}
+
+#[tokio::test]
+async fn a_body_that_no_key_can_decrypt_is_kept_with_the_reason() {
+    let setup = KeyedBridge::start(&route_out(HERE, "mode = \"transparent\""), "").await;
+    let mut sent = for_the_machine();
+    encrypt(&mut sent);
+    let wrapped = sent.security.as_ref().unwrap().encryption_key.data.clone();
+    let key = |bytes: &[u8]| ("msmq-dest-symm-key", Value::Bytes(Bytes::copy_from_slice(bytes)));
+    for ((name, value), reason) in [
+        (key(&wrapped[12..]), "lacks its 12-byte header"),
+        (key(&[&[0; 12], &wrapped[12..]].concat()), "lacks its 12-byte header"),
+        (key(&[&wrapped[..8], &[0; 4], &wrapped[12..]].concat()), "lacks its 12-byte header"),
+        (key(&wrapped[..12 + 32]), "too short"),
+        (("msmq-encryption-alg", Value::Int(0x660E)), "names another algorithm"),
+        (("msmq-privacy-level", Value::Int(3)), "it is 5 for AES"),
+    ] {
+        sent.user.message_id += 1;
+        let mut headers = in_headers(&sent);
+        headers.set(name, value);
+        put(&setup, &sent, headers);
+        assert!(kept().await.contains(reason), "{reason}");
+    }
+    sent.properties.body.truncate(17);
+    put(&setup, &sent, in_headers(&sent));
+    assert!(kept().await.contains("whole blocks"));
+}
+
+#[tokio::test]
+async fn a_route_that_would_drop_the_key_keeps_the_message_unless_it_is_marked_as_decrypted() {
+    let mut setup = KeyedBridge::start(&route_out(HERE, ""), "").await;
+    setup.machine.switch_on().await;
+    let mut sent = for_the_machine();
+    encrypt(&mut sent);
+    let mut headers = in_headers(&sent);
+    for flag in [Value::Bool(true), Value::Text("True".to_owned()), Value::Null] {
+        headers.set("msmq-encrypted", flag);
+        put(&setup, &sent, headers.clone());
+        assert!(kept().await.contains("set security.mode = \"transparent\""));
+    }
+    headers.set("msmq-encrypted", Value::Bool(false));
+    put(&setup, &for_the_machine(), headers);
+    assert_eq!(setup.machine.wait_for(1).await[0].properties.body, "signed and sealed");
+}
+
+/// The bridge cannot verify these signatures, so the receiver's verdict is compared with its warning.
+#[tokio::test]
+async fn a_route_warns_once_exactly_if_it_invalidates_the_signatures_of_encrypted_messages() {
+    let inward = KeyedBridge::start(&reencryption::route("mode = \"transparent\""), "").await;
+    let sent = [1, 2].map(|ordinal| {
+        let mut message = for_the_machine();
+        message.user.message_id = ordinal;
+        message.user.destination =
+            QueueField::direct(&FormatName::parse_direct(r"OS:bridge01\private$\orders").unwrap());
+        sign(&mut message, SignatureVersion::V2);
+        encrypt(&mut message);
+        message
+    });
+    inward.send(&sent).await;
+    let published = inward.arrived(2).await;
+    for (queue, to, keep, reason) in [
+        ("orders", "", true, None),
+        ("orders", "", false, Some("the destination")),
+        ("other", "", true, Some("the destination")),
+        ("orders", "message_id = 'new'", true, Some("the source machine")),
+        ("orders", "delivery = 'express'", true, Some("to.delivery")),
+        ("orders", "journal = true", true, Some("to.journal")),
+    ] {
+        let route = route_out(
+            &format!(r"DIRECT=OS:win-a\private$\{queue}"),
+            &format!("mode = 'transparent'\nkeep_destination = {keep}"),
+        );
+        let mut setup = KeyedBridge::start(&route.replace("[security]", &format!("{to}\n[security]")), "").await;
+        setup.machine.switch_on().await;
+        for (sent, published) in sent.iter().zip(&published) {
+            put(&setup, sent, published.headers.clone());
+        }
+        let received = setup.machine.wait_for(2).await.remove(0);
+        assert!(received.destination().unwrap().to_string().ends_with(queue));
+        let keys = Keyring::new(&key("qm-other-1024"));
+        let mut body = ClearBody::open(&received, &keys, &any_cipher(), &mut rand::rng()).unwrap();
+        assert_eq!(Authenticity::of(&received, &mut body, &ANY_HASH).is_ok(), reason.is_none(), "{reason:?}");
+        let warnings = thread_log::take_lines("signature_at_risk");
+        assert_eq!(warnings.len(), usize::from(reason.is_some()), "{reason:?}: {warnings:?}");
+        assert!(reason.is_none_or(|reason| warnings[0].contains(reason)), "{warnings:?}");
+    }
 }

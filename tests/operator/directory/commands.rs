@@ -175,8 +175,8 @@ fn names_in_routes_are_checked_against_the_directory() {
              orders-senders",
             "routes/orders.toml: warning: security.reseal_for: the directory has no machine \"win10\", and the route will wait \
              for it; did you mean \"win01\"?",
-            "routes/other.toml: warning: security.encrypt: the directory has no machine for DIRECT=TCP:10.1.2.3\\private$\\in (machines \
-             are found by name, not by address), and so no key for it; the route will wait for one",
+            "routes/other.toml: warning: security.encrypt: the directory has no machine for DIRECT=TCP:10.1.2.3\\private$\\in, \
+             and so no key for it; the route will wait for one: give the machine's name, not its address",
             "routes/out.toml: warning: security.encrypt: machine bare has no key for rc4 in the directory; the route will \
              wait for one",
             "routes/prices.toml: warning: security.reseal_for: machine bare has no key for aes256 in the directory; the route \

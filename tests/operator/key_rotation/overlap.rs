@@ -1,12 +1,13 @@
 //! Which messages a running bridge decrypts before, during and after the overlap of two keys.
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::UserMessage;
+use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use serde_json::Value;
-use test_support::key_rotation::{done, key, setup, state};
+use test_support::key_rotation::{done, key, run, setup, state};
 use test_support::process::{BridgeProcess, status};
 use test_support::sender::{deliver, message};
+use test_support::setup::Setup;
 
 fn sealing(receiver: &PrivateKey, provider: Provider, cipher: Cipher) -> BodyEncryptionKey {
     BodyEncryptionKey::generate(provider, cipher, receiver.public(), &mut rand::rng()).unwrap()
@@ -65,7 +66,7 @@ fn old_and_new_key_overlap_until_the_old_one_is_retired() {
     );
     assert_eq!(after["hits"].as_u64(), before["hits"].as_u64().map(|hits| hits + 1));
 
-    let said = done(&setup, &["key", "retire", "--former", "1"]);
+    let said = done(&setup, &["key", "retire", "--former", "1", "--force"]);
     assert!(said.contains("can no longer be decrypted"), "{said}");
     assert!(!state(&setup, "qm-key.former-1.pem").exists());
     reload(&bridge, 2);
@@ -144,4 +145,89 @@ fn each_provider_has_its_own_key_and_status_shows_which_without_showing_any() {
     let json: Value = serde_json::from_str(&done(&setup, &["status", "--keys", "--json"])).unwrap();
     assert_eq!(&json, keys);
     assert!(bridge.stop().success());
+}
+
+#[test]
+fn the_senders_of_a_former_key_are_shown_and_retiring_it_leaves_them_a_copy() {
+    let setup = setup("");
+    let bridge = setup.spawn();
+    let mut ordinal = 0;
+    let mut send = |machine: Guid, key: &PrivateKey| {
+        ordinal += 1;
+        let mut message = sealed(ordinal, &sealing(key, Provider::Aes, Cipher::Aes256));
+        message.user.source_queue_manager = machine;
+        is_stored(&bridge, &message)
+    };
+    let [quick, slow, silent] = [1, 2, 3].map(|byte| Guid::from_random([byte; 16]));
+    let listed = || {
+        let shown = done(&setup, &["status", "--keys"]);
+        [quick, slow, silent].map(|machine| shown.contains(&format!("127.0.0.1 (machine {machine}), ")))
+    };
+    let old = key(&state(&setup, "qm.pem"));
+    let fingerprint = old.public().fingerprint().unwrap();
+    assert!(send(quick, &old) && send(slow, &old) && send(silent, &old));
+    assert_eq!(listed(), [false; 3]);
+
+    done(&setup, &["key", "rotate"]);
+    let new = key(&state(&setup, "qm.pem"));
+    let said = done(&setup, &["reload"]);
+    assert!(said.contains(&format!("private key {fingerprint}: now a former key\n")), "{said}");
+    assert!(!done(&setup, &["reload"]).contains("private key"));
+    let logged = bridge.wait_for_event("keys_reloaded")["private_keys"].to_string();
+    assert!(
+        logged.contains("not used since") && logged.contains(&format!("former key {fingerprint}, last used")),
+        "{logged}"
+    );
+    assert!(send(quick, &new) && send(slow, &old) && send(slow, &old));
+    assert_eq!(listed(), [false, true, true]);
+    assert_eq!(bridge.count("former_key_used"), 1);
+    assert_eq!(bridge.wait_for_event("former_key_used")["sender"], format!("127.0.0.1 (machine {slow})"));
+
+    done(&setup, &["queue", "purge", r"private$\orders", "--yes"]);
+    let copy = format!("qm-key.retired-{fingerprint}.pem");
+    assert!(done(&setup, &["key", "retire", "--former", "1"]).contains(&copy));
+    done(&setup, &["reload"]);
+    assert!(!send(silent, &old));
+    std::fs::rename(state(&setup, &copy), state(&setup, "qm-key.former-1.pem")).unwrap();
+    done(&setup, &["reload"]);
+    done(&setup, &["queue", "replay", "failed"]);
+
+    done(&setup, &["queue", "purge", r"private$\orders", "--yes"]);
+    assert!(send(silent, &new));
+    done(&setup, &["key", "retire", "--former", "1"]);
+    assert!(!state(&setup, &copy).exists() && !state(&setup, "qm-key.former-1.pem").exists());
+}
+
+#[test]
+fn a_key_is_not_retired_while_the_store_is_unreadable() {
+    let setup = setup("");
+    done(&setup, &["init"]);
+    done(&setup, &["key", "rotate"]);
+    setup.write("state/store.redb", vec![0xAB; 20_000]);
+    let (code, _, error) = run(&setup, &["key", "retire", "--former", "1"]);
+    assert!(
+        code == 1 && error.contains("cannot be checked") && state(&setup, "qm-key.former-1.pem").exists(),
+        "{error}"
+    );
+}
+
+/// The steps of "Encrypted messages" in docs/cluster.md, and the remedy if they were left out.
+#[test]
+fn a_second_bridge_decrypts_with_a_copy_of_the_key_of_the_first() {
+    let first = setup("");
+    done(&first, &["init"]);
+    let message = sealed(1, &sealing(&key(&state(&first, "qm.pem")), Provider::Aes, Cipher::Aes256));
+    let copy_key = |to: &Setup| std::fs::copy(state(&first, "qm.pem"), to.path().join("shop.pem")).unwrap();
+    let second = setup("[keys]\nprivate_key_file = 'shop.pem'");
+    copy_key(&second);
+    assert!(is_stored(&second.spawn(), &message));
+
+    let third = setup("");
+    let bridge = third.spawn();
+    let reason = fate(&bridge, &message)["reason"].to_string();
+    assert!(reason.contains("another bridge's key to keys.former_key_files"), "{reason}");
+    copy_key(&third);
+    third.append("[keys]\nformer_key_files = ['shop.pem']\n");
+    done(&third, &["reload"]);
+    done(&third, &["queue", "replay", "failed"]);
 }

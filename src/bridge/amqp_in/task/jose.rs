@@ -2,26 +2,39 @@
 
 use connector_api::IncomingMessage;
 
-use crate::bridge::encryption::decryptor::BodyDecryptor;
+use crate::bridge::encryption::decryptor::{BodyDecryptor, JweOutcome};
+use crate::bridge::encryption::key_use::KeyUser;
 use crate::bridge::encryption::protector::ProtectError;
+use crate::config::{Protection, ReturnRoute};
 use crate::security::DecryptedJwe;
 
-/// Returns the delivery with its decrypted body and inner content type. Returns `None` if it is not a JWE or is for
-/// another recipient; it then passes through unchanged.
+/// What a route has done about a JWE.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum JweHandling {
+    /// The delivery is no JWE, or the route is transparent.
+    NotTried,
+    Decrypted,
+    /// It is for a key that the bridge does not have, and passes through unchanged.
+    ForOtherKey,
+}
+
+/// Returns the delivery with its decrypted body and inner content type, if it is a JWE that the route can decrypt.
 pub(super) async fn decrypted(
     incoming: &IncomingMessage,
+    route: &ReturnRoute,
     decryptor: &BodyDecryptor,
-) -> Result<Option<IncomingMessage>, ProtectError> {
-    if !is_jose(incoming.content_type.as_deref().unwrap_or_default()) {
-        return Ok(None);
+) -> Result<(Option<IncomingMessage>, JweHandling), ProtectError> {
+    if route.protection == Protection::Transparent || !incoming.content_type.as_deref().is_some_and(is_jose) {
+        return Ok((None, JweHandling::NotTried));
     }
     match decryptor.decrypt_jwe(&incoming.body).await? {
-        Ok(decrypted) => Ok(decrypted.map(|DecryptedJwe { plaintext: body, content_type }| IncomingMessage {
-            body,
-            content_type,
-            ..incoming.clone()
-        })),
-        Err(why) => Err(ProtectError::refused(
+        JweOutcome::NoJwe => Ok((None, JweHandling::NotTried)),
+        JweOutcome::ForOtherKey => Ok((None, JweHandling::ForOtherKey)),
+        JweOutcome::Decrypted(DecryptedJwe { plaintext: body, content_type }, key) => {
+            decryptor.record_use(key, &KeyUser::Route(route.name.clone()));
+            Ok((Some(IncomingMessage { body, content_type, ..incoming.clone() }), JweHandling::Decrypted))
+        }
+        JweOutcome::Invalid(why) => Err(ProtectError::refused(
             format!("it is encrypted for this bridge but cannot be decrypted: {why}"),
             "correct the publisher's encryption",
         )),

@@ -1,8 +1,11 @@
 //! Turns a delivery into the packet that is stored and sent: converts, translates, signs and encrypts it.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use connector_api::{Fault, FaultKind, IncomingMessage};
 
+use super::jose::JweHandling;
 use super::request::ReplyError;
 use super::signing::{Frame, SigningTask};
 use super::{ConsumerTask, jose};
@@ -17,8 +20,8 @@ use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
 use crate::bridge::translate::{
-    Translated, TranslationContext, Unsendable, encode, for_windows, pulled_from, returned, why_invalidated,
-    without_copied_response_queue,
+    Invalidation, Translated, TranslationContext, Unsendable, check_mode, encode, for_windows, pulled_from, returned,
+    why_invalidated, without_copied_response_queue,
 };
 use crate::config::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
@@ -47,8 +50,7 @@ pub(super) struct PreparedPacket {
     pub(super) destination: FormatName,
     /// Why the body could not be converted to the format that the route requests.
     unwritten: Option<String>,
-    /// Whether the body was decrypted from a JWE for this bridge.
-    is_opened: bool,
+    jwe: JweHandling,
     pub(super) request: Result<Option<PendingRequest>, ReplyError>,
 }
 
@@ -56,7 +58,9 @@ impl ConsumerTask {
     pub(super) async fn prepare(&self, job: Box<TranslationJob>) -> Event<Packet> {
         let (config, incoming) = (&self.route.config, &job.message);
         match self.translate_for_queue(&job).await {
-            Ok((PreparedPacket { message, packet, destination, unwritten, is_opened, request }, queue)) => {
+            Ok((prepared, queue)) => {
+                self.warn_of_unreadable(incoming, &prepared);
+                let PreparedPacket { message, packet, destination, unwritten, jwe, request } = prepared;
                 self.warn_of_lost_correlation(incoming, &message, request.as_ref().err());
                 if let Some(reason) = unwritten {
                     self.route.counters.unread_body();
@@ -64,15 +68,6 @@ impl ConsumerTask {
                         event = "body_unwritten", route = %config.name, message_id = %message.id(),
                         foreign_id = incoming.message_id.as_deref(), reason = %reason,
                         "cannot convert a body for Windows; it is sent unchanged"
-                    );
-                }
-                if config.protection == Protection::Transparent
-                    && let Some(reason) = why_invalidated(&incoming.headers, &destination, &message)
-                {
-                    tracing::warn!(
-                        event = "signature_invalidated", route = %config.name, queue = %destination, message_id = %message.id(),
-                        foreign_id = incoming.message_id.as_deref(), reason = %reason,
-                        "a message is sent with a signature that its receiver will refuse"
                     );
                 }
                 if job.may_be_duplicate {
@@ -88,7 +83,7 @@ impl ConsumerTask {
                     foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
                     "received a message from the broker"
                 );
-                let describe = || tap::taken(incoming, self.arrived(incoming, is_opened), &message);
+                let describe = || tap::taken(incoming, self.arrived(incoming, jwe == JweHandling::Decrypted), &message);
                 self.services.counters.taps.offer(&config.name, describe);
                 let kind = match message.delivery {
                     DeliveryMode::Express => Kind::Express,
@@ -115,6 +110,38 @@ impl ConsumerTask {
             Err(why) if why.is_waited_for(&config.to.queue) => self.defer(job, why.into_fault()),
             // Boxed, so that its size does not add to the future of every other message.
             Err(why) => Box::pin(self.refuse(job, why.into_fault())).await,
+        }
+    }
+
+    /// Warns if the receiver may be unable to decrypt or verify the message.
+    pub(super) fn warn_of_unreadable(&self, incoming: &IncomingMessage, prepared: &PreparedPacket) {
+        let PreparedPacket { message, destination, jwe, .. } = prepared;
+        let route = &self.route.config.name;
+        let foreign_id = incoming.message_id.as_deref();
+        if *jwe == JweHandling::ForOtherKey {
+            tracing::warn!(
+                event = "jwe_not_decrypted", route = %route, queue = %destination, message_id = %message.id(), foreign_id,
+                "a JWE is for none of the bridge's keys, and is sent as it is; if it is for a retired key, restore that key, \
+                 and if it is for the receiver, set security.mode = \"transparent\""
+            );
+        }
+        if self.route.config.protection != Protection::Transparent {
+            return;
+        }
+        match why_invalidated(&incoming.headers, message) {
+            Some(Invalidation { reason, is_certain: true }) => tracing::warn!(
+                event = "signature_invalidated", route = %route, queue = %destination, message_id = %message.id(), foreign_id,
+                reason, "a message is sent with a signature that its receiver will refuse"
+            ),
+            Some(Invalidation { reason, .. }) if !self.route.has_risked_signature.swap(true, Ordering::Relaxed) => {
+                tracing::warn!(
+                    event = "signature_at_risk", route = %route, queue = %destination, message_id = %message.id(), foreign_id,
+                    reason,
+                    "the route changes messages whose signatures it cannot verify; their receiver will refuse them unless \
+                     the signatures have version 1.0"
+                );
+            }
+            _ => {}
         }
     }
 
@@ -155,10 +182,11 @@ impl ConsumerTask {
         let (now, own_queues) = (self.services.clock.unix_now(), self.own_queues.now());
         let leads_to = &own_queues.of_connector(&config.from.connector);
         let world = TranslationContext { fresh, now, acks: &self.acks, leads_to };
-        let opened = match config.protection {
-            Protection::Own { .. } => jose::decrypted(incoming, &self.decryptor).await?,
-            Protection::Transparent => None,
-        };
+        check_mode(&incoming.headers, config.protection).map_err(|why| {
+            let remedy = "if the destination has the private key, set security.mode = \"transparent\" in this route";
+            ProtectError::refused(why.to_string(), remedy)
+        })?;
+        let (opened, jwe) = jose::decrypted(incoming, config, &self.decryptor).await?;
         let incoming = opened.as_ref().unwrap_or(incoming);
         let (converted, unwritten) = self.convert(incoming, opened.is_some()).await?;
         let incoming = converted.as_ref().unwrap_or(incoming);
@@ -179,7 +207,7 @@ impl ConsumerTask {
         if number.is_none() {
             self.outgoing.check_destination(&destination, QueuePurpose::Messages).map_err(no_queue)?;
         }
-        Ok(PreparedPacket { message, packet, destination, unwritten, is_opened: opened.is_some(), request })
+        Ok(PreparedPacket { message, packet, destination, unwritten, jwe, request })
     }
 
     /// Refuses a packet that would not fit even into an empty queue, and would therefore block the route for ever.

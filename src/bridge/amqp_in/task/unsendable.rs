@@ -147,16 +147,18 @@ impl ConsumerTask {
         if is_encrypted {
             let no_key = || {
                 ProtectError::refused(
-                    "the bridge no longer has the key that its copy is encrypted for",
+                    "the bridge no longer has the key that its copy is encrypted for; add it to keys.former_key_files",
                     "restore that key",
                 )
             };
             message.body = self.decryptor.decrypt_own(&message.body).await?.ok_or_else(no_key)?;
         }
-        let PreparedPacket { message, packet, destination, request, .. } = self.translate(&message, None).await?;
+        let prepared = self.translate(&message, None).await?;
         if is_dry_run {
-            return Ok((destination, None));
+            return Ok((prepared.destination, None));
         }
+        self.warn_of_unreadable(&message, &prepared);
+        let PreparedPacket { message, packet, destination, request, .. } = prepared;
         let packet = packet.finish().await?;
         let (to, quota) = (self.queue_for(&destination, &message).await?, self.route.config.to.quota);
         self.note_queue(to);

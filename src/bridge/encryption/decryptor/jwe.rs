@@ -5,10 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{BodyDecryptor, Interrupted};
-use crate::security::{BadJwe, DecryptedJwe, Jwe, JweEncryptError, Provider, PublicKey, ReceivedJwe};
+use crate::security::{BadJwe, DecryptedJwe, Jwe, JweEncryptError, KeyFingerprint, Provider, PublicKey, ReceivedJwe};
 
-/// `Ok(None)` if the text is not a JWE, or is for another recipient.
-type JweOutcome = Result<Option<DecryptedJwe>, BadJwe>;
+/// What a text that may be a JWE turns out to be.
+pub(crate) enum JweOutcome {
+    /// Another JOSE object, such as a signature.
+    NoJwe,
+    ForOtherKey,
+    Decrypted(DecryptedJwe, KeyFingerprint),
+    /// It is for a key of the bridge, but cannot be decrypted.
+    Invalid(BadJwe),
+}
 
 impl BodyDecryptor {
     /// Decrypts a JWE that a publisher has sent.
@@ -27,14 +34,18 @@ impl BodyDecryptor {
     /// key may be shorter than a JWE from others requires.
     pub(crate) async fn decrypt_own(&self, text: &Bytes) -> Result<Option<Bytes>, Interrupted> {
         let outcome = self.decrypt_jwe_with(text, PublicKey::MIN_BITS).await?;
-        Ok(outcome.ok().flatten().map(|jwe| jwe.plaintext))
+        Ok(if let JweOutcome::Decrypted(jwe, _) = outcome { Some(jwe.plaintext) } else { None })
     }
 
     async fn decrypt_jwe_with(&self, text: &Bytes, min_bits: usize) -> Result<JweOutcome, Interrupted> {
         let (keyring, text) = (Arc::clone(&self.keyring()), text.clone());
-        let decrypt = move || match ReceivedJwe::read(&text) {
-            Some(jwe) => jwe.open_with_min_bits(&keyring, min_bits, &mut rand::rng()),
-            None => Ok(None),
+        let decrypt = move || {
+            let Some(jwe) = ReceivedJwe::read(&text) else { return JweOutcome::NoJwe };
+            match jwe.open_with_min_bits(&keyring, min_bits, &mut rand::rng()) {
+                Ok(Some((jwe, key))) => JweOutcome::Decrypted(jwe, key),
+                Ok(None) => JweOutcome::ForOtherKey,
+                Err(why) => JweOutcome::Invalid(why),
+            }
         };
         Ok(self.run_rsa(decrypt).await?.0)
     }

@@ -94,7 +94,9 @@ impl QueueAdmin {
                 if !name.as_ref().is_some_and(|name| is_same_queue(name, &destination)) {
                     return Err(MoveRefusal::OtherDestination);
                 }
-                let is_elsewhere = name.is_some_and(|name| !is_same_name(&name, &destination));
+                // With `security.keep_destination`, a message names another machine than its outgoing queue.
+                let is_from_there = reason.is_some_and(|why| why.origin.eq_ignore_ascii_case(&to.name));
+                let is_elsewhere = !is_from_there && name.is_some_and(|name| !is_same_name(&name, &destination));
                 if is_elsewhere && message.is_signed() {
                     return Err(MoveRefusal::Signed);
                 }

@@ -26,6 +26,7 @@ use super::pulls::PullStatus;
 use super::refusals::RecentRefusal;
 use super::report::StatusReport;
 use super::sharing::SharedRoutes;
+use crate::bridge::encryption::key_use::KeyUse;
 pub(crate) use crate::bridge::routes::redaction::Audience;
 use crate::bridge::services::balance::RouteBalance;
 use crate::config::problem::Escaped;
@@ -99,6 +100,8 @@ pub(crate) struct FullStatus {
     pub(crate) pulls: Vec<PullStatus>,
     pub(crate) balances: Vec<RouteBalance>,
     pub(crate) bridges: SharedRoutes,
+    /// Only for the operator, because it names senders.
+    pub(crate) key_use: Vec<KeyUse>,
 }
 
 #[derive(Deserialize)]
@@ -113,13 +116,15 @@ struct ReceivedStatus {
     balances: Vec<RouteBalance>,
     #[serde(default)]
     bridges: SharedRoutes,
+    #[serde(default)]
+    key_use: Vec<KeyUse>,
 }
 
 impl From<ReceivedStatus> for FullStatus {
     /// An older bridge sends no problems, so derive them from its report, which lacks stalls and recent refusals.
-    fn from(ReceivedStatus { report, problems, pulls, balances, bridges }: ReceivedStatus) -> Self {
+    fn from(ReceivedStatus { report, problems, pulls, balances, bridges, key_use }: ReceivedStatus) -> Self {
         let problems = problems.unwrap_or_else(|| grouping::problems(&Observations::of_report(&report)));
-        Self { report, problems, pulls, balances, bridges }
+        Self { report, problems, pulls, balances, bridges, key_use }
     }
 }
 
@@ -132,7 +137,12 @@ impl BridgeView {
             pulls: self.pulls(),
             balances: self.balances(),
             bridges: self.shared_routes(),
+            key_use: if audience == Audience::Operator { self.key_use() } else { Vec::new() },
         }
+    }
+
+    pub(crate) fn key_use(&self) -> Vec<KeyUse> {
+        self.decryptor.key_use()
     }
 
     /// Lists the problems, those that block messages first. Queries the file system.

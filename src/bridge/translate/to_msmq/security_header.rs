@@ -6,6 +6,7 @@ use connector_api::{Headers, Value};
 use super::Unsendable;
 use super::header_values::{boolean, integer, is_lost};
 use crate::bridge::translate::signed_headers::text;
+use crate::config::Protection;
 use crate::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage, WideText};
 
 /// Values of `SecurityHeader.Flags.ST`, the type of the sender ID.
@@ -13,7 +14,21 @@ const USER: u16 = 1;
 const QUEUE_MANAGER: u16 = 2;
 
 const KEY: &str = "msmq-dest-symm-key";
+const ENCRYPTED: &str = "msmq-encrypted";
 const MISSING: &str = "missing, but the other security headers require it";
+
+/// Refuses ciphertext on a route that is not transparent, because only [`restore`] passes its key on.
+pub(in crate::bridge) fn check_mode(headers: &Headers, protection: Protection) -> Result<(), Unsendable> {
+    if protection == Protection::Transparent {
+        return Ok(());
+    }
+    let has_key = || headers.get(KEY).is_some_and(|key| *key != Value::Null && text(headers, KEY) != Some(""));
+    if boolean(headers, ENCRYPTED).ok().flatten().unwrap_or_else(has_key) {
+        let what = "needed to decrypt the body, and only a route with security.mode = \"transparent\" sends it";
+        return Err(Unsendable::Header { name: KEY, what });
+    }
+    Ok(())
+}
 
 /// Restores sender ID, certificate, signature and encrypted key.
 pub(super) fn restore(headers: &Headers, message: &mut UserMessage) -> Result<(), Unsendable> {
@@ -39,7 +54,7 @@ pub(super) fn restore(headers: &Headers, message: &mut UserMessage) -> Result<()
     }
     let key = item(headers, KEY)?;
     let is_key_lost = headers.get(KEY).is_some_and(is_lost);
-    if boolean(headers, "msmq-encrypted")?.unwrap_or(is_key_lost || !key.data.is_empty()) {
+    if boolean(headers, ENCRYPTED)?.unwrap_or(is_key_lost || !key.data.is_empty()) {
         if key.data.is_empty() {
             let lost = "lost: a program turned its bytes into text, so nobody can decrypt the body";
             return Err(Unsendable::Header { name: KEY, what: if is_key_lost { lost } else { MISSING } });

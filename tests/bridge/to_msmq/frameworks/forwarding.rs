@@ -39,7 +39,8 @@ async fn numbers_and_booleans_are_accepted_as_text() {
         ("msmq-provider-name", "p"),
         ("msmq-provider-type", "24"),
     ];
-    let sealed = with_bytes(with(incoming("x"), &numbers), "msmq-dest-symm-key", vec![0xE1; 140]);
+    let key = [&[1, 2, 0, 0, 0x10, 0x66, 0, 0, 0, 0xA4, 0, 0][..], &[0xE1; 128]].concat();
+    let sealed = with_bytes(with(incoming("one block of AES"), &numbers), "msmq-dest-symm-key", key);
     let message = trip.back(with_bytes(sealed, "msmq-signature", vec![0x51; 128])).await;
     let it = &message.properties;
     assert_eq!(

@@ -1,0 +1,73 @@
+//! What `route explain`, `check` and `directory public-key` tell about routes with encrypted messages.
+
+use test_support::key_rotation::{done, run, setup, with_directory};
+use test_support::process::{return_route, route};
+use test_support::vectors::key;
+
+const REQUIRED: &str = "privacy = 'required'";
+const TRANSPARENT: &str = "[security]\nmode = 'transparent'";
+
+#[test]
+fn an_explained_message_is_encrypted_on_request_or_if_its_queue_requires_that() {
+    let setup = setup("");
+    for (from, to, flags, code, expected) in [
+        (REQUIRED, TRANSPARENT, &[][..], 0, "msmq-dest-symm-key: "),
+        (REQUIRED, "body = 'json'", &[], 0, "for the bridge, and the route decrypts it"),
+        ("", TRANSPARENT, &["--encrypted"], 0, "msmq-encrypted: true"),
+        ("privacy = 'none'", "", &["--encrypted"], 1, "has a route, which refuses such a message"),
+        ("ciphers = ['aes128']", "", &["--encrypted"], 1, "encrypted with aes256, which the queue does not accept"),
+    ] {
+        setup.write("routes/orders.toml", route("orders", "orders", "x", from, to));
+        let (exit, said, error) = run(&setup, &[&["route", "explain", r"private$\orders"], flags].concat());
+        assert!(exit == code && said.contains(expected), "{expected}: {said}{error}");
+        assert_eq!(said.contains("msmq-dest-symm-key: "), to == TRANSPARENT, "{said}");
+    }
+}
+
+#[test]
+fn check_says_what_several_bridges_do_not_share() {
+    let setup = setup("");
+    for (shared, queue, to, expected) in [
+        (true, "'", "", [true, true]),
+        (true, "'", TRANSPARENT, [true, false]),
+        (true, r"'private$\", "", [false, true]),
+        (false, "'", "", [false, false]),
+    ] {
+        let route = route("orders", "orders", "x", REQUIRED, to).replace(r"'private$\", queue);
+        setup.write("routes/orders.toml", format!("shared = {shared}\n{route}"));
+        let said = done(&setup, &["check"]);
+        assert_eq!(
+            ["can share a public queue only", "the same private key"].map(|note| said.contains(note)),
+            expected,
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn a_destination_is_kept_only_where_that_can_keep_a_signature_valid() {
+    let setup = setup("");
+    for to in ["[security]", &format!("delivery = 'transactional'\n{TRANSPARENT}")] {
+        let to = format!("{to}\nkeep_destination = true");
+        setup.write("routes/out.toml", return_route("out", r"DIRECT=OS:win01\private$\q", "", &to));
+        let (code, _, error) = run(&setup, &["check"]);
+        assert!(
+            code == 78 && error.contains("security.keep_destination: ") && error.contains("remove this line"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn the_public_key_of_a_machine_is_printed_once_the_directory_has_it() {
+    const PRINT: [&str; 3] = ["directory", "public-key", "WIN01"];
+    assert!(run(&setup(""), &PRINT).2.contains("has no [directory]"));
+    let setup = with_directory();
+    let (code, said, error) = run(&setup, &PRINT);
+    assert!(code == 1 && said.is_empty() && error.contains("add-machine GUID --name NAME --key-file FILE"), "{error}");
+    let pem = key("qm-other-1024").public().to_pem().unwrap();
+    setup.write("win01.pub", &pem);
+    let guid = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
+    done(&setup, &["directory", "add-machine", guid, "--name", "win01", "--key-file", "win01.pub"]);
+    assert_eq!(done(&setup, &PRINT), pem);
+}
