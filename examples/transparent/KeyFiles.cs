@@ -42,7 +42,13 @@ static class KeyFiles
     {
         try
         {
-            return parse(File.ReadAllBytes(path));
+            // Windows PowerShell writes UTF-16, which ReadAllText detects.
+            string text = File.ReadAllText(path);
+            if (text.Split("BEGIN CERTIFICATE").Length > 2)
+            {
+                throw new KeyFileException(path, "has several certificates; give each its own file");
+            }
+            return parse(text.Contains("-----BEGIN") ? Encoding.UTF8.GetBytes(text) : File.ReadAllBytes(path));
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {

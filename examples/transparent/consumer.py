@@ -236,7 +236,11 @@ def parse_private_key(data: bytes) -> RSAPrivateKey:
 
 def load(path: str, parse: Callable[[bytes], T], expected: str) -> T:
     try:
-        return parse(Path(path).read_bytes())
+        data = Path(path).read_bytes()
+        if data.count(b"BEGIN CERTIFICATE") > 1:
+            sys.exit(f"{path}: has several certificates; give each its own file")
+        # Windows PowerShell writes UTF-16.
+        return parse(data.decode("utf-16").encode() if data.startswith(b"\xff\xfe") else data)
     except OSError as error:
         sys.exit(f"{path}: {error.strerror}")
     except (TypeError, ValueError, UnsupportedAlgorithm):

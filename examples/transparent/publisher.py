@@ -99,7 +99,9 @@ def parse_certificate(data: bytes) -> x509.Certificate:
 
 def load(path: str, parse: Callable[[bytes], T], expected: str) -> T:
     try:
-        return parse(Path(path).read_bytes())
+        data = Path(path).read_bytes()
+        # Windows PowerShell writes UTF-16.
+        return parse(data.decode("utf-16").encode() if data.startswith(b"\xff\xfe") else data)
     except OSError as error:
         sys.exit(f"{path}: {error.strerror}")
     except (TypeError, ValueError, UnsupportedAlgorithm):

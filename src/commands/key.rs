@@ -45,9 +45,9 @@ pub enum KeyCommand {
     /// For the key in the state directory. A running bridge uses the new key after "mqbridge reload".
     #[command(after_help = "Example:\n  mqbridge key rotate --config /etc/mqbridge/mqbridge.toml")]
     Rotate(JsonArgs),
-    /// Delete a former key, unless a stored message is encrypted for it
+    /// Take a former key out of use, unless a stored message is encrypted for it
     ///
-    /// If the running bridge knows senders that may still use the key, the command leaves a copy that you can restore. The bridge
+    /// The command leaves a copy in the state directory, which you can restore if a message arrives late. A running bridge
     /// uses the key until "mqbridge reload". For a key outside the state directory, the command only checks the stored messages.
     #[command(after_help = "Examples:\n  mqbridge key retire --former 1\n  mqbridge key retire qm-key.former-1.pem")]
     Retire(RetireArgs),

@@ -54,7 +54,7 @@ pub async fn run(args: &StatusArgs, context: &mut CommandContext<'_>) -> Exit {
     }
 }
 
-pub(super) async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
+async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
     let answer = ask(socket, Request::Status).await?;
     serde_json::from_value(answer).map_err(|_| ControlError::Unknown { socket: socket.display().to_string() })
 }

@@ -50,6 +50,7 @@ pub struct RetiredKey {
 /// A former key of which the bridge has no second copy.
 pub(crate) struct LastCopy {
     pub(crate) key: PrivateKey,
+    pub(crate) file: PathBuf,
     /// The keys that remain without it.
     pub(crate) others: Keyring,
     /// Whether `keys.former_key_files` lists it, so that only the operator can retire it.
@@ -221,7 +222,7 @@ impl LastCopy {
         };
         let key = read(state_dir, &file, PublicKey::MIN_BITS)?;
         let rest = PrivateKeys::open_without(Some(&file), &identity, state_dir, config)?;
-        Ok(rest.place_of(key.public()).is_none().then(|| Self { key, others: rest.keyring(), is_configured }))
+        Ok(rest.place_of(key.public()).is_none().then(|| Self { key, file, others: rest.keyring(), is_configured }))
     }
 
     /// Writes the key to a file that the bridge does not load, and returns its path.

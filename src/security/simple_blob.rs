@@ -55,7 +55,9 @@ impl SimpleBlob {
 /// Why no private key can decrypt a body. The texts name the AMQP headers from which a publisher's fields come.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InvalidEncryption {
-    #[error("msmq-dest-symm-key lacks its 12-byte header, which is 01 02 00 00, the algorithm, and 00 A4 00 00")]
+    #[error(
+        "msmq-dest-symm-key has no valid 12-byte header: 01 02 00 00, the algorithm in little-endian, and 00 A4 00 00"
+    )]
     NoHeader,
     #[error("the 12-byte header of msmq-dest-symm-key names another algorithm than msmq-encryption-alg")]
     OtherAlgorithm,

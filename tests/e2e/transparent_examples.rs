@@ -60,10 +60,16 @@ fn the_python_consumer_prints_what_it_accepts_and_dead_letters_the_rest() {
 fn the_python_consumer_names_a_wrong_file() {
     let key = key_file("user-a-1024.pem");
     let elliptic = key_file("user-a-p256-external.der");
+    let folder = tempfile::tempdir().unwrap();
+    let [wide_key, bundle] = ["utf16.pem", "bundle.pem"].map(|name| folder.path().join(name).display().to_string());
+    let text = format!("\u{FEFF}{}", fs::read_to_string(&key).unwrap());
+    fs::write(&wide_key, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    fs::write(&bundle, "-----BEGIN CERTIFICATE-----\n".repeat(2)).unwrap();
     for (files, error) in [
         (["absent.pem", &elliptic], "absent.pem: No such file or directory\n".to_owned()),
         ([&elliptic, &key], format!("{elliptic}: not an RSA private key (PEM, without a password)\n")),
         ([&key, &elliptic], format!("{elliptic}: not an RSA certificate (PEM or DER)\n")),
+        ([&wide_key, &bundle], format!("{bundle}: has several certificates; give each its own file\n")),
     ] {
         let output = script(CONSUMER).arg("invoices").args(files).output().unwrap();
         assert_eq!((output.status.code(), String::from_utf8(output.stderr).unwrap()), (Some(1), error));

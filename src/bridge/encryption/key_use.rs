@@ -121,11 +121,6 @@ impl KeyUseTable {
 }
 
 impl KeyUse {
-    /// Returns whether a sender has used the key, and is not known to have changed to another one.
-    pub(crate) const fn may_be_used_again(&self) -> bool {
-        if self.is_former { !self.senders.is_empty() } else { self.last_used_s.is_some() }
-    }
-
     pub(crate) const fn role(&self) -> &'static str {
         if self.is_former { "former" } else { "current" }
     }
@@ -133,7 +128,7 @@ impl KeyUse {
     pub(crate) fn last_use(&self) -> String {
         match self.last_used_s {
             Some(seconds) => format!("last used {} ago", span(seconds)),
-            None => format!("not used since it was loaded {} ago", span(self.loaded_for_s)),
+            None => format!("not used by a sender since it was loaded {} ago", span(self.loaded_for_s)),
         }
     }
 

@@ -87,6 +87,11 @@ pub(super) fn admits(route: &RouteEntry, max_message: u32) -> Vec<ExplanationRow
     let authenticate = match from.authenticate {
         Authenticate::Required => line("authenticate", "only signed messages from a verified sender")
             .otherwise(&Rejection::Unproven { signed: false }),
+        Authenticate::Optional if matches!(route.handling, BodyHandling::Transparent) => line(
+            "authenticate",
+            "signed or unsigned; a signature must be valid, but is verified only if the body is not encrypted",
+        )
+        .otherwise(&Rejection::BadSignature(BadSignature::HashDiffers)),
         Authenticate::Optional => line("authenticate", "signed or unsigned; an invalid signature is always refused")
             .otherwise(&Rejection::BadSignature(BadSignature::HashDiffers)),
     };

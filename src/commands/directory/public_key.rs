@@ -31,7 +31,9 @@ pub(in crate::commands) struct PublicKeyArgs {
 
 #[derive(Debug, thiserror::Error)]
 enum LookupError {
-    #[error("the configuration has no [directory], which would have the keys of other machines")]
+    #[error(
+        "the configuration has no [directory]; add one for Active Directory, or with kind = \"file\" for \"mqbridge directory add-machine\""
+    )]
     NoDirectory,
     #[error("the directory has no machine {}; {remedy}", Quoted(name))]
     NoMachine { name: String, remedy: &'static str },

@@ -1,19 +1,15 @@
-//! `mqbridge key retire`: deletes a former key, but not one that a message is known to need.
+//! `mqbridge key retire`: takes a former key out of use, unless a stored message needs it. Only `--force` destroys it.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 use serde_json::json;
 
 use super::RetireArgs;
-use crate::admin::socket::ControlError;
-use crate::bridge::{KeyMatcher, KeyUse};
+use crate::bridge::KeyMatcher;
 use crate::commands::configuration::load_for_keys;
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::CommandOutput;
-use crate::commands::status::ask_full_status;
 use crate::commands::store::StoreCommandError;
 use crate::commands::store::reading::read_store;
 use crate::config::problem::Escaped;
@@ -70,15 +66,7 @@ pub(in crate::commands) fn run(args: &RetireArgs, is_forced: bool, context: &mut
     };
     let former =
         args.file.clone().map_or(FormerKeySelector::Number(args.former.unwrap_or_default()), FormerKeySelector::File);
-    let run = || {
-        tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?
-            .block_on(retire(&config, &former, is_forced))
-    };
-    // Programs may call the released `key::run` within a runtime, on whose thread no other can be started.
-    let outcome = std::thread::scope(|scope| scope.spawn(run).join());
-    match outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
+    match retire(&config, &former, is_forced) {
         Ok(output) => {
             output.print(args.json, context.out);
             Exit::Done
@@ -87,57 +75,46 @@ pub(in crate::commands) fn run(args: &RetireArgs, is_forced: bool, context: &mut
     }
 }
 
-async fn retire(config: &Config, former: &FormerKeySelector, is_forced: bool) -> Result<CommandOutput, RetireError> {
+fn retire(config: &Config, former: &FormerKeySelector, is_forced: bool) -> Result<CommandOutput, RetireError> {
     let state = StatePaths::of(config);
-    let archived = match LastCopy::find(&state.directory, &config.keys, former)? {
-        Some(last) if !is_forced => protect(&last, &state).await?,
-        _ => None,
-    };
-    let retired = Identity::retire(&state.directory, &config.keys, former).map_err(|error| match error {
-        RotationError::ConfiguredFormer(_) if !is_forced => RetireError::Configured(error),
-        error => error.into(),
-    })?;
-    let mut text = format!("removed former key {}\n", retired.file.display());
-    // Writing to a string does not fail.
-    let _ = match (&retired.remains_in, &archived) {
-        (Some(place), _) => writeln!(text, "The same key is also in {}, so nothing is lost.", place.display()),
-        (None, Some(copy)) => writeln!(
-            text,
-            "kept a copy as {}, because senders may still use the key (\"mqbridge status --keys\")\n\
-             Run \"mqbridge reload\". If messages are then refused, add the copy to keys.former_key_files, reload, and \
-             replay them. Otherwise delete the copy.",
-            copy.display()
-        ),
-        (None, None) => writeln!(
-            text,
-            "Bodies that were encrypted for it can no longer be decrypted. A running bridge uses the key until \
-             \"mqbridge reload\"."
-        ),
-    };
-    Ok(CommandOutput::new(text, json!({ "file": retired.file, "remains_in": retired.remains_in.or(archived) })))
-}
-
-/// Fails if a stored message needs the key. If more such messages may arrive, makes a copy of it, and returns its path.
-async fn protect(last: &LastCopy, state: &StatePaths) -> Result<Option<PathBuf>, RetireError> {
-    // Ask before and after reading the store: a sender may begin or cease to use the key meanwhile.
-    let was_in_use = is_in_use(last, state).await;
-    if !matches!(state.directory.join(STORE_FILE).try_exists(), Ok(false)) {
-        let mut matcher = KeyMatcher::new(last.key.clone(), last.others.clone());
-        let counts =
-            read_store(state, move |file, meter| Ok(file.count(meter, |frame| matcher.matches(frame))?)).await?;
-        if !counts.is_empty() {
-            return Err(RetireError::Needed(counts));
+    let mut copy = None;
+    if !is_forced && let Some(last) = LastCopy::find(&state.directory, &config.keys, former)? {
+        check_store(&last, &state)?;
+        if last.is_configured {
+            return Err(RetireError::Configured(RotationError::ConfiguredFormer(last.file)));
         }
+        // Nothing shows whether a sender, the broker or an export still has messages for the key.
+        copy = Some(last.archive(&state.directory, &mut rand::rng())?);
     }
-    let needs_copy = !last.is_configured && (was_in_use || is_in_use(last, state).await);
-    Ok(needs_copy.then(|| last.archive(&state.directory, &mut rand::rng())).transpose()?)
+    let retired = Identity::retire(&state.directory, &config.keys, former)?;
+    let mut lines = vec![format!("removed former key {}", retired.file.display())];
+    lines.push(match &retired.remains_in {
+        Some(place) => format!("The same key is also in {}, so nothing is lost.", place.display()),
+        None => "After \"mqbridge reload\", bodies for this key can no longer be decrypted.".to_owned(),
+    });
+    lines.extend(copy.as_ref().map(|copy| {
+        format!(
+            "kept a copy as {}\n\
+             If a late message needs it, add it to keys.former_key_files, reload, and replay the message.\n\
+             Delete it once no sender can have such a message, which by default takes four days.",
+            copy.display()
+        )
+    }));
+    let json = json!({ "file": retired.file, "remains_in": retired.remains_in, "copy": copy });
+    Ok(CommandOutput::new(lines.join("\n") + "\n", json))
 }
 
-/// Returns whether a running bridge knows senders that may still use the key, or does not answer.
-async fn is_in_use(last: &LastCopy, state: &StatePaths) -> bool {
-    let fingerprint = last.key.fingerprint().to_string();
-    match ask_full_status(&state.socket).await {
-        Ok(status) => status.key_use.iter().filter(|key| key.fingerprint == fingerprint).any(KeyUse::may_be_used_again),
-        Err(error) => !matches!(error, ControlError::NotRunning { .. }),
+/// Fails if a stored message is encrypted for the key.
+fn check_store(last: &LastCopy, state: &StatePaths) -> Result<(), RetireError> {
+    if matches!(state.directory.join(STORE_FILE).try_exists(), Ok(false)) {
+        return Ok(());
     }
+    let mut matcher = KeyMatcher::new(last.key.clone(), last.others.clone());
+    let check = move || {
+        let count = read_store(state, move |file, meter| Ok(file.count(meter, |frame| matcher.matches(frame))?));
+        let counts = tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(count)?;
+        if counts.is_empty() { Ok(()) } else { Err(RetireError::Needed(counts)) }
+    };
+    // Programs may call the released `key::run` within a runtime, on whose thread no other can be started.
+    std::thread::scope(|scope| scope.spawn(check).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -182,9 +182,9 @@ async fn a_body_that_no_key_can_decrypt_is_kept_with_the_reason() {
     let wrapped = sent.security.as_ref().unwrap().encryption_key.data.clone();
     let key = |bytes: &[u8]| ("msmq-dest-symm-key", Value::Bytes(Bytes::copy_from_slice(bytes)));
     for ((name, value), reason) in [
-        (key(&wrapped[12..]), "lacks its 12-byte header"),
-        (key(&[&[0; 12], &wrapped[12..]].concat()), "lacks its 12-byte header"),
-        (key(&[&wrapped[..8], &[0; 4], &wrapped[12..]].concat()), "lacks its 12-byte header"),
+        (key(&wrapped[12..]), "no valid 12-byte header"),
+        (key(&[&[0; 12], &wrapped[12..]].concat()), "no valid 12-byte header"),
+        (key(&[&wrapped[..8], &[0; 4], &wrapped[12..]].concat()), "no valid 12-byte header"),
         (key(&wrapped[..12 + 32]), "too short"),
         (("msmq-encryption-alg", Value::Int(0x660E)), "names another algorithm"),
         (("msmq-privacy-level", Value::Int(3)), "it is 5 for AES"),
@@ -210,7 +210,7 @@ async fn a_route_that_would_drop_the_key_keeps_the_message_unless_it_is_marked_a
     for flag in [Value::Bool(true), Value::Text("True".to_owned()), Value::Null] {
         headers.set("msmq-encrypted", flag);
         put(&setup, &sent, headers.clone());
-        assert!(kept().await.contains("set security.mode = \"transparent\""));
+        assert!(kept().await.contains("set mode = \"transparent\""));
     }
     headers.set("msmq-encrypted", Value::Bool(false));
     put(&setup, &for_the_machine(), headers);

@@ -175,7 +175,8 @@ fn the_senders_of_a_former_key_are_shown_and_retiring_it_leaves_them_a_copy() {
     assert!(!done(&setup, &["reload"]).contains("private key"));
     let logged = bridge.wait_for_event("keys_reloaded")["private_keys"].to_string();
     assert!(
-        logged.contains("not used since") && logged.contains(&format!("former key {fingerprint}, last used")),
+        logged.contains("not used by a sender since")
+            && logged.contains(&format!("former key {fingerprint}, last used")),
         "{logged}"
     );
     assert!(send(quick, &new) && send(slow, &old) && send(slow, &old));
@@ -184,17 +185,17 @@ fn the_senders_of_a_former_key_are_shown_and_retiring_it_leaves_them_a_copy() {
     assert_eq!(bridge.wait_for_event("former_key_used")["sender"], format!("127.0.0.1 (machine {slow})"));
 
     done(&setup, &["queue", "purge", r"private$\orders", "--yes"]);
+    assert!(send(quick, &new));
     let copy = format!("qm-key.retired-{fingerprint}.pem");
     assert!(done(&setup, &["key", "retire", "--former", "1"]).contains(&copy));
+    assert_eq!(super::mode(&state(&setup, &copy)), 0o600);
     done(&setup, &["reload"]);
     assert!(!send(silent, &old));
     std::fs::rename(state(&setup, &copy), state(&setup, "qm-key.former-1.pem")).unwrap();
     done(&setup, &["reload"]);
     done(&setup, &["queue", "replay", "failed"]);
 
-    done(&setup, &["queue", "purge", r"private$\orders", "--yes"]);
-    assert!(send(silent, &new));
-    done(&setup, &["key", "retire", "--former", "1"]);
+    done(&setup, &["key", "retire", "--former", "1", "--force"]);
     assert!(!state(&setup, &copy).exists() && !state(&setup, "qm-key.former-1.pem").exists());
 }
 
@@ -225,7 +226,7 @@ fn a_second_bridge_decrypts_with_a_copy_of_the_key_of_the_first() {
     let third = setup("");
     let bridge = third.spawn();
     let reason = fate(&bridge, &message)["reason"].to_string();
-    assert!(reason.contains("another bridge's key to keys.former_key_files"), "{reason}");
+    assert!(reason.contains("another bridge's to keys.former_key_files"), "{reason}");
     copy_key(&third);
     third.append("[keys]\nformer_key_files = ['shop.pem']\n");
     done(&third, &["reload"]);

@@ -20,8 +20,8 @@ use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
 use crate::bridge::translate::{
-    Invalidation, Translated, TranslationContext, Unsendable, check_mode, encode, for_windows, pulled_from, returned,
-    why_invalidated, without_copied_response_queue,
+    Invalidation, Translated, TranslationContext, Unsendable, check_mode, encode, for_windows, is_signed, pulled_from,
+    returned, why_invalidated, without_copied_response_queue,
 };
 use crate::config::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
@@ -182,10 +182,7 @@ impl ConsumerTask {
         let (now, own_queues) = (self.services.clock.unix_now(), self.own_queues.now());
         let leads_to = &own_queues.of_connector(&config.from.connector);
         let world = TranslationContext { fresh, now, acks: &self.acks, leads_to };
-        check_mode(&incoming.headers, config.protection).map_err(|why| {
-            let remedy = "if the destination has the private key, set security.mode = \"transparent\" in this route";
-            ProtectError::refused(why.to_string(), remedy)
-        })?;
+        check_mode(&incoming.headers, config.protection).map_err(|why| not_transparent(&why, incoming))?;
         let (opened, jwe) = jose::decrypted(incoming, config, &self.decryptor).await?;
         let incoming = opened.as_ref().unwrap_or(incoming);
         let (converted, unwritten) = self.convert(incoming, opened.is_some()).await?;
@@ -302,6 +299,12 @@ impl ConsumerTask {
     }
 }
 
+fn not_transparent(why: &Unsendable, incoming: &IncomingMessage) -> ProtectError {
+    const MODE: &str = "if the destination has the private key, set mode = \"transparent\" in the route's [security]";
+    let signature = if is_signed(incoming) { "; a 2.0 signature may also need keep_destination = true" } else { "" };
+    ProtectError::refused(why.to_string(), &format!("{MODE}{signature}"))
+}
+
 fn unsendable(why: &Unsendable) -> ProtectError {
     let remedy = match why {
         Unsendable::Destination(reason) => return no_destination(reason),
@@ -314,7 +317,7 @@ fn unsendable(why: &Unsendable) -> ProtectError {
             let with_details = |given: &str| fault.clone().because(Unsendable::NoDestination(given.to_owned()));
             return ProtectError::Refused(Fault::quoting(given, with_details));
         }
-        Unsendable::Label(_) => "set to.label, or let the publisher shorten it",
+        Unsendable::Label(_) => "set to.label unless it is signed, or let the publisher shorten it",
         Unsendable::Header { .. } => "let the publisher correct that header",
         Unsendable::TooLarge { .. } => "let the publisher send smaller messages",
         Unsendable::Wire(_) => "let the publisher correct the message's headers",
