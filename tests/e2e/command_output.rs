@@ -165,14 +165,15 @@ fn every_command_prints_the_documented_json() {
     run("id", &[], "", 0);
     run("version", &[], "", 0);
     run("new", &[&path("first")], "", 0);
-    run("key new", &[&path("new.pem")], "", 0);
+    run("key new", &[&path("new.pem"), "--public", &path("new.pub")], "", 0);
     run("key new-cert", &[], "", 0);
     run("key rotate", &[], "", 0);
     run("key show", &[], "", 0);
     assert_eq!(run("id", &[], "", 0)["former_keys"].as_array().unwrap().len(), 1);
     run("key retire", &["--former", "1"], "", 0);
     let machine = ["a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a", "--name", "win01", "--address", "10.1.2.3"];
-    run("directory add-machine", &machine, "", 0);
+    run("directory add-machine", &[&machine[..], &["--key-file", &path("new.pub")]].concat(), "", 0);
+    run("directory public-key", &["win01"], "", 0);
     run("directory add-cert", &["win01", &path("state/qm-cert.der")], "", 0);
     run("directory check", &[], "", 0);
     run("directory show", &[], "", 0);
@@ -209,6 +210,8 @@ fn every_command_prints_the_documented_json() {
     run("store verify", &[], "", 0);
     run("store backup", &[&path("backup.tar")], "", 0);
     run("reload", &[], "", 0);
+    run("key rotate", &[], "", 0);
+    run("reload", &[], "private key", 0);
     run("reload", &["--log-level", "debug"], "--log-level", 0);
 
     // The help text recommends `jq -r '.problems[].shown'`.

@@ -1,6 +1,7 @@
 """Decrypts the messages of a transparent route using only their headers and the receiver's private key, and prints
-each plaintext on its own line. It uses the function that the manual shows."""
+each plaintext on its own line. It uses a function of the example consumer."""
 
+import runpy
 import sys
 
 import pika
@@ -13,16 +14,16 @@ with open(key_file, "rb") as file:
 # Timeout in seconds, generous enough for a busy machine.
 PATIENCE = 120
 AES = {0x660E: 16, 0x660F: 24, 0x6610: 32}
-with open("docs/message-form.md", encoding="utf-8") as file:
-    manual = {}
-    exec(file.read().split("```python\n")[1].split("```")[0], manual)
+example = runpy.run_path("examples/transparent/consumer.py")
 
 
 def opened(headers, body):
     assert headers["msmq-encrypted"] is True, headers
     key = private_key.decrypt(headers["msmq-dest-symm-key"][12:][::-1], PKCS1v15())
     assert len(key) == AES[headers["msmq-encryption-alg"]], headers
-    return manual["decrypt"](private_key, headers, body)
+    plaintext, is_padded = example["decrypt"](key, body)
+    assert is_padded, headers
+    return plaintext
 
 
 parameters = pika.URLParameters(uri)

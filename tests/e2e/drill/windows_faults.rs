@@ -205,7 +205,7 @@ fn a_refused_cipher_and_a_wrong_key_are_two_problems() {
         ]);
     }
     let cipher = drill.expect("the cipher rc2 is not allowed", KEPT, "\"rc2\"]");
-    let key = drill.expect("encrypted for another key", KEPT, "give the sender the current key");
+    let key = drill.expect("encrypted for another key", KEPT, "add a retired or another bridge's key");
     let page = http(&drill.http, "/set-aside.json").1;
     assert!(page.contains(r#"\"rc2\"]"#) && !page.contains('…'), "{page}");
 
