@@ -22,7 +22,7 @@ const ON_TIME: u64 = 60;
 /// The remedy for a body that none of the bridge's keys decrypts. Changing the sender's key comes last: it does not make
 /// the kept message readable, and may make the next ones unreadable for the other bridges.
 pub(crate) const OTHER_KEY_REMEDY: &str = "add a retired or another bridge's key to keys.former_key_files, reload a new \
-    one, set mode = \"transparent\" for a consumer's, or give the sender the current key";
+    one, set mode = \"transparent\" for a consumer's, or update the sender's";
 
 /// Outcome, cause and remedy. docs/events.md lists the outcomes with their classes.
 #[rustfmt::skip]
