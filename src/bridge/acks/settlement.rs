@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 
@@ -15,7 +16,7 @@ use crate::bridge::services::queue_names::{PREFIX, TRANSACTIONAL_DEAD_LETTERS};
 use crate::bridge::services::stored::{read_id, read_packet, read_user_flags, until_written};
 use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
 use crate::net::Peer;
-use crate::store::{Position, QueueId, SetAside, StoreError};
+use crate::store::{Position, QueueId, Reason, SetAside, StoreError, TransferItem};
 
 /// The number of messages that are moved to `sent:` in one commit, so that other writes are not delayed for long.
 const SHIFT_BATCH: usize = 2048;
@@ -272,25 +273,22 @@ impl AckReceiver {
                 event = "dead_letter_failed", queue = %queue.name, message_id = %body.message, reason = %error,
                 "cannot move a message after its final acknowledgment; it stays in the store"
             );
-            return match (error, queue.sent_queue.get()) {
-                // Move it out of the outgoing queue so that it does not block later messages.
-                (StoreError::QueueFull { .. }, Some(sent)) => match self.store.shift(queue.id, position, *sent).await {
-                    Ok(()) => {
-                        self.deliveries.removed(queue.id, &[position], SendOutcome::DeadLetter);
-                        verdict.rejected();
-                    }
-                    Err(error) => verdict.hold(error.to_string()),
-                },
-                (StoreError::QueueFull { .. } | StoreError::Unreadable { .. }, _) => verdict.rejected(),
-                (error, _) => verdict.hold(error.to_string()),
+            let stranded = match (error, queue.sent_queue.get()) {
+                (StoreError::QueueFull { .. }, Some(sent)) => self.strand(queue, position, *sent, class).await,
+                (StoreError::QueueFull { .. } | StoreError::Unreadable { .. }, _) => return verdict.rejected(),
+                (error, _) => Err(error),
             };
+            if let Err(error) = stranded {
+                return verdict.hold(error.to_string());
+            }
+        } else {
+            self.count(queue.id, &subject);
         }
         let outcome = match fate {
             FinalAckAction::DeadLetter => SendOutcome::DeadLetter,
             _ if class == MessageClass::ACK_RECEIVE => SendOutcome::Delivered,
             _ => SendOutcome::Removed,
         };
-        self.count(queue.id, &subject);
         self.deliveries.removed(queue.id, &[position], outcome);
         if class == MessageClass::ACK_RECEIVE {
             log_read(queue, body, peer, fate);
@@ -305,6 +303,32 @@ impl AckReceiver {
             );
         }
         verdict.stored();
+    }
+
+    /// Leaves a refused message in `sent`, where it blocks no other, until the queue's sender can dead-letter it. The
+    /// reason goes on disk, because the destination does not repeat it.
+    async fn strand(
+        &self,
+        queue: &OutgoingQueue,
+        position: Position,
+        sent: QueueId,
+        class: MessageClass,
+    ) -> Result<(), StoreError> {
+        // A direct move would count the message as a new one in the balance.
+        self.store.shift(queue.id, position, sent).await?;
+        let item = TransferItem { position, is_repeat: false, companions: Vec::new() };
+        self.store.move_one(sent, sent, item, Reason::Set(self.refusal(queue, class)), u64::MAX).await?;
+        queue.may_have_refused.store(true, Ordering::SeqCst);
+        Ok(())
+    }
+
+    fn refusal(&self, queue: &OutgoingQueue, class: MessageClass) -> SetAside {
+        SetAside {
+            origin: format!("{PREFIX}{}", queue.name),
+            class: class.0,
+            reason: format!("the destination reported: {}", class.meaning()),
+            at: self.clock.unix_now(),
+        }
     }
 
     fn count(&self, queue: QueueId, subject: &AckedMessage) {
@@ -329,12 +353,7 @@ impl AckReceiver {
             FinalAckAction::Removed => self.store.remove(subject.queue, vec![subject.position]).await,
             FinalAckAction::Journaled => self.system_queues.journal(subject.queue, subject.position).await,
             FinalAckAction::DeadLetter => {
-                let why = SetAside {
-                    origin: format!("{PREFIX}{}", queue.name),
-                    class: class.0,
-                    reason: format!("the destination reported: {}", class.meaning()),
-                    at: self.clock.unix_now(),
-                };
+                let why = self.refusal(queue, class);
                 let row = (subject.queue, subject.position);
                 self.system_queues.dead_letter(row, subject.bytes, true, why, Vec::new()).await.map(drop)
             }

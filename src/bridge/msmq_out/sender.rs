@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, watch};
 use super::SenderContext;
 use super::expiry::ExpiryScanSchedule;
 use super::transmitter::{Action, AfterAck, MAX_IN_FLIGHT, PollContext, Transmission, Transmitter, Undeliverable};
+use super::undeliverable::Stranded;
 use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::addressing::addressed;
@@ -28,8 +29,8 @@ use crate::store::{Position, Reader, StoreError};
 
 /// Bytes read from the store at once.
 pub(super) const READ_BYTES: usize = 4 << 20;
-/// How often a failing queue is checked for expired messages, and a failed read is retried.
-const TICK: Duration = Duration::from_secs(1);
+/// How often a failing queue is checked for expired messages, and a failed read or removal is retried.
+pub(super) const TICK: Duration = Duration::from_secs(1);
 
 /// A peer acknowledges this many messages without waiting for its timer: the bits of `RecoverableMsgAckFlags`.
 const FULL_ACK: usize = 32;
@@ -50,6 +51,7 @@ pub(super) struct OutgoingSender {
     /// A second reader, which scans for expired messages while nothing can be sent.
     pub(super) watcher: Reader,
     pub(super) sweeps: ExpiryScanSchedule,
+    pub(super) stranded: Stranded,
     removals: Removals,
     wakeups: watch::Receiver<()>,
     epochs: EpochWatch,
@@ -91,6 +93,7 @@ impl OutgoingSender {
             reader: context.store.reader(queue.id).following(),
             watcher: context.store.reader(queue.id),
             sweeps: ExpiryScanSchedule::default(),
+            stranded: Stranded::default(),
             removals: Removals::new(context.store.clone(), context.clock, queue.id, queue.name.to_string()),
             wakeups: context.deliveries.wakeups(),
             epochs: context.epochs.clone(),
@@ -211,13 +214,14 @@ impl OutgoingSender {
 
     /// Carries out the transmitter's actions until it or the session has to wait. Returns whether it asks for a session.
     async fn act(&mut self, mut session: Option<&mut Session>) -> bool {
+        self.retry_stranded().await;
         while !self.stop.is_requested() && session.as_ref().is_none_or(|session| session.waiting.is_none()) {
             match (self.poll(), &mut session) {
                 (None, _) => break,
                 (Some(Action::Read { from_start }), _) => self.read(from_start).await,
                 (Some(Action::Send(transmission)), Some(session)) => self.send(transmission, session).await,
                 (Some(Action::Connect | Action::Send(_)), _) => return true,
-                (Some(Action::GiveUp(rows)), _) => self.context.give_up(&self.queue, rows).await,
+                (Some(Action::GiveUp(rows)), _) => self.give_up(rows).await,
                 (Some(Action::ReportResend(count)), _) => {
                     self.context.counters.outward.resent(count as u64);
                     tracing::warn!(
@@ -245,7 +249,8 @@ impl OutgoingSender {
         self.queue.waits_for_tracker.store(is_held, Ordering::Relaxed);
         let deadline =
             self.transmitter.deadline(&self.queue.sequence()).filter(|_| can_send && self.epochs.is_current());
-        let deadline = deadline.into_iter().chain(self.is_idle().then(|| self.queue.idle_from())).min();
+        let idle_from = self.is_idle().then(|| self.queue.idle_from());
+        let deadline = [deadline, idle_from, self.stranded.retry_at].into_iter().flatten().min();
         tokio::select! {
             biased;
             positions = self.removals.next() => self.on_removed(&positions),
@@ -291,7 +296,7 @@ impl OutgoingSender {
             Err(malformed) => {
                 self.transmitter.cancel(token);
                 let invalid = Undeliverable::invalid(&stored, Some(message), malformed.to_string());
-                return self.context.give_up(&self.queue, vec![invalid]).await;
+                return self.give_up(vec![invalid]).await;
             }
         };
         if place.is_some() {

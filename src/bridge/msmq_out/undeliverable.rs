@@ -1,12 +1,16 @@
 //! Removes expired and invalid messages from an outgoing queue.
+//!
+//! A message that can't be removed, usually because its dead-letter queue is full, is *stranded*. Later messages pass it,
+//! and its removal is tried again until it succeeds.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 
 use super::SenderContext;
-use super::sender::{OutgoingSender, READ_BYTES};
+use super::sender::{OutgoingSender, READ_BYTES, TICK};
 use super::transmitter::{MAX_IN_FLIGHT, Undeliverable};
 use crate::bridge::deliveries::tracker::{SendOutcome, SendPermission};
 use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
@@ -15,10 +19,92 @@ use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored::{deadline, read_packet};
+use crate::mqqb::Moment;
 use crate::mqqb::wire::MessageClass;
-use crate::store::{SetAside, StoreError};
+use crate::store::{Position, QueueId, Reader, SetAside, StoreError, StoredMessage};
+
+/// The stranded messages of one destination. After a restart, they are found again in the store.
+#[derive(Default)]
+pub(super) struct Stranded {
+    groups: BTreeMap<Fate, BTreeSet<Position>>,
+    /// Reads the queue `sent:`, in which a refused message has a reason.
+    sent: Option<Reader>,
+    pub(super) retry_at: Option<Moment>,
+}
+
+/// What stranded messages have in common. Those of one fate go to the same queue, so one attempt speaks for all.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Fate {
+    Unsent { class: u16, reason: String, keep: bool, is_in_doubt: bool, is_transactional: bool },
+    Refused { sent: QueueId },
+}
+
+impl Fate {
+    fn of(row: &Undeliverable) -> Self {
+        Self::Unsent {
+            class: row.class.0,
+            reason: row.reason.clone(),
+            keep: row.keep,
+            is_in_doubt: row.is_in_doubt,
+            is_transactional: row.message.as_ref().is_some_and(|message| message.transaction().is_some()),
+        }
+    }
+}
 
 impl OutgoingSender {
+    /// Dead-letters or drops undeliverable messages, and sends the negative acknowledgments that were requested.
+    pub(super) async fn give_up(&mut self, mut rows: Vec<Undeliverable>) {
+        let Self { context, queue, stranded, .. } = self;
+        let _disposal = queue.disposal.lock().await;
+        // An acknowledgment may have removed one meanwhile.
+        rows.retain(|row| !matches!(context.store.message(queue.id, row.position), Ok(None)));
+        let fates: Vec<_> = rows.iter().map(|row| (Fate::of(row), row.position)).collect();
+        let results = join_all(rows.into_iter().map(|row| context.give_up_one(queue, row))).await;
+        for ((fate, position), _) in fates.into_iter().zip(results).filter(|(_, result)| result.is_err()) {
+            stranded.groups.entry(fate).or_default().insert(position);
+            stranded.retry_at.get_or_insert_with(|| context.clock.now());
+        }
+    }
+
+    /// Removes the stranded messages if an attempt is due. The caller holds the reader lock.
+    pub(super) async fn retry_stranded(&mut self) {
+        let has_refused = self.queue.may_have_refused.swap(false, Ordering::SeqCst);
+        if !has_refused && self.stranded.retry_at.is_none_or(|due| self.context.clock.now() < due) {
+            return;
+        }
+        let mut obstacle = self.find_refused().await.err();
+        for (fate, positions) in &mut self.stranded.groups {
+            let mut count = 1;
+            while !positions.is_empty() && !self.context.drain.is_requested() {
+                if let Err(error) = self.context.remove_stranded(&self.queue, fate, positions, count).await {
+                    obstacle = Some(error);
+                    break;
+                }
+                count = MAX_IN_FLIGHT;
+            }
+        }
+        self.stranded.retry_at = obstacle.is_some().then(|| self.context.clock.now() + TICK);
+        self.stranded.groups.retain(|_, positions| !positions.is_empty());
+        *self.queue.stranded_by() = obstacle.filter(|_| !self.stranded.groups.is_empty());
+    }
+
+    async fn find_refused(&mut self) -> Result<(), StoreError> {
+        let Some(&sent) = self.queue.sent_queue.get() else { return Ok(()) };
+        let reader = self.stranded.sent.get_or_insert_with(|| self.context.store.reader(sent));
+        reader.skip_frames();
+        loop {
+            match reader.read(MAX_IN_FLIGHT, READ_BYTES).await {
+                Ok(rows) if rows.is_empty() => return Ok(()),
+                Ok(rows) => {
+                    let refused = rows.iter().filter(|row| row.reason.is_some()).map(|row| row.position);
+                    self.stranded.groups.entry(Fate::Refused { sent }).or_default().extend(refused);
+                }
+                Err(StoreError::Unreadable { position, .. }) => reader.skip(position),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
     /// Scans newly arrived messages for expiry, or the whole queue if a known deadline has passed.
     pub(super) async fn sweep(&mut self) {
         let context = Arc::clone(&self.context);
@@ -31,6 +117,7 @@ impl OutgoingSender {
         loop {
             // Otherwise an operator could move or purge a message as it expires, and it would be counted twice.
             let _lock = self.queue.reader_lock.enter().await;
+            self.retry_stranded().await;
             let messages = match self.watcher.read(MAX_IN_FLIGHT, READ_BYTES).await {
                 Ok(messages) if messages.is_empty() => break,
                 Ok(messages) => messages,
@@ -52,7 +139,7 @@ impl OutgoingSender {
                         && !self.queue.is_settling()
                 };
                 match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
-                    Some(expired) => self.context.give_up(&self.queue, vec![expired]).await,
+                    Some(expired) => self.give_up(vec![expired]).await,
                     None => self.sweeps.saw(deadline(&message)),
                 }
             }
@@ -64,15 +151,56 @@ impl OutgoingSender {
 }
 
 impl SenderContext {
-    /// Dead-letters or drops undeliverable messages, and sends the negative acknowledgments that were requested.
-    pub(super) async fn give_up(&self, queue: &OutgoingQueue, mut rows: Vec<Undeliverable>) {
+    /// Tries to remove the first `count` of `positions`, and takes out those that have left their queue.
+    async fn remove_stranded(
+        &self,
+        queue: &OutgoingQueue,
+        fate: &Fate,
+        positions: &mut BTreeSet<Position>,
+        count: usize,
+    ) -> Result<(), StoreError> {
         let _disposal = queue.disposal.lock().await;
-        // An acknowledgment may have removed one meanwhile.
-        rows.retain(|row| !matches!(self.store.message(queue.id, row.position), Ok(None)));
-        join_all(rows.into_iter().map(|row| self.give_up_one(queue, row))).await;
+        let from = if let Fate::Refused { sent } = fate { *sent } else { queue.id };
+        let first: Vec<_> = positions.iter().copied().take(count).collect();
+        let mut removals = Vec::new();
+        let mut bytes = 0;
+        for position in first {
+            match self.store.message(from, position) {
+                Ok(Some(stored)) => {
+                    bytes += stored.frame.len();
+                    removals.push(async move { self.remove_as(queue, fate, stored).await.map(|()| position) });
+                }
+                Ok(None) | Err(StoreError::Unreadable { .. }) => _ = positions.remove(&position),
+                Err(error) => return Err(error),
+            }
+            if bytes >= READ_BYTES {
+                break;
+            }
+        }
+        for removed in join_all(removals).await {
+            positions.remove(&removed?);
+        }
+        Ok(())
     }
 
-    async fn give_up_one(&self, queue: &OutgoingQueue, undeliverable: Undeliverable) {
+    async fn remove_as(&self, queue: &OutgoingQueue, fate: &Fate, stored: StoredMessage) -> Result<(), StoreError> {
+        match *fate {
+            Fate::Unsent { class, ref reason, keep, is_in_doubt, .. } => {
+                let row = Undeliverable::invalid(&stored, read_packet(&stored.frame).ok(), reason.clone());
+                self.give_up_one(queue, Undeliverable { class: MessageClass(class), keep, is_in_doubt, ..row }).await
+            }
+            Fate::Refused { sent } => {
+                let Some(why) = stored.reason else { return Ok(()) };
+                self.system_queues
+                    .dead_letter((sent, stored.position), stored.frame.len(), true, why, Vec::new())
+                    .await?;
+                self.balances.kept(Account::Queue(queue.id), 1);
+                Ok(())
+            }
+        }
+    }
+
+    async fn give_up_one(&self, queue: &OutgoingQueue, undeliverable: Undeliverable) -> Result<(), StoreError> {
         let Undeliverable { position, bytes, class, reason, message, keep, is_in_doubt } = undeliverable;
         // A message in doubt gets no negative acknowledgment, which would claim that it did not arrive.
         let acknowledger = (!is_in_doubt).then_some(&self.acknowledger);
@@ -98,7 +226,7 @@ impl SenderContext {
         } else {
             self.store.remove_with(queue.id, vec![position], companions).await.map(|()| None)
         };
-        match result {
+        match &result {
             Ok(kept_in) => {
                 let route = self.balances.sender_of(queue.id);
                 let replay = kept_in.map(|name| self.system_queues.replay.of(route.as_deref(), name));
@@ -122,11 +250,12 @@ impl SenderContext {
                     queue.sequence().finish(position.arrival(), self.clock.now());
                 }
                 if is_in_doubt {
-                    return tracing::warn!(
+                    tracing::warn!(
                         event = "message_in_doubt", queue = %origin, message_id = %id, replay,
                         "a transactional message from a restored store may have arrived already, and is moved to \
                          system$;deadxact; check the destination before you replay it"
                     );
+                    return Ok(());
                 }
                 queue.expired.fetch_add(1, Ordering::Relaxed);
                 if class == MessageClass::NACK_REACH_QUEUE_TIMEOUT {
@@ -148,5 +277,6 @@ impl SenderContext {
                 "cannot remove an undeliverable message; it stays in its outgoing queue"
             ),
         }
+        result.map(drop)
     }
 }

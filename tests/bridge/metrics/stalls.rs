@@ -258,3 +258,32 @@ fn order_ack(machine: Guid, bridge: Guid, about: &UserMessage) -> UserMessage {
     message.properties.set_body(body.encode(), 0);
     message
 }
+
+#[tokio::test]
+async fn expired_messages_wait_for_room_among_the_dead_letters_and_windows_is_not_blamed() {
+    let mut machine = FakeQueueManager::new("crowded");
+    let back = route(&machine.queue("q"), "", "delivery = 'recoverable'");
+    let setup = Setup::new("[store]\ndead_letter_quota = '1 MiB'", &[("back", back)]);
+    setup.know(&[&machine]);
+    let observed = MonitoredBridge::start(setup).await;
+    for number in 0..3 {
+        observed.setup.system.put("out", incoming(&format!("{number}{}", "x".repeat(600_000))));
+    }
+    observed.wait_for_queue("all are stored", |queue| queue.queue_messages == 3).await;
+    observed.setup.set_forward(5 * 86_400);
+    observed.wait_for_problem("a dead-letter queue is full").await;
+    observed.bridge.purge("system$;deadletter").await.unwrap();
+    observed.wait_for_queue("one moves while the machine is off", |queue| queue.queue_messages == 1).await;
+
+    machine.switch_on().await;
+    observed.wait_for_queue("it has connected", |queue| queue.state == "idle").await;
+    pass(Duration::from_mins(2)).await;
+    let kinds = async || -> Vec<_> {
+        observed.problems().await.as_array().unwrap().iter().map(|problem| problem["kind"].clone()).collect()
+    };
+    assert_eq!(kinds().await, ["dead-letters-waiting", "dead-letters"]);
+    observed.bridge.purge("system$;deadletter").await.unwrap();
+    observed.wait_for_queue("the last one moves", |queue| queue.expired_messages == 3).await;
+    observed.wait_for_problem("1 dead letter").await;
+    assert_eq!(kinds().await, ["dead-letters"]);
+}

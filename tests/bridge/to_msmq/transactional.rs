@@ -438,7 +438,7 @@ async fn sent_messages_are_journaled_up_to_the_quota() {
 }
 
 #[tokio::test]
-async fn a_message_stays_in_place_when_the_dead_letter_queue_is_full() {
+async fn a_refused_message_waits_for_room_among_the_dead_letters_even_across_a_restart() {
     let process = "[store]\ndead_letter_quota = \"1 MiB\"";
     let (machine, setup) = setup("crowded", process, "dead_letter = true").await;
     let bridge = setup.start().await;
@@ -450,6 +450,12 @@ async fn a_message_stays_in_place_when_the_dead_letter_queue_is_full() {
     let acks: Vec<_> = std::iter::once(order_ack(machine.guid, &setup, &messages[2])).chain(acks).collect();
     send_as(machine.guid, bridge.address, &acks).await;
     stays(&bridge, [0, 2, 0, 1]).await;
+    bridge.purge("system$;deadxact").await.unwrap();
+    stays(&bridge, [0, 1, 0, 1]).await;
+    bridge.bridge.stop().await.unwrap();
+    setup.edit("dead_letter_quota = \"1 MiB\"", "dead_letter_quota = \"2 MiB\"");
+    let bridge = setup.start().await;
+    stays(&bridge, [0, 0, 0, 2]).await;
     bridge.bridge.stop().await.unwrap();
 }
 

@@ -15,7 +15,7 @@ use crate::mqqb::Moment;
 use crate::mqqb::sequence::{OutgoingSequence, SequenceNumbering};
 use crate::mqqb::wire::{FormatName, Guid, MessageId};
 use crate::net::{Peer, SessionHandle};
-use crate::store::QueueId;
+use crate::store::{QueueId, StoreError};
 use crate::telemetry::millis;
 
 /// The outgoing queue of one destination.
@@ -28,6 +28,9 @@ pub(crate) struct OutgoingQueue {
     pub(crate) expired: AtomicU64,
     /// Whether the tracker holds back the first message.
     pub(crate) waits_for_tracker: AtomicBool,
+    /// Tells the sender task to look in `sent_queue` for refused messages that wait for room among the dead letters.
+    pub(crate) may_have_refused: AtomicBool,
+    stranded_by: Mutex<Option<StoreError>>,
     pub(super) stall: Mutex<StallTimer>,
     sequence: Mutex<OutgoingSequence>,
     /// The peer that transactional messages were last sent to since startup.
@@ -80,6 +83,8 @@ impl OutgoingQueue {
             sent: AtomicU64::new(0),
             expired: AtomicU64::new(0),
             waits_for_tracker: AtomicBool::new(false),
+            may_have_refused: AtomicBool::new(sent_queue.is_some()),
+            stranded_by: Mutex::default(),
             stall: Mutex::default(),
             sequence: Mutex::new(OutgoingSequence::new(numbering)),
             recipient: Mutex::default(),
@@ -98,6 +103,11 @@ impl OutgoingQueue {
     /// Whether messages wait to be sent or acknowledged.
     pub(super) fn is_awaiting_destination(&self) -> bool {
         self.state.get() != OutgoingState::Idle || self.sequence().unacknowledged() > 0
+    }
+
+    /// Why undeliverable messages can't leave this queue or its `sent_queue`, while there are any.
+    pub(crate) fn stranded_by(&self) -> MutexGuard<'_, Option<StoreError>> {
+        self.stranded_by.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn note_use(&self, now: Moment) {

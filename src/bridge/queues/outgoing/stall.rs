@@ -85,13 +85,16 @@ impl OutgoingQueues {
     }
 
     fn sample(&self, queue: &OutgoingQueue) -> Option<Stall> {
+        let waits_for_tracker = queue.waits_for_tracker.load(Ordering::Relaxed);
+        // Stranded messages are a problem of their own, and no acknowledgment is due for them.
+        let has_only_stranded = !waits_for_tracker && !queue.is_awaiting_destination() && queue.stranded_by().is_some();
         // The counters are read under the lock, so that concurrent samples apply in order.
         let mut timer = queue.stall.lock().unwrap_or_else(PoisonError::into_inner);
         let counts = StallSample {
-            waiting: self.0.store.depth(queue.id).messages,
+            waiting: if has_only_stranded { 0 } else { self.0.store.depth(queue.id).messages },
             acknowledged: queue.sent.load(Ordering::Relaxed),
             expired: queue.expired.load(Ordering::Relaxed),
-            is_held: queue.waits_for_tracker.load(Ordering::Relaxed) || !self.0.disk.works(),
+            is_held: waits_for_tracker || !self.0.disk.works(),
         };
         timer.sample(counts, self.0.clock.now(), self.0.clock.unix_now())
     }

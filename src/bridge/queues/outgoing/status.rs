@@ -79,6 +79,11 @@ impl OutgoingQueues {
         report
     }
 
+    /// Returns why undeliverable messages can't leave their queues, if there are any.
+    pub(crate) fn stranded_by(&self) -> Option<StoreError> {
+        self.all().iter().find_map(|queue| queue.stranded_by().clone())
+    }
+
     /// Returns the number of acknowledgments waiting to be sent to the senders of transactional messages.
     pub(crate) fn final_acks_owed(&self) -> u64 {
         let queues = self.all();

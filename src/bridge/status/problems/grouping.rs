@@ -9,12 +9,15 @@ use super::diagnosis::Diagnosis;
 use super::observations::{ConnectorFault, DestinationFault, Observations, RouteFault, StoreFault, WaitingPlace};
 use super::{Audience, Problem, broker_settings, conflicts, named_routes, refusals, stalls};
 use crate::bridge::queue_admin::QueueKind;
+use crate::bridge::queues::outgoing::state::OutgoingState;
 use crate::bridge::services::disk_watch::{DISK_HUNG, HUNG_AFTER};
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
+use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::status::refusals::RECENT;
 use crate::bridge::status::report::QueueStatus;
 use crate::bridge::status::route_health::Obstacle;
 use crate::mqqb::Moment;
+use crate::store::StoreError;
 use crate::telemetry::ReloadFailure;
 use crate::telemetry::text::{counted, span, without_numbers};
 
@@ -38,6 +41,7 @@ pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     problems.extend(seen.store.as_ref().map(store));
     problems.extend(seen.process.iter().map(|reason| process(reason)));
     problems.extend(seen.connectors.iter().map(|fault| connector(fault, seen)));
+    problems.extend(seen.stranded_by.as_ref().and_then(|error| stranded(error, seen)));
     problems.extend(routes(seen));
     problems.extend(seen.stalls.iter().map(|(awaited, routes)| stalls::problem(*awaited, routes, &seen.takeovers)));
     let destinations = seen.destinations.iter();
@@ -142,6 +146,20 @@ fn connector(ConnectorFault { name, is_blocked, fault }: &ConnectorFault, seen: 
     problem
 }
 
+fn stranded(error: &StoreError, seen: &Observations) -> Option<Problem> {
+    let fault = match error {
+        StoreError::QueueFull { .. } => Fault::new(
+            FaultKind::Other,
+            "a dead-letter queue is full",
+            "replay or purge its messages, or raise dead_letter_quota and restart",
+        ),
+        error => store_fault(error),
+    };
+    let Diagnosis { cause, remedy, .. } = Diagnosis::of(&fault, seen.audience);
+    let problem = Problem::new("dead-letters-waiting", &cause, "undeliverable messages use up to.quota", &remedy);
+    (!follows_from_store(&fault, seen)).then_some(problem)
+}
+
 /// Returns the problems of routes that no other problem explains.
 fn routes(seen: &Observations) -> impl Iterator<Item = Problem> {
     let is_own = |fault: &&RouteFault| {
@@ -218,6 +236,11 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
     let first = faults.iter().rev().max_by_key(|fault| fault.stall.map(|stall| stall.duration))?;
     let DestinationFault { queue, fault, stall, is_former, .. } = first;
     let fault = fault.clone().unwrap_or_else(|| match queue.unacknowledged_messages {
+        0 if queue.state == OutgoingState::Idle.word() => Fault::new(
+            FaultKind::Other,
+            "the bridge is not sending them",
+            "look for message_unreadable in the log",
+        ),
         0 => Fault::new(FaultKind::Destination, "the machine acknowledges nothing", "check its disk and quotas"),
         _ => Fault::new(
             FaultKind::Destination,

@@ -20,7 +20,7 @@ use crate::bridge::status::report::{ConnectorStatus, DirectoryStatus, QueueStatu
 use crate::bridge::status::route_health::{Obstacle, RouteHealth};
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::Moment;
-use crate::store::VolumeSpace;
+use crate::store::{StoreError, VolumeSpace};
 use crate::telemetry::ReloadFailure;
 use crate::telemetry::refusal_causes::RefusalGroup;
 use crate::telemetry::wait::{Awaited, STALL_THRESHOLD};
@@ -41,6 +41,8 @@ pub(super) struct Observations {
     pub(super) reviews: BTreeMap<String, BrokerReview>,
     pub(super) routes: Vec<RouteFault>,
     pub(super) destinations: Vec<DestinationFault>,
+    /// Why undeliverable messages can't leave their outgoing queues.
+    pub(super) stranded_by: Option<StoreError>,
     pub(super) stalls: Stalls,
     /// Why a takeover waits, by route, if that is more than a missing acknowledgment.
     pub(super) takeovers: BTreeMap<String, String>,
@@ -143,6 +145,7 @@ impl BridgeView {
             reviews: self.reviews.all().clone(),
             routes,
             destinations,
+            stranded_by: self.outgoing.stranded_by(),
             stalls,
             takeovers: takeover_reasons(&active, audience),
             conflicts: conflicts::observe(&active, now),
