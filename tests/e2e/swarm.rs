@@ -1,8 +1,8 @@
 //! A swarm test (Groce and others, 2012) of the real program against RabbitMQ. Each seed switches on a random subset of
-//! settings, workloads, faults and operators' actions; see `case.rs`. The test judges:
+//! settings, workloads, faults and operators' actions; see `draw.rs`. The test judges:
 //!
 //! * **Safety:** every message is delivered, kept, or discarded for a stated reason, with the duplicates and order
-//!   that `mqbridge check` promises.
+//!   that `mqbridge check` promises. An event excuses only the messages that it has met; see `promise.rs`.
 //! * **Progress:** once the faults have ended, the routes move again within 20 seconds, or 30 with express messages to MSMQ.
 //! * **Truth:** a route that is stuck has a problem that names the right party, and a healthy one has none.
 //!
@@ -11,15 +11,22 @@
 
 mod audit;
 mod backlogs;
+mod bad_network;
 mod case;
 mod config;
+mod draw;
 mod faults;
 mod host;
 mod message;
+mod planted;
 mod preload;
 mod promise;
 mod rabbit;
+mod relay;
+mod route;
 mod run;
+mod scenario;
+mod scheduler;
 mod sender;
 pub(crate) mod sharing;
 pub(crate) mod stalls;
@@ -61,8 +68,15 @@ impl std::fmt::Display for Violation {
 
 #[test]
 fn every_promise_holds_for_random_cases() {
-    let (seeds, failed) = (Mutex::new(seeds()), Mutex::new(Vec::new()));
     let has_cluster = std::env::var_os("MQBRIDGE_CHAOS_CLUSTER").is_some();
+    if std::env::var_os("MQBRIDGE_CHAOS_LIST").is_some() {
+        for seed in seeds() {
+            eprintln!("{:?}", Case::draw(seed, scope(has_cluster)));
+        }
+        return;
+    }
+    let seeds = Mutex::new(seeds().into_iter());
+    let failed = Mutex::new(Vec::new());
     let work = || {
         let (mut broker, mut cluster) = (None, None);
         while let Some(seed) = { seeds.lock().unwrap().next() } {
@@ -105,15 +119,17 @@ fn start_cluster() -> PrivateCluster {
 }
 
 /// Each version of RabbitMQ gets other seeds, unless the caller has chosen them.
-fn seeds() -> impl Iterator<Item = u64> {
+fn seeds() -> Vec<u64> {
     const RUNS: u32 = 8;
+    if let Ok(list) = std::env::var("MQBRIDGE_CHAOS_SEEDS") {
+        return list.split(',').map(|seed| seed.parse().expect("a seed is a number")).collect();
+    }
     let usual_first = if Release::of_this_run() == Release::Newest { RUNS } else { 0 };
     let first = u64::from(number("MQBRIDGE_CHAOS_SEED", usual_first));
-    first..first + u64::from(number("MQBRIDGE_CHAOS_RUNS", RUNS))
+    (first..first + u64::from(number("MQBRIDGE_CHAOS_RUNS", RUNS))).collect()
 }
 
-fn scope(brokers: Brokers<'_>) -> Scope {
-    let is_cluster = matches!(brokers, Brokers::Cluster(_));
+fn scope(is_cluster: bool) -> Scope {
     let direction = match (includes("to-amqp"), includes("to-msmq")) {
         (true, true) => None,
         (true, false) => Some(Direction::ToAmqp),
@@ -131,7 +147,7 @@ fn scope(brokers: Brokers<'_>) -> Scope {
 
 /// Runs a seed, and prints its outcome.
 fn passes(seed: u64, brokers: Brokers<'_>) -> bool {
-    let (case, began) = (Case::draw(seed, scope(brokers)), Instant::now());
+    let (case, began) = (Case::draw(seed, scope(brokers.is_cluster())), Instant::now());
     let outcome = run(&case, brokers, |world| world.run(&case));
     let seconds = began.elapsed().as_secs();
     match &outcome {
@@ -150,10 +166,16 @@ fn run(
     if case.has_short_consumer_timeout {
         brokers.set_consumer_timeout(SHORT_CONSUMER_TIMEOUT);
     }
-    let mut world = World::new(case, brokers, scope(brokers));
-    let verdict = catch_unwind(AssertUnwindSafe(|| steps(&mut world).and_then(|()| world.audit())));
+    let mut world = World::new(case, brokers, scope(brokers.is_cluster()));
+    let verdict = catch_unwind(AssertUnwindSafe(|| {
+        steps(&mut world).map_or_else(|violation| vec![violation], |()| world.audit())
+    }));
     let outcome = match verdict {
-        Ok(verdict) => verdict.map_err(|violation| format!("{violation}\n{case:?}\n{}", world.describe())),
+        Ok(violations) if violations.is_empty() => Ok(()),
+        Ok(violations) => {
+            let lines: Vec<_> = violations.iter().map(Violation::to_string).collect();
+            Err(format!("{}\n{case:?}\n{}", lines.join("\n"), world.describe()))
+        }
         Err(panic) => {
             eprintln!("seed {}: FAILED with a panic\n{case:?}\n{}\nend of seed {0}", case.seed, world.describe());
             std::panic::resume_unwind(panic)

@@ -1,15 +1,15 @@
 //! Judges safety at the end of a run: finds each message, and compares duplicates and order with the route's promise.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use lapin::message::Delivery;
 use serde_json::Value;
 
 use super::Violation;
 use super::case::{Security, Settings};
-use super::message::{Kind, Message, number_of, place_of};
+use super::message::{Kind, Lane, Machine, Message, number_of, place_of};
 use super::promise::Promise;
-use super::rabbit::{has_msmq_id, header};
+use super::rabbit::{header, number_in};
 use super::world::World;
 
 /// Where the messages of one route were found.
@@ -21,13 +21,13 @@ struct Findings {
     refused: BTreeSet<u32>,
     /// Dead letters and refused messages, on a bridge or in the broker.
     kept: BTreeSet<u32>,
-    /// The log names these as discarded, or they wait in a queue that the route no longer consumes.
+    /// The log names these as discarded, another program has them, or they wait in the route's former queue.
     accounted_for: BTreeSet<u32>,
 }
 
 impl World<'_> {
     /// Stops the bridges, and judges each route.
-    pub(super) fn audit(&mut self) -> Result<(), Violation> {
+    pub(super) fn audit(&mut self) -> Vec<Violation> {
         let mut kept = Vec::new();
         for host in 0..self.hosts.len() {
             for queue in self.occupied_queues(host, &["dead-letter", "sub-queue"]) {
@@ -39,6 +39,7 @@ impl World<'_> {
             assert!(self.stop(host), "the stop of an idle bridge has failed");
         }
         let discarded = labels(&self.events("message_discarded"));
+        let mut violations = Vec::new();
         for index in 0..self.routes.len() {
             let own = |numbers: &[u32]| numbers.iter().copied().filter(|it| place_of(*it).0 == index).collect();
             let (refused, kept, accounted_for) = (own(&self.windows.state().refused), own(&kept), own(&discarded));
@@ -49,12 +50,13 @@ impl World<'_> {
             } else {
                 self.read_windows(index, &mut findings)
             };
-            found
+            let verdict = found
                 .and_then(|()| self.read_dead_letters(index, &mut findings))
-                .map_err(|it| Violation::Loss(index, it))?;
-            findings.judge(index, &self.routes[index].messages, &self.routes[index].promise)?;
+                .map_err(|it| Violation::Loss(index, it))
+                .and_then(|()| findings.judge(index, &self.routes[index].messages, &self.routes[index].promise));
+            violations.extend(verdict.err());
         }
-        Ok(())
+        violations
     }
 
     fn read_sink(&mut self, index: usize, findings: &mut Findings) -> Result<(), String> {
@@ -81,16 +83,22 @@ impl World<'_> {
     }
 
     fn read_windows(&mut self, index: usize, findings: &mut Findings) -> Result<(), String> {
-        let (route, windows) = (&self.routes[index], self.windows.state());
-        for (&number, message) in windows.accepted.iter().zip(windows.messages.iter().flatten()) {
-            let (of_route, at) = place_of(number);
-            if of_route == index {
-                if message.properties.privacy_level == 0 && message.properties.body != route.messages[at].body() {
+        let route = &self.routes[index];
+        for machine in Machine::ALL {
+            let windows = self.machine(machine).state();
+            let accepted = windows.accepted.iter().zip(windows.messages.iter().flatten());
+            for (&number, message) in accepted.filter(|(number, _)| place_of(**number).0 == index) {
+                let sent = route.messages[place_of(number).1];
+                if sent.lane.machine != machine {
+                    return Err(format!("message {number} has reached the wrong machine"));
+                }
+                if message.properties.privacy_level == 0 && message.properties.body != sent.body() {
                     return Err(format!("message {number} has another body"));
                 }
                 findings.arrived.push(number);
             }
         }
+        findings.accounted_for.extend(route.taken.lock().unwrap().iter());
         let settings = route.case.settings;
         for source in 0..=settings.source {
             let queue = route.names.queue(Settings { source, ..settings });
@@ -104,7 +112,11 @@ impl World<'_> {
     }
 
     fn read_dead_letters(&mut self, index: usize, findings: &mut Findings) -> Result<(), String> {
-        let dead = self.client.drain(&self.routes[index].names.dead(), false);
+        let route = &self.routes[index];
+        let mut dead = self.client.drain(&route.names.dead(), false);
+        if route.case.settings.declares {
+            dead.extend(self.client.drain(&route.names.declared_dead(), false));
+        }
         let is_used_up = |it: &&Delivery| header(it, "x-first-death-reason").is_some_and(|why| why == "delivery_limit");
         let used_up: Vec<_> = dead.iter().filter(is_used_up).map(number_in).collect();
         if !used_up.is_empty() {
@@ -119,28 +131,33 @@ impl Findings {
     fn judge(&self, route: usize, messages: &[Message], promise: &Promise) -> Result<(), Violation> {
         let is_ordinary =
             |number: u32| messages[place_of(number).1].kind == Kind::Ordinary && !self.refused.contains(&number);
-        let (mut seen, mut highest, mut repeated, mut overtaken) = (BTreeSet::new(), 0, Vec::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut highest = BTreeMap::<Lane, u32>::new();
+        let mut repeated = Vec::new();
+        let mut overtaken = Vec::new();
         for &number in &self.arrived {
             let is_first = seen.insert(number);
             // The others may have been replayed.
             if is_ordinary(number) {
-                if !is_first {
+                let message = messages[place_of(number).1];
+                let highest = highest.entry(message.lane).or_default();
+                if !is_first && !promise.may_repeat(message) {
                     repeated.push(number);
-                } else if number < highest {
+                } else if is_first && number < *highest && !promise.may_be_overtaken(message) {
                     overtaken.push(number);
                 }
-                highest = highest.max(number);
+                *highest = number.max(*highest);
             }
         }
-        let is_missing = |number: &u32| {
+        let is_missing = |&message: &Message| {
+            let number = &message.number;
             let copies = self.arrived.iter().filter(|it| *it == number).take(2);
             let is_delivered = seen.contains(number) && (!self.refused.contains(number) || copies.count() > 1);
-            let may_be_kept = !is_ordinary(*number) && (promise.may_lose_kept() || self.kept.contains(number));
-            let may_be_dropped = promise.may_lose_reused_ids() && has_msmq_id(*number);
-            !is_delivered && !may_be_kept && !may_be_dropped && !self.accounted_for.contains(number)
+            let may_be_kept = !is_ordinary(*number) && (promise.may_lose_kept(message) || self.kept.contains(number));
+            !is_delivered && !may_be_kept && !self.accounted_for.contains(number) && !promise.may_lose(message)
         };
-        let missing: Vec<_> = messages.iter().map(|message| message.number).filter(is_missing).collect();
-        if !missing.is_empty() && !promise.may_lose() {
+        let missing: Vec<_> = messages.iter().copied().filter(is_missing).map(|message| message.number).collect();
+        if !missing.is_empty() {
             let (refused, kept) = (self.refused.contains(&missing[0]), self.kept.contains(&missing[0]));
             let fate = if refused {
                 "refused by Windows, and neither kept nor discarded"
@@ -151,10 +168,10 @@ impl Findings {
             };
             return Err(Violation::Loss(route, format!("{fate}: {}", ranges(&missing))));
         }
-        if !repeated.is_empty() && !promise.may_repeat() {
+        if !repeated.is_empty() {
             return Err(Violation::Duplicates(route, ranges(&repeated)));
         }
-        if !overtaken.is_empty() && !promise.may_reorder() {
+        if !overtaken.is_empty() {
             return Err(Violation::Order(route, ranges(&overtaken)));
         }
         Ok(())
@@ -163,12 +180,6 @@ impl Findings {
 
 fn labels(rows: &[Value]) -> Vec<u32> {
     rows.iter().filter_map(|row| number_of(row["label"].as_str()?)).collect()
-}
-
-/// A refused message has no label in its exchange, but its id ends in its number.
-fn number_in(delivery: &Delivery) -> u32 {
-    let by_id = || delivery.properties.message_id().as_ref()?.as_str().rsplit_once('\\')?.1.parse().ok();
-    header(delivery, "msmq-label").and_then(|label| number_of(&label)).or_else(by_id).expect("a message of this test")
 }
 
 /// Formats the first ranges of consecutive numbers.
@@ -181,7 +192,8 @@ fn ranges(numbers: &[u32]) -> String {
 #[test]
 fn the_audit_finds_what_the_promise_does_not_permit() {
     let kinds = [Kind::Ordinary, Kind::Ordinary, Kind::TimeLimited];
-    let messages: Vec<_> = (0..).zip(kinds).map(|(index, kind)| Message::new(0, index, 0, kind)).collect();
+    let lane = Lane { machine: Machine::First, priority: None };
+    let messages: Vec<_> = (0..).zip(kinds).map(|(index, kind)| Message::new(0, index, 0, kind, lane)).collect();
     let judge = |arrived: &[u32], kept: &[u32], refused: &[u32]| {
         let (kept, refused) = (kept.iter().copied().collect(), refused.iter().copied().collect());
         let findings = Findings { arrived: arrived.to_vec(), kept, refused, ..Findings::default() };

@@ -1,7 +1,7 @@
 //! The route of the template `cluster` drains large backlogs without returning them, and in bounded memory.
 
 use super::case::Settings;
-use super::stalls::{case, check};
+use super::scenario::{case, check};
 use crate::chaos::number;
 
 fn drains(backlog: (u32, usize)) {

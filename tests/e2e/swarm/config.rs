@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use test_support::setup::{Builder, Setup};
 use test_support::vectors;
 
-use super::case::{Direction, Security, Settings};
+use super::case::{Direction, Security, Settings, Target};
 
 /// The machine name that senders use for all bridges.
 pub(super) const SHARED_NAME: &str = "orders";
@@ -26,6 +26,11 @@ impl Names {
 
     pub(super) fn ledger(&self, settings: Settings) -> Option<String> {
         settings.ledger.map(|number| format!("{}.ledger{number}", self.queue(settings)))
+    }
+
+    /// The queue for dead letters that `declare = true` creates with the route's first queue.
+    pub(super) fn declared_dead(&self) -> String {
+        format!("{}-0.dead", self.0)
     }
 
     /// The exchange and queue for dead letters and for refused messages.
@@ -104,7 +109,11 @@ pub(super) fn route(index: usize, settings: Settings, names: &Names) -> String {
             let queue = if is_amqp10 { format!("/queues/{queue}") } else { queue };
             let ledger = key("ledger", names.ledger(settings).map(|name| format!("'{name}'")));
             let _ = write!(text, "connector = '{connector}'\nqueue = '{queue}'\n{ledger}{}", key("prefetch", window));
-            let _ = write!(text, "[to]\nqueue = 'DIRECT=OS:win01\\private$\\out{}'\n{quota}", settings.destination);
+            let destination = match settings.target {
+                Target::Fixed(machine) => machine.queue(settings.destination),
+                Target::ReplyTo => "{reply_to}".to_owned(),
+            };
+            let _ = write!(text, "[to]\nqueue = '{destination}'\n{quota}");
             let dead_letter = key("dead_letter", (!settings.has_dead_letters).then(|| "false".to_owned()));
             let _ = write!(text, "delivery = '{delivery}'\ntime_to_reach_queue = '{}h'\n{dead_letter}", 24 + revision);
         }
@@ -115,7 +124,8 @@ pub(super) fn route(index: usize, settings: Settings, names: &Names) -> String {
         (Security::Encrypted, Direction::ToMsmq) => "encrypt = 'aes128'",
         (Security::Plain | Security::Encrypted, _) => "",
     };
-    format!("{text}[security]\n{security}\n")
+    let declare = if settings.declares { "declare = true\n" } else { "" };
+    format!("{declare}{text}[security]\n{security}\n")
 }
 
 /// Returns whether `mqbridge check` accepts a route.

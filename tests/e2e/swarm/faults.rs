@@ -1,18 +1,26 @@
 //! Begins and ends faults, and carries out the actions of crashes and operators.
 
+use std::time::Duration;
+
 use rand::RngExt;
 use test_support::receiver::OrderAckMode;
 
-use super::case::{Action, Change, Direction, Fault};
+use super::case::{Action, Change, Fault};
 use super::preload::Disk;
-use super::rabbit::{Brokers, IdleConsumer};
+use super::rabbit::{Brokers, OtherConsumer};
+use super::relay::Relay;
+use super::route::Route;
 use super::run::Deadline;
-use super::world::{Route, World};
+use super::world::World;
 use mqbridge::mqqb::wire::MessageClass;
 use testkit::Proxy;
 
 /// The store's longest pause between attempts to reopen. It counts real time, which the test does not skip.
-const STORE_BACKOFF: std::time::Duration = std::time::Duration::from_millis(3200);
+const STORE_BACKOFF: Duration = Duration::from_millis(3200);
+/// The real time in which a cluster replaces the leaders of a dead node. Nothing shows that for all queues.
+const ELECTION: Duration = Duration::from_secs(5);
+/// The real time in which the broker requeues the deliveries of a closed connection.
+const REQUEUE: Duration = Duration::from_millis(300);
 
 /// A fault that has begun.
 pub(super) struct ActiveFault {
@@ -20,7 +28,7 @@ pub(super) struct ActiveFault {
     /// The bridge whose disk or node it has hit.
     pub(super) host: usize,
     order_acks: OrderAckMode,
-    consumers: Vec<IdleConsumer>,
+    consumers: Vec<OtherConsumer>,
 }
 
 impl World<'_> {
@@ -29,12 +37,20 @@ impl World<'_> {
             (Fault::NodeCutOff, host) => (host + 1) % self.hosts.len(),
             (_, host) => host,
         };
+        self.begin_at(fault, host)
+    }
+
+    pub(super) fn begin_at(&mut self, fault: Fault, host: usize) -> ActiveFault {
         self.note(&format!("{fault:?} begins, bridge {host}"));
         let mut active =
             ActiveFault { fault, host, order_acks: self.windows.state().order_acks, consumers: Vec::new() };
-        self.routes.iter_mut().for_each(|route| route.promise.on_fault(fault, &route.case));
+        for route in self.routes.iter_mut().filter(|route| route.is_touched_by_fault(fault, host)) {
+            route.promise.on_fault(fault, &route.case);
+        }
+        self.is_broker_frozen |= fault == Fault::BrokerFrozen;
         match fault {
             Fault::WindowsOff => self.windows.switch_off(),
+            Fault::SecondWindowsOff => self.second_windows.switch_off(),
             Fault::WindowsSilent | Fault::WindowsSlow => self.windows.state().allowance = Some(0),
             Fault::OrderAcksWithheld => self.windows.state().order_acks = OrderAckMode::Withheld,
             Fault::WindowsRefusesLate => {
@@ -45,18 +61,20 @@ impl World<'_> {
             Fault::DiskFull => self.hosts[host].preload.set_disk(Disk::Full),
             Fault::ConnectionsCut => self.proxies().for_each(Proxy::cut),
             Fault::ConnectionsStalled => self.proxies().for_each(Proxy::stall),
+            Fault::ConnectionsHalfOpen => {
+                assert!(self.has_heartbeats(), "this fault needs heartbeats");
+                self.relays().for_each(Relay::sever);
+            }
             Fault::BrokerFrozen => self.brokers.nodes().iter().for_each(|node| node.pause().unwrap()),
             Fault::MemoryAlarm => self.set_memory_limit("1"),
             Fault::OtherConsumer => {
                 // It becomes the active consumer when those before it are gone.
-                let routes = self.routes.iter().filter(|route| {
-                    route.case.settings.direction == Direction::ToMsmq && route.case.queue.has_single_active_consumer
-                });
+                let routes = self.routes.iter().filter(|route| route.is_touched_by_fault(fault, host));
                 let has_ledger = |route: &Route| route.case.settings.ledger.is_some();
                 let queues: Vec<_> = routes.map(|it| (it.names.queue(it.case.settings), has_ledger(it))).collect();
                 active.consumers =
                     queues.iter().map(|(queue, _)| self.client.consume_without_settling(queue)).collect();
-                self.proxies().for_each(Proxy::drop_connections);
+                self.act(Action::DropConnections);
                 // The time to report the fault counts from when the bridges are back.
                 self.pass(1);
                 let mut deadline = Deadline::start(self);
@@ -65,9 +83,24 @@ impl World<'_> {
                 }
             }
             Fault::NodeCutOff => self.cluster().cut_off(host).unwrap(),
+            Fault::NodeDown => self.kill_node(host),
         }
         self.is_broker_usable = !matches!(fault, Fault::BrokerFrozen | Fault::MemoryAlarm | Fault::NodeCutOff);
         active
+    }
+
+    /// Kills a node, and waits until the others serve the routes' queues.
+    fn kill_node(&mut self, node: usize) {
+        self.record(Action::KillBroker, node);
+        let nodes = self.brokers.nodes();
+        self.client.move_to(&nodes[(node + 1) % nodes.len()]);
+        sync_declarations(&nodes[node]);
+        self.cluster().nodes()[node].kill().unwrap();
+        std::thread::sleep(ELECTION);
+        self.client.keep_pace();
+        for route in &self.routes {
+            self.client.ready(&route.queue());
+        }
     }
 
     /// Returns whether all bridges wait behind another consumer of the queue. With a ledger they are no consumers.
@@ -83,6 +116,7 @@ impl World<'_> {
     pub(super) fn end(&mut self, ActiveFault { fault, host, order_acks, consumers }: ActiveFault) {
         match fault {
             Fault::WindowsOff => self.windows.switch_on(),
+            Fault::SecondWindowsOff => self.second_windows.switch_on(),
             Fault::WindowsSilent | Fault::WindowsSlow | Fault::OrderAcksWithheld | Fault::WindowsRefusesLate => {
                 let mut windows = self.windows.state();
                 (windows.allowance, windows.order_acks, windows.refusal) = (None, order_acks, None);
@@ -96,13 +130,27 @@ impl World<'_> {
                 self.proxies().for_each(Proxy::drop_connections);
                 self.proxies().for_each(|proxy| proxy.heal().unwrap());
             }
-            Fault::BrokerFrozen => self.brokers.nodes().iter().for_each(|node| node.resume().unwrap()),
+            Fault::ConnectionsHalfOpen => {
+                self.relays().for_each(Relay::close_severed);
+                std::thread::sleep(REQUEUE);
+            }
+            Fault::BrokerFrozen => {
+                self.brokers.nodes().iter().for_each(|node| node.resume().unwrap());
+                self.is_broker_frozen = false;
+            }
             Fault::MemoryAlarm => self.set_memory_limit("4GB"),
             Fault::OtherConsumer => consumers.iter().for_each(|consumer| self.client.disconnect(consumer)),
             Fault::NodeCutOff => {
                 self.cluster().rejoin(host).unwrap();
                 self.client.wait_until_recovered(self.brokers);
             }
+            Fault::NodeDown => {
+                self.cluster().nodes()[host].start().unwrap();
+                self.client.wait_until_recovered(self.brokers);
+            }
+        }
+        for route in self.routes.iter_mut().filter(|route| route.is_touched_by_fault(fault, host)) {
+            route.promise.on_end_of_fault(&route.case);
         }
         self.is_broker_usable = true;
         self.client.keep_pace();
@@ -114,20 +162,32 @@ impl World<'_> {
     pub(super) fn permits(&self, action: Action, fault: Option<Fault>) -> bool {
         match action {
             Action::DropConnections => true,
+            Action::DropWindowsLink => fault != Some(Fault::WindowsOff),
             _ if matches!(fault, Some(Fault::DiskHung | Fault::DiskFull)) => false,
-            Action::KillBroker | Action::Reload(_) | Action::Restart(_) => self.is_broker_usable,
+            Action::KillBroker | Action::Reload(_) | Action::Restart(_) => {
+                self.is_broker_usable && fault != Some(Fault::NodeDown)
+            }
             _ => true,
+        }
+    }
+
+    /// Tells the routes that an action touches.
+    pub(super) fn record(&mut self, action: Action, host: usize) {
+        self.note(&format!("{action:?}, bridge {host}"));
+        for route in self.routes.iter_mut().filter(|route| route.is_touched_by_action(action, host)) {
+            route.promise.on_action(action, &route.case);
+            if matches!(action, Action::Purge | Action::KillAndLoseDisk) {
+                route.first_awaited = route.messages.len();
+            }
         }
     }
 
     pub(super) fn act(&mut self, action: Action) {
         let host = self.busy_host();
-        self.note(&format!("{action:?}, bridge {host}"));
-        self.routes.iter_mut().for_each(|route| route.promise.on_action(action, &route.case));
+        self.record(action, host);
         match action {
             Action::Kill | Action::KillAndLoseDisk => {
-                self.hosts[host].process.as_ref().unwrap().signal("KILL");
-                self.hosts[host].reap();
+                self.hosts[host].kill();
                 if action == Action::KillAndLoseDisk {
                     self.hosts[host].lose_disk();
                 }
@@ -135,12 +195,14 @@ impl World<'_> {
             }
             Action::Stop => self.restart(host),
             Action::DropConnections => self.proxies().for_each(Proxy::drop_connections),
+            Action::DropWindowsLink => {
+                self.windows.switch_off();
+                self.windows.switch_on();
+            }
             Action::KillBroker => {
                 let nodes = self.brokers.nodes();
                 let node = &nodes[self.random.random_range(0..nodes.len())];
-                // A crash can break a quorum queue that was declared seconds ago.
-                node.rabbitmqctl(&["eval", "[dets:sync(Table) || Table <- dets:all()], catch mnesia:sync_log()."])
-                    .unwrap();
+                sync_declarations(node);
                 node.restart().unwrap();
                 self.client.wait_until_recovered(self.brokers);
             }
@@ -192,18 +254,29 @@ impl World<'_> {
         route.case.settings = before.changed(change, self.scope);
         route.promise.on_change(change, before, &route.case);
         let settings = route.case.settings;
+        if settings.source != before.source {
+            route.first_awaited = route.messages.len();
+        }
         self.note(&format!("{settings:?}"));
         self.configure();
     }
 
     /// Returns the bridge that has last sent to Windows, or else the first.
     pub(super) fn busy_host(&self) -> usize {
-        let sender = self.windows.state().last_sender;
+        let sender = self.machines().iter().find_map(|machine| machine.state().last_sender);
         self.hosts.iter().position(|host| Some(host.guid) == sender).unwrap_or(0)
     }
 
     fn proxies(&self) -> impl Iterator<Item = &Proxy> {
         self.hosts.iter().flat_map(|host| &host.proxies)
+    }
+
+    fn relays(&self) -> impl Iterator<Item = &Relay> {
+        self.hosts.iter().flat_map(|host| &host.relays)
+    }
+
+    pub(super) fn has_heartbeats(&self) -> bool {
+        self.relays().next().is_some()
     }
 
     fn set_memory_limit(&self, limit: &str) {
@@ -214,4 +287,9 @@ impl World<'_> {
         let Brokers::Cluster(cluster) = self.brokers else { panic!("this fault needs a cluster") };
         cluster
     }
+}
+
+/// A crash can break a quorum queue that was declared seconds ago.
+fn sync_declarations(node: &testkit::PrivateBroker) {
+    node.rabbitmqctl(&["eval", "[dets:sync(Table) || Table <- dets:all()], catch mnesia:sync_log()."]).unwrap();
 }

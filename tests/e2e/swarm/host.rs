@@ -13,9 +13,10 @@ use test_support::process::BridgeProcess;
 use test_support::setup::Setup;
 use testkit::{PortBlock, PrivateBroker, Proxy};
 
-use super::config;
 use super::preload::Preload;
 use super::rabbit::Brokers;
+use super::relay::{HEARTBEAT_SECONDS, Relay};
+use super::{config, scheduler};
 use crate::chaos::program;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,6 +28,8 @@ pub(super) struct Host {
     pub(super) preload: Preload,
     /// One for each node, beginning with the one that the bridge tries first, and one for the management API if it is used.
     pub(super) proxies: Vec<Proxy>,
+    /// One behind each node's proxy, if the bridge uses heartbeats.
+    pub(super) relays: Vec<Relay>,
     name: String,
     lost_disks: u32,
     /// The logs of the processes that have ended.
@@ -36,11 +39,24 @@ pub(super) struct Host {
 }
 
 impl Host {
-    pub(super) fn new(index: usize, brokers: Brokers<'_>, has_amqp10: bool, machines: &str) -> Self {
+    pub(super) fn new(
+        index: usize,
+        brokers: Brokers<'_>,
+        has_amqp10: bool,
+        has_heartbeats: bool,
+        machines: &str,
+    ) -> Self {
         let (name, ports, nodes) = (format!("bridge{index}"), PortBlock::claim().unwrap(), brokers.nodes());
         let own_first = nodes.iter().cycle().skip(index).take(nodes.len());
-        let proxies: Vec<_> = own_first.map(|node| Proxy::to(node.port()).unwrap()).collect();
-        let uris: Vec<_> = proxies.iter().map(|proxy| proxy.uri() + "?heartbeat=65535").collect();
+        let mut targets: Vec<_> = own_first.map(PrivateBroker::port).collect();
+        let mut relays = Vec::new();
+        if has_heartbeats {
+            relays = targets.into_iter().map(Relay::to).collect();
+            targets = relays.iter().map(Relay::port).collect();
+        }
+        let proxies: Vec<_> = targets.into_iter().map(|port| Proxy::to(port).unwrap()).collect();
+        let heartbeat = if has_heartbeats { HEARTBEAT_SECONDS } else { u16::MAX.into() };
+        let uris: Vec<_> = proxies.iter().map(|proxy| format!("{}?heartbeat={heartbeat}", proxy.uri())).collect();
         let setup = config::bridge(&name, [ports.port(0), ports.port(1)], &uris, has_amqp10, machines);
         let preload = Preload::create(setup.path().join("preload"));
         Self {
@@ -49,6 +65,7 @@ impl Host {
             guid: Guid::NULL,
             preload,
             proxies,
+            relays,
             name,
             lost_disks: 0,
             former_log: Vec::new(),
@@ -102,6 +119,11 @@ impl Host {
         status.success()
     }
 
+    pub(super) fn kill(&mut self) {
+        self.process.as_ref().unwrap().signal("KILL");
+        self.reap();
+    }
+
     pub(super) fn lose_disk(&mut self) {
         fs::remove_dir_all(self.setup.path().join("state")).unwrap();
         self.lost_disks += 1;
@@ -128,15 +150,23 @@ impl Host {
         lines
     }
 
-    /// Waits until the bridge has had a turn. Returns its CPU time, and its traffic with the broker in bytes.
-    pub(super) fn activity(&self) -> (Duration, usize) {
+    /// Waits until the bridge has had a turn, in which it notices the last skip.
+    pub(super) fn wake(&self) {
         let began = Instant::now();
         let _ = self.get("/livez");
         assert!(began.elapsed() < ANSWER_TIMEOUT, "{} does not answer", self.name);
-        let threads = self.process.iter().flat_map(|it| fs::read_dir(format!("/proc/{}/task", it.pid()))).flatten();
-        let statistics = threads.flatten().flat_map(|thread| fs::read_to_string(thread.path().join("schedstat")));
-        let nanoseconds = statistics.filter_map(|line| line.split(' ').next()?.parse::<u64>().ok()).sum();
-        (Duration::from_nanos(nanoseconds), self.proxies.iter().map(Proxy::bytes_forwarded).sum())
+    }
+
+    /// Returns the bridge's CPU time, and its traffic with the broker in bytes.
+    pub(super) fn activity(&self) -> (Duration, usize) {
+        let time = self.process.iter().map(|process| scheduler::cpu_time(process.pid())).sum();
+        // A proxy in front of a relay would also count heartbeats.
+        let direct = self.proxies[self.relays.len()..].iter().map(Proxy::bytes_forwarded);
+        (time, self.relays.iter().map(Relay::traffic).chain(direct).sum())
+    }
+
+    pub(super) fn falls_asleep(&self) -> bool {
+        self.process.as_ref().is_none_or(|process| scheduler::falls_asleep(process.pid()))
     }
 
     pub(super) fn waits_for_disk(&self) -> bool {

@@ -20,18 +20,52 @@ pub(super) enum Kind {
     Oversized,
 }
 
+/// A Windows machine that receives messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Machine {
+    First,
+    Second,
+}
+
+impl Machine {
+    pub(super) const ALL: [Self; 2] = [Self::First, Self::Second];
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::First => "win01",
+            Self::Second => "win02",
+        }
+    }
+
+    pub(super) fn queue(self, number: u32) -> String {
+        format!(r"DIRECT=OS:{}\private$\out{number}", self.name())
+    }
+}
+
+/// A route keeps the order only among the messages of one lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Lane {
+    pub(super) machine: Machine,
+    pub(super) priority: Option<u8>,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Message {
     /// Unique within a run, and ascending within a route.
     pub(super) number: u32,
     pub(super) size: usize,
     pub(super) kind: Kind,
+    pub(super) lane: Lane,
 }
 
 impl Message {
     /// Returns the message at an index of a route.
-    pub(super) const fn new(route: usize, index: usize, size: usize, kind: Kind) -> Self {
-        Self { number: route as u32 * MAX_PER_ROUTE + index as u32 + 1, size, kind }
+    pub(super) const fn new(route: usize, index: usize, size: usize, kind: Kind, lane: Lane) -> Self {
+        Self { number: route as u32 * MAX_PER_ROUTE + index as u32 + 1, size, kind, lane }
+    }
+
+    pub(super) const fn index(self) -> usize {
+        place_of(self.number).1
     }
 
     pub(super) fn label(self) -> String {

@@ -1,20 +1,33 @@
 //! Holds a route to the promise that `mqbridge check --json` prints: a message may be lost, repeated or overtaken only if
-//! an event has happened that the promise names for that.
+//! it has met an event that the promise names for that.
+//!
+//! The test cannot see acknowledgments, so a message counts as in transit from when it is sent until its route is next
+//! seen at rest. Ranges are indices of the route's messages. No event is called `delivery-limit`, so that risk excuses
+//! nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use serde_json::Value;
 
 use super::case::{Action, Case, Change, Direction, Fault, Ids, RouteCase, Settings};
+use super::message::{Kind, Message};
+use super::rabbit::{MSMQ_ID_SPAN, has_msmq_id};
+
+/// The end of a range that also has all future messages.
+const OPEN: usize = usize::MAX;
+/// About what a message needs of a quota besides its body.
+const OVERHEAD: usize = 1024;
 
 #[derive(Clone, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Promise {
-    /// The lists of all promises that the route has had, by their fields.
-    printed: BTreeMap<String, BTreeSet<String>>,
-    events: BTreeSet<&'static str>,
-    /// Whether RabbitMQ has crashed. It passes a message that expires there to its dead-letter queue at most once.
-    has_broker_crashed: bool,
+    /// Each promise that the route has had, with the messages that were in transit under it.
+    printed: Vec<(Value, Range<usize>)>,
+    events: Vec<(&'static str, Range<usize>)>,
+    /// The events that still hit new messages, each with its first message.
+    ongoing: Vec<(&'static str, usize)>,
+    lasting_faults: usize,
+    in_transit: Range<usize>,
+    bytes_in_transit: usize,
     /// Whether the route has been `"confirmed"` all the time.
     pub(super) is_always_confirmed: bool,
     has_changed_destination: bool,
@@ -23,91 +36,143 @@ pub(super) struct Promise {
 
 impl Promise {
     pub(super) fn new(case: &Case, route: &RouteCase) -> Self {
-        let (is_always_confirmed, has_several_bridges) = (route.settings.is_confirmed(), case.bridges > 1);
-        let mut promise = Self { is_always_confirmed, has_several_bridges, ..Self::default() };
+        let has_several_bridges = case.bridges > 1;
+        let mut promise =
+            Self { is_always_confirmed: route.settings.is_confirmed(), has_several_bridges, ..Self::default() };
         if route.settings.direction == Direction::ToMsmq {
-            promise.note("second-bridge", has_several_bridges);
-            promise.note("no-single-active-consumer", has_several_bridges && !route.queue.has_single_active_consumer);
-            promise.note("reused-id", has_several_bridges && route.workload.ids == Ids::Mixed);
+            if has_several_bridges {
+                promise.note("second-bridge", true);
+                promise.note("no-single-active-consumer", !route.queue.has_single_active_consumer);
+                promise.note("reused-id", route.workload.ids == Ids::Mixed);
+            }
+            // It counts real time, so it can close a channel at any moment.
             if case.has_short_consumer_timeout {
                 promise.on_failure(route);
             }
+            promise.end_ongoing(OPEN);
         }
         promise
     }
 
-    /// Adds the promise of the route's current settings. Messages in transit may still have an earlier one.
+    /// Adds the promise of the route's current settings. Messages in transit also keep the earlier one.
     pub(super) fn add_printed(&mut self, promise: &Value) {
-        for field in ["loss", "loss_of_kept", "duplicates", "reordering"] {
-            let risks = promise[field].as_array().unwrap().iter().map(|risk| risk.as_str().unwrap().to_owned());
-            self.printed.entry(field.to_owned()).or_default().extend(risks);
+        if let Some((_, messages)) = self.printed.last_mut() {
+            messages.end = self.in_transit.end;
         }
+        self.printed.push((promise.clone(), self.in_transit.start..OPEN));
     }
 
-    /// Returns the events that have happened, and that this field of the promise names.
-    fn excuses(&self, field: &str) -> impl Iterator<Item = &str> {
-        self.printed.get(field).into_iter().flatten().map(String::as_str).filter(|risk| self.events.contains(risk))
+    /// Returns the risks in this field of the message's promises.
+    fn risks(&self, field: &'static str, message: Message) -> impl Iterator<Item = &str> {
+        let promises = self.printed.iter().filter(move |(_, messages)| messages.contains(&message.index()));
+        promises.flat_map(move |(promise, _)| promise[field].as_array().unwrap()).map(|risk| risk.as_str().unwrap())
     }
 
-    pub(super) fn may_lose(&self) -> bool {
-        self.excuses("loss").any(|risk| risk != "reused-id")
+    /// Returns the messages of each event with this name.
+    fn hit_by(&self, risk: &str) -> impl Iterator<Item = Range<usize>> {
+        let ongoing = self.ongoing.iter().map(|&(name, first)| (name, first..OPEN));
+        self.events.iter().cloned().chain(ongoing).filter(move |(name, _)| *name == risk).map(|(_, messages)| messages)
     }
 
-    /// Whether Windows may drop those messages that have the same MSMQ id as another.
-    pub(super) fn may_lose_reused_ids(&self) -> bool {
-        self.excuses("loss").any(|risk| risk == "reused-id")
+    fn has_met(&self, risk: &str, message: Message) -> bool {
+        let applies = match risk {
+            "reused-id" => has_msmq_id(message.number),
+            "broker-discards" => message.kind == Kind::TimeLimited,
+            _ => true,
+        };
+        applies && self.hit_by(risk).any(|messages| messages.contains(&message.index()))
     }
 
-    pub(super) fn may_lose_kept(&self) -> bool {
-        self.has_broker_crashed || self.excuses("loss_of_kept").next().is_some()
+    pub(super) fn may_lose(&self, message: Message) -> bool {
+        self.risks("loss", message).any(|risk| self.has_met(risk, message))
     }
 
-    pub(super) fn may_repeat(&self) -> bool {
-        self.excuses("duplicates").next().is_some()
+    pub(super) fn may_lose_kept(&self, message: Message) -> bool {
+        self.risks("loss_of_kept", message).any(|risk| match risk {
+            // A kept message stays on the disk after its transit.
+            "disk-lost" => self.hit_by(risk).any(|messages| message.index() < messages.end),
+            _ => self.has_met(risk, message),
+        })
     }
 
-    pub(super) fn may_reorder(&self) -> bool {
-        self.excuses("reordering").next().is_some()
+    pub(super) fn may_repeat(&self, message: Message) -> bool {
+        self.risks("duplicates", message).any(|risk| self.has_met(risk, message))
+    }
+
+    pub(super) fn may_be_overtaken(&self, message: Message) -> bool {
+        self.risks("reordering", message).any(|risk| self.has_met(risk, message))
     }
 
     /// Whether messages in doubt may have gone to a destination that no bridge knows any more.
     pub(super) fn may_need_resend(&self) -> bool {
-        self.has_changed_destination && self.events.contains("disk-lost")
+        self.has_changed_destination && self.hit_by("disk-lost").next().is_some()
     }
 
+    /// Records an event that hits the messages in transit, and those that are sent before everybody has noticed it.
     pub(super) fn note(&mut self, event: &'static str, has_happened: bool) {
-        self.events.extend(has_happened.then_some(event));
+        self.ongoing.extend(has_happened.then_some((event, self.in_transit.start)));
+    }
+
+    fn note_for(&mut self, messages: Range<usize>, event: &'static str, has_happened: bool) {
+        self.events.extend(has_happened.then_some((event, messages)));
+    }
+
+    fn end_ongoing(&mut self, end: usize) {
+        self.events.extend(self.ongoing.drain(..).map(|(name, first)| (name, first..end)));
+    }
+
+    pub(super) const fn on_send(&mut self, message: Message) {
+        self.in_transit.end += 1;
+        self.bytes_in_transit += message.size + OVERHEAD;
+    }
+
+    /// Nobody has work, so everybody has noticed what has happened.
+    pub(super) fn on_idle(&mut self) {
+        if self.lasting_faults == 0 {
+            self.end_ongoing(self.in_transit.end);
+        }
+    }
+
+    /// All messages have reached their end. A lasting fault may still hold back their acknowledgments.
+    pub(super) const fn on_rest(&mut self) {
+        if self.lasting_faults == 0 {
+            self.in_transit.start = self.in_transit.end;
+            self.bytes_in_transit = 0;
+        }
     }
 
     /// Handles a failure after which one side may not know what the other has received.
-    fn on_failure(&mut self, route: &RouteCase) {
+    pub(super) fn on_failure(&mut self, route: &RouteCase) {
         self.note("failure", true);
         self.note("failover", self.has_several_bridges);
         self.note("missing-id", route.workload.ids != Ids::Unique);
         self.note("no-single-active-consumer", !route.queue.has_single_active_consumer);
+        self.note("quota-full", self.bytes_in_transit > route.settings.quota());
     }
 
     pub(super) fn on_fault(&mut self, fault: Fault, route: &RouteCase) {
+        self.lasting_faults += 1;
         self.on_failure(route);
         // A quorum queue reorders returned messages if a consumer with a smaller prefetch takes and returns some.
         self.note("other-consumer", fault == Fault::OtherConsumer && route.queue.is_quorum);
     }
 
+    pub(super) fn on_end_of_fault(&mut self, route: &RouteCase) {
+        self.lasting_faults -= 1;
+        self.on_failure(route);
+    }
+
     pub(super) fn on_action(&mut self, action: Action, route: &RouteCase) {
-        let (settings, is_to_amqp) = (route.settings, route.settings.direction == Direction::ToAmqp);
+        let Range { start, end } = self.in_transit;
         match action {
-            Action::Kill | Action::DropConnections => self.on_failure(route),
+            Action::Kill | Action::DropConnections | Action::DropWindowsLink => self.on_failure(route),
             Action::KillAndLoseDisk => {
                 self.on_failure(route);
-                self.note("disk-lost", true);
-                self.note("reused-id", route.workload.ids == Ids::Mixed);
+                self.note_for(start..end, "disk-lost", true);
+                // The disk knew the ids that the next messages use again.
+                self.note_for(start..end + MSMQ_ID_SPAN as usize, "reused-id", route.workload.ids == Ids::Mixed);
             }
-            Action::KillBroker => {
-                self.on_failure(route);
-                // A quorum queue stores express messages too.
-                self.note("express", is_to_amqp && settings.delivery == "express" && !route.queue.is_quorum);
-                self.has_broker_crashed = true;
-            }
+            Action::KillBroker => self.on_broker_crash(route),
             // The sender changes to another bridge.
             Action::Stop | Action::Restart(_) => {
                 self.note("second-bridge", self.has_several_bridges && self.is_always_confirmed);
@@ -116,16 +181,36 @@ impl Promise {
         }
     }
 
+    fn on_broker_crash(&mut self, route: &RouteCase) {
+        let is_classic = !route.queue.is_quorum;
+        let all = 0..self.in_transit.end;
+        self.on_failure(route);
+        if route.settings.direction == Direction::ToAmqp {
+            // The queue has all messages until the audit. A quorum queue stores express messages too.
+            self.note_for(all, "express", is_classic && route.settings.delivery == "express");
+        } else {
+            // The test's queues pass an expired message to their dead-letter queue at most once.
+            self.note("broker-discards", true);
+            // A classic queue writes acknowledgments lazily, so its disk may still have any message.
+            self.note_for(all.clone(), "missing-id", is_classic && route.workload.ids != Ids::Unique);
+            self.note_for(all, "failover", is_classic && self.has_several_bridges);
+        }
+    }
+
     pub(super) fn on_change(&mut self, change: Change, before: Settings, route: &RouteCase) {
         let after = route.settings;
+        let Range { start, end } = self.in_transit;
         self.has_changed_destination |= before.destination != after.destination;
-        // A sender that has moved to another bridge comes back to the first.
-        self.note("second-bridge", self.is_always_confirmed && !after.is_confirmed() && self.has_several_bridges);
+        // A sender that has moved to another bridge comes back to the first whenever its session ends.
+        let may_come_back = self.is_always_confirmed && !after.is_confirmed() && self.has_several_bridges;
+        self.note_for(start..OPEN, "second-bridge", may_come_back);
         self.is_always_confirmed &= after.is_confirmed();
-        self.note("source-changed", before.ledger != after.ledger || before.is_amqp10 != after.is_amqp10);
-        self.note(
-            "route-changed",
-            matches!(change, Change::Source | Change::Destination | Change::Delivery | Change::Window),
+        self.note_for(
+            start..end,
+            "source-changed",
+            before.ledger != after.ledger || before.is_amqp10 != after.is_amqp10,
         );
+        let affects_order = matches!(change, Change::Source | Change::Destination | Change::Delivery | Change::Window);
+        self.note_for(start..end, "route-changed", affects_order);
     }
 }

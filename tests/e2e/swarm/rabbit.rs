@@ -1,5 +1,7 @@
 //! The broker of a run, as its applications and its operator use it.
 
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -7,7 +9,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use lapin::message::Delivery;
 use lapin::options::{
-    BasicConsumeOptions, BasicGetOptions, BasicPublishOptions, BasicQosOptions, ConfirmSelectOptions,
+    BasicAckOptions, BasicConsumeOptions, BasicGetOptions, BasicPublishOptions, BasicQosOptions, ConfirmSelectOptions,
     ExchangeBindOptions, ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions,
 };
 use lapin::types::{AMQPValue, FieldTable};
@@ -17,12 +19,14 @@ use test_support::process::TIMEOUT;
 use testkit::{PrivateBroker, PrivateCluster};
 use tokio::runtime::Runtime;
 
-use super::case::{Direction, Ids, RouteCase};
+use super::case::{Direction, Ids, RouteCase, Target};
 use super::config::Names;
-use super::message::{Kind, Message, TIME_LIMIT_SECONDS};
+use super::message::{Kind, Message, TIME_LIMIT_SECONDS, number_of};
 
 /// In real time, like all of RabbitMQ's timers.
 pub(super) const SHORT_CONSUMER_TIMEOUT: Duration = Duration::from_secs(6);
+/// Only messages within this distance have the same MSMQ id.
+pub(super) const MSMQ_ID_SPAN: u32 = 32;
 
 #[derive(Clone, Copy)]
 pub(super) enum Brokers<'a> {
@@ -36,6 +40,10 @@ impl<'a> Brokers<'a> {
             Self::Private(broker) => std::slice::from_ref(broker),
             Self::Cluster(cluster) => cluster.nodes(),
         }
+    }
+
+    pub(super) const fn is_cluster(self) -> bool {
+        matches!(self, Self::Cluster(_))
     }
 
     /// Lets the nodes accept any heartbeat, also after a restart: their clocks skip nothing.
@@ -65,8 +73,8 @@ pub(super) struct Client {
     runtime: Runtime,
 }
 
-/// A consumer that holds one message, and never settles it.
-pub(super) struct IdleConsumer(Connection, #[expect(dead_code, reason = "a drop would cancel it")] Consumer);
+/// Another program that consumes from a route's queue.
+pub(super) struct OtherConsumer(Connection, Consumer);
 
 impl Client {
     pub(super) fn connect(brokers: Brokers<'_>) -> Self {
@@ -77,6 +85,16 @@ impl Client {
         client
     }
 
+    pub(super) fn move_to(&mut self, node: &PrivateBroker) {
+        self.uri = node.uri();
+        self.channel = None;
+    }
+
+    /// Leaves it to a bridge to declare these queues. They are still deleted at the end.
+    pub(super) fn leave_to_bridge(&mut self, queues: &[String]) {
+        self.declared.extend_from_slice(queues);
+    }
+
     /// Declares what the current settings of a route need.
     pub(super) fn declare_route(&mut self, route: &RouteCase, names: &Names) {
         let RouteCase { settings, queue, .. } = *route;
@@ -85,6 +103,7 @@ impl Client {
         arguments.push(("x-queue-type", text(if queue.is_quorum { "quorum" } else { "classic" })));
         if settings.direction == Direction::ToMsmq {
             arguments.push(("x-single-active-consumer", queue.has_single_active_consumer.into()));
+            arguments.extend((route.workload.has_priorities && !queue.is_quorum).then(|| ("x-max-priority", 7.into())));
             let limit = queue.delivery_limit.filter(|_| queue.is_quorum);
             arguments.extend(limit.map(|limit| ("x-delivery-limit", limit.cast_signed().into())));
         }
@@ -137,9 +156,9 @@ impl Client {
     }
 
     /// Publishes each message exactly once, so no fault of the broker may happen meanwhile.
-    pub(super) fn publish(&mut self, queue: &str, messages: &[Message], ids: Ids) {
+    pub(super) fn publish(&mut self, queue: &str, messages: &[Message], route: &RouteCase) {
         let Some((first, rest)) = messages.split_first() else { return };
-        let encode = |message: &Message| (properties(*message, ids), message.body());
+        let encode = |message: &Message| (properties(*message, route), message.body());
         self.publish_until_accepted(queue, &encode(first));
         for batch in rest.chunks(if rest.iter().any(|message| message.size > 100_000) { 4 } else { 256 }) {
             let publishing = publish(&self.channel.as_ref().unwrap().0, queue, batch.iter().map(encode));
@@ -160,7 +179,7 @@ impl Client {
     /// Waits until each node has its queues and streams again, because the broker's recovery is part of its fault.
     pub(super) fn wait_until_recovered(&mut self, brokers: Brokers<'_>) {
         for node in brokers.nodes().iter().rev() {
-            (self.uri, self.channel) = (node.uri(), None);
+            self.move_to(node);
             self.keep_pace();
             for name in self.declared.clone() {
                 self.ready(&name);
@@ -224,16 +243,40 @@ impl Client {
         })
     }
 
-    pub(super) fn consume_without_settling(&self, queue: &str) -> IdleConsumer {
+    /// Starts a consumer that holds one message.
+    pub(super) fn consume_without_settling(&self, queue: &str) -> OtherConsumer {
         self.runtime.block_on(async {
             let (channel, connection) = open(&self.uri).await.unwrap();
             channel.basic_qos(1, BasicQosOptions::default()).await.unwrap();
             let (options, none) = (BasicConsumeOptions::default(), FieldTable::default());
-            IdleConsumer(connection, channel.basic_consume(queue.into(), "other".into(), options, none).await.unwrap())
+            OtherConsumer(connection, channel.basic_consume(queue.into(), "other".into(), options, none).await.unwrap())
         })
     }
 
-    pub(super) fn disconnect(&self, consumer: &IdleConsumer) {
+    /// Starts a consumer that acknowledges each message, and adds its number to `taken`.
+    pub(super) fn consume_into(&self, queue: &str, taken: Arc<Mutex<BTreeSet<u32>>>) -> OtherConsumer {
+        let consumer = self.consume_without_settling(queue);
+        let mut deliveries = consumer.1.clone();
+        self.runtime.spawn(async move {
+            while let Some(Ok(delivery)) = deliveries.next().await {
+                taken.lock().unwrap().insert(number_in(&delivery));
+                let _ = delivery.ack(BasicAckOptions::default()).await;
+            }
+        });
+        consumer
+    }
+
+    /// Publishes drained messages again, marked as a bridge marks its repeats.
+    pub(super) fn put_back(&mut self, queue: &str, deliveries: &[&Delivery]) {
+        for delivery in deliveries {
+            let mut headers = delivery.properties.headers().clone().unwrap_or_default();
+            headers.insert("msmq-redelivered".into(), true.into());
+            let properties = delivery.properties.clone().with_headers(headers);
+            self.publish_until_accepted(queue, &(properties, delivery.data.clone().into()));
+        }
+    }
+
+    pub(super) fn disconnect(&self, consumer: &OtherConsumer) {
         // It fails if the broker was killed meanwhile.
         let _ = self.runtime.block_on(consumer.0.close(200, "OK".into()));
     }
@@ -289,20 +332,26 @@ pub(super) const fn has_msmq_id(number: u32) -> bool {
     matches!(number % 16, 7 | 8)
 }
 
-fn properties(message: Message, ids: Ids) -> BasicProperties {
+fn properties(message: Message, route: &RouteCase) -> BasicProperties {
     let (mut headers, width) = (FieldTable::default(), if message.kind == Kind::Misaddressed { 300 } else { 0 });
     headers.insert("msmq-label".into(), text(&format!("{:width$}", message.label())));
     let mut properties = BasicProperties::default().with_delivery_mode(2).with_headers(headers);
-    let id = match (ids, message.number % 16) {
+    let id = match (route.workload.ids, message.number % 16) {
         (Ids::Unique, _) => Some(format!("order-{}", message.number)),
         (Ids::Mixed, 5 | 6) => Some("order".to_owned()),
         (Ids::Mixed, _) if has_msmq_id(message.number) => {
-            Some(format!(r"01010101-0101-4101-8101-010101010101\{}", 1 + message.number / 32))
+            Some(format!(r"01010101-0101-4101-8101-010101010101\{}", 1 + message.number / MSMQ_ID_SPAN))
         }
         (Ids::Mixed, _) => None,
     };
     if let Some(id) = id {
         properties = properties.with_message_id(id.into());
+    }
+    if let Some(priority) = message.lane.priority {
+        properties = properties.with_priority(priority);
+    }
+    if route.settings.target == Target::ReplyTo {
+        properties = properties.with_reply_to(message.lane.machine.queue(route.settings.destination).into());
     }
     if message.kind == Kind::TimeLimited {
         properties = properties.with_expiration((TIME_LIMIT_SECONDS * 1000).to_string().into());
@@ -321,4 +370,10 @@ pub(super) fn header(delivery: &Delivery, name: &str) -> Option<String> {
         AMQPValue::Boolean(flag) => Some(flag.to_string()),
         _ => None,
     }
+}
+
+/// A refused message has no label in its exchange, but its id ends in its number.
+pub(super) fn number_in(delivery: &Delivery) -> u32 {
+    let by_id = || delivery.properties.message_id().as_ref()?.as_str().rsplit_once('\\')?.1.parse().ok();
+    header(delivery, "msmq-label").and_then(|label| number_of(&label)).or_else(by_id).expect("a message of this test")
 }

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 use rand::RngExt;
 use serde_json::Value;
 
-use super::case::{Action, Case, Change, Disturbance, Fault, Ids, Step};
+use super::case::{Action, Case, Change, Disturbance, Failure, Fault, Flapping, Ids, Step};
 use super::faults::ActiveFault;
-use super::message::{Kind, place_of};
-use super::rabbit::{SHORT_CONSUMER_TIMEOUT, has_msmq_id};
+use super::message::{Kind, Machine, place_of};
+use super::rabbit::SHORT_CONSUMER_TIMEOUT;
+use super::relay::DETECTION_SECONDS;
+use super::route::Route;
 use super::world::World;
 use super::{Violation, config};
 
@@ -22,6 +24,8 @@ const EXPRESS_ACK_DELAY: u32 = 10;
 const SILENCE_LIMIT: u32 = 80;
 /// A slow Windows machine reads a message this often.
 const SLOW_SECONDS: u32 = 6;
+/// It reads this many messages between two failures of a flapping link.
+const FLAPPING_PROGRESS: u32 = 2;
 
 /// A case may have risky settings, and the API is read only once a minute. The tests of the API judge these problems.
 const OF_THE_API: [&str; 2] = ["broker-setting", "management"];
@@ -81,6 +85,7 @@ impl World<'_> {
             Step::Trickle => self.trickle(),
             Step::Silence(seconds) => self.be_silent(seconds, case.has_short_consumer_timeout),
             Step::Disturbance(disturbance) => self.disturb(disturbance),
+            Step::Flapping(flapping) => self.flap(flapping),
         }
     }
 
@@ -92,7 +97,8 @@ impl World<'_> {
                 world.send_one();
                 world.pass(10);
             }
-        })
+        })?;
+        self.wait_for_rest()
     }
 
     fn be_silent(&mut self, seconds: u32, has_short_consumer_timeout: bool) -> Result<(), Violation> {
@@ -141,21 +147,63 @@ impl World<'_> {
             self.send_one();
         }
         if let Some(active) = active {
-            let verdict = self.endure(&active, seconds, action);
-            if verdict.is_err() {
-                let state = self.describe();
-                self.history = vec![state, "\nafter the end of the fault:".to_owned()];
-            }
-            self.end(active);
-            verdict?;
+            self.endure_and_end(active, seconds, action)?;
         }
         if overlaps_next { Ok(()) } else { self.recover() }
+    }
+
+    fn flap(&mut self, Flapping { failure, times, pause, background, seconds }: Flapping) -> Result<(), Violation> {
+        // A backlog of large messages would take too long to deliver that often.
+        self.recover()?;
+        let active = self.begin(background);
+        for index in 0..self.routes.len() {
+            let has_window_of_one = self.routes[index].case.settings.window == Some(1);
+            let count = if has_window_of_one { 4 } else { (FLAPPING_PROGRESS + 1) * times };
+            self.send(index, vec![(100, Kind::Ordinary); count as usize]);
+        }
+        for _ in 0..times {
+            self.pass(1);
+            if background == Fault::WindowsSlow {
+                self.windows.state().allowance = Some(FLAPPING_PROGRESS);
+            }
+            self.pass(pause - 2);
+            // The bridges act on the last skip, for example by connecting again.
+            self.pass(1);
+            // Nothing holds up the backlog of a route from MSMQ.
+            for index in 0..self.routes.len() {
+                if self.routes[index].sender.is_some() {
+                    self.send(index, vec![(100, Kind::Ordinary); 2]);
+                }
+            }
+            match failure {
+                Failure::Action(action) => self.act(action),
+                Failure::Fault(fault) => {
+                    let short = self.begin(fault);
+                    self.pass(1);
+                    self.end(short);
+                }
+            }
+        }
+        self.send_one();
+        self.endure_and_end(active, seconds, None)?;
+        self.recover()
+    }
+
+    fn endure_and_end(&mut self, active: ActiveFault, seconds: u32, action: Option<Action>) -> Result<(), Violation> {
+        let verdict = self.endure(&active, seconds, action);
+        if verdict.is_err() {
+            let state = self.describe();
+            self.history = vec![state, "\nafter the end of the fault:".to_owned()];
+        }
+        self.end(active);
+        verdict
     }
 
     /// Lets a fault last, and checks what the bridges say about it.
     fn endure(&mut self, active: &ActiveFault, seconds: u32, action: Option<Action>) -> Result<(), Violation> {
         let (fault, end, mut closed_before) = (active.fault, self.skipped + seconds, None);
         let mut last: Vec<_> = self.progress().into_iter().map(|progress| (progress, self.skipped)).collect();
+        let limit = SILENCE_LIMIT + if fault == Fault::ConnectionsHalfOpen { DETECTION_SECONDS } else { 0 };
         while self.skipped + SLOW_SECONDS <= end {
             if fault == Fault::WindowsSlow {
                 self.windows.state().allowance = Some(1);
@@ -169,29 +217,57 @@ impl World<'_> {
                 }
                 // After these actions, the test does not know which messages still wait.
                 let is_known = !matches!(action, Some(Action::Purge | Action::KillAndLoseDisk));
-                if is_known && progress.is_waiting && self.skipped - last[index].1 >= SILENCE_LIMIT {
+                if is_known && progress.is_waiting && self.skipped - last[index].1 >= limit {
                     self.expect_problem(index, active)?;
                 }
             }
         }
         let problems = self.problems();
         let is_about_windows = |problem: &Value| problem["kind"].as_str().unwrap().starts_with("destination-");
-        if let Some(problem) = problems.iter().find(|it| is_about_windows(it) && party(fault) != WINDOWS)
+        if let Some(problem) = problems.iter().find(|it| is_about_windows(it) && fault.machine().is_none())
             && seconds >= SILENCE_LIMIT
         {
             return Err(Violation::Truth(format!("{fault:?} is blamed on Windows: {problem}")));
         }
         let Some(closed_before) = closed_before else { return Ok(()) };
         let closed = self.events("problem_closed").into_iter().filter(|line| !closed_before.contains(line));
-        match closed.filter(is_about_windows).find(|line| line["outcome"] == "resolved") {
-            Some(line) if fault == Fault::WindowsOff => Err(Violation::Truth(format!("Windows is still off: {line}"))),
-            _ => Ok(()),
+        let healthy = match fault {
+            Fault::WindowsOff => Machine::Second,
+            Fault::SecondWindowsOff => Machine::First,
+            _ => return Ok(()),
+        };
+        let mut resolved = closed.filter(is_about_windows).filter(|line| line["outcome"] == "resolved");
+        let untrue = resolved.find(|line| !line.to_string().contains(healthy.name()));
+        untrue.map_or(Ok(()), |line| Err(Violation::Truth(format!("Windows is still off: {line}"))))
+    }
+
+    /// Returns whether a route has waiting messages that a fault of this machine must not hold up.
+    fn must_move_without(&self, route: &Route, machine: Machine) -> bool {
+        if !route.sends_to(machine) {
+            return !route.promise.may_need_resend();
         }
+        // The replies for one machine can fill a small prefetch or quota.
+        let has_room = route.case.settings.window.is_none() && route.case.settings.quota_mib.is_none();
+        has_room && self.awaiting_machines(route).any(|other| other != machine)
+    }
+
+    /// Returns the machines that still lack a message of a route to MSMQ.
+    fn awaiting_machines(&self, route: &Route) -> impl Iterator<Item = Machine> {
+        let awaited = route.awaited().into_iter();
+        awaited
+            .filter(|it| !self.machine(it.lane.machine).state().accepted.contains(&it.number))
+            .map(|it| it.lane.machine)
     }
 
     /// Checks a route that has not moved for more than a minute.
     fn expect_problem(&mut self, index: usize, &ActiveFault { fault, .. }: &ActiveFault) -> Result<(), Violation> {
         let route = &self.routes[index];
+        if fault.machine().is_some_and(|machine| self.must_move_without(route, machine)) {
+            return Err(Violation::Progress(
+                index,
+                format!("{fault:?} holds up messages that are not for that machine"),
+            ));
+        }
         if route.sender.is_none()
             && fault == Fault::DiskHung
             && self.hosts.len() > 1
@@ -201,11 +277,13 @@ impl World<'_> {
         }
         // Only the messages that no consumer holds are visible, and only over AMQP 0-9-1.
         let (queue, is_amqp10) = (route.names.queue(route.case.settings), route.case.settings.is_amqp10);
-        if fault == Fault::OtherConsumer && (is_amqp10 || self.client.ready(&queue) == 0) {
+        let is_held = route.sender.is_none() && matches!(fault, Fault::OtherConsumer | Fault::ConnectionsHalfOpen);
+        if is_held && (is_amqp10 || self.client.ready(&queue) == 0) {
             return Ok(());
         }
-        // An idle consumer over AMQP 1.0 notices silence only by heartbeats, which the skipping clocks rule out.
-        if is_amqp10 && route.sender.is_none() && matches!(fault, Fault::ConnectionsStalled | Fault::BrokerFrozen) {
+        // An idle consumer over AMQP 1.0 notices silence only by heartbeats.
+        let is_deaf = is_amqp10 && route.sender.is_none() && !self.has_heartbeats();
+        if is_deaf && matches!(fault, Fault::ConnectionsStalled | Fault::BrokerFrozen) {
             return Ok(());
         }
         let problems = self.problems();
@@ -222,6 +300,11 @@ impl World<'_> {
     /// Waits until every route has delivered a further message and has nothing left, and until the problems are gone.
     pub(super) fn recover(&mut self) -> Result<(), Violation> {
         self.send_one();
+        self.wait_for_rest()
+    }
+
+    /// Does the same without a further message. No later event excuses the messages that were sent before.
+    pub(super) fn wait_for_rest(&mut self) -> Result<(), Violation> {
         self.note("waiting for the routes");
         let (mut last, mut deadline) = (self.progress(), Deadline::start(self));
         loop {
@@ -247,6 +330,10 @@ impl World<'_> {
                 return Err(Violation::Truth(untruth));
             }
         }
+        // The last acknowledgments may wait for a timer, and must then reach the broker.
+        self.pass(1);
+        self.pass(1);
+        self.routes.iter_mut().for_each(|route| route.promise.on_rest());
         Ok(())
     }
 
@@ -294,8 +381,8 @@ impl World<'_> {
     }
 
     fn progress_in(&self, statuses: &[Value]) -> Vec<Progress> {
-        let windows = self.windows.state();
-        let of_route = |(index, route): (usize, &super::world::Route)| {
+        let accepted = self.machines().map(|machine| machine.state().accepted.clone()).concat();
+        let of_route = |(index, route): (usize, &Route)| {
             let name = config::route_name(index, route.case.settings);
             let balances = statuses.iter().flat_map(|status| status["balances"].as_array().unwrap());
             let balances = balances.filter(|balance| balance["route"] == name);
@@ -306,10 +393,8 @@ impl World<'_> {
                 let is_waiting = !sender.unacknowledged.is_empty() || sum("waiting") > 0;
                 return Progress { moved: finished + sender.acknowledged as u64, is_waiting };
             }
-            let arrived = windows.accepted.iter().filter(|number| place_of(**number).0 == index);
-            let may_be_dropped = |number| route.promise.may_lose_reused_ids() && has_msmq_id(number);
-            let last = route.messages.iter().rfind(|it| it.kind == Kind::Ordinary && !may_be_dropped(it.number));
-            let is_waiting = last.is_some_and(|last| !arrived.clone().rev().any(|number| *number == last.number));
+            let arrived = accepted.iter().filter(|number| place_of(**number).0 == index);
+            let is_waiting = self.awaiting_machines(route).next().is_some();
             Progress { moved: finished + arrived.count() as u64, is_waiting }
         };
         self.routes.iter().enumerate().map(of_route).collect()
@@ -327,12 +412,14 @@ const fn party(fault: Fault) -> &'static [&'static str] {
         | Fault::WindowsSlow
         | Fault::OrderAcksWithheld
         | Fault::WindowsRefusesLate => WINDOWS,
+        Fault::SecondWindowsOff => &["destination", "win02"],
         Fault::DiskHung | Fault::DiskFull => DISK,
         Fault::ConnectionsCut
         | Fault::ConnectionsStalled
         | Fault::BrokerFrozen
         | Fault::MemoryAlarm
         | Fault::NodeCutOff => &["connector", "broker", "ledger"],
+        Fault::ConnectionsHalfOpen | Fault::NodeDown => &["connector", "broker", "ledger", "consumer"],
         Fault::OtherConsumer => &["consumer"],
     }
 }

@@ -85,6 +85,9 @@ impl Sender {
         if message.kind == Kind::TimeLimited {
             packet.user.time_to_be_received = TIME_LIMIT_SECONDS;
         }
+        if let Some(priority) = message.lane.priority {
+            packet.base.set_priority(priority);
+        }
         let mut flags = TransactionHeader::FIRST | TransactionHeader::LAST;
         if route.workload.asks_for_final_acks {
             packet.user.flags |= UserHeader::NEGATIVE_SOURCE_JOURNAL;

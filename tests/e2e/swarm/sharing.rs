@@ -10,7 +10,7 @@ use testkit::{PrivateCluster, Proxy};
 use super::case::{Action, Case, Ids, Settings};
 use super::message::Kind;
 use super::rabbit::Brokers;
-use super::stalls::{SAFE, case, check, check_on};
+use super::scenario::{SAFE, case, check, check_on};
 use super::world::World;
 
 pub(super) const ROUTE: &str = "route0-0";

@@ -1,81 +1,15 @@
 //! One small case for each way in which a route has stalled, lost messages to a delivery limit, or told an untruth.
 
-use std::sync::{LazyLock, Mutex, PoisonError};
+use testkit::PrivateCluster;
 
-use serde_json::Value;
-use testkit::{BrokerOptions, PrivateBroker, PrivateCluster};
-
-use super::case::{
-    Action, Case, Change, Direction, Disturbance, Fault, Ids, Queue, RouteCase, Security, Settings, Step, Workload,
-};
+use super::case::{Action, Case, Change, Direction, Fault, RouteCase, Security, Settings, Step};
 use super::message::Kind;
 use super::preload::Disk;
 use super::rabbit::Brokers;
+use super::scenario::{SAFE, case, check, check_on, check_step, disturbance};
 use super::world::World;
-use super::{Violation, run, start_broker};
-
-pub(super) const SAFE: Settings = Settings { acknowledge: "safe", ledger: None, ..Settings::SHARED };
-
-/// Returns a case of one route, without steps. Its queue permits only `delivery_limit` returns.
-pub(super) fn case(bridges: usize, settings: Settings, backlog: (u32, usize), delivery_limit: u32) -> Case {
-    let queue = Queue { is_quorum: true, has_single_active_consumer: true, delivery_limit: Some(delivery_limit) };
-    let workload = Workload {
-        backlog,
-        burst: 10,
-        sizes: &[4],
-        ids: Ids::Unique,
-        has_time_limits: false,
-        has_misaddressed: false,
-        asks_for_final_acks: false,
-    };
-    let routes = vec![RouteCase { settings, queue, workload }];
-    Case { seed: 0, bridges, has_short_consumer_timeout: false, has_management: false, routes, steps: Vec::new() }
-}
-
-/// Starts the bridges, runs `steps`, and then expects the routes to recover and every promise to hold.
-pub(super) fn check(case: &Case, steps: impl FnOnce(&mut World<'_>) -> Result<(), Violation>) {
-    static BROKER: LazyLock<Mutex<PrivateBroker>> =
-        LazyLock::new(|| Mutex::new(start_broker(BrokerOptions::default())));
-    check_on(Brokers::Private(&BROKER.lock().unwrap_or_else(PoisonError::into_inner)), case, steps);
-}
-
-pub(super) fn check_on(brokers: Brokers<'_>, case: &Case, steps: impl FnOnce(&mut World<'_>) -> Result<(), Violation>) {
-    let outcome = run(case, brokers, |world| {
-        world.start();
-        steps(world)?;
-        world.recover()
-    });
-    outcome.unwrap_or_else(|report| panic!("{report}"));
-}
-
-fn check_step(case: &Case, step: Step) {
-    check(case, |world| world.recover().and_then(|()| world.take(step, case)));
-}
-
-fn disturbance(fault: Fault, action: Option<Action>, seconds: u32) -> Step {
-    Step::Disturbance(Disturbance { fault: Some(fault), action, seconds, overlaps_next: false })
-}
 
 impl World<'_> {
-    pub(super) fn arrived(&self) -> usize {
-        self.windows.state().accepted.len()
-    }
-
-    pub(super) fn send_small(&mut self, count: usize) {
-        self.send(0, vec![(4, Kind::Ordinary); count]);
-    }
-
-    fn ready(&mut self) -> u32 {
-        self.client.ready(&self.routes[0].names.queue(self.routes[0].case.settings))
-    }
-
-    #[track_caller]
-    pub(super) fn only_problem(&self) -> Value {
-        let problems = self.problems();
-        assert_eq!(problems.len(), 1, "{problems:#?}");
-        problems[0].clone()
-    }
-
     /// Drops the connections each time that the route has taken the messages again.
     fn make_the_route_return_its_messages(&mut self, times: usize) {
         let connections =

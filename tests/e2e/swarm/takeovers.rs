@@ -3,17 +3,12 @@
 use test_support::receiver::OrderAckMode;
 
 use super::case::{Fault, Settings};
+use super::scenario::{case, check};
 use super::sharing::{ROUTE, ROUTE_FILE, two_bridges};
-use super::stalls::{case, check};
 use super::world::World;
 use crate::shared_ledger::resent;
 
 impl World<'_> {
-    pub(super) fn kill(&mut self, host: usize) {
-        self.hosts[host].process.as_ref().unwrap().signal("KILL");
-        self.hosts[host].reap();
-    }
-
     /// Sends messages that arrive without an order acknowledgment, and kills their bridge. Returns that bridge.
     pub(super) fn crash_with_messages_in_doubt(&mut self, count: usize) -> usize {
         let before = self.arrived();

@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
-use test_support::broker::unique;
 use test_support::process::TIMEOUT;
 use test_support::receiver::{OrderAckMode, ReferenceReceiver};
 
-use super::case::{Case, Direction, RouteCase, Scope, pick};
-use super::config::{self, Names};
+use super::case::{Case, Direction, RouteCase, Scope};
+use super::draw::pick;
 use super::host::Host;
-use super::message::{Kind, Message};
-use super::promise::Promise;
+use super::message::{Kind, Lane, Machine, Message};
 use super::rabbit::{Brokers, Client};
+use super::route::Route;
 use super::sender::Sender;
+use super::{config, scheduler};
 
 /// The most seconds of one skip. A route's shorter timers would otherwise run out together.
 const MAX_SKIP: u32 = 3;
@@ -30,10 +30,13 @@ pub(super) struct World<'a> {
     pub(super) hosts: Vec<Host>,
     pub(super) routes: Vec<Route>,
     pub(super) windows: ReferenceReceiver,
+    pub(super) second_windows: ReferenceReceiver,
     pub(super) brokers: Brokers<'a>,
     pub(super) client: Client,
     /// Whether the broker takes messages from the test.
     pub(super) is_broker_usable: bool,
+    /// A frozen broker sends no heartbeats.
+    pub(super) is_broker_frozen: bool,
     pub(super) scope: Scope,
     pub(super) random: StdRng,
     /// The seconds that the clocks of bridges and machines have skipped.
@@ -42,40 +45,33 @@ pub(super) struct World<'a> {
     pub(super) history: Vec<String>,
 }
 
-pub(super) struct Route {
-    pub(super) case: RouteCase,
-    pub(super) names: Names,
-    pub(super) messages: Vec<Message>,
-    pub(super) promise: Promise,
-    /// The machine that sends the messages of a route from MSMQ.
-    pub(super) sender: Option<Sender>,
-}
-
 impl<'a> World<'a> {
     /// Creates the queues and the backlogs. No bridge runs yet.
     pub(super) fn new(case: &Case, brokers: Brokers<'a>, scope: Scope) -> Self {
         let mut random = StdRng::seed_from_u64(!case.seed);
-        let windows = ReferenceReceiver::start(pick(&mut random, &[OrderAckMode::AtOnce, OrderAckMode::Timer]));
-        windows.state().messages = Some(Vec::new());
-        let new_route = |(index, route): (usize, &RouteCase)| Route {
-            case: route.clone(),
-            names: Names(unique("swarm")),
-            messages: Vec::new(),
-            promise: Promise::new(case, route),
-            sender: (route.settings.direction == Direction::ToAmqp).then(|| Sender::start(index, route)),
-        };
-        let routes: Vec<_> = case.routes.iter().enumerate().map(new_route).collect();
-        let mut machines = windows.directory() + "key_files = ['windows.pem']\n";
+        let order_acks = pick(&mut random, &[OrderAckMode::AtOnce, OrderAckMode::Timer]);
+        let windows = ReferenceReceiver::start(order_acks);
+        let second_windows = ReferenceReceiver::start_machine(1, order_acks);
+        let routes: Vec<_> = (0..case.routes.len()).map(|index| Route::new(case, index)).collect();
+        let mut machines = String::new();
+        for machine in [&windows, &second_windows] {
+            machine.state().messages = Some(Vec::new());
+            let _ = writeln!(machines, "{}key_files = ['windows.pem']", machine.directory());
+        }
         machines.extend(routes.iter().flat_map(|route| &route.sender).map(Sender::directory));
-        let hosts = (0..case.bridges).map(|index| Host::new(index, brokers, scope.has_amqp10, &machines)).collect();
+        let hosts = (0..case.bridges)
+            .map(|index| Host::new(index, brokers, scope.has_amqp10, case.has_heartbeats, &machines))
+            .collect();
         let (client, history) = (Client::connect(brokers), Vec::new());
         let mut world = Self {
             hosts,
             routes,
             windows,
+            second_windows,
             brokers,
             client,
             is_broker_usable: true,
+            is_broker_frozen: false,
             scope,
             random,
             skipped: 0,
@@ -84,12 +80,39 @@ impl<'a> World<'a> {
         for (host, node) in world.hosts.iter_mut().zip(brokers.nodes().iter().cycle()).filter(|_| case.has_management) {
             host.read_management(node, scope.has_amqp10);
         }
-        world.configure();
+        world.create_queues();
         for index in 0..world.routes.len() {
             let (count, size) = world.routes[index].case.workload.backlog;
             world.send(index, vec![(size, Kind::Ordinary); count as usize]);
         }
         world
+    }
+
+    /// A bridge runs briefly if routes declare their own queues, because the backlogs need them.
+    fn create_queues(&mut self) {
+        let mut queues = Vec::new();
+        for route in self.routes.iter().filter(|route| route.case.settings.declares) {
+            queues.extend([route.queue(), route.names.declared_dead()]);
+            queues.extend(route.names.ledger(route.case.settings));
+        }
+        self.client.leave_to_bridge(&queues);
+        self.configure();
+        if !queues.is_empty() {
+            self.hosts[0].start();
+            for queue in &queues {
+                self.client.ready(queue);
+            }
+            self.pass(1);
+            self.stop(0);
+        }
+    }
+
+    pub(super) const fn machines(&self) -> [&ReferenceReceiver; 2] {
+        [&self.windows, &self.second_windows]
+    }
+
+    pub(super) const fn machine(&self, machine: Machine) -> &ReferenceReceiver {
+        self.machines()[machine as usize]
     }
 
     /// Declares the queues of the routes, and writes their files. Senders change bridges only where the manual permits it.
@@ -143,55 +166,93 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Sends one small message on each route.
+    /// Sends one small message that must arrive in each lane of each route.
     pub(super) fn send_one(&mut self) {
-        (0..self.routes.len()).for_each(|index| self.send(index, vec![(4, Kind::Ordinary)]));
+        for index in 0..self.routes.len() {
+            for lane in self.routes[index].lanes() {
+                // Two messages in a row can have an id that Windows may drop.
+                for _ in 0..3 {
+                    self.send_in(index, &[lane], vec![(4, Kind::Ordinary)]);
+                    let route = &self.routes[index];
+                    if route.messages.last().is_none_or(|last| !route.promise.may_lose(*last)) {
+                        break;
+                    }
+                }
+            }
+        }
     }
 
     /// Sends messages of these sizes and kinds, unless the broker can't take them.
     pub(super) fn send(&mut self, index: usize, messages: Vec<(usize, Kind)>) {
-        let Route { case, names, messages: sent, sender, .. } = &mut self.routes[index];
+        self.send_in(index, &self.routes[index].lanes(), messages);
+    }
+
+    pub(super) fn send_in(&mut self, index: usize, lanes: &[Lane], messages: Vec<(usize, Kind)>) {
+        let Route { case, names, messages: sent, sender, promise, .. } = &mut self.routes[index];
         if sender.is_none() && !self.is_broker_usable {
             return;
         }
-        let (first, quota) = (sent.len(), case.settings.quota_mib.map_or(usize::MAX, |size| (size as usize) << 20));
+        let first = sent.len();
         for (size, kind) in messages {
-            sent.push(Message::new(index, sent.len(), size, if size > quota { Kind::Oversized } else { kind }));
+            let kind = if size > case.settings.quota() { Kind::Oversized } else { kind };
+            let message = Message::new(index, sent.len(), size, kind, lanes[sent.len() % lanes.len()]);
+            promise.on_send(message);
+            sent.push(message);
         }
         match sender {
             Some(sender) => sent[first..].iter().for_each(|message| sender.send(case, *message)),
-            None => self.client.publish(&names.queue(case.settings), &sent[first..], case.workload.ids),
+            None => self.client.publish(&names.queue(case.settings), &sent[first..], case),
         }
     }
 
     /// Waits briefly, and then skips some seconds if nobody had any work. So a timer expires only for lack of an answer, on a
     /// machine of any speed. Returns whether it has skipped.
     pub(super) fn tick(&mut self, seconds: u32) -> bool {
+        self.hosts.iter().for_each(Host::wake);
         let before: Vec<_> = self.hosts.iter().map(Host::activity).collect();
-        let received = self.windows.state().bytes_read;
+        let received = self.bytes_received();
         sleep(TICK);
         if self.is_broker_usable {
             self.client.keep_pace();
+        }
+        self.hosts.iter().for_each(Host::wake);
+        // The machines and proxies are threads of this process.
+        if !scheduler::gets_a_turn(std::process::id()) || !self.hosts.iter().all(Host::falls_asleep) {
+            return false;
         }
         // A few bytes count as work: opening a channel takes several round trips, each as slow as the one above.
         let is_idle = |(host, (time, bytes)): (&Host, (Duration, usize))| {
             let now = host.activity();
             now.0.saturating_sub(time) < TICK / 3 && now.1 == bytes && !host.waits_for_disk()
         };
-        if !self.hosts.iter().zip(before).all(is_idle) || self.windows.state().bytes_read > received + 4096 {
+        if !self.hosts.iter().zip(before).all(is_idle) || self.bytes_received() > received + 4096 {
             return false;
         }
+        self.routes.iter_mut().for_each(|route| route.promise.on_idle());
+        self.skip(seconds);
+        true
+    }
+
+    fn bytes_received(&self) -> usize {
+        self.machines().iter().map(|machine| machine.state().bytes_read).sum()
+    }
+
+    fn skip(&mut self, seconds: u32) {
         self.skipped += seconds;
         let skipped = Duration::from_secs(self.skipped.into());
         self.windows.state().skipped = skipped;
+        self.second_windows.state().skipped = skipped;
         self.routes.iter().flat_map(|route| &route.sender).for_each(|sender| sender.state().skipped = skipped);
         for host in &mut self.hosts {
             host.preload.set_skipped(self.skipped);
+            if !self.is_broker_frozen {
+                host.relays.iter().for_each(|relay| relay.set_skipped(self.skipped));
+            }
             if host.process.is_some() {
                 self.windows.call_if_owing(host.guid, host.address());
+                self.second_windows.call_if_owing(host.guid, host.address());
             }
         }
-        true
     }
 
     /// Lets this many seconds pass.
@@ -223,6 +284,7 @@ impl<'a> World<'a> {
         self.tick_until(&arguments.join(" "), |_| {
             // The command's own start is no time of the bridge.
             sleep(TICK);
+            test_support::process::until("the command waits or ends", || scheduler::falls_asleep(child.id()));
             child.try_wait().unwrap().is_some()
         });
         let (status, output) = (child.wait().unwrap(), self.hosts[host].read("output"));

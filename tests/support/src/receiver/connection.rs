@@ -13,7 +13,7 @@ use mqbridge::mqqb::session::{Event, Outgoing, SendToken, Session, SessionSettin
 use mqbridge::mqqb::wire::{FrameSplitter, Guid, MAX_PACKET_SIZE};
 
 use super::state::{ReceiverState, SequenceKey};
-use super::{OrderAckMode, POLL, guid};
+use super::{OrderAckMode, POLL};
 
 /// MS-MQQB 3.1.3.2.
 const ORDER_ACK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -35,14 +35,14 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn accepted(stream: TcpStream) -> Self {
-        Self::new(stream, Session::acceptor(SessionSettings::new(guid()), Moment::ZERO))
+    pub(super) fn accepted(stream: TcpStream, own: Guid) -> Self {
+        Self::new(stream, Session::acceptor(SessionSettings::new(own), Moment::ZERO))
     }
 
-    pub(super) fn dialed(stream: TcpStream, remote: Guid) -> Self {
+    pub(super) fn dialed(stream: TcpStream, own: Guid, remote: Guid) -> Self {
         Self {
             is_dialed: true,
-            ..Self::new(stream, Session::initiator(SessionSettings::new(guid()), remote, Moment::ZERO))
+            ..Self::new(stream, Session::initiator(SessionSettings::new(own), remote, Moment::ZERO))
         }
     }
 

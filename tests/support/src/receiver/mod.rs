@@ -24,7 +24,11 @@ pub const DESTINATION: &str = r"DIRECT=OS:win01\private$\in";
 const POLL: Duration = Duration::from_millis(4);
 
 pub fn guid() -> Guid {
-    Guid::from_random([7; 16])
+    guid_of(0)
+}
+
+fn guid_of(machine: u8) -> Guid {
+    Guid::from_random([7 + machine; 16])
 }
 
 /// When order acknowledgments are sent.
@@ -47,7 +51,13 @@ pub struct ReferenceReceiver {
 
 impl ReferenceReceiver {
     pub fn start(order_acks: OrderAckMode) -> Self {
+        Self::start_machine(0, order_acks)
+    }
+
+    /// Starts one of several machines, each with its own GUID. Index 0 is `win01`, 1 is `win02`, and so on.
+    pub fn start_machine(index: u8, order_acks: OrderAckMode) -> Self {
         let mut receiver = Self { state: Arc::default(), running: None, ports: PortBlock::claim().unwrap() };
+        receiver.state().machine = index;
         receiver.state().order_acks = order_acks;
         receiver.switch_on();
         receiver
@@ -63,7 +73,13 @@ impl ReferenceReceiver {
 
     /// Returns a `directory.toml` in which a bridge finds [`DESTINATION`].
     pub fn directory(&self) -> String {
-        format!("[[machine]]\nguid = \"{}\"\nname = \"win01\"\naddresses = [\"{}\"]\n", guid(), self.address())
+        let machine = self.state().machine;
+        format!(
+            "[[machine]]\nguid = \"{}\"\nname = \"win{:02}\"\naddresses = [\"{}\"]\n",
+            guid_of(machine),
+            machine + 1,
+            self.address()
+        )
     }
 
     pub fn switch_on(&mut self) {
@@ -90,7 +106,8 @@ impl ReferenceReceiver {
             && let Ok(stream) = TcpStream::connect(address)
         {
             let (state, is_on) = (Arc::clone(&self.state), Arc::clone(is_on));
-            thread::spawn(move || Connection::dialed(stream, remote).serve(&state, &is_on));
+            let own = guid_of(self.state().machine);
+            thread::spawn(move || Connection::dialed(stream, own, remote).serve(&state, &is_on));
         }
     }
 
@@ -110,10 +127,11 @@ impl Drop for ReferenceReceiver {
 }
 
 fn listen(listener: &TcpListener, state: &Mutex<ReceiverState>, is_on: &AtomicBool) {
+    let own = guid_of(state.lock().unwrap().machine);
     thread::scope(|scope| {
         while is_on.load(Ordering::SeqCst) {
             match listener.accept() {
-                Ok((stream, _)) => _ = scope.spawn(|| Connection::accepted(stream).serve(state, is_on)),
+                Ok((stream, _)) => _ = scope.spawn(move || Connection::accepted(stream, own).serve(state, is_on)),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(POLL),
                 Err(error) => panic!("the receiver cannot accept: {error}"),
             }

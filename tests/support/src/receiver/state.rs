@@ -10,7 +10,7 @@ use mqbridge::mqqb::wire::{
     TxSequenceId, UserHeader, UserMessage, WideText,
 };
 
-use super::{OrderAckMode, guid};
+use super::{OrderAckMode, guid_of};
 
 /// Windows' default `RemoveDuplicateSize` (product note 25).
 const HISTORY_SIZE: usize = 10_000;
@@ -50,6 +50,7 @@ pub struct ReceiverState {
     /// Duplicates, and messages out of sequence.
     pub discarded: u32,
     pub final_acks_sent: usize,
+    pub(super) machine: u8,
     /// Acknowledgments that wait for a session with a queue manager.
     pub(super) outboxes: HashMap<Guid, VecDeque<Outgoing>>,
     /// The number of open sessions with each queue manager, by whether the receiver has opened them.
@@ -125,7 +126,12 @@ impl ReceiverState {
         acks.insert(index, (MessageClass::ORDER_ACK, order.encode()));
         for (class, body) in acks {
             self.last_ordinal += 1;
-            self.outboxes.entry(key.0).or_default().push_back(ack_packet(self.last_ordinal, class, body));
+            self.outboxes.entry(key.0).or_default().push_back(ack_packet(
+                guid_of(self.machine),
+                self.last_ordinal,
+                class,
+                body,
+            ));
         }
     }
 }
@@ -137,10 +143,10 @@ fn number_of(message: &UserMessage) -> u32 {
 }
 
 /// Builds an order or final acknowledgment packet (2.2.4, 2.2.5).
-fn ack_packet(ordinal: u32, class: MessageClass, body: Bytes) -> Outgoing {
+fn ack_packet(source: Guid, ordinal: u32, class: MessageClass, body: Bytes) -> Outgoing {
     let queue = QueueField::direct(&FormatName::parse_direct(r"TCP:127.0.0.1\PRIVATE$\order_queue$").unwrap());
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as u32;
-    let mut ack = UserMessage::new(MessageId { source: guid(), ordinal }, now, Guid::NULL, queue);
+    let mut ack = UserMessage::new(MessageId { source, ordinal }, now, Guid::NULL, queue);
     let recoverable = class != MessageClass::ORDER_ACK;
     ack.delivery = if recoverable { DeliveryMode::Recoverable } else { DeliveryMode::Express };
     ack.base.set_priority(0);

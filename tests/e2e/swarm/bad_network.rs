@@ -1,0 +1,1 @@
+//! Small cases in which links fail again and again, or stay half open.
