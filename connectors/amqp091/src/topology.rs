@@ -76,6 +76,8 @@ impl<'a> Declarer<'a> {
             }
             if queue.single_active_consumer {
                 arguments.insert("x-single-active-consumer".into(), AMQPValue::Boolean(true));
+                // RabbitMQ 4.3 would wait a minute for the consumer of a dead node. Older versions ignore this.
+                arguments.insert("x-consumer-disconnected-timeout".into(), AMQPValue::LongInt(1000));
             }
             match queue.stream_bytes {
                 Some(bytes) => self.create(&queue.name, stream_arguments(bytes)).await?,
@@ -118,11 +120,9 @@ impl<'a> Declarer<'a> {
     }
 
     async fn create_queue(&mut self, name: &str, mut arguments: FieldTable) -> Result<(), DeclareError> {
-        if !arguments.contains_key("x-dead-letter-exchange") {
-            // RabbitMQ 4 would drop a message that was delivered and requeued 20 times. -1 means "no limit" only since
-            // 4.0.
-            arguments.insert("x-delivery-limit".into(), AMQPValue::LongInt(i32::MAX));
-        }
+        // RabbitMQ 4 would remove a message after 20 returns, and each lost connection is one. -1 means "no limit" only
+        // since 4.0.
+        arguments.insert("x-delivery-limit".into(), AMQPValue::LongInt(i32::MAX));
         arguments.insert("x-queue-type".into(), text("quorum"));
         self.create(name, arguments).await
     }

@@ -66,7 +66,10 @@ fn creates_and_repairs(release: Release) {
     let port = bridges[0].address.port();
     send(port, "orders", "with.dots");
     broker.start().unwrap();
-    assert_eq!(reject_next(&broker.uri(), "orders", false), "orders.with.dots");
+    // The route's queue has no delivery limit, which is 20 by default on RabbitMQ 4.
+    for attempt in 0..=25 {
+        assert_eq!(reject_next(&broker.uri(), "orders", attempt < 25), "orders.with.dots");
+    }
     for bridge in &bridges {
         for name in ["orders", "replies"] {
             bridge.wait_for(|line| line["event"] == "route_forwarding" && line["route"] == name);
