@@ -46,16 +46,23 @@ enum Risk {
     Refusal,
     Discarded,
     BrokerDiscards,
+    DeliveryLimit,
+    DelayedRetry,
     BrokerRejects,
     BrokerRejectsNonTransactional,
 }
 
-/// What the management API has shown of a route's queues. The default is to know nothing.
+/// What the management API has shown of a route's queues. The default is to know nothing, which excludes no risk.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct BrokerFacts {
     pub(crate) has_single_active_consumer: bool,
     pub(crate) never_rejects: bool,
-    pub(crate) discards: bool,
+    pub(crate) never_discards: bool,
+    /// Whether dead letters also survive a crash of the broker while it moves them.
+    pub(crate) never_loses_kept: bool,
+    pub(crate) never_delays_returns: bool,
+    pub(crate) has_delivery_limit: Option<bool>,
 }
 
 impl Risk {
@@ -80,6 +87,8 @@ impl Risk {
             Self::Refusal => "Windows refuses them",
             Self::Discarded => "the route's settings discard them",
             Self::BrokerDiscards => "the queue's settings discard them",
+            Self::DeliveryLimit => "failures return them more often than the queue's delivery limit permits",
+            Self::DelayedRetry => "the queue delays returned messages",
             Self::BrokerRejects => "the broker rejects one",
             Self::BrokerRejectsNonTransactional => "the broker rejects a non-transactional one",
         }
@@ -111,9 +120,9 @@ impl Route {
                 (Risk::DiskLost, uses_disk),
                 (Risk::Express, !is_transactional),
                 (Risk::Discarded, self.unroutable_policy(options) == UnroutablePolicy::Drop),
-                (Risk::BrokerDiscards, broker.discards),
+                (Risk::BrokerDiscards, !broker.never_discards),
             ]),
-            loss_of_kept: selected(&[(Risk::DiskLost, true), (Risk::BrokerDiscards, broker.discards)]),
+            loss_of_kept: selected(&[(Risk::DiskLost, true), (Risk::BrokerDiscards, !broker.never_loses_kept)]),
             duplicates: selected(&[
                 (Risk::Failure, true),
                 (Risk::SecondBridge, true),
@@ -138,6 +147,10 @@ impl ReturnRoute {
         let is_direct = matches!(self.to.queue, Destination::Fixed(FormatName::Direct(_)));
         let stronger = [
             (
+                "The queue has a delivery limit; with delivery-limit = 2147483647, returned messages would stay in it.",
+                broker.has_delivery_limit == Some(true),
+            ),
+            (
                 "With to.delivery = \"transactional\", Windows would report refusals and lose nothing.",
                 !is_transactional,
             ),
@@ -152,9 +165,11 @@ impl ReturnRoute {
                 (Risk::EqualMessages, true),
                 (Risk::ReusedId, !is_transactional && options.keep_message_id),
                 (Risk::Discarded, !options.keep_expired),
-                (Risk::BrokerDiscards, broker.discards),
+                (Risk::BrokerDiscards, !broker.never_discards),
+                // Even a message that the queue keeps as a dead letter has left the route, unseen by the bridge.
+                (Risk::DeliveryLimit, broker.has_delivery_limit != Some(false)),
             ]),
-            loss_of_kept: selected(&[(Risk::DiskLost, true), (Risk::BrokerDiscards, broker.discards)]),
+            loss_of_kept: selected(&[(Risk::DiskLost, true), (Risk::BrokerDiscards, !broker.never_loses_kept)]),
             duplicates: selected(&[
                 (Risk::MissingId, true),
                 (Risk::DiskLost, !has_ledger),
@@ -168,6 +183,7 @@ impl ReturnRoute {
                 (Risk::SecondBridge, uses_disk),
                 (Risk::NoSingleActiveConsumer, !has_ledger && !broker.has_single_active_consumer),
                 (Risk::OtherConsumer, true),
+                (Risk::DelayedRetry, !broker.never_delays_returns),
                 (Risk::QuotaFull, true),
                 (Risk::RouteChanged, true),
             ]),

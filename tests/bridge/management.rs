@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use connector_api::memory::PublishResponse;
-use serde_json::json;
+use serde_json::{Value, json};
 use test_support::management::{Answer, FakeManagement};
 use test_support::orders_route::{ORDERS, arrived, message, orders, send, transactional, treat};
+use test_support::process::{NO_BROKER, mqbridge, return_route, route};
 use test_support::setup::{Builder, RunningBridge, Setup};
 use test_support::thread_log;
 use test_support::wait::{pass, until};
@@ -128,4 +129,66 @@ async fn a_route_says_once_that_the_wait_limits_it() {
         "{lines:?}"
     );
     running.crash().await;
+}
+
+/// Returns the report of `check --online` for the route "it", if the queue "q" is a quorum queue with these arguments.
+fn check(version: &str, arguments: &Value, route: &str) -> Value {
+    let api = api();
+    let mut arguments = arguments.clone();
+    arguments["x-queue-type"] = json!("quorum");
+    api.set("overview", json!({ "rabbitmq_version": version }));
+    api.queues(&[("q", arguments), ("dead", json!({}))]);
+    api.routing(&[("dead", "fanout")], &[("dead", "", "dead")]);
+    let section = format!("[connectors.rabbit.management]\nurl = '{}'", api.url());
+    let setup = Setup::with_broker(NO_BROKER, &section, &[("it", route)]);
+    let output = mqbridge(&["check", "--online", "--json", "--config"]).arg(setup.config()).output().unwrap();
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+#[test]
+fn a_risk_is_promised_until_the_api_excludes_it() {
+    let risks = [
+        ("loss", "broker-discards"),
+        ("loss_of_kept", "broker-discards"),
+        ("loss", "delivery-limit"),
+        ("reordering", "delayed-retry"),
+    ];
+    let declared = json!({
+        "x-dead-letter-exchange": "dead", "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
+        "x-delivery-limit": i32::MAX,
+    });
+    let back = |queue| return_route(queue, r"DIRECT=OS:win01\private$\q", "", "");
+    for (version, arguments, route, expected) in [
+        ("4.2.5", &declared, back("q"), [false; 4]),
+        ("4.2.5", &declared, back("missing"), [true; 4]),
+        ("4.3.0", &declared, back("q"), [true; 4]),
+        ("4.2.5", &json!({ "x-dead-letter-exchange": "dead" }), back("q"), [false, true, true, false]),
+        ("4.2.5", &declared, route("orders", "", "q", "", ""), [false; 4]),
+        ("4.2.5", &declared, route("orders", "", "{label}", "", ""), [true, true, false, false]),
+    ] {
+        let report = check(version, arguments, &route);
+        let has =
+            |(list, risk): (&str, &str)| report["promises"]["it"][list].as_array().unwrap().contains(&json!(risk));
+        assert_eq!(risks.map(has), expected, "{route}\n{report}");
+        assert!(!report["problems"].to_string().contains("delivery limit"), "{report}");
+    }
+}
+
+#[test]
+fn the_settings_of_rabbitmq_4_3_are_reported_only_where_they_matter() {
+    let back = return_route("q", r"DIRECT=OS:win01\private$\q", "", "delivery = 'transactional'");
+    let shared = format!("shared = true\n{back}");
+    let orders = route("orders", "", "q", "", "");
+    let delayed = json!({ "x-delayed-retry-type": "all", "x-delayed-retry-min": 1000 });
+    for (version, arguments, route, expected) in [
+        ("4.3.0", &delayed, &shared, [true, true, false]),
+        ("4.2.5", &delayed, &shared, [false; 3]),
+        ("4.3.0", &json!({ "x-consumer-disconnected-timeout": 1000 }), &shared, [false; 3]),
+        ("4.3.0", &json!({}), &orders, [false, false, true]),
+        ("4.3.0", &json!({}), &format!("declare = true\n{orders}"), [false; 3]),
+    ] {
+        let problems = check(version, arguments, route)["problems"].to_string();
+        let found = ["delays returned", "dead node", "no priority"].map(|text| problems.contains(text));
+        assert_eq!(found, expected, "{route}\n{problems}");
+    }
 }

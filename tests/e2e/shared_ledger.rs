@@ -49,14 +49,14 @@ fn one_line_makes_a_route_shared() {
     let short = format!("shared = true\n{plain}");
     assert_eq!(check(&short, &["check"]), check(&format!("required = false\n{long}"), &["check"]));
     let promise =
-        "lost only if two are equal and have no unique message-id; they are repeated only if they have no unique";
+        "lost only if two are equal and have no unique message-id, the queue's settings discard them or failures";
     for command in [&["check"][..], &["route", "explain", DESTINATION]] {
         assert!(check(&short, command).1.contains(promise), "{command:?}");
         assert!(check(&plain, command).1.contains("With shared = true"), "{command:?}");
         let json: Value = serde_json::from_str(&check(&short, &[command, &["--json"]].concat()).1).unwrap();
         assert_eq!(
             json["promises"]["it"]["reordering"],
-            serde_json::json!(["other-consumer", "quota-full", "route-changed"])
+            serde_json::json!(["other-consumer", "delayed-retry", "quota-full", "route-changed"])
         );
     }
 

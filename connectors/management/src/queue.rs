@@ -13,6 +13,8 @@ const DEFAULT_LIMIT_SINCE: (u32, u32) = (4, 0);
 const DEFAULT_DELIVERY_LIMIT: u64 = 20;
 /// RabbitMQ 3 has no value for "no delivery limit", so `NServiceBus` sets this one instead.
 const NO_DELIVERY_LIMIT: u64 = 100_000;
+/// From this version on, quorum queues can delay returned messages, and wait for the consumers of a dead node.
+const DELAYS_SINCE: (u32, u32) = (4, 3);
 const DEFAULT_SEGMENT_BYTES: u64 = 500_000_000;
 
 /// A queue. Its methods combine arguments, policy and operator policy as RabbitMQ does.
@@ -130,6 +132,25 @@ impl Queue {
         self.arguments.0.get("x-single-active-consumer") == Some(&Value::Bool(true))
     }
 
+    /// Returns whether the API shows its policy, and its type is one whose settings this crate knows.
+    pub const fn has_known_settings(&self) -> bool {
+        matches!(self.doubt, None | Some(Doubt::OperatorPolicy))
+    }
+
+    /// Returns whether it holds back a returned message for a while, and delivers later ones meanwhile.
+    pub fn delays_returns(&self) -> bool {
+        let kind = self.of_policy_first("delayed-retry-type").and_then(Value::as_str);
+        self.has_delays()
+            && matches!(kind, Some("all" | "failed" | "returned"))
+            && self.least("delayed-retry-min") > Some(0)
+    }
+
+    /// Returns whether it waits for the consumer of a dead node for the broker's `consumer_disconnected_timeout`, which
+    /// the API does not show.
+    pub fn has_default_disconnected_timeout(&self) -> bool {
+        self.has_delays() && self.least("consumer-disconnected-timeout").is_none()
+    }
+
     /// Returns whether it is a classic queue with priorities.
     pub fn has_max_priority(&self) -> bool {
         self.kind == "classic" && self.arguments.0.get("x-max-priority").and_then(Value::as_u64) > Some(0)
@@ -173,7 +194,7 @@ impl Queue {
     }
 
     /// Returns whether it holds each dead letter until another queue has confirmed it.
-    pub(crate) fn retries_dead_letters(&self) -> bool {
+    pub fn retries_dead_letters(&self) -> bool {
         let is_wanted = self.values("dead-letter-strategy").next().is_some_and(|it| it == "at-least-once");
         is_wanted && self.is_quorum() && self.overflow() == Overflow::Reject && self.dead_letters().is_some()
     }
@@ -181,6 +202,10 @@ impl Queue {
     /// Of several limits, the lowest applies.
     pub(crate) fn least(&self, key: &str) -> Option<u64> {
         self.values(key).filter_map(Value::as_u64).min()
+    }
+
+    fn has_delays(&self) -> bool {
+        self.is_quorum() && self.version >= DELAYS_SINCE
     }
 
     fn overflow(&self) -> Overflow {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use connector_management::{Keys, Queue, Reach, RestingPlace, Topology};
 
+use crate::config::promise::BrokerFacts;
 use crate::config::reply_to::queue_name;
 use crate::config::{
     Accepts, Delivery, LEDGER_BYTES, ReturnOptions, ReturnRoute, Route, RouteOptions, UnroutablePolicy,
@@ -31,8 +32,10 @@ pub(super) struct Findings<'a> {
     topology: &'a Topology,
     ignore_queues: &'a [String],
     by_key: BTreeMap<String, Finding>,
-    /// The routes with a queue that discards messages, even if that is intended.
+    /// The routes with a queue that is unknown or discards messages, even if that is intended.
     discarding: BTreeSet<String>,
+    /// The routes with a queue that sends its dead letters at most once.
+    losing_dead_letters: BTreeSet<String>,
 }
 
 /// What follows from a setting, and what to do.
@@ -85,14 +88,31 @@ const COMPETING: Advice = Advice {
     effect: "messages can reach Windows out of order or twice",
     remedy: "create the queue anew with x-single-active-consumer",
 };
+const DELAYED_RETRY: Advice = Advice {
+    effect: "later ones overtake them after a failure",
+    remedy: "set delayed-retry-type to disabled in its policy",
+};
+const SLOW_TAKEOVER: Advice = Advice {
+    effect: "a takeover can take a minute",
+    remedy: "set consumer-disconnected-timeout to 1000 in its policy",
+};
 
 impl<'a> Findings<'a> {
     pub(super) const fn new(topology: &'a Topology, ignore_queues: &'a [String]) -> Self {
-        Self { topology, ignore_queues, by_key: BTreeMap::new(), discarding: BTreeSet::new() }
+        Self {
+            topology,
+            ignore_queues,
+            by_key: BTreeMap::new(),
+            discarding: BTreeSet::new(),
+            losing_dead_letters: BTreeSet::new(),
+        }
     }
 
-    pub(super) fn discards(&self, route: &str) -> bool {
-        self.discarding.contains(route)
+    /// Returns which losses are excluded. `is_known` is whether the API shows all queues of the route.
+    pub(super) fn facts(&self, route: &str, is_known: bool) -> BrokerFacts {
+        let never_discards = is_known && !self.discarding.contains(route);
+        let never_loses_kept = never_discards && !self.losing_dead_letters.contains(route);
+        BrokerFacts { never_discards, never_loses_kept, ..BrokerFacts::default() }
     }
 
     /// Returns the findings, those that stop routes first.
@@ -123,10 +143,13 @@ impl<'a> Findings<'a> {
             self.add(format!("{cause}\n{effect}"), &route.name, cause, advice).stops_routes = true;
         }
         self.of_places(&route.name, &self.topology.resting_places(exchange, keys));
+        // A queue that the route creates for itself is not expected to have other publishers.
+        let declared = route.declarations(options).unwrap_or_default();
+        let is_own = |queue: &Queue| declared.iter().any(|it| it.name == queue.name());
         let has_lasting = reach.queues.iter().any(|queue| !queue.is_temporary());
         for queue in reach.queues.iter().filter(|it| options.priority.is_none() && !(has_lasting && it.is_temporary()))
         {
-            if queue.is_quorum() && self.topology.version() >= STRICT_PRIORITIES {
+            if queue.is_quorum() && self.topology.version() >= STRICT_PRIORITIES && !is_own(queue) {
                 self.about(queue, &route.name, "counts no priority as 4, above MSMQ's default of 3", BELOW_NATIVE);
             } else if queue.has_max_priority() && route.from.accepts != Accepts::Transactional {
                 self.about(queue, &route.name, "counts no priority as 0, below MSMQ's default of 3", ABOVE_NATIVE);
@@ -155,6 +178,12 @@ impl<'a> Findings<'a> {
                 format!("has a consumer timeout of {}, within from.settle_after", exact_span(timeout.as_secs()));
             self.about(queue, &route.name, &cause, CONSUMER_TIMEOUT);
         }
+        if queue.delays_returns() {
+            self.about(queue, &route.name, "delays returned messages", DELAYED_RETRY);
+        }
+        if options.expects_other_bridges() && queue.has_default_disconnected_timeout() {
+            self.about(queue, &route.name, "waits for the consumer of a dead node", SLOW_TAKEOVER);
+        }
         let has_rivals = queue.consumer_tags().len() > 1 && route.to.delivery == Some(Delivery::Transactional);
         if (has_rivals || options.expects_other_bridges()) && !queue.has_single_active_consumer() {
             self.about(queue, &route.name, "serves several bridges or consumers at once", COMPETING);
@@ -162,7 +191,13 @@ impl<'a> Findings<'a> {
     }
 
     fn of_places(&mut self, route: &str, places: &[RestingPlace<'_>]) {
+        if places.is_empty() || places.iter().any(|place| !place.queue.has_known_settings()) {
+            self.discarding.insert(route.to_owned());
+        }
         for place in places {
+            if place.queue.dead_letters().is_some() && !place.queue.retries_dead_letters() {
+                self.losing_dead_letters.insert(route.to_owned());
+            }
             for (cause, advice) in losses(place) {
                 self.discarding.insert(route.to_owned());
                 self.about(place.queue, route, &cause, advice);

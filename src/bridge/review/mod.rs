@@ -71,6 +71,7 @@ impl Review {
     ) -> Self {
         let (mut findings, mut waits) = (Findings::new(topology, ignore_queues), BTreeMap::new());
         let (mut promises, mut has_consumers) = (BTreeMap::new(), false);
+        let shows_all = topology.unseen(false).is_empty();
         for (route, options) in from_msmq {
             let target = route.exchange_and_keys();
             let reach = target.as_ref().map(|(exchange, keys)| topology.reach(exchange, keys));
@@ -81,20 +82,22 @@ impl Review {
             let why_wait = order::why_wait(route, options, reach.as_ref());
             // A quorum queue can reject the first message of a channel, which only ordered messages wait for.
             let has_quorum = reach.iter().flat_map(|reach| &reach.queues).any(|queue| queue.is_quorum());
-            let (never_rejects, discards) = (why_wait.is_none() && !has_quorum, findings.discards(&route.name));
-            let facts = BrokerFacts { never_rejects, discards, ..BrokerFacts::default() };
+            let never_rejects = why_wait.is_none() && !has_quorum;
+            let is_known = shows_all && reach.is_some_and(|reach| reach.is_complete);
+            let facts = BrokerFacts { never_rejects, ..findings.facts(&route.name, is_known) };
             promises.insert(route.name.clone(), route.promise(options, facts));
             waits.insert(route.name.clone(), why_wait);
         }
         for (route, options) in to_msmq {
             findings.of_source(route, options);
             has_consumers = true;
-            let has_single_active_consumer =
-                topology.queue(&queue_name(&route.from.queue)).is_some_and(Queue::has_single_active_consumer);
+            let queue = topology.queue(&queue_name(&route.from.queue));
+            let known = queue.filter(|queue| shows_all && queue.has_known_settings());
             let facts = BrokerFacts {
-                has_single_active_consumer,
-                discards: findings.discards(&route.name),
-                never_rejects: false,
+                has_single_active_consumer: queue.is_some_and(Queue::has_single_active_consumer),
+                never_delays_returns: known.is_some_and(|queue| !queue.delays_returns()),
+                has_delivery_limit: known.map(|queue| queue.delivery_limit().is_some()),
+                ..findings.facts(&route.name, known.is_some())
             };
             promises.insert(route.name.clone(), route.promise(options, facts));
         }
