@@ -232,7 +232,7 @@ impl Target {
 impl Queue {
     /// Returns the queue that a route with `declare = true` creates.
     pub(super) fn declared_by(settings: Settings) -> Self {
-        Self { is_quorum: true, has_single_active_consumer: settings.is_confirmed(), delivery_limit: None }
+        Self { is_quorum: true, has_single_active_consumer: settings.ledger.is_some(), delivery_limit: None }
     }
 }
 
