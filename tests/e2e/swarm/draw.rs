@@ -104,8 +104,15 @@ impl Flapping {
     fn draw(random: &mut StdRng, has_replies: bool) -> Self {
         let failure = match random.random_range(0..8) {
             0..4 => Failure::Action(Action::DropConnections),
-            4..6 => Failure::Action(Action::DropWindowsLink),
-            _ => Failure::Fault(pick(random, &[Fault::ConnectionsCut, Fault::ConnectionsStalled, Fault::WindowsOff])),
+            4..6 => Failure::Fault(Fault::WindowsOff),
+            _ => pick(
+                random,
+                &[
+                    Failure::Fault(Fault::ConnectionsCut),
+                    Failure::Fault(Fault::ConnectionsStalled),
+                    Failure::Action(Action::DropWindowsLink),
+                ],
+            ),
         };
         let is_client_off = has_replies && random.random_ratio(3, 4);
         let exceeds_limit = random.random_ratio(if is_client_off { 1 } else { 2 }, 3);

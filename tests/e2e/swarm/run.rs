@@ -180,6 +180,8 @@ impl World<'_> {
                 Failure::Fault(fault) => {
                     let short = self.begin(fault);
                     self.pass(1);
+                    // An attempt to connect again must fail too.
+                    self.pass(1);
                     self.end(short);
                 }
             }
