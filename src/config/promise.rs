@@ -204,6 +204,12 @@ impl Settings {
     }
 }
 
+impl Promise {
+    pub(crate) fn risks_delivery_limit(&self) -> bool {
+        self.loss.iter().any(|risk| matches!(risk, Risk::DeliveryLimit))
+    }
+}
+
 impl fmt::Display for Promise {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let part = |risks: &[Risk], what: &str| {

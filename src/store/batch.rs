@@ -577,7 +577,9 @@ impl<'r> Batch<'_, 'r> {
 
     fn begin_life(&mut self, now: u32) -> Result<Vec<(u64, u32)>, DatabaseFailure> {
         let end = |queue, arrival| schema::message_key(queue, Position::of_lowest_priority(arrival));
-        let mut oldest = u64::MAX;
+        // The rows of this commit are not in the table yet. Without their epoch, they would get other sequence numbers.
+        let mut oldest =
+            self.new_rows.iter().map(|(key, _)| schema::position_of(key).arrival).min().unwrap_or(u64::MAX);
         for queue in self.writer_state.ledger.numbers() {
             if let Some(entry) = self.messages.range::<&MessageKey>(&end(queue, 0)..=&end(queue, u64::MAX))?.next() {
                 let (key, _) = entry?;

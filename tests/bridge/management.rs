@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use connector_api::memory::PublishResponse;
 use serde_json::{Value, json};
+use test_support::machine::FakeQueueManager;
 use test_support::management::{Answer, FakeManagement};
 use test_support::orders_route::{ORDERS, arrived, message, orders, send, transactional, treat};
 use test_support::process::{NO_BROKER, mqbridge, return_route, route};
-use test_support::setup::{Builder, RunningBridge, Setup};
+use test_support::setup::{Builder, RunningBridge, Setup, incoming};
 use test_support::thread_log;
 use test_support::wait::{pass, until};
 
@@ -190,5 +191,32 @@ fn the_settings_of_rabbitmq_4_3_are_reported_only_where_they_matter() {
         let problems = check(version, arguments, route)["problems"].to_string();
         let found = ["delays returned", "dead node", "no priority"].map(|text| problems.contains(text));
         assert_eq!(found, expected, "{route}\n{problems}");
+    }
+}
+
+#[tokio::test]
+async fn an_often_returned_delivery_is_taken_onto_the_disk_unless_its_queue_has_no_limit() {
+    for (limit, unsettled) in [(20, 1), (i32::MAX, 3)] {
+        let api = api();
+        api.queues(&[("out", json!({ "x-queue-type": "quorum", "x-delivery-limit": limit }))]);
+        let machine = FakeQueueManager::new("off");
+        let section = format!("[connectors.memory.management]\nurl = '{}'", api.url());
+        let back = test_support::setup::route(&machine.queue("q"), "settle_after = '20m'", "");
+        let setup = Builder::in_process().table(&section).routes(&[("back", back)]).build();
+        setup.know(&[&machine]);
+        setup.system.declare("out");
+        let running = setup.start().await;
+        read_again(&api).await;
+        // The first is acknowledged with the second, which would otherwise overtake it after a failure.
+        for count in [1, 3, 2] {
+            let mut message = incoming(&count.to_string());
+            message.redelivered = true;
+            message.headers.set("x-delivery-count", connector_api::Value::Int(count));
+            setup.system.put("out", message);
+        }
+        until("the route has them", || setup.system.waiting("out") == 0).await;
+        pass(Duration::from_secs(10)).await;
+        until("the others are acknowledged", || setup.system.unsettled("out") == unsettled).await;
+        running.crash().await;
     }
 }

@@ -11,7 +11,7 @@
 
 mod audit;
 mod backlogs;
-mod bad_network;
+pub(crate) mod bad_network;
 mod case;
 mod config;
 mod draw;

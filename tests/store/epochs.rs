@@ -1,6 +1,6 @@
 //! Position-preserving moves and store epochs, on which the numbering of transactional messages depends.
 
-use mqbridge::store::{Depth, Position, Store};
+use mqbridge::store::{Depth, NewMessage, Position, Store};
 use test_support::memory_store::{MemoryDisk, SeededRng, block_on, message, options, put, read_all};
 
 #[test]
@@ -58,4 +58,19 @@ fn epochs_increase_and_are_kept_while_they_have_messages() {
     block_on(store.remove(queue, vec![later])).unwrap();
     drop(store);
     assert_eq!(begin(&open(), 400), [(third, 400)]);
+}
+
+#[test]
+fn an_epoch_is_kept_for_a_message_of_the_same_commit() {
+    let store = Store::open_on(MemoryDisk::new(), options()).unwrap();
+    let queue = store.queue("q").unwrap();
+    block_on(store.begin_life(100)).unwrap();
+    let (tell, begun) = std::sync::mpsc::channel();
+    let together = store.clone();
+    // The callback of a refused message runs on the writer, which then finds both requests waiting.
+    store.submit(NewMessage { queue_quota: 0, ..message(queue, 0, "x") }, move |_| {
+        together.submit(message(queue, 0, "a"), drop);
+        tell.send(together.begin_life(200)).unwrap();
+    });
+    assert_eq!(block_on(begun.recv().unwrap()).unwrap(), [(1, 100), (2, 200)]);
 }

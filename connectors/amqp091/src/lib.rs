@@ -297,6 +297,14 @@ impl Connector for Amqp091Connector {
         self.departures.finish(queue).then(move |()| self.consuming.open(route, count)).boxed()
     }
 
+    /// RabbitMQ takes up to three heartbeat intervals, and by default negotiates at most 60 seconds for one.
+    fn dead_connection_timeout(&self) -> Option<Duration> {
+        let broker = &self.settings.broker;
+        let heartbeat =
+            broker.uris.current().uris.iter().map(|uri| uri.heartbeat().unwrap_or(broker.heartbeat)).max()?;
+        Some(3 * heartbeat.min(Duration::from_mins(1)))
+    }
+
     fn stream<'a>(&'a self, route: &'a str, name: &'a str) -> BoxFuture<'a, Result<Box<dyn StreamReader>, InletError>> {
         self.reading.open(route, name, Start::First, &self.declarations).boxed()
     }

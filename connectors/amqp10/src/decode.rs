@@ -13,6 +13,7 @@ use crate::writer::{COEFFICIENT_BITS, EXPONENT_BIAS};
 
 /// The message type for a body that is left AMQP-encoded. RabbitMQ uses the same value when it converts to 0-9-1.
 const ENCODED: &str = "amqp-1.0";
+const DELIVERY_COUNT: &str = "x-delivery-count";
 
 /// Decodes a message. Returns `None` if it is malformed or has more than [`MAX_VALUES`] headers.
 pub(crate) fn incoming(payload: &Bytes, source: &str, form: MessageForm) -> Option<IncomingMessage> {
@@ -24,6 +25,7 @@ pub(crate) fn incoming(payload: &Bytes, source: &str, form: MessageForm) -> Opti
     let (mut expiry, mut id_type, mut is_string) = (ExpiryFields::default(), None, false);
     // RabbitMQ's classic queues keep no delivery count. Service Bus does not use first-acquirer.
     let mut was_acquired = false;
+    let mut delivery_count = 0;
     while !rest.is_empty() {
         let before = rest;
         let (section, item) = EncodedValue::take_section(&mut rest)?;
@@ -31,7 +33,7 @@ pub(crate) fn incoming(payload: &Bytes, source: &str, form: MessageForm) -> Opti
         let mut body: &[u8] = &[];
         match section {
             Section::Header => {
-                was_acquired = header(&mut message, &mut expiry, &item.children()?) && dialect.marks_redeliveries;
+                (was_acquired, delivery_count) = header(&mut message, &mut expiry, &item.children()?);
             }
             Section::Annotations => {
                 let entries = item.entries()?;
@@ -62,7 +64,7 @@ pub(crate) fn incoming(payload: &Bytes, source: &str, form: MessageForm) -> Opti
             return None;
         }
     }
-    message.redelivered |= was_acquired;
+    message.redelivered = delivery_count > 0 || was_acquired && dialect.marks_redeliveries;
     if !further.is_empty() {
         message.body = [&message.body[..], &further].concat().into();
     }
@@ -71,6 +73,10 @@ pub(crate) fn incoming(payload: &Bytes, source: &str, form: MessageForm) -> Opti
         text_body::restore(&mut message);
     }
     set_headers(&mut message, headers, id_type, form)?;
+    // RabbitMQ's own annotation also counts the returns that were no failures.
+    if delivery_count > 0 && message.headers.get(DELIVERY_COUNT).is_none() {
+        message.headers.set(DELIVERY_COUNT, Value::Int(delivery_count.cast_signed()));
+    }
     Some(message)
 }
 
@@ -110,16 +116,16 @@ fn padded<'a, const N: usize>(fields: &[EncodedValue<'a>]) -> [EncodedValue<'a>;
     std::array::from_fn(|index| fields.get(index).copied().unwrap_or(EncodedValue { code: code::NULL, data: &[] }))
 }
 
-/// Applies the header section. Returns whether another link may have acquired the message before.
-fn header(message: &mut IncomingMessage, expiry: &mut ExpiryFields, fields: &[EncodedValue<'_>]) -> bool {
+/// Applies the header section. Returns whether another link may have acquired the message before, and its
+/// delivery count.
+fn header(message: &mut IncomingMessage, expiry: &mut ExpiryFields, fields: &[EncodedValue<'_>]) -> (bool, u64) {
     let [durable, priority, ttl, first_acquirer, delivery_count] = padded(fields);
     if durable.code != code::NULL {
         message.durable = durable.is_true();
     }
     message.priority = priority.unsigned().and_then(|priority| priority.try_into().ok());
     expiry.ttl = ttl.unsigned();
-    message.redelivered = delivery_count.unsigned().is_some_and(|count| count > 0);
-    !first_acquirer.is_true()
+    (!first_acquirer.is_true(), delivery_count.unsigned().unwrap_or(0))
 }
 
 /// Applies the message annotations and returns those that become headers. RabbitMQ converts 0-9-1 headers that begin

@@ -135,6 +135,12 @@ pub trait Connector: Send + Sync + fmt::Debug {
         Box::pin(std::future::ready(None))
     }
 
+    /// Returns how long the broker can take to notice that a connection is dead. Until then it counts that connection's
+    /// consumers, and they keep their messages. Returns `None`, the default, if that is unknown.
+    fn dead_connection_timeout(&self) -> Option<Duration> {
+        None
+    }
+
     /// Opens a reader at the oldest entry of a stream: a queue that keeps its messages, and gives all readers the same
     /// ones in the same order. An [`Outlet`] appends to it through the default exchange. Waits while the broker is
     /// unreachable, and fails if the stream is missing or is another kind of queue. By default it always fails.

@@ -141,11 +141,11 @@ fn on_single_nodes(options: &Options) -> Result<Steps, TaskError> {
             steps.push((format!("large backlogs on the {} RabbitMQ", release.word()), backlogs));
         }
     }
-    if options.runs.is_none() && options.includes(TO_MSMQ) {
-        if released::is_in_history(released::FIRST_LEDGER) {
+    for commit in released::WITH_LEDGER.into_iter().filter(|_| options.runs.is_none() && options.includes(TO_MSMQ)) {
+        if released::is_in_history(commit) {
             let mut upgrade = options.tests("swarm::takeovers::a_rolling_upgrade", 1);
-            upgrade.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build(released::FIRST_LEDGER)?);
-            steps.push(("old and new bridges with one ledger".to_owned(), upgrade));
+            upgrade.env("MQBRIDGE_CHAOS_UPGRADE_FROM", released::build(commit)?);
+            steps.push((format!("new bridges and those of {commit} with one ledger"), upgrade));
         } else {
             println!("skipped: the rolling upgrade: this clone lacks the released commit");
         }

@@ -40,7 +40,7 @@ impl AckReceiver {
         });
     }
 
-    /// Applies final acknowledgments that another bridge has received from `peer`. Applying one again has no effect.
+    /// Applies acknowledgments that another bridge has received from `peer`. Applying one again has no effect.
     pub(crate) fn apply_relayed(self: &Arc<Self>, acknowledgments: Vec<Acknowledgment>, peer: Peer) {
         for acknowledgment in acknowledgments {
             if let Some(queue) = self.outgoing.by_number(SequenceNumbering::queue_of(acknowledgment.sequence()))

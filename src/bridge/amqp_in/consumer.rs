@@ -18,15 +18,15 @@ use std::time::Duration;
 
 use connector_api::{Delivery, Fault, FaultKind, IncomingMessage, Receipt};
 
-use self::admission::Inflow;
+use self::admission::{BacklogWait, Inflow};
 use self::lookahead::Lookahead;
 pub(crate) use self::progress::Returned;
 use self::progress::Tally;
 pub(crate) use self::sharing::{LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
 use self::window::Window;
 pub(crate) use self::window::WindowLimits;
-use crate::bridge::deliveries::DeliveryIdentity;
 use crate::bridge::deliveries::tracker::{ChannelId, ChannelOptions, DeliveryTracker, EntryNumber};
+use crate::bridge::deliveries::{Attempt, DeliveryIdentity};
 use crate::bridge::services::backoff::Backoff;
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
@@ -47,6 +47,8 @@ const PROBATION_AFTER_FULL: Duration = Duration::from_secs(5);
 /// A "confirmed" route requeues its deliveries when none has completed for this long. Below RabbitMQ's consumer
 /// timeout.
 const STALL_TIMEOUT: Duration = Duration::from_mins(2);
+/// It does so sooner if it can't connect to the destination, because another bridge may be able to.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConsumerOptions {
@@ -96,8 +98,8 @@ pub(crate) enum Event<P> {
     },
     StoreFailed(PreparedMessage<P>),
     ChannelLost(Fault),
-    /// The destination of a "confirmed" route can't be reached.
-    Unreachable(Fault),
+    /// The destination of a "confirmed" route has been unreachable for this long.
+    Unreachable(Fault, Duration),
     /// The broker has answered a round trip.
     RoundTrip,
     Sharing(SharingEvent),
@@ -149,7 +151,10 @@ pub(crate) enum CloseReason {
 
 impl CloseReason {
     pub(crate) const fn is_lack_of_space(&self) -> bool {
-        matches!(self, Self::Blocked(BlockReason::NoSpace(..)) | Self::Overflow(_))
+        matches!(
+            self,
+            Self::Blocked(BlockReason::NoSpace(..)) | Self::Overflow(DroppedDeliveries { queue: Some(_), .. })
+        )
     }
 }
 
@@ -191,8 +196,7 @@ struct Backlog {
     bytes: usize,
     inflow: Inflow,
     lookahead: Lookahead,
-    /// Whether the first one can only be judged by a further delivery.
-    waits_for_delivery: bool,
+    waits_for: Option<BacklogWait>,
 }
 
 /// The messages that could not be translated or stored, and the timer for retrying them.
@@ -254,7 +258,7 @@ impl<P> Consumer<P> {
                 bytes: 0,
                 inflow: Inflow::Since(now),
                 lookahead: Lookahead::default(),
-                waits_for_delivery: false,
+                waits_for: None,
             },
             blockage: Blockage {
                 deferred: None,
@@ -307,7 +311,7 @@ impl<P> Consumer<P> {
             return !self.is_lost();
         }
         let is_waiting = self.blockage.exists()
-            || self.backlog.waits_for_delivery
+            || self.backlog.waits_for.is_some()
             || self.sharing.as_ref().is_some_and(|sharing| !sharing.is_active() || sharing.is_taking_over());
         self.backlog.deliveries.is_empty() || is_waiting && self.backlog.bytes < MAX_BACKLOG_BYTES
     }
@@ -321,17 +325,25 @@ impl<P> Consumer<P> {
         let healthy_at = self.healthy_at.filter(|_| is_flowing);
         let sharing = self.sharing.as_ref().and_then(Sharing::deadline);
         let window = self.window.as_ref().filter(|_| is_flowing).and_then(Window::deadline);
-        [self.blockage.retry_at, self.pause_begins(), healthy_at, sharing, window, self.stalled_at(tracker)]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.blockage.retry_at,
+            self.pause_begins(),
+            self.overflows_at(tracker),
+            healthy_at,
+            sharing,
+            window,
+            self.stalled_at(tracker),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     pub(crate) fn handle(&mut self, event: Event<P>, tracker: &mut DeliveryTracker, now: Moment) {
         match event {
             Event::Delivered(delivery, identity) => {
                 self.backlog.inflow = Inflow::Since(now);
-                self.tally.on_delivery(size(&delivery.message));
+                self.tally.on_delivery(size(&delivery.message), identity.attempt.returns, now);
                 if let Some(window) = &mut self.window {
                     window.on_delivery(size(&delivery.message), tracker.open_deliveries(self.channel), now);
                 }
@@ -364,7 +376,11 @@ impl<P> Consumer<P> {
                 (self.was_full, self.healthy_at) = (true, Some(now + PROBATION_AFTER_FULL));
             }
             Event::ChannelLost(fault) => self.drain(CloseReason::Lost(fault), tracker, now),
-            Event::Unreachable(fault) => self.drain(CloseReason::Unreachable(fault), tracker, now),
+            Event::Unreachable(fault, outage) => {
+                if self.is_idle(tracker) || outage >= self.extended(OUTAGE_TIMEOUT, tracker) {
+                    self.drain(CloseReason::Unreachable(fault), tracker, now);
+                }
+            }
             Event::RoundTrip => {
                 self.is_in_round_trip = false;
                 if self.backlog.inflow == Inflow::Paused {
@@ -408,7 +424,7 @@ impl<P> Consumer<P> {
             self.begin_storing(&prepared_message);
             return Some(Action::Store(prepared_message));
         }
-        self.backlog.waits_for_delivery = false;
+        self.backlog.waits_for = None;
         if let Some(action) = self.poll_broker(tracker, now) {
             return Some(action);
         }
@@ -470,7 +486,7 @@ impl<P> Consumer<P> {
         if !self.blockage.exists() {
             // Closing earlier would discard what is stored, and the route would fetch the same messages again and again.
             let OverflowedDeliveries { queue, deliveries, bytes } =
-                self.overflow.as_ref().filter(|_| self.storing == 0)?;
+                self.overflow.as_ref().filter(|_| self.storing == 0 && !self.is_taking_over())?;
             let shortfall = DroppedDeliveries { queue: *queue, count: deliveries.len(), bytes: *bytes };
             return tracker.is_settled(self.channel).then_some(CloseReason::Overflow(shortfall));
         }
@@ -520,7 +536,7 @@ impl<P> Consumer<P> {
     }
 
     fn drain(&mut self, end: CloseReason, tracker: &mut DeliveryTracker, now: Moment) {
-        self.note_first_open(tracker);
+        self.tally.returns_at_end = self.tally.returns_at_end.max(self.returns(tracker));
         let can_complete = matches!(
             end,
             CloseReason::Stopped | CloseReason::Blocked(_) | CloseReason::Resized(_) | CloseReason::Reopened
@@ -535,6 +551,10 @@ impl<P> Consumer<P> {
         self.admit_rest(tracker, now);
         if self.storing > 0 {
             return None;
+        }
+        if !self.has_discarded && self.tally.returns_at_end >= Attempt::MANY_RETURNS {
+            // Keeps the stored messages that are due, also if no channel lasts until the next tick.
+            tracker.on_tick(now);
         }
         if !may_skip {
             tracker.discard_unsent(self.channel);
@@ -556,9 +576,14 @@ impl<P> Consumer<P> {
     fn stalled_at(&self, tracker: &DeliveryTracker) -> Option<Moment> {
         let is_confirmed = self.options.channel.settle_after.is_none();
         // A takeover keeps its deliveries. Without them, nothing would ask the destination for an acknowledgment.
-        let may_stall = is_confirmed && !self.sharing.as_ref().is_some_and(Sharing::is_taking_over);
+        let may_stall = is_confirmed && !self.is_taking_over();
         let taken_over_at = self.sharing.as_ref().map_or(Moment::ZERO, |sharing| sharing.taken_over_at);
-        tracker.waiting_since(self.channel).filter(|_| may_stall).map(|since| since.max(taken_over_at) + STALL_TIMEOUT)
+        let since = tracker.waiting_since(self.channel).filter(|_| may_stall)?.max(taken_over_at);
+        Some(since + STALL_TIMEOUT.max(self.extended(OUTAGE_TIMEOUT, tracker)))
+    }
+
+    fn is_taking_over(&self) -> bool {
+        self.sharing.as_ref().is_some_and(Sharing::is_taking_over)
     }
 
     const fn begin_storing(&mut self, prepared_message: &PreparedMessage<P>) {

@@ -13,6 +13,7 @@ mod returns;
 mod rivals;
 mod shared_ledger;
 mod signing;
+mod suspension;
 mod unblocking;
 mod unsendable;
 
@@ -22,15 +23,17 @@ use std::time::Duration;
 
 use connector_api::{Connector, Fault, FaultKind, Inlet, InletOptions};
 use futures_util::future::BoxFuture;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, mpsc};
+use tokio::task::JoinSet;
 
 use self::burst::StoreCompletion;
 pub(crate) use self::factory::ConsumerFactory;
 use self::prefetch::Prefetch;
 use self::preparation::Packet;
-use self::returns::{Returns, no_acknowledgment};
+use self::returns::Returns;
 use self::rivals::Rivals;
 use self::shared_ledger::LedgerLink;
+use self::suspension::{Suspension, no_acknowledgment};
 use super::consumer::{CloseReason, ConsumerOptions, Event, Sharing};
 use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::deliveries::tracker::ChannelOptions;
@@ -59,6 +62,11 @@ use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Stop;
 use crate::store::{QueueId, StoreError};
 use crate::telemetry::wait::{Awaited, STALL_THRESHOLD};
+
+/// RabbitMQ 4.3 leaves the consumers of a failed node their messages for this long (`consumer_disconnected_timeout`).
+const DISCONNECTED_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long a queue may take to drop a consumer whose connection has closed.
+const CLEANUP_TIME: Duration = Duration::from_secs(1);
 
 pub(crate) struct ConsumerTask {
     route: Arc<ReturnEntry>,
@@ -93,6 +101,15 @@ enum OpenChannel {
     Shared(Box<(Sharing, LedgerLink)>),
 }
 
+/// What a route carries from one channel to the next.
+struct History {
+    backoff: Backoff,
+    prefetch: Option<u16>,
+    returns: Returns,
+    suspension: Option<Suspension>,
+    rivals: Rivals,
+}
+
 impl ConsumerTask {
     /// Runs until `stop`, and then until the messages that were sent are settled.
     pub(crate) async fn run(self, mut stop: Stop) {
@@ -103,17 +120,19 @@ impl ConsumerTask {
         {
             self.note_queue(queue);
         }
-        let (mut backoff, mut last_end, mut prefetch, mut returns) = (Backoff::new(), None, None, Returns::default());
-        let mut rivals = Rivals::default();
+        // After a power failure, the broker still has the consumer of the last run.
+        let doubt = if self.services.store.follows_crash() { self.dead_consumer_timeout() } else { CLEANUP_TIME };
+        let rivals = Rivals::new(self.services.clock.now() + doubt);
+        let mut history =
+            History { backoff: Backoff::new(), prefetch: None, returns: Returns::default(), suspension: None, rivals };
+        let mut last_end = None;
         loop {
             let channel = tokio::select! {
                 biased;
                 () = stop.requested() => break,
-                channel = self.open(last_end, &mut prefetch, &mut returns, &mut backoff) => channel,
+                channel = self.open(last_end, &mut history) => channel,
             };
-            let (end, returned) = self.consume(channel, &mut rivals, &mut backoff, &mut stop).await;
-            returns.on_close(&end, returned);
-            last_end = Some(end);
+            last_end = Some(self.consume(channel, &mut history, &mut stop).await);
         }
         self.deliveries.with(|tracker, now| tracker.on_route_stopped(source, now));
         *self.route.sharing.view() = SharingView::default();
@@ -121,34 +140,20 @@ impl ConsumerTask {
     }
 
     /// Opens a channel, once the reason why the last one ended is gone.
-    async fn open(
-        &self,
-        last_end: Option<CloseReason>,
-        last_prefetch: &mut Option<u16>,
-        returns: &mut Returns,
-        backoff: &mut Backoff,
-    ) -> (OpenChannel, Prefetch) {
+    async fn open(&self, last_end: Option<CloseReason>, history: &mut History) -> (OpenChannel, Prefetch) {
+        let History { backoff, prefetch: last_prefetch, returns, suspension, .. } = history;
         let config = &self.route.config;
         if !matches!(last_end, Some(CloseReason::Reopened)) {
             self.route.counters.wait.begin(Some(Awaited::Answer), self.services.clock.now());
         }
-        let (cause, mut has_waited) = match &last_end {
-            Some(CloseReason::Lost(fault)) => (Some(fault.clone()), fault.kind() == FaultKind::Disk),
-            Some(CloseReason::Unreachable(fault)) => (Some(fault.clone()), true),
-            Some(CloseReason::Stalled) => (Some(no_acknowledgment()), false),
-            _ => (None, false),
-        };
-        if let Some(cause) = &cause {
-            self.fail(cause.clone());
-        }
         match &last_end {
             None => self.services.states.set(&config.name, RouteState::Waiting),
-            Some(CloseReason::Blocked(obstacle)) => has_waited = self.wait_until_cleared(obstacle).await,
+            Some(CloseReason::Lost(fault) | CloseReason::Unreachable(fault)) => self.fail(fault.clone()),
+            Some(CloseReason::Stalled) => self.fail(no_acknowledgment()),
+            Some(CloseReason::Blocked(obstacle)) => self.wait_until_cleared(obstacle).await,
             Some(CloseReason::Overflow(shortfall)) => self.wait_for_space(*shortfall).await,
             Some(_) => {}
         }
-        let cause = cause.as_ref().map_or("they could not be stored", |fault| &fault.redacted().reason);
-        self.wait_for_evidence(returns, cause, has_waited).await;
         self.services.disk.until(false).await;
         let wanted = match last_end {
             Some(CloseReason::Resized(wanted)) => Some(wanted),
@@ -160,12 +165,15 @@ impl ConsumerTask {
         let prefetch = self.ask_broker(last_end.as_ref(), Box::pin(self.next_prefetch(*last_prefetch, wanted))).await;
         *last_prefetch = Some(prefetch.count);
         let prefetch = self.limit_prefetch(prefetch, returns.prefetch_limit(config.to.quota));
-        if let Some(destination) = self.required_destination() {
-            // A machine with a full disk still accepts sessions. The messages already sent are the better probe.
-            if matches!(last_end, Some(CloseReason::Unreachable(_) | CloseReason::Stalled | CloseReason::Blocked(_))) {
-                self.outgoing.wait_for_progress(destination).await;
+        loop {
+            if let Some(destination) = self.required_destination() {
+                self.connections.wait_until_reachable(destination, |fault| self.fail(fault)).await;
             }
-            self.connections.wait_until_reachable(destination, |fault| self.fail(fault)).await;
+            // A route with a ledger waits as a standby, and so learns when another bridge completes its messages.
+            if self.route.ledger().is_some() || self.try_resume(suspension, None) {
+                break;
+            }
+            self.services.clock.sleep(suspension::POLL_INTERVAL).await;
         }
         let opening = async {
             match self.route.ledger().zip(self.required_destination()) {
@@ -227,19 +235,20 @@ impl ConsumerTask {
         }
     }
 
-    async fn interruption(&self, stop: &mut Stop) -> Event<Packet> {
-        let Some(destination) = self.required_destination() else {
-            stop.requested().await;
-            return Event::Stop;
-        };
-        // A separate task, because the probe holds the lock for connecting to the machine and must not pause with the
-        // consumer.
-        let mut probe = tokio::task::JoinSet::new();
-        probe.spawn(Arc::clone(&self.connections).wait_until_unreachable(destination.clone()));
-        tokio::select! {
-            () = stop.requested() => Event::Stop,
-            Some(Ok(fault)) = probe.join_next() => Event::Unreachable(fault),
+    /// Returns the reports of [`Connections::report_outages`]. The probe is a separate task, because it holds the lock for
+    /// connecting to the machine and must not pause with the consumer.
+    fn probe_destination(&self) -> (mpsc::Receiver<(Fault, Duration)>, JoinSet<()>) {
+        let (report, outages) = mpsc::channel(1);
+        let mut probe = JoinSet::new();
+        if let Some(destination) = self.required_destination() {
+            probe.spawn(Arc::clone(&self.connections).report_outages(destination.clone(), report));
         }
+        (outages, probe)
+    }
+
+    /// Returns how long a consumer can keep its messages after its connection or its node has failed.
+    fn dead_consumer_timeout(&self) -> Duration {
+        self.connector.dead_connection_timeout().unwrap_or_default().max(DISCONNECTED_TIMEOUT) + CLEANUP_TIME
     }
 
     fn marks(&self) -> u8 {

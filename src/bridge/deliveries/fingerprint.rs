@@ -27,13 +27,18 @@ pub(crate) struct DeliveryIdentity {
 pub(crate) struct Attempt {
     /// Whether the broker has delivered it before; `None` if the broker can't tell.
     pub(crate) redelivered: Option<bool>,
-    /// How often a quorum queue has delivered it before.
+    /// How often the broker has delivered it before, if it counts that.
     pub(crate) count: u32,
+    /// How much of the queue's delivery limit it has used.
+    pub(crate) returns: u32,
     /// The low bits of the number that Service Bus gives each message of a queue.
     pub(crate) serial: Option<u32>,
 }
 
 impl Attempt {
+    /// More returns than a single failure causes, and well below the default limits of RabbitMQ (20) and Service Bus (10).
+    pub(crate) const MANY_RETURNS: u32 = 3;
+
     /// Whether this can only be a later delivery of the message that came as `earlier` on the same channel, for example
     /// after its lock has expired. Two flagged deliveries could also be two equal messages that were requeued together.
     pub(crate) fn follows(self, earlier: Self) -> bool {
@@ -130,6 +135,8 @@ impl Fingerprinter {
         let attempt = Attempt {
             redelivered: (message.redelivered || marks_redeliveries).then_some(message.redelivered),
             count: number("x-acquired-count").or_else(|| number("x-delivery-count")).unwrap_or(0),
+            // A first delivery has the header only if its publisher has copied it from another message.
+            returns: number("x-delivery-count").filter(|_| message.redelivered).unwrap_or(0),
             serial: number("x-opt-sequence-number"),
         };
         let republished = message.headers.get(REPUBLISHED) == Some(&Value::Bool(true));

@@ -298,9 +298,9 @@ impl DeliveryTracker {
         self.sources.get(&source).map_or(0, |source| source.finished)
     }
 
-    /// Returns the fingerprint of a channel's oldest open delivery.
-    pub(crate) fn first_open(&self, id: ChannelId) -> Option<[u8; 16]> {
-        Some(self.entry(*self.channels.get(&id)?.open.values().next()?)?.record.fingerprint)
+    /// Returns how a channel's oldest open delivery has come.
+    pub(crate) fn first_open(&self, id: ChannelId) -> Option<Attempt> {
+        Some(self.entry(*self.channels.get(&id)?.open.values().next()?)?.attempt)
     }
 
     pub(crate) fn has_records_of(&self, source: Source) -> bool {
@@ -456,12 +456,19 @@ impl DeliveryTracker {
     }
 
     /// Applies `settle_after` and forgets old entries. To be called about once a second.
+    ///
+    /// A delivery that has often gone back is due at once, before it reaches a delivery limit. So are all before it, which
+    /// it would overtake if they went back.
     pub(crate) fn on_tick(&mut self, now: Moment) {
         let mut due = Vec::new();
         for channel in self.channels.values() {
             let Some(settle_after) = channel.options.settle_after else { continue };
-            let is_due = |entry: &TrackerEntry| entry.row.key().is_some() && entry.changed_at + settle_after <= now;
-            due.extend(channel.open.values().filter(|number| self.entry(**number).is_some_and(is_due)));
+            let is_due =
+                |it: &&TrackerEntry| it.changed_at + settle_after <= now || it.attempt.returns >= Attempt::MANY_RETURNS;
+            let stored =
+                channel.open.values().filter_map(|number| self.entry(*number)).filter(|it| it.row.key().is_some());
+            let Some(last) = stored.clone().rfind(is_due) else { continue };
+            due.extend(stored.take_while(|it| it.order <= last.order).map(|it| it.record.number));
         }
         for number in due {
             self.settle(number, now);

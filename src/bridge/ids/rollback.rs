@@ -37,6 +37,17 @@ struct EpochState {
     pending: usize,
 }
 
+impl EpochState {
+    /// Results can come in another order than their commits. With an outdated one, a message would be sent in one sequence
+    /// now and in another after a restart, and would arrive twice.
+    fn on_committed(&mut self, epochs: Vec<(u64, u32)>) {
+        self.pending -= 1;
+        if epochs.last().map(|(_, stamp)| stamp) > self.epochs.last().map(|(_, stamp)| stamp) {
+            self.epochs = epochs;
+        }
+    }
+}
+
 type PendingEpoch = BoxFuture<'static, Result<Vec<(u64, u32)>, StoreError>>;
 
 impl RollbackGuard {
@@ -100,6 +111,12 @@ impl RollbackGuard {
         state.ok().and_then(|state| state.epochs.last().map(|(_, stamp)| *stamp)).unwrap_or(0)
     }
 
+    /// Like [`Self::stamp`], but returns `None` instead of waiting.
+    pub(crate) fn committed_stamp(&self) -> Option<u32> {
+        let state = self.epochs.borrow();
+        state.epochs.last().filter(|_| state.pending == 0).map(|(_, stamp)| *stamp)
+    }
+
     /// Writes the watermark. A failure is only logged, because the previous watermark stays valid.
     pub(crate) async fn write_watermark(&self, is_final: bool) {
         let (time, next_id) = (self.clock.since_epoch(), self.ordinals.peek());
@@ -132,7 +149,7 @@ impl RollbackGuard {
             let retry = || self.store.begin_life(next_stamp(self.clock)).boxed();
             // The store logs its failures.
             if let Ok(epochs) = until_written(self.clock, attempt, retry, |_: &StoreError| ()).await {
-                self.epochs.send_modify(|state| *state = EpochState { epochs, pending: state.pending - 1 });
+                self.epochs.send_modify(|state| state.on_committed(epochs));
             }
         }
     }
@@ -212,6 +229,17 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+
+    #[test]
+    fn two_routes_that_begin_an_epoch_at_once_end_with_the_one_on_disk() {
+        for stamps in [[101, 102], [102, 101]] {
+            let mut state = EpochState { epochs: vec![(1, 100)], pending: 2 };
+            for stamp in stamps {
+                state.on_committed(vec![(1, stamp)]);
+            }
+            assert_eq!((state.epochs, state.pending), (vec![(1, 102)], 0));
+        }
+    }
 
     const START: Duration = Duration::from_secs(1_800_000_000);
 

@@ -291,7 +291,7 @@ impl OutgoingSender {
 
     async fn send(&mut self, transmission: Transmission, session: &mut Session) {
         let Transmission { token, stored, message, place } = transmission;
-        let packet = match addressed(&stored.frame, &message, place, &session.session_handle, &self.queue.name) {
+        let packet = match addressed(&stored.frame, &message, place, session.session_handle.peer(), &self.queue.name) {
             Ok(packet) => packet,
             Err(malformed) => {
                 self.transmitter.cancel(token);

@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{DeliveryMode, DirectField, FormatName, Malformed, QueueField, UserMessage, WideText};
-use crate::net::SessionHandle;
+use crate::net::Peer;
 
-/// Returns the packet to send on this session, with the fields that are known only now:
+/// Returns the packet to send to this peer, with the fields that are known only now:
 /// * the queue manager that hosts a public queue (MS-MQMQ 2.2.19.2, `QueueManagerAddress`)
 /// * the sequence position of a transactional message (3.1.7.1.3)
 /// * the new destination of a message that an operator moved here from another outgoing queue
@@ -14,7 +14,7 @@ pub(crate) fn addressed(
     frame: &Bytes,
     message: &UserMessage,
     place: Option<SequencePosition>,
-    session_handle: &SessionHandle,
+    peer: Peer,
     queue: &FormatName,
 ) -> Result<Bytes, Malformed> {
     let is_addressed =
@@ -28,7 +28,7 @@ pub(crate) fn addressed(
         message.user.destination = name;
     }
     if !is_addressed {
-        message.user.queue_manager_address = session_handle.peer().queue_manager;
+        message.user.queue_manager_address = peer.queue_manager;
     }
     if let (DeliveryMode::Transactional(header), Some(place)) = (&mut message.delivery, place) {
         header.sequence_id = place.id;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::Fault;
+use tokio::sync::mpsc;
 
 use super::connections::Connections;
 use super::locator::known_machine;
@@ -32,12 +33,22 @@ impl Connections {
         }
     }
 
-    /// Keeps a session with the destination open, and resolves to the fault when that fails.
-    pub(crate) async fn wait_until_unreachable(self: Arc<Self>, name: FormatName) -> Fault {
+    /// Keeps a session with the destination open. While that fails, it keeps reporting why and for how long.
+    pub(crate) async fn report_outages(self: Arc<Self>, name: FormatName, reports: mpsc::Sender<(Fault, Duration)>) {
+        let mut since = None;
         loop {
             match self.open(&self.locator.session_key(&name), &name).await {
-                Ok(session_handle) => session_handle.closed().await,
-                Err(error) => return unreachable(error.fault),
+                Ok(session_handle) => {
+                    since = None;
+                    session_handle.closed().await;
+                }
+                Err(error) => {
+                    let now = self.clock.now();
+                    let outage = now.saturating_since(*since.get_or_insert(now));
+                    if reports.send((unreachable(error.fault), outage)).await.is_err() {
+                        return;
+                    }
+                }
             }
             self.clock.sleep(POLL_INTERVAL).await;
         }
@@ -52,7 +63,7 @@ impl Connections {
 }
 
 /// Turns the fault of a destination into that of a route which waits for it.
-pub(crate) fn unreachable(fault: Fault) -> Fault {
+fn unreachable(fault: Fault) -> Fault {
     fault.edit(|it| {
         it.reason = format!("the destination is unreachable, and messages stay in the broker: {}", it.reason);
     })

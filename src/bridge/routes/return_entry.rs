@@ -23,6 +23,10 @@ pub(crate) struct ReturnEntry {
     pub(crate) sharing: Arc<SharingState>,
     /// Whether `signature_at_risk` has been logged for this configuration.
     pub(crate) has_risked_signature: AtomicBool,
+    /// Whether the management API has shown that the queue has no delivery limit.
+    pub(crate) has_unlimited_returns: AtomicBool,
+    /// Whether the route holds deliveries that are near a usual delivery limit.
+    pub(crate) is_near_delivery_limit: AtomicBool,
 }
 
 impl ReturnEntry {
@@ -32,7 +36,15 @@ impl ReturnEntry {
         let options = options.return_route(&config.name);
         let (counters, sharing) =
             previous.map(|it| (Arc::clone(&it.counters), Arc::clone(&it.sharing))).unwrap_or_default();
-        Self { config, options, counters, sharing, has_risked_signature: false.into() }
+        Self {
+            config,
+            options,
+            counters,
+            sharing,
+            has_risked_signature: false.into(),
+            has_unlimited_returns: false.into(),
+            is_near_delivery_limit: false.into(),
+        }
     }
 
     /// Returns whether `options` leave this route's own unchanged.

@@ -33,6 +33,7 @@ pub(crate) enum Conflict {
         own: String,
     },
     MissingIds,
+    NearDeliveryLimit,
 }
 
 #[derive(Debug, Default)]

@@ -2,6 +2,7 @@
 //! for it.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -62,6 +63,9 @@ async fn watch_all(view: &BridgeView, active: &Arc<ActiveRoutes>) {
     for route in active.routes.entries().iter().filter(|it| !active.management.contains_key(&it.config.to.connector)) {
         route.order.end_reading(route.order.begin_reading(), Some(OrderGate::NO_API.to_owned()));
     }
+    for route in &active.return_routes {
+        route.has_unlimited_returns.store(false, Ordering::Relaxed);
+    }
     let watch = async |(connector, config): (&String, &ManagementConfig)| {
         for pause in std::iter::once(FIRST_INTERVAL).chain(std::iter::repeat(INTERVAL)) {
             read_once(view, active, connector, config).await;
@@ -86,7 +90,11 @@ async fn read_once(view: &BridgeView, active: &Arc<ActiveRoutes>, connector: &st
     let mut all = view.reviews.all();
     let last = all.entry(connector.to_owned()).or_default();
     match result {
-        Ok(Review { findings, unseen, .. }) => {
+        Ok(Review { findings, unseen, promises, .. }) => {
+            for route in &active.return_routes {
+                let Some(promise) = promises.get(&route.config.name) else { continue };
+                route.has_unlimited_returns.store(!promise.risks_delivery_limit(), Ordering::Relaxed);
+            }
             for reason in unseen.iter().filter(|reason| !last.unseen.contains(reason)) {
                 tracing::warn!(
                     event = "management_incomplete",

@@ -48,6 +48,7 @@ fn any_bridge_may_die_with_its_disk_and_any_node_may_fail() {
     }
     crate::swarm::stalls::a_standby_whose_node_was_cut_off_takes_over_at_once(&cluster);
     crate::swarm::sharing::a_bridge_whose_node_has_no_replica_reads_the_ledger_on_another(&cluster);
+    crate::swarm::bad_network::a_route_resumes_behind_the_consumer_of_a_dead_node(&cluster);
 }
 
 fn to_amqp(cluster: &PrivateCluster) {

@@ -1,6 +1,6 @@
 //! Begins and ends faults, and carries out the actions of crashes and operators.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rand::RngExt;
 use test_support::receiver::OrderAckMode;
@@ -64,6 +64,9 @@ impl World<'_> {
             Fault::ConnectionsHalfOpen => {
                 assert!(self.has_heartbeats(), "this fault needs heartbeats");
                 self.relays().for_each(Relay::sever);
+                // RabbitMQ notices within three heartbeats. Only the order of such a route depends on that.
+                let depends = |it: &Route| it.case.settings.is_confirmed() && !it.case.queue.has_single_active_consumer;
+                self.severed_at = self.routes.iter().any(depends).then(|| (Instant::now(), self.skipped));
             }
             Fault::BrokerFrozen => self.brokers.nodes().iter().for_each(|node| node.pause().unwrap()),
             Fault::MemoryAlarm => self.set_memory_limit("1"),
@@ -87,6 +90,12 @@ impl World<'_> {
         }
         self.is_broker_usable = !matches!(fault, Fault::BrokerFrozen | Fault::MemoryAlarm | Fault::NodeCutOff);
         active
+    }
+
+    pub(super) fn close_severed(&mut self) {
+        self.severed_at = None;
+        self.relays().for_each(Relay::close_severed);
+        std::thread::sleep(REQUEUE);
     }
 
     /// Kills a node, and waits until the others serve the routes' queues.
@@ -130,10 +139,7 @@ impl World<'_> {
                 self.proxies().for_each(Proxy::drop_connections);
                 self.proxies().for_each(|proxy| proxy.heal().unwrap());
             }
-            Fault::ConnectionsHalfOpen => {
-                self.relays().for_each(Relay::close_severed);
-                std::thread::sleep(REQUEUE);
-            }
+            Fault::ConnectionsHalfOpen => self.close_severed(),
             Fault::BrokerFrozen => {
                 self.brokers.nodes().iter().for_each(|node| node.resume().unwrap());
                 self.is_broker_frozen = false;

@@ -9,23 +9,6 @@ use super::rabbit::Brokers;
 use super::scenario::{SAFE, case, check, check_on, check_step, disturbance};
 use super::world::World;
 
-impl World<'_> {
-    /// Drops the connections each time that the route has taken the messages again.
-    fn make_the_route_return_its_messages(&mut self, times: usize) {
-        let connections =
-            |world: &Self| world.events("connector_up").iter().filter(|it| it["purpose"] == "consuming").count();
-        for _ in 0..times {
-            self.tick_until("the route has the messages", |world| world.ready() == 0);
-            self.pass(1);
-            let before = connections(self);
-            self.act(Action::DropConnections);
-            self.tick_until("it connects again", |world| connections(world) > before);
-            // Until then, the broker may still count the messages as delivered.
-            self.client.keep_pace();
-        }
-    }
-}
-
 #[test]
 fn messages_in_transit_do_not_block_a_route_that_has_another_queue_and_ledger() {
     for action in [Action::Restart(Change::Source), Action::Reload(Change::Source)] {
@@ -215,43 +198,6 @@ fn a_problem_whose_message_has_expired_is_not_resolved() {
         assert!(closed["kind"] == "destination-failing" && closed["outcome"] == "emptied", "{closed}");
         assert!(!closed["message"].to_string().contains("resolved"), "{closed}");
         world.end(fault);
-        Ok(())
-    });
-}
-
-#[test]
-fn after_three_returns_a_route_waits_until_windows_is_back() {
-    check(&case(1, SAFE, (0, 0), 3), |world| {
-        let fault = world.begin(Fault::WindowsOff);
-        world.send_small(10);
-        world.make_the_route_return_its_messages(3);
-        for _ in 0..3 {
-            world.pass(20);
-            assert_eq!(world.ready(), 10);
-            world.act(Action::DropConnections);
-        }
-        world.end(fault);
-        Ok(())
-    });
-}
-
-#[test]
-fn after_three_returns_without_a_visible_cause_a_route_waits_for_a_reload() {
-    // A delivery that waits for a key is in no outgoing queue, and the destination is reachable.
-    check(&case(1, Settings { security: Security::Encrypted, ..SAFE }, (0, 0), 3), |world| {
-        world.recover()?;
-        let directory = world.hosts[0].read("directory.toml");
-        world.hosts[0].write("directory.toml", &directory.replace("key_files", "# key_files"));
-        world.act(Action::Stop);
-        world.send_small(10);
-        world.make_the_route_return_its_messages(3);
-        world.pass(120);
-        assert_eq!(world.ready(), 10);
-        let problem = world.only_problem();
-        assert_eq!(problem["cause"], "the same messages went back to the broker 3 times");
-        assert_eq!(problem["remedy"], "remove the cause, then run mqbridge reload");
-        world.hosts[0].write("directory.toml", &directory);
-        world.command(0, &["reload"]).unwrap();
         Ok(())
     });
 }

@@ -107,7 +107,7 @@ fn with_a_private_format_name_a_takeover_waits_for_the_former_bridge_or_an_opera
     }
 }
 
-/// `cargo xtask chaos` runs this with the first version that had a ledger. Otherwise it is a rolling restart.
+/// `cargo xtask chaos` runs this with each released version that has a ledger. Otherwise it is a rolling restart.
 #[test]
 fn a_rolling_upgrade_loses_repeats_and_reorders_nothing() {
     check(&case(2, Settings::SHARED, (0, 0), 20), |world| {

@@ -16,6 +16,7 @@ use super::draw::pick;
 use super::host::Host;
 use super::message::{Kind, Lane, Machine, Message};
 use super::rabbit::{Brokers, Client};
+use super::relay::DETECTION_SECONDS;
 use super::route::Route;
 use super::sender::Sender;
 use super::{config, scheduler};
@@ -37,6 +38,8 @@ pub(super) struct World<'a> {
     pub(super) is_broker_usable: bool,
     /// A frozen broker sends no heartbeats.
     pub(super) is_broker_frozen: bool,
+    /// When connections became half open, by the real clock and by `skipped`, if the broker is to notice that.
+    pub(super) severed_at: Option<(Instant, u32)>,
     pub(super) scope: Scope,
     pub(super) random: StdRng,
     /// The seconds that the clocks of bridges and machines have skipped.
@@ -72,6 +75,7 @@ impl<'a> World<'a> {
             client,
             is_broker_usable: true,
             is_broker_frozen: false,
+            severed_at: None,
             scope,
             random,
             skipped: 0,
@@ -239,6 +243,10 @@ impl<'a> World<'a> {
 
     fn skip(&mut self, seconds: u32) {
         self.skipped += seconds;
+        let age = |(at, skipped): (Instant, u32)| at.elapsed().as_secs() as u32 + self.skipped - skipped;
+        if self.severed_at.is_some_and(|at| age(at) + 2 * MAX_SKIP >= DETECTION_SECONDS) {
+            self.close_severed();
+        }
         let skipped = Duration::from_secs(self.skipped.into());
         self.windows.state().skipped = skipped;
         self.second_windows.state().skipped = skipped;

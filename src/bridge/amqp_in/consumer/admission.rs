@@ -6,7 +6,9 @@ use std::time::Duration;
 use connector_api::Delivery;
 
 use super::sharing::Resend;
-use super::{Action, Consumer, Lookahead, MAX_BACKLOG_BYTES, Sharing, TranslationJob, deduct_waiting, size};
+use super::{
+    Action, Consumer, Lookahead, MAX_BACKLOG_BYTES, OVERFLOW_TIMEOUT, Sharing, TranslationJob, deduct_waiting, size,
+};
 use crate::bridge::deliveries::ledger::SentMessage;
 use crate::bridge::deliveries::tracker::{Admission, DeliveryTracker, Evidence};
 use crate::mqqb::Moment;
@@ -25,16 +27,24 @@ pub(super) enum Inflow {
     Ended,
 }
 
+/// Why the first delivery of the backlog can't be admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BacklogWait {
+    /// It can only be judged by a further delivery.
+    Delivery,
+    Takeover,
+}
+
 impl<P> Consumer<P> {
     pub(super) fn admit_next(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<Action<P>> {
         if self.backlog.deliveries.is_empty() || self.sharing.as_ref().is_some_and(|sharing| !sharing.is_active()) {
             return None;
         }
         let is_complete = self.backlog.inflow == Inflow::Ended || self.backlog.bytes >= MAX_BACKLOG_BYTES;
-        let is_taking_over = self.sharing.as_ref().is_some_and(Sharing::is_taking_over);
-        let first = self.backlog.deliveries.front().map(|(_, identity, _)| identity);
-        if is_taking_over && !matches!(tracker.evidence(self.channel, first?), Evidence::Elsewhere(..)) {
-            return None;
+        let (first, identity, _) = self.backlog.deliveries.front()?;
+        let bytes = size(&first.message);
+        if self.is_taking_over() && !matches!(tracker.evidence(self.channel, identity), Evidence::Elsewhere(..)) {
+            return self.wait_for_takeover(tracker, now);
         }
         let identities = self.backlog.deliveries.iter().map(|(_, identity, _)| identity);
         let Some(evidence) = self.backlog.lookahead.next(tracker, self.channel, identities, is_complete) else {
@@ -42,14 +52,14 @@ impl<P> Consumer<P> {
         };
         let mut resend = None;
         if let (Evidence::Elsewhere(number, id), Some(sharing)) = (evidence, &mut self.sharing) {
-            match sharing.resend((id, self.options.channel.source), tracker, now) {
+            match sharing.resend((id, self.options.channel.source), bytes, tracker) {
                 Resend::At(position) => resend = Some((number, id, position)),
                 Resend::After(earlier) => return self.admit_earlier(&earlier, is_complete, tracker, now),
-                Resend::Wait => return None,
+                Resend::Wait => return self.wait_for_takeover(tracker, now),
             }
         }
         let (Delivery { message, receipt }, identity, since) = self.backlog.deliveries.pop_front()?;
-        self.backlog.bytes -= size(&message);
+        self.backlog.bytes -= bytes;
         let is_unknown = evidence == Evidence::New
             && identity.attempt.redelivered == Some(true)
             && self.sharing.as_ref().is_some_and(Sharing::is_first);
@@ -68,8 +78,23 @@ impl<P> Consumer<P> {
         })
     }
 
+    fn wait_for_takeover(&mut self, tracker: &DeliveryTracker, now: Moment) -> Option<Action<P>> {
+        self.backlog.waits_for = Some(BacklogWait::Takeover);
+        if self.overflows_at(tracker).is_some_and(|at| at <= now) {
+            self.begin_overflow(None);
+        }
+        None
+    }
+
+    /// Returns when a full backlog behind a takeover is dropped. Until then it stalls the other routes of the connection.
+    pub(super) fn overflows_at(&self, tracker: &DeliveryTracker) -> Option<Moment> {
+        let is_stalled =
+            self.backlog.waits_for == Some(BacklogWait::Takeover) && self.backlog.bytes >= MAX_BACKLOG_BYTES;
+        is_stalled.then(|| self.tally.last_at + self.extended(OVERFLOW_TIMEOUT / 2, tracker))
+    }
+
     fn wait_for_delivery(&mut self, now: Moment) -> Option<Action<P>> {
-        self.backlog.waits_for_delivery = true;
+        self.backlog.waits_for = Some(BacklogWait::Delivery);
         if self.pause_begins().is_none_or(|at| now < at) {
             return None;
         }
@@ -80,7 +105,8 @@ impl<P> Consumer<P> {
     /// Returns when a consumer that waits for a delivery begins to check for a pause.
     pub(super) fn pause_begins(&self) -> Option<Moment> {
         let Inflow::Since(since) = self.backlog.inflow else { return None };
-        (self.backlog.waits_for_delivery && !self.is_in_round_trip).then_some(since + REDELIVERY_PAUSE)
+        (self.backlog.waits_for == Some(BacklogWait::Delivery) && !self.is_in_round_trip)
+            .then_some(since + REDELIVERY_PAUSE)
     }
 
     /// Restores the recorded order, which a queue with priorities does not keep. Messages that do not come have left the

@@ -1,16 +1,20 @@
 //! What a consumer reports of its progress: what it waits for, and what it has returned to the broker.
 
+use std::time::Duration;
+
 use super::Consumer;
 use crate::bridge::deliveries::tracker::DeliveryTracker;
+use crate::mqqb::Moment;
 use crate::telemetry::wait::Awaited;
 
-/// The deliveries that were open when a channel began to close.
+/// A dead connection shows within this time. So if the last delivery is older, no other was in transit behind it.
+const IN_TRANSIT: Duration = Duration::from_mins(3);
+
+/// What a channel has returned to the broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Returned {
-    /// The fingerprint of the oldest.
-    pub(crate) first: [u8; 16],
-    /// [`DeliveryTracker::finished`] at the end of the channel.
-    pub(crate) finished: u64,
+    /// How often these messages had gone back before, by the broker's count.
+    pub(crate) count: u32,
     /// The mean size of the channel's deliveries.
     pub(crate) mean_size: u64,
 }
@@ -21,7 +25,11 @@ pub(super) struct Tally {
     bytes: u64,
     /// [`DeliveryTracker::finished`] at the start of the channel.
     finished_before: u64,
-    first_open: Option<[u8; 16]>,
+    /// When the last delivery came, and how often it had gone back.
+    pub(super) last_at: Moment,
+    last_returns: u32,
+    /// [`Consumer::returns`] when the channel began to close.
+    pub(super) returns_at_end: u32,
 }
 
 impl Tally {
@@ -29,9 +37,11 @@ impl Tally {
         Self { finished_before, ..Self::default() }
     }
 
-    pub(super) const fn on_delivery(&mut self, bytes: usize) {
+    pub(super) const fn on_delivery(&mut self, bytes: usize, returns: u32, now: Moment) {
         self.deliveries += 1;
         self.bytes += bytes as u64;
+        self.last_at = now;
+        self.last_returns = returns;
     }
 }
 
@@ -49,7 +59,10 @@ impl<P> Consumer<P> {
 
     /// Whether it holds no delivery.
     pub(crate) fn is_idle(&self, tracker: &DeliveryTracker) -> bool {
-        self.end.is_none() && self.backlog.deliveries.is_empty() && tracker.open_deliveries(self.channel) == 0
+        self.end.is_none()
+            && self.overflow.is_none()
+            && self.backlog.deliveries.is_empty()
+            && tracker.open_deliveries(self.channel) == 0
     }
 
     /// Returns what its deliveries wait for. Those in an outgoing queue are left to that queue.
@@ -60,17 +73,23 @@ impl<P> Consumer<P> {
         self.sharing.as_ref().and_then(super::Sharing::awaited).or(own)
     }
 
-    /// Returns `None` if the channel has ended without a delivery.
-    pub(crate) fn returned(&self, tracker: &DeliveryTracker) -> Option<Returned> {
-        let (finished, mean_size) =
-            (tracker.finished(self.options.channel.source), self.tally.bytes / self.tally.deliveries.max(1));
-        Some(Returned { first: self.tally.first_open?, finished, mean_size })
+    /// Returns how often the oldest deliveries that it holds have gone back.
+    pub(crate) fn returns(&self, tracker: &DeliveryTracker) -> u32 {
+        let overflow = self.overflow.iter().flat_map(|overflow| &overflow.deliveries).map(|(_, identity)| identity);
+        let unadmitted = overflow.chain(self.backlog.deliveries.iter().map(|(_, identity, _)| identity)).take(1);
+        let attempts = unadmitted.map(|identity| identity.attempt).chain(tracker.first_open(self.channel));
+        attempts.map(|attempt| attempt.returns).max().unwrap_or(0)
     }
 
-    pub(super) fn note_first_open(&mut self, tracker: &DeliveryTracker) {
-        let overflow = self.overflow.iter().flat_map(|overflow| &overflow.deliveries).map(|(_, identity)| identity);
-        let unadmitted = overflow.chain(self.backlog.deliveries.iter().map(|(_, identity, _)| identity)).next();
-        let first = tracker.first_open(self.channel).or(unadmitted.map(|identity| identity.fingerprint));
-        self.tally.first_open = self.tally.first_open.or(first);
+    /// Doubles a timeout for each time that the deliveries have gone back, so that it can't use up a delivery limit.
+    pub(super) fn extended(&self, timeout: Duration, tracker: &DeliveryTracker) -> Duration {
+        timeout * 2_u32.pow(self.returns(tracker).min(16))
+    }
+
+    /// Returns `None` if the channel has ended without a delivery.
+    pub(crate) fn returned(&self, now: Moment) -> Option<Returned> {
+        let Tally { deliveries, bytes, last_at, last_returns, returns_at_end, .. } = self.tally;
+        let in_transit = if now < last_at + IN_TRANSIT { last_returns } else { 0 };
+        Some(Returned { count: returns_at_end.max(in_transit), mean_size: bytes.checked_div(deliveries)? })
     }
 }

@@ -2,7 +2,11 @@
 //!
 //! A bridge consumes only after it has found the queue without a consumer, so the order does not depend on the queue's
 //! single active consumer. Several bridges can find that at once. Each then writes a claim, and the first in the stream wins.
+//!
+//! The count of consumers is only a hint, because RabbitMQ counts those of a failed node until that node is back. So a
+//! consumer that is no bridge of the ledger delays a claim only for as long as a dead one can keep its messages.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -47,9 +51,9 @@ pub(crate) struct Roster {
     must_subscribe: bool,
     /// Whether another bridge may have begun to consume since the queue was last asked for its counts.
     is_contested: bool,
-    /// Whether the queue has a consumer, and since when the ledger has said the opposite.
-    contradiction: Option<(bool, Moment)>,
-    has_stranger: bool,
+    /// Whether the queue counts more or fewer consumers than the ledger, and since when.
+    contradiction: Option<(Ordering, Moment)>,
+    counted_at: Moment,
     has_changed: bool,
 }
 
@@ -69,6 +73,11 @@ impl Roster {
         }
         let before = self.peers.remove(&presence.guid);
         self.has_changed = true;
+        // A bridge that no longer consumes may have left a dead consumer, whose time begins now.
+        if before.as_ref().is_some_and(|peer| peer.presence.role == Role::Consuming) && presence.role != Role::Consuming
+        {
+            self.contradiction = None;
+        }
         if presence.role == Role::Gone || self.peers.len() >= MAX_PEERS {
             return;
         }
@@ -103,27 +112,40 @@ impl Roster {
         }
     }
 
-    pub(crate) fn on_counts(&mut self, counts: Option<QueueCounts>, now: Moment) {
-        if self.own.role != Role::Standby {
-            return;
-        }
+    /// `dead_after` is how long a dead consumer can keep its messages.
+    pub(crate) fn on_counts(&mut self, counts: Option<QueueCounts>, dead_after: Duration, now: Moment) {
+        let is_standby = self.own.role == Role::Standby;
         // Without counts, only the queue's single active consumer keeps the order. The inlet reports a missing queue.
-        let Some(QueueCounts { ready, consumers }) = counts else { return self.must_subscribe = true };
-        let has_consumer = consumers > 0;
-        let is_agreed = has_consumer == self.peers.values().any(|peer| peer.presence.role != Role::Standby);
-        let earlier = self.contradiction.filter(|(had_consumer, _)| *had_consumer == has_consumer);
-        self.contradiction = (!is_agreed).then(|| earlier.unwrap_or((has_consumer, now)));
-        let is_believed = self.contradiction.is_none_or(|(_, since)| now >= since + CONTRADICTION);
-        let has_stranger = has_consumer && !is_agreed && is_believed;
-        self.has_changed |= std::mem::replace(&mut self.has_stranger, has_stranger) != has_stranger;
-        // A quorum queue that is too busy to answer reports no messages and no consumers.
-        if !has_consumer && (ready > 0 || is_believed) && !self.is_contested {
+        let Some(QueueCounts { ready, consumers }) = counts else { return self.must_subscribe |= is_standby };
+        let bridges = u32::from(!is_standby || self.has_active_peer());
+        let order = consumers.cmp(&bridges);
+        let earlier = self.contradiction.filter(|(earlier, _)| *earlier == order);
+        self.contradiction = order.is_ne().then(|| earlier.unwrap_or((order, now)));
+        self.counted_at = now;
+        self.has_changed = true;
+        let is_vacant = match (consumers, bridges) {
+            (0, 0) => true,
+            // A quorum queue that is too busy to answer reports no messages and no consumers.
+            (0, _) => ready > 0 || self.has_counted(Ordering::Less, CONTRADICTION),
+            (_, 0) => ready > 0 && self.has_counted(Ordering::Greater, dead_after),
+            _ => false,
+        };
+        if is_standby && is_vacant && !self.is_contested {
             self.set_role(Role::Claiming);
         }
     }
 
+    fn has_counted(&self, order: Ordering, time: Duration) -> bool {
+        self.contradiction.is_some_and(|(counted, since)| counted == order && self.counted_at >= since + time)
+    }
+
+    pub(crate) fn has_active_peer(&self) -> bool {
+        self.peers.values().any(|peer| peer.presence.role != Role::Standby)
+    }
+
     pub(crate) fn on_subscribed(&mut self) {
-        (self.subscribe_by, self.has_stranger) = (None, false);
+        self.subscribe_by = None;
+        self.contradiction = None;
         self.forget_consumers();
         self.set_role(Role::Consuming);
     }
@@ -166,7 +188,8 @@ impl Roster {
             return None;
         }
         let peers = self.peers.values().map(|peer| &peer.presence);
-        let mut conflicts = Vec::from_iter(self.has_stranger.then_some(Conflict::Stranger));
+        let mut conflicts =
+            Vec::from_iter(self.has_counted(Ordering::Greater, CONTRADICTION).then_some(Conflict::Stranger));
         for Presence { guid, name, settings, .. } in peers.clone() {
             conflicts.extend((*guid == self.own.guid).then(|| Conflict::SameIdentity(name.clone())));
             for (key, own) in &self.own.settings {
@@ -201,6 +224,25 @@ mod tests {
 
     use super::*;
 
+    /// Returns the second in which a standby claims a queue that always counts one consumer.
+    fn claims_at(peer: Role, ready: u32) -> Option<u64> {
+        let mut roster = Roster::new(Presence::default());
+        roster.on_presence(Presence { process: 1, role: peer, ..Presence::default() }, 1, Moment::ZERO);
+        (0..1000).find(|second| {
+            let now = Moment::from_start(Duration::from_secs(*second));
+            roster.on_query(now);
+            roster.on_counts(Some(QueueCounts { ready, consumers: 1 }), Duration::from_secs(65), now);
+            roster.own.role == Role::Claiming
+        })
+    }
+
+    #[test]
+    fn only_a_bridge_of_the_ledger_keeps_a_standby_from_waiting_messages() {
+        assert_eq!(claims_at(Role::Standby, 1), Some(65));
+        assert_eq!(claims_at(Role::Standby, 0), None);
+        assert_eq!(claims_at(Role::Consuming, 1), None);
+    }
+
     /// Three bridges ask, write, read and subscribe with random delays, and the consumer leaves now and then.
     #[test]
     fn however_the_bridges_interleave_one_consumes_at_a_time() {
@@ -218,7 +260,7 @@ mod tests {
                     (0, None) => _ = (roster.on_query(now), answers[index] = Some(None)),
                     (0, Some(None)) => answers[index] = Some(Some(consumer.is_some().into())),
                     (0, Some(Some(consumers))) => {
-                        roster.on_counts(Some(QueueCounts { ready: 1, consumers }), now);
+                        roster.on_counts(Some(QueueCounts { ready: 1, consumers }), SILENCE, now);
                         answers[index] = None;
                     }
                     (1, _) => match unwritten[index].take() {

@@ -49,12 +49,10 @@ pub(crate) enum SharingAction {
     Announce(Bytes),
     /// Begin to consume, and then call [`Roster::on_subscribed`].
     Subscribe,
-    /// Send a resent message again.
-    Repeat,
     /// Tell the destination that its final acknowledgments have been processed.
     SettleFinalAcks,
-    /// Apply these final acknowledgments, which another bridge has received, to this bridge's copies.
-    ApplyFinalAcks(Vec<Acknowledgment>),
+    /// Apply these acknowledgments, which another bridge has received, to this bridge's copies.
+    ApplyAcks(Vec<Acknowledgment>),
     /// Close the session in the name of this bridge, and log how many messages were resent on it.
     EndTakeover(Guid, usize),
     ReportActive,
@@ -102,7 +100,7 @@ pub(crate) struct Sharing {
     given_up: Option<MessageId>,
     /// The last time at which a takeover held up the deliveries.
     pub(super) taken_over_at: Moment,
-    /// Final acknowledgments that have to be appended, and those of other bridges that have to be applied.
+    /// Final acknowledgments that have to be appended, and acknowledgments from other bridges that have to be applied.
     to_relay: Vec<(String, u16)>,
     to_apply: Vec<Acknowledgment>,
     /// Whether final acknowledgments stay with the destination until the ledger shows their effect.
@@ -116,7 +114,7 @@ pub(crate) struct Sharing {
     /// The entry of [`SharingAction::Verify`]. It changes nothing, and has a writer of its own.
     proof: Bytes,
     /// The number of changes that other bridges have appended.
-    pub(super) foreign_changes: u64,
+    pub(crate) foreign_changes: u64,
 }
 
 impl Sharing {
@@ -181,11 +179,30 @@ impl Sharing {
         self.ledger.is_stamp_taken(self.hello.stamp, self.hello.bridge)
     }
 
+    /// Whether the bridge has to leave a time stamp that it has taken since, to make way in another ledger. Two bridges can
+    /// do that at once and take the same one, so only that with the higher GUID leaves it.
+    pub(crate) fn must_leave(&self, stamp: u32) -> bool {
+        self.ledger.first_user_of(stamp).is_some_and(|bridge| bridge < self.hello.bridge)
+    }
+
     /// Begins the work for a channel.
     pub(super) fn attach(&mut self, channel: ChannelId, tracker: &mut DeliveryTracker) {
         self.channel = channel;
         self.roster.on_caught_up();
+        self.to_apply.extend(self.order_ack(self.ledger.records(), tracker));
         self.reconcile(tracker);
+    }
+
+    /// Returns the order acknowledgment that another bridge has received for the last of these records that this one still
+    /// sends. The destination would repeat it only after the next resend, which can be hours away.
+    fn order_ack<'a>(
+        &self,
+        mut records: impl DoubleEndedIterator<Item = &'a ListedMessage>,
+        tracker: &DeliveryTracker,
+    ) -> Option<Acknowledgment> {
+        let is_own = |id: MessageId| id.source == self.hello.bridge && tracker.is_sent_from_here(id);
+        let last = records.rfind(|it| it.outcome == Some(SendOutcome::Delivered) && is_own(it.sent.id))?;
+        Some(Acknowledgment::Order { id: last.sent.sequence, number: last.sent.number })
     }
 
     fn reconcile(&self, tracker: &mut DeliveryTracker) {
@@ -213,11 +230,7 @@ impl Sharing {
     }
 
     pub(super) fn deadline(&self) -> Option<Moment> {
-        let repeat_at = self.takeover.as_ref().map(|takeover| takeover.repeat_at);
-        [self.timeout_at, self.roster.timeout_at(), Some(self.roster.heartbeat_at()), repeat_at]
-            .into_iter()
-            .flatten()
-            .min()
+        [self.timeout_at, self.roster.timeout_at(), Some(self.roster.heartbeat_at())].into_iter().flatten().min()
     }
 
     /// Returns why the channel has to end, if it has.
@@ -233,12 +246,9 @@ impl Sharing {
         match event {
             SharingEvent::Read(bytes) => return self.on_entry(&bytes, tracker, now),
             SharingEvent::OrderAck(sequence, number) => {
-                for id in self.takeover.iter_mut().flat_map(|takeover| takeover.on_order_ack(sequence, number, now)) {
+                for id in self.takeover.iter_mut().flat_map(|takeover| takeover.on_order_ack(sequence, number)) {
                     tracker.on_finished_elsewhere(id, SendOutcome::Delivered, now);
                 }
-                // The destination works again. Only the broker has the messages that the lost session did not bring.
-                self.must_requeue |=
-                    self.takeover.take_if(|it| it.interruption.is_some() && !it.is_acknowledged()).is_some();
             }
             SharingEvent::FinalAck(id, class) => self.on_final_ack(id, class, tracker),
             SharingEvent::TakeoverInterrupted(reason) => {
@@ -285,7 +295,7 @@ impl Sharing {
                 LEDGER_TIMEOUT.as_secs()
             ));
         }
-        if let Some(action) = self.poll_takeover(tracker, now).or_else(|| self.poll_roster(now)) {
+        if let Some(action) = self.poll_takeover(tracker).or_else(|| self.poll_roster(now)) {
             return Ok(Some(action));
         }
         if self.report.is_some() || self.timeout_at.is_some() {
@@ -314,14 +324,14 @@ impl Sharing {
         Ok(Some(SharingAction::Append(entry.encode())))
     }
 
-    fn poll_takeover(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<SharingAction> {
+    fn poll_takeover(&mut self, tracker: &mut DeliveryTracker) -> Option<SharingAction> {
         if self.is_active()
             && let Some(id) = self.given_up.take().filter(|id| self.is_open(*id))
         {
             return Some(self.give_up(id.source, tracker));
         }
         if !self.to_apply.is_empty() {
-            return Some(SharingAction::ApplyFinalAcks(std::mem::take(&mut self.to_apply)));
+            return Some(SharingAction::ApplyAcks(std::mem::take(&mut self.to_apply)));
         }
         if !self.is_voiding && !self.is_relaying && self.to_relay.is_empty() {
             if std::mem::take(&mut self.has_final_acks) {
@@ -331,7 +341,7 @@ impl Sharing {
                 return Some(SharingAction::EndTakeover(takeover.bridge, takeover.count));
             }
         }
-        self.takeover.as_mut()?.is_repeat_due(now).then_some(SharingAction::Repeat)
+        None
     }
 
     fn poll_roster(&mut self, now: Moment) -> Option<SharingAction> {
@@ -346,13 +356,12 @@ impl Sharing {
     pub(super) fn resend(
         &mut self,
         (id, source): (MessageId, Source),
-        tracker: &mut DeliveryTracker,
-        now: Moment,
+        bytes: usize,
+        tracker: &DeliveryTracker,
     ) -> Resend {
         let Some(sent) = self.ledger.get(id).map(|record| record.sent) else { return Resend::Wait };
         let last = self.takeover.as_ref().map(|takeover| takeover.last_before(&sent));
-        let is_interrupted = self.takeover.as_ref().is_some_and(|takeover| takeover.interruption.is_some());
-        if self.is_voiding || self.must_requeue || self.obstacle.is_some() || is_interrupted || last == Some(None) {
+        if self.is_voiding || self.must_requeue || self.obstacle.is_some() || last == Some(None) {
             return Resend::Wait;
         }
         if sent.destination != source.destination() {
@@ -362,7 +371,7 @@ impl Sharing {
         }
         let earlier: Vec<_> = self.ledger.open_before(&sent, last.flatten()).collect();
         if earlier.is_empty() {
-            Resend::At(self.takeover.get_or_insert_with(|| Takeover::new(&sent, now)).send(&sent, now))
+            Resend::At(self.takeover.get_or_insert_with(|| Takeover::new(&sent)).send(&sent, bytes))
         } else if earlier.iter().any(|id| tracker.is_sent_from_here(*id)) {
             Resend::Wait
         } else {
@@ -441,6 +450,7 @@ impl Sharing {
             self.is_voiding &= tracker.ledger_queue(self.channel).is_some_and(|queue| !queue.is_empty());
         } else {
             self.foreign_changes += entry.changes.len() as u64;
+            self.to_apply.extend(self.order_ack(changes.iter().filter_map(|(id, _)| self.ledger.get(*id)), tracker));
         }
         match self.phase {
             Phase::Joining if is_own => self.phase = Phase::Joined,

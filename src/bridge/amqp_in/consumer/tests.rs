@@ -2,6 +2,7 @@ use bytes::Bytes;
 use connector_api::{Address, Receipt};
 
 use super::*;
+use crate::bridge::deliveries::ledger::Presence;
 use crate::bridge::deliveries::tracker::{SendOutcome, SendPermission};
 use crate::bridge::deliveries::{Attempt, tracker};
 use crate::mqqb::wire::{Guid, MessageId};
@@ -193,4 +194,15 @@ fn an_unused_prefetch_is_given_up_once_nothing_is_open() {
     let position = rig.send();
     assert!(rig.at_deadline().is_none() && rig.consumer.waits_for_tracker());
     assert_eq!(rig.acknowledge(&[position], Duration::ZERO), Some(4));
+}
+
+#[test]
+fn one_of_two_bridges_leaves_a_time_stamp_that_each_has_taken_in_another_ledger() {
+    let open =
+        |bridge: u8, stamp| Sharing::new(0, Guid::from_wire([bridge; 16]), bridge.into(), stamp, Presence::default());
+    for (own, other, must_leave) in [(1, 2, false), (2, 1, true)] {
+        let (mut sharing, _) = open(own, 100);
+        sharing.catch_up(&open(other, 101).1, Moment::ZERO).unwrap();
+        assert_eq!([101, 102].map(|stamp| sharing.must_leave(stamp)), [must_leave, false]);
+    }
 }

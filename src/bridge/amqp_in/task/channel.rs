@@ -1,6 +1,7 @@
 //! Does the I/O for the [`Consumer`] of one channel.
 
 use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use connector_api::{Delivery, Inlet, InletError, QueueCounts};
@@ -14,12 +15,11 @@ use super::queue_watch::QueueWatch;
 use super::rivals::Rivals;
 use super::shared_ledger::LedgerLink;
 use super::signing::{Batch, SigningQueue};
-use super::{ConsumerTask, OpenChannel, broker_fault, completion};
-use crate::bridge::amqp_in::consumer::{
-    Action, CloseReason, Consumer, Event, PreparedMessage, Returned, SharingAction,
-};
+use super::suspension::{self, UnfinishedTakeover};
+use super::{ConsumerTask, History, OpenChannel, broker_fault, completion};
+use crate::bridge::amqp_in::consumer::{Action, CloseReason, Consumer, Event, PreparedMessage, SharingAction};
+use crate::bridge::deliveries::Attempt;
 use crate::bridge::routes::sharing::Conflict;
-use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::services::store_fault::hung_disk;
@@ -33,6 +33,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const PROMPT_CLOSE: Duration = Duration::from_secs(2);
 /// While it stores a backlog, a route reads its shared ledger after this many messages, so that the first ones are sent.
 const LEDGER_INTERVAL: u32 = 32;
+/// Deliveries that have gone back this often are a problem.
+const NEAR_LIMIT: u32 = 2 * Attempt::MANY_RETURNS;
 
 struct Channel<'a> {
     task: &'a ConsumerTask,
@@ -42,24 +44,23 @@ struct Channel<'a> {
     has_given_back: bool,
     signing: SigningQueue,
     watch: QueueWatch<'a>,
-    rivals: &'a mut Rivals,
+    history: &'a mut History,
     /// The route's progress before this channel, and the channel's own when it was last noted.
     progress: (u64, u64),
 }
 
 impl ConsumerTask {
-    /// Returns why the channel has ended, and what has gone back to the broker.
+    /// Returns why the channel has ended.
     pub(super) async fn consume(
         &self,
         (opened, prefetch): (OpenChannel, Prefetch),
-        rivals: &mut Rivals,
-        backoff: &mut Backoff,
+        history: &mut History,
         stop: &mut Stop,
-    ) -> (CloseReason, Option<Returned>) {
+    ) -> CloseReason {
         let (clock, wait, mut connection) =
             (self.services.clock, &self.route.counters.wait, self.connector.inlet_status());
         connection.mark_unchanged();
-        if !rivals.are_suspected() {
+        if !history.rivals.are_suspected() {
             wait.begin(None, clock.now());
         }
         let (inlet, (sharing, mut link)) = match opened {
@@ -72,10 +73,13 @@ impl ConsumerTask {
             (consumer, tracker.has_records_of(options.channel.former_source), tracker.take_copies())
         });
         self.ack_receiver.keep_copies(copies);
-        let (burst, mut completions) = Burst::new(self, consumer.channel());
-        let (mut wakeups, own_wakeups) = (self.deliveries.wakeups(), self.deliveries.wakeups_of(consumer.channel()));
-        let mut channel = Channel::new(self, consumer, inlet, rivals);
-        let (mut interruption, mut hung) = (pin!(self.interruption(stop)), pin!(self.services.disk.until(true)));
+        let id = consumer.channel();
+        let (burst, mut completions) = Burst::new(self, id);
+        let (mut wakeups, own_wakeups) = (self.deliveries.wakeups(), self.deliveries.wakeups_of(id));
+        let mut channel = Channel::new(self, consumer, inlet, history);
+        let (mut outages, probe) = self.probe_destination();
+        let mut stopped = pin!(stop.requested());
+        let mut hung = pin!(self.services.disk.until(true));
         let (mut event, mut round_trip, mut subscribing, mut stored) = (None, None, None, 0_u32);
         let consuming = async {
             loop {
@@ -102,20 +106,19 @@ impl ConsumerTask {
                     Ok(Action::Sharing(SharingAction::Subscribe)) => subscribing = Some(self.inlet(prefetch)),
                     Ok(Action::Sharing(action)) => {
                         let Some(link) = &mut link else { continue };
-                        event = channel.share(link, action).await;
+                        channel.share(link, action).await;
                     }
                     Ok(Action::ReportRepeat(id)) => self.report_repeat(id.as_deref()),
-                    Ok(Action::ReportHealthy) => {
-                        backoff.reset();
-                        self.services.states.set(&self.route.config.name, RouteState::Forwarding);
-                    }
+                    Ok(Action::ReportHealthy) => channel.report_healthy(),
                     Ok(Action::Close(end)) => break end,
                     Err(deadline) => {
                         let Channel { consumer, inlet, signing, watch, has_given_back, .. } = &mut channel;
+                        let is_running = !consumer.is_draining();
                         event = tokio::select! {
                             biased;
                             Some(completion) = completions.recv() => Some(self.on_completion(completion)),
-                            event = &mut interruption, if !consumer.is_draining() => Some(event),
+                            () = &mut stopped, if is_running => Some(Event::Stop),
+                            Some((why, time)) = outages.recv(), if is_running => Some(Event::Unreachable(why, time)),
                             event = LedgerLink::event(link.as_mut()), if !consumer.is_lost() => Some(event),
                             () = completion(&mut round_trip) => Some(Event::RoundTrip),
                             batch = signing.next(), if !signing.is_empty() => {
@@ -127,7 +130,7 @@ impl ConsumerTask {
                             }
                             () = own_wakeups.notified() => None,
                             _ = wakeups.changed(), if consumer.waits_for_tracker() => None,
-                            inlet = completion(&mut subscribing), if !consumer.is_draining() => {
+                            inlet = completion(&mut subscribing), if is_running => {
                                 connection.mark_unchanged();
                                 channel.on_subscribed(inlet);
                                 None
@@ -144,15 +147,14 @@ impl ConsumerTask {
             }
         };
         let end = burst.around(Box::pin(consuming)).await;
-        drop((round_trip, subscribing, link.as_mut().map(|link| link.takeover.take())));
+        drop((round_trip, subscribing, probe));
+        channel.note_end(&end, link.as_mut());
         let is_closed = channel.close().await && !matches!(end, CloseReason::Lost(_));
         Box::pin(channel.leave(link)).await;
-        self.deliveries.with(|tracker, _| {
-            if is_closed && connection.has_changed().is_ok_and(|changed| !changed) {
-                tracker.on_close_confirmed(channel.consumer.channel(), self.fingerprinter.source());
-            }
-            (end, channel.consumer.returned(tracker))
-        })
+        if is_closed && connection.has_changed().is_ok_and(|changed| !changed) {
+            self.deliveries.with(|tracker, _| tracker.on_close_confirmed(id, options.channel.source));
+        }
+        end
     }
 
     /// Not cancel safe.
@@ -166,7 +168,11 @@ impl ConsumerTask {
             Ok(delivery) => {
                 // An inlet with a backlog never suspends, which would starve the sender of a new outgoing queue.
                 fairness::charge(delivery.message.body.len()).await;
-                let identity = self.fingerprinter.identify(&delivery.message, marks_redeliveries, has_former_records);
+                let mut identity =
+                    self.fingerprinter.identify(&delivery.message, marks_redeliveries, has_former_records);
+                if self.route.has_unlimited_returns.load(Ordering::Relaxed) {
+                    identity.attempt.returns = 0;
+                }
                 if !identity.has_id && self.route.ledger().is_some() {
                     self.route.sharing.view().missing_id_at = Some(self.services.clock.now());
                 }
@@ -182,10 +188,11 @@ impl<'a> Channel<'a> {
         task: &'a ConsumerTask,
         consumer: Consumer<Packet>,
         inlet: Option<Box<dyn Inlet>>,
-        rivals: &'a mut Rivals,
+        history: &'a mut History,
     ) -> Self {
         let (now, wait) = (task.services.clock.now(), task.route.counters.wait.read());
         let mut watch = if inlet.is_some() { QueueWatch::new(now) } else { QueueWatch::of_standby(now) };
+        let rivals = &mut history.rivals;
         rivals.on_open(task.route.needs_queue_alone() && inlet.as_ref().is_some_and(|it| it.found_consumer()), now);
         if rivals.are_suspected() {
             watch.hurry(if let Some(Awaited::Delivery(ready)) = wait.awaited { ready } else { 0 }, now);
@@ -197,7 +204,7 @@ impl<'a> Channel<'a> {
             has_given_back: false,
             signing: SigningQueue::default(),
             watch,
-            rivals,
+            history,
             progress: (wait.progress, 0),
         };
         channel.show_rivals();
@@ -206,8 +213,12 @@ impl<'a> Channel<'a> {
 
     /// Returns the next action, or else notes what the route waits for and returns when to poll again.
     fn poll(&mut self, event: Option<Event<Packet>>) -> Result<Action<Packet>, Option<Moment>> {
-        let Self { task, consumer, inlet, watch, rivals, progress: (before, last), .. } = self;
+        let Self { task, consumer, inlet, watch, history, progress: (before, last), .. } = self;
         let task = *task;
+        // A standby that does not ask for the queue's counts never claims the queue.
+        let may_ask =
+            !consumer.is_draining() && task.try_resume(&mut history.suspension, consumer.sharing().as_deref());
+        let unfinished = history.suspension.as_ref().and_then(|suspension| suspension.takeover.as_ref());
         task.deliveries.with(|tracker, now| {
             if let Some(event) = event {
                 consumer.handle(event, tracker, now);
@@ -215,7 +226,7 @@ impl<'a> Channel<'a> {
             consumer.poll(tracker, now).ok_or_else(|| {
                 let (progress, is_idle) = (consumer.progress(tracker), consumer.is_idle(tracker));
                 let has_moved = std::mem::replace(last, progress) != progress || !is_idle;
-                if !consumer.is_draining() && (!has_moved || rivals.are_suspected()) {
+                if may_ask {
                     let config = &task.route.config;
                     let ask = || {
                         consumer.sharing().into_iter().for_each(|sharing| sharing.roster.on_query(now));
@@ -225,20 +236,53 @@ impl<'a> Channel<'a> {
                     watch.ask_if_due(ask, now);
                 }
                 if has_moved {
-                    watch.restart(now);
+                    watch.restart();
                 }
                 if let Some(sharing) = consumer.sharing() {
                     let mut view = task.route.sharing.view();
-                    view.takeover = sharing.waiting_takeover();
+                    view.takeover = sharing.waiting_takeover().or_else(|| Some(unfinished?.waiting.clone()));
                     if let Some(changes) = sharing.roster.take_changes() {
                         (view.bridges, view.conflicts) = changes;
                     }
                 }
                 let awaited = if is_idle { watch.awaited() } else { consumer.awaited(tracker) };
+                let awaited = unfinished.map(UnfinishedTakeover::awaited).or(awaited);
                 task.route.counters.wait.note(awaited, *before + progress, now);
-                consumer.deadline(tracker).into_iter().chain(watch.deadline()).min()
+                let is_near_limit = consumer.returns(tracker) >= NEAR_LIMIT;
+                task.route.is_near_delivery_limit.store(is_near_limit, Ordering::Relaxed);
+                let next_look =
+                    if may_ask && !is_near_limit { watch.deadline() } else { Some(now + suspension::POLL_INTERVAL) };
+                consumer.deadline(tracker).into_iter().chain(next_look).min()
             })
         })
+    }
+
+    fn report_healthy(&mut self) {
+        self.history.backoff.reset();
+        if self.history.suspension.is_none() {
+            self.task.services.states.set(&self.task.route.config.name, RouteState::Forwarding);
+        }
+    }
+
+    /// Notes what the end of the channel means for the next one.
+    fn note_end(&mut self, end: &CloseReason, link: Option<&mut LedgerLink>) {
+        let Self { task, consumer, history, .. } = self;
+        let now = task.services.clock.now();
+        task.route.is_near_delivery_limit.store(false, Ordering::Relaxed);
+        if let Some(returned) = consumer.returned(now) {
+            let pause = history.returns.on_close(end, returned);
+            let session = link.and_then(|link| link.takeover.take());
+            let waiting =
+                consumer.sharing().and_then(|it| it.waiting_takeover()).filter(|_| history.returns.are_many());
+            let takeover = waiting.map(|waiting| UnfinishedTakeover { waiting, session });
+            history.suspension = Some(task.suspend(end, pause, takeover));
+        }
+        if matches!(end, CloseReason::Lost(_)) {
+            history.suspension.iter_mut().for_each(|suspension| suspension.failed_at = now);
+            if !history.rivals.exist() {
+                history.rivals = Rivals::new(now + task.dead_consumer_timeout());
+            }
+        }
     }
 
     fn round_trip(&self) -> BoxFuture<'static, ()> {
@@ -280,31 +324,38 @@ impl<'a> Channel<'a> {
 
     fn on_counts(&mut self, counts: Option<QueueCounts>) -> Option<Event<Packet>> {
         let (route, now) = (&self.task.route, self.task.services.clock.now());
-        self.consumer.sharing().into_iter().for_each(|sharing| sharing.roster.on_counts(counts, now));
+        if let Some(sharing) = self.consumer.sharing() {
+            sharing.roster.on_counts(counts, self.task.dead_consumer_timeout(), now);
+        }
         let QueueCounts { ready, consumers } = counts?;
-        self.watch.on_answer(ready, &route.counters.wait, now);
+        // The length of the queue says nothing about a consumer that has deliveries.
+        let is_idle = self.task.deliveries.with(|tracker, _| self.consumer.is_idle(tracker));
+        self.watch.on_answer(if is_idle { ready } else { 0 }, &route.counters.wait, now);
         if !route.needs_queue_alone() || self.consumer.is_draining() {
             return None;
         }
-        let must_reopen = self.rivals.on_count(consumers, self.consumer.has_had_delivery(), now);
+        let must_reopen = self.history.rivals.on_count(consumers, self.consumer.has_had_delivery(), now);
         self.show_rivals();
         must_reopen.then_some(Event::Reopen)
     }
 
     fn show_rivals(&self) {
         self.task.route.sharing.view().conflicts =
-            Vec::from_iter(self.rivals.exist.then_some(Conflict::SecondConsumer));
+            Vec::from_iter(self.history.rivals.exist().then_some(Conflict::SecondConsumer));
     }
 
-    /// Returns the event that the action has caused, if any.
-    async fn share(&mut self, link: &mut LedgerLink, action: SharingAction) -> Option<Event<Packet>> {
+    async fn share(&mut self, link: &mut LedgerLink, action: SharingAction) {
+        let rollback = &self.task.rollback;
+        if self.consumer.sharing().zip(rollback.committed_stamp()).is_some_and(|(it, stamp)| it.must_leave(stamp)) {
+            rollback.begin_epoch();
+        }
         if let (SharingAction::Verify(entry), Some(inlet)) = (&action, &self.inlet) {
             inlet.append(&link.name, entry.clone());
         }
         // What a timer causes must not restart the time for which the route has been waiting.
-        let is_periodic = matches!(action, SharingAction::Announce(_) | SharingAction::Repeat);
+        let is_periodic = matches!(action, SharingAction::Announce(_));
         let awaited = (!is_periodic).then_some(Awaited::Ledger);
-        self.perform(Box::pin(self.task.share(link, action)).as_mut(), awaited).await.err()
+        self.perform(Box::pin(self.task.share(link, action)).as_mut(), awaited).await;
     }
 
     /// Carries out an action. It may wait for the disk, so the deliveries can go back meanwhile.

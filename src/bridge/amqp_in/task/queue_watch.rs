@@ -1,4 +1,4 @@
-//! Asks the broker whether messages wait for a consumer that gets none.
+//! Asks the broker how many consumers a queue has, and whether messages wait for one that gets none.
 
 use std::time::Duration;
 
@@ -39,8 +39,8 @@ impl<'a> QueueWatch<'a> {
     }
 
     /// Starts again, because messages have moved or the consumer has some.
-    pub(super) fn restart(&mut self, now: Moment) {
-        (self.next_at, self.ready) = (self.next_at.map(|at| if at <= now { now + self.interval } else { at }), 0);
+    pub(super) const fn restart(&mut self) {
+        self.ready = 0;
     }
 
     /// Returns when the consumer has to look again. Nothing else wakes it when its last delivery is settled.

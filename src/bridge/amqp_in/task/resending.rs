@@ -1,60 +1,127 @@
 //! Resends messages in the name of the bridge that has recorded them in the shared ledger. They are not stored: the broker
 //! keeps them until the destination has acknowledged them.
 
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::time::Duration;
+
 use bytes::Bytes;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 
 use super::ConsumerTask;
 use super::preparation::{Packet, PreparedPacket};
-use super::shared_ledger::LedgerLink;
-use crate::bridge::acks::takeovers::{Interest, Subscription};
+use super::shared_ledger::{LedgerLink, MAX_ACKNOWLEDGMENTS};
+use crate::bridge::acks::takeovers::{Interest, Subscription, TakenAck};
 use crate::bridge::amqp_in::consumer::{Event, SharingEvent, TranslationJob};
 use crate::bridge::peers::addressing::addressed;
 use crate::bridge::peers::connections::Connections;
+use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{FormatName, MessageId};
 use crate::net::{SendRequest, SessionHandle};
 
+/// A destination acknowledges within ten seconds (MS-MQQB 3.1.3.2), but the acknowledgment can be lost or go to the former
+/// bridge. Each repetition of a message asks for another one.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Sends the packets of a takeover until it is dropped. It keeps them, so a lost session returns nothing to the broker.
 pub(super) struct TakeoverSession {
-    destination: FormatName,
-    /// They must not outlast the takeover: the destination would go on sending the former bridge's acknowledgments there.
-    connections: Connections,
-    session: Option<SessionHandle>,
-    /// The first packet names no predecessor, so the destination acknowledges it whatever else it has missed.
-    first_packet: Bytes,
-    packet_to_repeat: Bytes,
-    _subscription: Subscription,
+    packets: watch::Sender<Packets>,
+    failure: watch::Receiver<String>,
+    _tasks: JoinSet<()>,
+    _subscriptions: [Subscription; 2],
+}
+
+#[derive(Default)]
+struct Packets {
+    by_number: BTreeMap<u32, Bytes>,
+    acknowledged: u32,
+}
+
+impl Packets {
+    fn last_number(&self) -> u32 {
+        self.by_number.last_key_value().map_or(0, |(number, _)| *number)
+    }
+
+    fn after(&self, number: u32) -> Option<(u32, Bytes)> {
+        let (number, packet) = self.by_number.range((Bound::Excluded(number), Bound::Unbounded)).next()?;
+        Some((*number, packet.clone()))
+    }
 }
 
 impl TakeoverSession {
-    /// Sends the last packet, or the first if a session has failed. The error is the event that a failure has caused.
-    pub(super) async fn repeat(&mut self) -> Result<(), Event<Packet>> {
-        let session = if let Some(session) = &self.session {
-            session.clone()
-        } else {
+    pub(super) fn is_acknowledged(&self) -> bool {
+        let packets = self.packets.borrow();
+        packets.acknowledged >= packets.last_number()
+    }
+
+    /// Resolves when a session fails, and to `None` without a takeover. Cancel safe.
+    pub(super) async fn interruption(takeover: &mut Option<Self>) -> Option<Event<Packet>> {
+        let failure = &mut takeover.as_mut()?.failure;
+        failure.changed().await.ok()?;
+        Some(Event::Sharing(SharingEvent::TakeoverInterrupted(failure.borrow().clone())))
+    }
+}
+
+struct Resender {
+    /// They must not outlast the takeover: the destination would go on sending the former bridge's acknowledgments there.
+    connections: Connections,
+    destination: FormatName,
+    packets: watch::Receiver<Packets>,
+}
+
+impl Resender {
+    async fn run(mut self, failure: watch::Sender<String>) {
+        loop {
             let key = self.connections.locator.session_key(&self.destination);
-            let opened = self.connections.open(&key, &self.destination).await;
-            let session = opened.map_err(|unreachable| self.interrupt(unreachable.fault.reveal().reason.clone()))?;
-            self.session.insert(session).clone()
-        };
-        // Only the order acknowledgment counts.
-        let (packet, acknowledged) = (self.packet_to_repeat.clone(), mpsc::unbounded_channel().0);
-        let sent = session.send(SendRequest { token: 0, packet, recoverable: true, alone: false, acknowledged }).await;
-        sent.map_err(|_| self.interrupt(session.reason()))
+            let reason = match self.connections.open(&key, &self.destination).await {
+                Ok(session) => {
+                    self.connections.pool.worked(&key).await;
+                    self.send_until_closed(&session).await;
+                    session.reason()
+                }
+                Err(unreachable) => unreachable.fault.reveal().reason.clone(),
+            };
+            failure.send_replace(reason);
+            self.connections.clock.sleep(RECONNECT_INTERVAL).await;
+        }
     }
 
-    /// Resolves when the session ends. Cancel safe.
-    pub(super) async fn interruption(takeover: &mut Option<Self>) -> Event<Packet> {
-        let Some((session, takeover)) = takeover.as_mut().and_then(|it| Some((it.session.clone()?, it))) else {
-            return std::future::pending().await;
-        };
-        session.closed().await;
-        takeover.interrupt(session.reason())
+    async fn send_until_closed(&mut self, session: &SessionHandle) {
+        let mut sent = self.packets.borrow().acknowledged;
+        loop {
+            let next = self.packets.borrow_and_update().after(sent);
+            let Some((number, packet)) = next else {
+                tokio::select! {
+                    () = session.closed() => return,
+                    Ok(()) = self.packets.changed() => {}
+                    () = self.connections.clock.sleep(REPEAT_INTERVAL) => {
+                        sent = sent.min(self.packets.borrow().last_number()).saturating_sub(1);
+                    }
+                }
+                continue;
+            };
+            // Only the order acknowledgment counts.
+            let acknowledged = mpsc::unbounded_channel().0;
+            if session
+                .send(SendRequest { token: 0, packet, recoverable: true, alone: false, acknowledged })
+                .await
+                .is_err()
+            {
+                return;
+            }
+            sent = number;
+        }
     }
+}
 
-    fn interrupt(&mut self, reason: String) -> Event<Packet> {
-        (self.session, self.packet_to_repeat) = (None, self.first_packet.clone());
-        Event::Sharing(SharingEvent::TakeoverInterrupted(reason))
+async fn note_order_acks(mut acknowledgments: mpsc::Receiver<TakenAck>, packets: watch::Sender<Packets>) {
+    while let Some((acknowledgment, _)) = acknowledgments.recv().await {
+        if let Acknowledgment::Order { number, .. } = acknowledgment {
+            packets.send_modify(|packets| packets.acknowledged = number.min(packets.last_number()));
+        }
     }
 }
 
@@ -75,30 +142,44 @@ impl ConsumerTask {
                 Err(why) => return Err(failed(why.into_reason())),
             };
         let packet = packet.finish().await.map_err(|why| Event::ChannelLost(why.into_fault()))?;
-        let own_session =
-            self.connections.open(&self.connections.locator.session_key(&destination), &destination).await;
-        let own_session = own_session.map_err(|unreachable| Event::Unreachable(unreachable.fault))?;
-        let packet = addressed(&packet, &message, Some(position), &own_session, &destination)
+        let packet = addressed(&packet, &message, Some(position), link.destination, &destination)
             .map_err(|malformed| failed(malformed.to_string()))?;
-        let takeover = link.takeover.get_or_insert_with(|| {
-            let interest =
-                if id.source == self.connections.own { Interest::OwnSequence } else { Interest::ForeignSequence };
-            let (machine, to) = (own_session.peer().queue_manager, link.acknowledgments.0.clone());
-            TakeoverSession {
-                destination,
-                connections: self.connections.for_queue_manager(id.source),
-                session: None,
-                first_packet: packet.clone(),
-                packet_to_repeat: Bytes::new(),
-                _subscription: self.ack_receiver.takeovers.subscribe(machine, interest(position.id), to),
-            }
-        });
-        takeover.packet_to_repeat = packet;
+        let takeover = link.takeover.take().unwrap_or_else(|| self.begin_takeover(link, destination, id, position));
+        link.takeover
+            .insert(takeover)
+            .packets
+            .send_modify(|packets| drop(packets.by_number.insert(position.number, packet)));
         self.route.counters.duplicate();
         tracing::debug!(
             event = "delivery_repeated", route = %self.route.config.name, foreign_id = job.message.message_id.as_deref(),
             "a delivery that another bridge had recorded is resent in its name"
         );
-        takeover.repeat().await
+        Ok(())
+    }
+
+    fn begin_takeover(
+        &self,
+        link: &LedgerLink,
+        destination: FormatName,
+        id: MessageId,
+        position: SequencePosition,
+    ) -> TakeoverSession {
+        let interest =
+            if id.source == self.connections.own { Interest::OwnSequence } else { Interest::ForeignSequence };
+        let subscribe =
+            |to| self.ack_receiver.takeovers.subscribe(link.destination.queue_manager, interest(position.id), to);
+        let (acknowledge, acknowledgments) = mpsc::channel(MAX_ACKNOWLEDGMENTS);
+        let (report_failure, failure) = watch::channel(String::new());
+        let packets = watch::Sender::default();
+        let connections = self.connections.for_queue_manager(id.source);
+        let mut tasks = JoinSet::new();
+        tasks.spawn(Resender { connections, destination, packets: packets.subscribe() }.run(report_failure));
+        tasks.spawn(note_order_acks(acknowledgments, packets.clone()));
+        TakeoverSession {
+            packets,
+            failure,
+            _tasks: tasks,
+            _subscriptions: [link.acknowledgments.0.clone(), acknowledge].map(subscribe),
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Notices a second consumer on the queue of a route that is not shared.
+//! Notices a second consumer on the queue of a route that is not shared. A state machine without I/O.
 //!
 //! A quorum queue does not count the consumers behind its single active one. So a count of one says nothing to a consumer
 //! that has found another and has had no delivery. It has nothing to return, and opens a new channel to look again.
@@ -10,31 +10,42 @@ use crate::mqqb::Moment;
 const RECHECK_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Outlives the channels of a route.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Rivals {
-    /// How many channels in a row have found a consumer. The first may have found the route's own lost connection.
-    sightings: u32,
-    opened_at: Moment,
-    pub(super) exist: bool,
+    sighting: Option<Sighting>,
+    /// Until then, another consumer may be the route's own on a connection that it has lost.
+    doubted_until: Moment,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Sighting {
+    AtOpening(Moment),
+    InCount(Moment),
 }
 
 impl Rivals {
-    pub(super) const fn on_open(&mut self, found_consumer: bool, now: Moment) {
-        self.sightings = if found_consumer { self.sightings.saturating_add(1) } else { 0 };
-        (self.opened_at, self.exist) = (now, self.exist && found_consumer);
+    pub(super) const fn new(doubted_until: Moment) -> Self {
+        Self { sighting: None, doubted_until }
     }
 
-    /// Whether the queue has to be asked even while messages flow.
+    pub(super) fn on_open(&mut self, found_consumer: bool, now: Moment) {
+        self.sighting = found_consumer.then_some(Sighting::AtOpening(now));
+    }
+
     pub(super) const fn are_suspected(&self) -> bool {
-        self.exist || self.sightings > 0
+        self.sighting.is_some()
+    }
+
+    pub(super) fn exist(&self) -> bool {
+        matches!(self.sighting, Some(Sighting::AtOpening(at) | Sighting::InCount(at)) if at >= self.doubted_until)
     }
 
     /// Returns whether the channel has to be reopened.
     pub(super) fn on_count(&mut self, consumers: u32, has_had_delivery: bool, now: Moment) -> bool {
-        if has_had_delivery || consumers > 1 {
-            self.sightings = 0;
+        if let Some(Sighting::AtOpening(at)) = self.sighting.filter(|_| consumers <= 1 && !has_had_delivery) {
+            return now >= if self.exist() { at + RECHECK_INTERVAL } else { self.doubted_until };
         }
-        self.exist = consumers > 1 || self.sightings > 1;
-        self.sightings == 1 || self.sightings > 1 && now >= self.opened_at + RECHECK_INTERVAL
+        self.sighting = (consumers > 1).then_some(Sighting::InCount(now));
+        false
     }
 }

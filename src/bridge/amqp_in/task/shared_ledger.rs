@@ -24,7 +24,7 @@ use crate::mqqb::wire::{FormatName, MessageId};
 use crate::net::Peer;
 
 /// The acknowledgments that can wait for a route: a final one for each open delivery, and some more.
-const MAX_ACKNOWLEDGMENTS: usize = 1 << 17;
+pub(super) const MAX_ACKNOWLEDGMENTS: usize = 1 << 17;
 /// Without a farewell, the other bridges only take longer to notice.
 const FAREWELL_TIMEOUT: Duration = Duration::from_millis(500);
 /// The remedy for a stream that can't be repaired.
@@ -43,7 +43,7 @@ pub(super) struct LedgerLink {
     /// Final acknowledgments stay with the destination until the ledger shows them.
     verdicts: Vec<SharedVerdict>,
     given_up: watch::Receiver<Option<MessageId>>,
-    destination: Peer,
+    pub(super) destination: Peer,
     connector: Arc<dyn Connector>,
     _subscription: Subscription,
 }
@@ -68,7 +68,7 @@ impl LedgerLink {
                     Acknowledgment::Final { body, class } => SharingEvent::FinalAck(body.message, class),
                 })
             }
-            event = TakeoverSession::interruption(takeover) => event,
+            Some(event) = TakeoverSession::interruption(takeover) => event,
             entry = next_entry(&**connector, name, reader.as_mut(), confirms) => {
                 entry.map_or_else(Event::ChannelLost, |entry| Event::Sharing(SharingEvent::Read(entry)))
             }
@@ -236,20 +236,14 @@ impl ConsumerTask {
         }
     }
 
-    /// Carries out an action. The error is the event that it has caused.
-    pub(super) async fn share(&self, link: &mut LedgerLink, action: SharingAction) -> Result<(), Event<Packet>> {
+    pub(super) async fn share(&self, link: &mut LedgerLink, action: SharingAction) {
         let route = &self.route.config.name;
         match action {
             SharingAction::Append(entry) | SharingAction::Announce(entry) => link.append(entry).await,
             // The caller has the inlet.
             SharingAction::Verify(_) | SharingAction::Subscribe => {}
-            SharingAction::Repeat => {
-                if let Some(takeover) = &mut link.takeover {
-                    takeover.repeat().await?;
-                }
-            }
             SharingAction::SettleFinalAcks => link.verdicts.drain(..).for_each(SharedVerdict::settle),
-            SharingAction::ApplyFinalAcks(acks) => self.ack_receiver.apply_relayed(acks, link.destination),
+            SharingAction::ApplyAcks(acks) => self.ack_receiver.apply_relayed(acks, link.destination),
             SharingAction::EndTakeover(bridge, count) => {
                 link.takeover = None;
                 tracing::info!(
@@ -270,6 +264,5 @@ impl ConsumerTask {
                 );
             }
         }
-        Ok(())
     }
 }

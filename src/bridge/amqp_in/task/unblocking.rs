@@ -29,15 +29,12 @@ impl ConsumerTask {
         }
     }
 
-    /// Returns whether it had to wait.
-    pub(super) async fn wait_until_cleared(&self, obstacle: &BlockReason) -> bool {
-        let (mut backoff, mut has_waited) = (Backoff::new(), false);
+    pub(super) async fn wait_until_cleared(&self, obstacle: &BlockReason) {
+        let mut backoff = Backoff::new();
         while let Some(fault) = self.check(obstacle).await {
             self.fail(fault);
             self.services.clock.sleep(backoff.step((self.services.chance)())).await;
-            has_waited = true;
         }
-        has_waited
     }
 
     /// Returns why the route is still blocked, or `None` if it is not.

@@ -147,7 +147,11 @@ impl Ledger {
     /// Whether another bridge has used a time stamp first. An order acknowledgment names only the sequence, so the
     /// sequences of two bridges must differ.
     pub(crate) fn is_stamp_taken(&self, stamp: u32, own: Guid) -> bool {
-        self.stamps.get(&stamp).is_some_and(|bridge| *bridge != own)
+        self.first_user_of(stamp).is_some_and(|bridge| bridge != own)
+    }
+
+    pub(crate) fn first_user_of(&self, stamp: u32) -> Option<Guid> {
+        self.stamps.get(&stamp).copied()
     }
 
     pub(crate) fn get(&self, id: MessageId) -> Option<&ListedMessage> {

@@ -99,10 +99,10 @@ impl DeliveryTracker {
         entry.is_some_and(|entry| entry.row != RowState::Elsewhere)
     }
 
-    /// Whether a route has stored messages from before a restart, of which only its shared ledger knows the fate.
+    /// Whether a route has stored messages from an earlier channel, of which its shared ledger may know the fate.
     pub(crate) fn has_unresolved_rows(&self, source: Source) -> bool {
         let mut entries = self.shared_entries(source, true).into_iter().filter_map(|number| self.entry(number));
-        entries.any(|entry| matches!(entry.row, RowState::Listing(_)))
+        entries.any(|entry| entry.row.key().is_some())
     }
 
     /// Compares the entries from earlier channels with the shared ledger. Rows that it lists as open are sent. Those that

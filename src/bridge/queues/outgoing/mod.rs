@@ -13,7 +13,6 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use tokio::sync::mpsc;
 
@@ -34,9 +33,6 @@ use crate::mqqb::wire::{FormatName, Guid};
 use crate::net::Clock;
 use crate::store::{QueueId, Store, StoreError};
 use crate::telemetry::Counters;
-
-/// How often [`OutgoingQueues::wait_for_progress`] checks its queue.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Yields each outgoing queue once, when it needs a sender task.
 pub(crate) type OpenedQueues = mpsc::UnboundedReceiver<Arc<OutgoingQueue>>;
@@ -337,15 +333,6 @@ impl OutgoingQueues {
         for queue in queues {
             queue.state.get();
             drop(queue.sequence());
-        }
-    }
-
-    /// Resolves once the destination has acknowledged a message, or none is left to send.
-    pub(crate) async fn wait_for_progress(&self, name: &FormatName) {
-        let Some(queue) = self.by_name(name) else { return };
-        let before = queue.sent.load(Ordering::Relaxed);
-        while queue.sent.load(Ordering::Relaxed) == before && queue.is_awaiting_destination() {
-            self.0.clock.sleep(POLL_INTERVAL).await;
         }
     }
 

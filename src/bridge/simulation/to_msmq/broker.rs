@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use connector_api::{Delivery, Disposition, IncomingMessage, Receipt, Value};
 
 use super::audit::Audit;
-use super::{QUEUES, Scenario, number};
+use super::{NEVER_DUE, QUEUES, Scenario, number};
 use crate::mqqb::Moment;
 
 /// A header that tells equal messages apart for the audit. The bridge ignores it.
@@ -150,6 +150,10 @@ impl Broker {
         for (&place, queued) in self.queues[queue].iter_mut().filter(|(_, queued)| !queued.is_open).take(room) {
             let settle = channel.settle.clone();
             let receipt = Receipt::new(move |it| settle.send(InTransit::Settlement(place, it)).unwrap_or_default());
+            // The count makes deliveries due, so the scenarios in which none may be have a queue without one.
+            if self.scenario.settle_after != NEVER_DUE {
+                queued.message.headers.set("x-delivery-count", Value::Int(queued.deliveries.into()));
+            }
             let redelivered = queued.deliveries > 0 && self.scenario.marks_redeliveries;
             channel
                 .deliveries

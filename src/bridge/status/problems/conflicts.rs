@@ -1,6 +1,7 @@
-//! The problems of routes whose queue has several consumers. Messages still flow, but the next failure would show.
+//! The problems of routes to MSMQ whose messages still flow, but whose promise a further failure would break.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use super::Problem;
 use crate::bridge::routes::active_routes::ActiveRoutes;
@@ -16,7 +17,8 @@ pub(super) fn observe(active: &ActiveRoutes, now: Moment) -> Conflicts {
     for route in &active.return_routes {
         let view = route.sharing.view();
         let missing_ids = view.missing_id_at.filter(|at| now < *at + RECENT).map(|_| Conflict::MissingIds);
-        for conflict in view.conflicts.iter().cloned().chain(missing_ids) {
+        let near_limit = route.is_near_delivery_limit.load(Ordering::Relaxed).then_some(Conflict::NearDeliveryLimit);
+        for conflict in view.conflicts.iter().cloned().chain(missing_ids).chain(near_limit) {
             conflicts.entry(conflict).or_default().push(route.config.name.clone());
         }
     }
@@ -28,12 +30,14 @@ pub(super) fn problem((conflict, routes): (&Conflict, &Vec<String>)) -> Problem 
         Conflict::SecondConsumer => (
             "the queue has a second consumer, and the route is not shared".to_owned(),
             "messages can be overtaken or arrive twice",
-            "write shared = true in the route on all bridges, or stop the other consumer",
+            "write shared = true in the route on all bridges, or stop the other consumer, or restart its RabbitMQ node if \
+             that is down",
         ),
         Conflict::Stranger => (
             "the queue has a consumer that does not show itself in the ledger".to_owned(),
-            "this bridge stands by, and a takeover can repeat messages",
-            "rabbitmqctl list_consumers shows it; stop it, or give that bridge this version and the same ledger",
+            "it can take or delay messages",
+            "see rabbitmqctl list_consumers: restart its RabbitMQ node if that is down, or stop it, or give that bridge \
+             this version and the same ledger",
         ),
         Conflict::SameIdentity(bridge) => (
             format!("bridge {bridge} has the GUID of this one, so its state directory is a copy"),
@@ -50,6 +54,12 @@ pub(super) fn problem((conflict, routes): (&Conflict, &Vec<String>)) -> Problem 
             "they can arrive twice after a failure",
             "let their publisher give each message a unique message-id",
         ),
+        Conflict::NearDeliveryLimit => (
+            "messages have gone back to the broker many times".to_owned(),
+            "a delivery limit would soon remove them",
+            "set the queue's delivery-limit to 2147483647",
+        ),
     };
-    Problem::new("sharing", &cause, effect, remedy).of_routes(routes.clone()).identified_by(&[&cause])
+    let kind = if *conflict == Conflict::NearDeliveryLimit { "broker-setting" } else { "sharing" };
+    Problem::new(kind, &cause, effect, remedy).of_routes(routes.clone()).identified_by(&[&cause])
 }

@@ -73,7 +73,9 @@ impl Connection {
                 let now = Moment::from_start(began.elapsed() + state.skipped.saturating_sub(skipped_before));
                 state.bytes_read += length;
                 self.receive(&mut state, now);
-                self.acknowledge(&mut state, now);
+                if skipped_before >= state.mutes_sessions_before {
+                    self.acknowledge(&mut state, now);
+                }
                 self.session.handle_timeout(now);
             }
             let packets: Vec<_> = std::iter::from_fn(|| self.session.poll_transmit()).collect();

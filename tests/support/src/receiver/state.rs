@@ -33,6 +33,8 @@ pub struct ReceiverState {
     pub keeps_messages: bool,
     /// How far the receiver's timers are ahead of real time.
     pub skipped: Duration,
+    /// Sessions that were opened while `skipped` was less than this carry no order or final acknowledgments.
+    pub mutes_sessions_before: Duration,
     /// The numbers of the accepted messages, in order of arrival.
     pub accepted: Vec<u32>,
     /// The messages of `accepted`, if a test has set this to `Some`.

@@ -159,7 +159,11 @@ impl Intake {
         if !io.world.broker.seems_open(self.channel) {
             consumer.handle(Event::ChannelLost(connector_api::Fault::unclassified("cut")), io.tracker, now);
         } else if is_unreachable && !consumer.is_draining() {
-            consumer.handle(Event::Unreachable(connector_api::Fault::unclassified("off")), io.tracker, now);
+            consumer.handle(
+                Event::Unreachable(connector_api::Fault::unclassified("off"), Duration::MAX),
+                io.tracker,
+                now,
+            );
         }
         io.world.broker.serve(self.channel, io.world.rng.random_range(0..4), &mut io.world.audit);
         loop {

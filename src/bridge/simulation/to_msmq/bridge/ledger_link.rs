@@ -93,7 +93,6 @@ impl LedgerLink {
             SharingAction::Append(entry) | SharingAction::Announce(entry) | SharingAction::Verify(entry) => {
                 world.streams[self.queue].append(self.writer, entry);
             }
-            SharingAction::Repeat => self.takeover.iter_mut().for_each(|it| it.in_transit.push_back(it.last.clone())),
             SharingAction::SettleFinalAcks => {
                 let session = self.takeover.as_mut().unwrap();
                 world.windows.on_refusal_taken(session.bridge, self.queue, session.refusal.take().unwrap());
@@ -103,12 +102,16 @@ impl LedgerLink {
                 world.audit.taken_over += count;
             }
             SharingAction::ReportGivenUp(..) => self.takeover = None,
-            SharingAction::ReportActive | SharingAction::Subscribe | SharingAction::ApplyFinalAcks(_) => {}
+            SharingAction::ReportActive | SharingAction::Subscribe | SharingAction::ApplyAcks(_) => {}
         }
     }
 
     pub(super) fn event(&mut self, io: &mut Io<'_>) -> Option<SharingEvent> {
         if let Some(session) = &mut self.takeover {
+            // About every ten seconds, as the real session does.
+            if io.world.rng.random_ratio(1, 200) {
+                session.in_transit.push_back(session.last.clone());
+            }
             while let Some((message, position)) = session.in_transit.pop_front_if(|_| io.world.turn()) {
                 io.world.windows.receive((io.address, self.queue), &message, Some(position), io.world.now);
             }
