@@ -48,6 +48,7 @@ enum Risk {
     BrokerDiscards,
     DeliveryLimit,
     DelayedRetry,
+    LateRedelivery,
     BrokerRejects,
     BrokerRejectsNonTransactional,
 }
@@ -62,6 +63,7 @@ pub(crate) struct BrokerFacts {
     /// Whether dead letters also survive a crash of the broker while it moves them.
     pub(crate) never_loses_kept: bool,
     pub(crate) never_delays_returns: bool,
+    pub(crate) has_max_priority: bool,
     pub(crate) has_delivery_limit: Option<bool>,
 }
 
@@ -89,6 +91,7 @@ impl Risk {
             Self::BrokerDiscards => "the queue's settings discard them",
             Self::DeliveryLimit => "failures return them more often than the queue's delivery limit permits",
             Self::DelayedRetry => "the queue delays returned messages",
+            Self::LateRedelivery => "a classic queue's priorities or a delay keep them from a takeover",
             Self::BrokerRejects => "the broker rejects one",
             Self::BrokerRejectsNonTransactional => "the broker rejects a non-transactional one",
         }
@@ -177,6 +180,7 @@ impl ReturnRoute {
                 (Risk::LateRepeat, !is_transactional),
                 (Risk::LedgerLost, has_ledger),
                 (Risk::Resend, has_ledger),
+                (Risk::LateRedelivery, has_ledger && (broker.has_max_priority || !broker.never_delays_returns)),
                 (Risk::SourceChanged, true),
             ]),
             reordering: selected(&[

@@ -96,6 +96,7 @@ impl Review {
             let facts = BrokerFacts {
                 has_single_active_consumer: queue.is_some_and(Queue::has_single_active_consumer),
                 never_delays_returns: known.is_some_and(|queue| !queue.delays_returns()),
+                has_max_priority: queue.is_some_and(Queue::has_max_priority),
                 has_delivery_limit: known.map(|queue| queue.delivery_limit().is_some()),
                 ..findings.facts(&route.name, known.is_some())
             };

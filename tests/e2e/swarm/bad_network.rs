@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use mqbridge::mqqb::wire::MessageClass;
 use test_support::receiver::OrderAckMode;
 use testkit::PrivateCluster;
 
@@ -113,20 +114,29 @@ fn messages_that_keep_going_back_are_a_problem_before_the_limit() {
 /// The broker's consumer timeout ends the channel of a waiting takeover twice an hour.
 #[test]
 fn a_waiting_takeover_does_not_keep_taking_its_messages() {
-    check(&case(2, Settings::SHARED, (0, 0), 5), |world| {
-        world.recover()?;
-        let former = world.crash_with_messages_in_doubt(10);
-        for _ in 0..7 {
-            world.pass(30);
-            world.act(Action::DropConnections);
-        }
-        world.pass(75);
-        assert!(world.ready() == 10 && world.only_problem()["remedy"].to_string().contains("route resend"));
-        world.windows.state().order_acks = OrderAckMode::AtOnce;
-        world.recover()?;
-        world.hosts[former].start();
-        Ok(())
-    });
+    for refusal in [None, Some(MessageClass::NACK_Q_PURGED)] {
+        check(&case(2, Settings::SHARED, (0, 0), 5), |world| {
+            world.recover()?;
+            let former = world.crash_with_messages_in_doubt(10);
+            for _ in 0..6 {
+                world.pass(21);
+                world.act(Action::DropConnections);
+            }
+            world.pass(75);
+            assert!(world.ready() == 10 && world.only_problem()["remedy"].to_string().contains("route resend"));
+            world.windows.state().refusal = refusal;
+            world.windows.state().order_acks = OrderAckMode::AtOnce;
+            if refusal.is_some() {
+                // The former bridge may never return with its copies.
+                let kept = |world: &World<'_>| world.hosts[1 - former].status()["balances"][0]["kept"].clone();
+                world.tick_until("they are dead letters", |world| kept(world) == 10);
+                world.windows.state().refusal = None;
+            }
+            world.recover()?;
+            world.hosts[former].start();
+            Ok(())
+        });
+    }
 }
 
 #[test]

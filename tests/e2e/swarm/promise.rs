@@ -147,6 +147,7 @@ impl Promise {
         self.note("failover", self.has_several_bridges);
         self.note("missing-id", route.workload.ids != Ids::Unique);
         self.note("no-single-active-consumer", !route.queue.has_single_active_consumer);
+        self.note("late-redelivery", route.workload.has_priorities && !route.queue.is_quorum);
         self.note("quota-full", self.bytes_in_transit > route.settings.quota());
     }
 

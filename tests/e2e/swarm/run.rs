@@ -188,8 +188,8 @@ impl World<'_> {
         }
         self.send_one();
         self.endure_and_end(active, seconds, None)?;
-        // A route may pause for a few times as long as its connections have lasted, and for longer with more bridges.
-        self.pass(self.hosts.len() as u32 * (pause + 1));
+        // A route may pause for longer than its connections have lasted: twice as long for each bridge that takes turns.
+        self.pass((pause + 1) << self.hosts.len());
         self.recover()
     }
 

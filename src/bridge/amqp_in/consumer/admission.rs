@@ -11,6 +11,7 @@ use super::{
 };
 use crate::bridge::deliveries::ledger::SentMessage;
 use crate::bridge::deliveries::tracker::{Admission, DeliveryTracker, Evidence};
+use crate::bridge::queues::outgoing::stall::MAX_ACK_DELAY;
 use crate::mqqb::Moment;
 
 /// A broker sends its redeliveries together, so a pause ends them.
@@ -90,7 +91,10 @@ impl<P> Consumer<P> {
     pub(super) fn overflows_at(&self, tracker: &DeliveryTracker) -> Option<Moment> {
         let is_stalled =
             self.backlog.waits_for == Some(BacklogWait::Takeover) && self.backlog.bytes >= MAX_BACKLOG_BYTES;
-        is_stalled.then(|| self.tally.last_at + self.extended(OVERFLOW_TIMEOUT / 2, tracker))
+        is_stalled.then(|| {
+            let progress_at = tracker.waiting_since(self.channel).unwrap_or_default().max(self.tally.last_at);
+            progress_at + self.extended(OVERFLOW_TIMEOUT / 2, tracker).min(MAX_ACK_DELAY)
+        })
     }
 
     fn wait_for_delivery(&mut self, now: Moment) -> Option<Action<P>> {

@@ -6,7 +6,6 @@
 //! The count of consumers is only a hint, because RabbitMQ counts those of a failed node until that node is back. So a
 //! consumer that is no bridge of the ledger delays a claim only for as long as a dead one can keep its messages.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -36,6 +35,21 @@ struct Peer {
     seen_at: Moment,
 }
 
+/// How many consumers the queue and the ledger show, and during which time they have.
+#[derive(Clone, Copy, Debug)]
+struct Consumers {
+    in_queue: u32,
+    in_ledger: u32,
+    since: Moment,
+    until: Moment,
+}
+
+impl Consumers {
+    fn have_lasted(self, time: Duration) -> bool {
+        self.until >= self.since + time
+    }
+}
+
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Roster {
@@ -51,9 +65,7 @@ pub(crate) struct Roster {
     must_subscribe: bool,
     /// Whether another bridge may have begun to consume since the queue was last asked for its counts.
     is_contested: bool,
-    /// Whether the queue counts more or fewer consumers than the ledger, and since when.
-    contradiction: Option<(Ordering, Moment)>,
-    counted_at: Moment,
+    counts: Option<Consumers>,
     has_changed: bool,
 }
 
@@ -73,11 +85,6 @@ impl Roster {
         }
         let before = self.peers.remove(&presence.guid);
         self.has_changed = true;
-        // A bridge that no longer consumes may have left a dead consumer, whose time begins now.
-        if before.as_ref().is_some_and(|peer| peer.presence.role == Role::Consuming) && presence.role != Role::Consuming
-        {
-            self.contradiction = None;
-        }
         if presence.role == Role::Gone || self.peers.len() >= MAX_PEERS {
             return;
         }
@@ -117,26 +124,21 @@ impl Roster {
         let is_standby = self.own.role == Role::Standby;
         // Without counts, only the queue's single active consumer keeps the order. The inlet reports a missing queue.
         let Some(QueueCounts { ready, consumers }) = counts else { return self.must_subscribe |= is_standby };
-        let bridges = u32::from(!is_standby || self.has_active_peer());
-        let order = consumers.cmp(&bridges);
-        let earlier = self.contradiction.filter(|(earlier, _)| *earlier == order);
-        self.contradiction = order.is_ne().then(|| earlier.unwrap_or((order, now)));
-        self.counted_at = now;
+        let in_ledger = u32::from(!is_standby || self.has_active_peer());
+        let same = self.counts.filter(|it| (it.in_queue, it.in_ledger) == (consumers, in_ledger));
+        let counts = Consumers { in_queue: consumers, in_ledger, since: same.map_or(now, |it| it.since), until: now };
+        self.counts = Some(counts);
         self.has_changed = true;
-        let is_vacant = match (consumers, bridges) {
+        let is_vacant = match (consumers, in_ledger) {
             (0, 0) => true,
             // A quorum queue that is too busy to answer reports no messages and no consumers.
-            (0, _) => ready > 0 || self.has_counted(Ordering::Less, CONTRADICTION),
-            (_, 0) => ready > 0 && self.has_counted(Ordering::Greater, dead_after),
+            (0, _) => ready > 0 || counts.have_lasted(CONTRADICTION),
+            (_, 0) => ready > 0 && counts.have_lasted(dead_after),
             _ => false,
         };
         if is_standby && is_vacant && !self.is_contested {
             self.set_role(Role::Claiming);
         }
-    }
-
-    fn has_counted(&self, order: Ordering, time: Duration) -> bool {
-        self.contradiction.is_some_and(|(counted, since)| counted == order && self.counted_at >= since + time)
     }
 
     pub(crate) fn has_active_peer(&self) -> bool {
@@ -145,7 +147,7 @@ impl Roster {
 
     pub(crate) fn on_subscribed(&mut self) {
         self.subscribe_by = None;
-        self.contradiction = None;
+        self.counts = None;
         self.forget_consumers();
         self.set_role(Role::Consuming);
     }
@@ -188,8 +190,8 @@ impl Roster {
             return None;
         }
         let peers = self.peers.values().map(|peer| &peer.presence);
-        let mut conflicts =
-            Vec::from_iter(self.has_counted(Ordering::Greater, CONTRADICTION).then_some(Conflict::Stranger));
+        let has_stranger = self.counts.is_some_and(|it| it.in_queue > it.in_ledger && it.have_lasted(CONTRADICTION));
+        let mut conflicts = Vec::from_iter(has_stranger.then_some(Conflict::Stranger));
         for Presence { guid, name, settings, .. } in peers.clone() {
             conflicts.extend((*guid == self.own.guid).then(|| Conflict::SameIdentity(name.clone())));
             for (key, own) in &self.own.settings {

@@ -357,11 +357,16 @@ impl Sharing {
         &mut self,
         (id, source): (MessageId, Source),
         bytes: usize,
-        tracker: &DeliveryTracker,
+        tracker: &mut DeliveryTracker,
     ) -> Resend {
-        let Some(sent) = self.ledger.get(id).map(|record| record.sent) else { return Resend::Wait };
+        let Some(&ListedMessage { sent, final_ack, .. }) = self.ledger.get(id) else { return Resend::Wait };
         let last = self.takeover.as_ref().map(|takeover| takeover.last_before(&sent));
         if self.is_voiding || self.must_requeue || self.obstacle.is_some() || last == Some(None) {
+            return Resend::Wait;
+        }
+        if final_ack.is_some_and(|class| class != MessageClass::ACK_RECEIVE) {
+            // A standby has had its refusal. The order acknowledgment of a resend would pass for its delivery.
+            self.make_void([id], tracker);
             return Resend::Wait;
         }
         if sent.destination != source.destination() {

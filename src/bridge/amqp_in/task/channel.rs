@@ -192,6 +192,7 @@ impl<'a> Channel<'a> {
     ) -> Self {
         let (now, wait) = (task.services.clock.now(), task.route.counters.wait.read());
         let mut watch = if inlet.is_some() { QueueWatch::new(now) } else { QueueWatch::of_standby(now) };
+        history.suspension.iter().for_each(|suspension| suspension.pause_takeover(false));
         let rivals = &mut history.rivals;
         rivals.on_open(task.route.needs_queue_alone() && inlet.as_ref().is_some_and(|it| it.found_consumer()), now);
         if rivals.are_suspected() {
@@ -277,6 +278,7 @@ impl<'a> Channel<'a> {
             let takeover = waiting.map(|waiting| UnfinishedTakeover { waiting, session });
             history.suspension = Some(task.suspend(end, pause, takeover));
         }
+        history.suspension.iter().for_each(|suspension| suspension.pause_takeover(true));
         if matches!(end, CloseReason::Lost(_)) {
             history.suspension.iter_mut().for_each(|suspension| suspension.failed_at = now);
             if !history.rivals.exist() {

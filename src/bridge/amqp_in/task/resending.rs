@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,17 +19,20 @@ use crate::bridge::peers::addressing::addressed;
 use crate::bridge::peers::connections::Connections;
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::sequence::SequencePosition;
-use crate::mqqb::wire::{FormatName, MessageId};
+use crate::mqqb::wire::{FormatName, Guid, MessageId};
 use crate::net::{SendRequest, SessionHandle};
 
 /// A destination acknowledges within ten seconds (MS-MQQB 3.1.3.2), but the acknowledgment can be lost or go to the former
 /// bridge. Each repetition of a message asks for another one.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// After this many repetitions, all open messages are repeated: the destination rejects the last if it has ignored another.
+const REPEATS_OF_LAST: u32 = 6;
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sends the packets of a takeover until it is dropped. It keeps them, so a lost session returns nothing to the broker.
 pub(super) struct TakeoverSession {
     packets: watch::Sender<Packets>,
+    is_paused: watch::Sender<bool>,
     failure: watch::Receiver<String>,
     _tasks: JoinSet<()>,
     _subscriptions: [Subscription; 2],
@@ -52,6 +56,11 @@ impl Packets {
 }
 
 impl TakeoverSession {
+    /// It must pause while the route does not read its ledger, because nobody would pass on the final acknowledgments.
+    pub(super) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.send_replace(is_paused);
+    }
+
     pub(super) fn is_acknowledged(&self) -> bool {
         let packets = self.packets.borrow();
         packets.acknowledged >= packets.last_number()
@@ -66,31 +75,44 @@ impl TakeoverSession {
 }
 
 struct Resender {
-    /// They must not outlast the takeover: the destination would go on sending the former bridge's acknowledgments there.
-    connections: Connections,
+    connections: Arc<Connections>,
+    bridge: Guid,
     destination: FormatName,
     packets: watch::Receiver<Packets>,
+    failure: watch::Sender<String>,
 }
 
 impl Resender {
-    async fn run(mut self, failure: watch::Sender<String>) {
+    async fn run(mut self, mut is_paused: watch::Receiver<bool>) {
+        while is_paused.wait_for(|it| !it).await.is_ok() {
+            tokio::select! {
+                () = self.keep_sending() => {}
+                _ = is_paused.wait_for(|it| *it) => {}
+            }
+        }
+    }
+
+    async fn keep_sending(&mut self) {
+        // They end with this future. Otherwise the destination would go on sending the former bridge's acknowledgments here.
+        let connections = self.connections.for_queue_manager(self.bridge);
         loop {
-            let key = self.connections.locator.session_key(&self.destination);
-            let reason = match self.connections.open(&key, &self.destination).await {
+            let key = connections.locator.session_key(&self.destination);
+            let reason = match connections.open(&key, &self.destination).await {
                 Ok(session) => {
-                    self.connections.pool.worked(&key).await;
+                    connections.pool.worked(&key).await;
                     self.send_until_closed(&session).await;
                     session.reason()
                 }
                 Err(unreachable) => unreachable.fault.reveal().reason.clone(),
             };
-            failure.send_replace(reason);
-            self.connections.clock.sleep(RECONNECT_INTERVAL).await;
+            self.failure.send_replace(reason);
+            connections.clock.sleep(RECONNECT_INTERVAL).await;
         }
     }
 
     async fn send_until_closed(&mut self, session: &SessionHandle) {
         let mut sent = self.packets.borrow().acknowledged;
+        let mut repeats = 0;
         loop {
             let next = self.packets.borrow_and_update().after(sent);
             let Some((number, packet)) = next else {
@@ -98,7 +120,11 @@ impl Resender {
                     () = session.closed() => return,
                     Ok(()) = self.packets.changed() => {}
                     () = self.connections.clock.sleep(REPEAT_INTERVAL) => {
-                        sent = sent.min(self.packets.borrow().last_number()).saturating_sub(1);
+                        repeats = (repeats + 1) % REPEATS_OF_LAST;
+                        sent = sent.saturating_sub(1);
+                        if repeats == 0 {
+                            sent = sent.min(self.packets.borrow().acknowledged);
+                        }
                     }
                 }
                 continue;
@@ -171,12 +197,20 @@ impl ConsumerTask {
         let (acknowledge, acknowledgments) = mpsc::channel(MAX_ACKNOWLEDGMENTS);
         let (report_failure, failure) = watch::channel(String::new());
         let packets = watch::Sender::default();
-        let connections = self.connections.for_queue_manager(id.source);
+        let is_paused = watch::Sender::new(false);
+        let resender = Resender {
+            connections: Arc::clone(&self.connections),
+            bridge: id.source,
+            destination,
+            packets: packets.subscribe(),
+            failure: report_failure,
+        };
         let mut tasks = JoinSet::new();
-        tasks.spawn(Resender { connections, destination, packets: packets.subscribe() }.run(report_failure));
+        tasks.spawn(resender.run(is_paused.subscribe()));
         tasks.spawn(note_order_acks(acknowledgments, packets.clone()));
         TakeoverSession {
             packets,
+            is_paused,
             failure,
             _tasks: tasks,
             _subscriptions: [link.acknowledgments.0.clone(), acknowledge].map(subscribe),

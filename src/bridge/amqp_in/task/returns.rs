@@ -29,7 +29,8 @@ impl Returns {
             count = count.max(self.count.saturating_add(1));
         }
         // Other bridges may have returned the messages too. A count that has fallen is that of other messages.
-        let factor = count.saturating_add(1).saturating_sub(std::mem::replace(&mut self.count, count));
+        let factor = count.checked_sub(self.count).map_or(0, |rise| 2_u32.saturating_pow(rise));
+        self.count = count;
         let has_failed = matches!(reason, CloseReason::Lost(_) | CloseReason::Blocked(BlockReason::Deferred(_)));
         self.pause = if has_failed && self.are_many() {
             self.pause.saturating_mul(factor).clamp(FIRST_PAUSE, MAX_PAUSE)
@@ -68,7 +69,7 @@ mod tests {
     #[test]
     fn the_pause_grows_with_the_count_of_the_broker() {
         assert_eq!(pauses([0, 1, 2, 3, 4, 5, 5, 0]), [0, 0, 0, 2, 4, 8, 8, 0]);
-        assert_eq!(pauses([3, 6, 9, 12, 15, 18]), [2, 8, 32, 128, 512, 2048], "three bridges take turns");
+        assert_eq!(pauses([3, 6, 9, 12, 15]), [2, 16, 128, 1024, 3600], "three bridges take turns");
         assert_eq!(pauses([18, u32::MAX, 7]), [2, 3600, 2], "one failure causes only a short pause");
     }
 

@@ -24,6 +24,8 @@ pub(super) struct Suspension {
     /// When the connection or a channel has last failed.
     pub(super) failed_at: Moment,
     reloads: u64,
+    /// How many messages the destination had acknowledged, if the channel has ended for lack of more.
+    stalled_at: Option<u64>,
     pub(super) takeover: Option<UnfinishedTakeover>,
 }
 
@@ -32,6 +34,12 @@ pub(super) struct UnfinishedTakeover {
     /// See [`Sharing::waiting_takeover`].
     pub(super) waiting: (MessageId, Option<String>),
     pub(super) session: Option<TakeoverSession>,
+}
+
+impl Suspension {
+    pub(super) fn pause_takeover(&self, is_paused: bool) {
+        self.takeover.iter().flat_map(|takeover| &takeover.session).for_each(|session| session.set_paused(is_paused));
+    }
 }
 
 impl UnfinishedTakeover {
@@ -50,12 +58,14 @@ impl ConsumerTask {
         let mut connection = self.connector.inlet_status();
         connection.mark_unchanged();
         let reloads = self.services.counters.reloads().0;
+        let stalled = self.required_destination().filter(|_| matches!(end, CloseReason::Stalled));
         Suspension {
             pause,
             fault: paused(end, pause),
             connection,
             failed_at: self.services.clock.now(),
             reloads,
+            stalled_at: stalled.and_then(|name| self.outgoing.acknowledged(name)),
             takeover,
         }
     }
@@ -84,9 +94,15 @@ impl ConsumerTask {
             suspension.failed_at = now;
         }
         drop(status);
+        let advanced = sharing.filter(|sharing| sharing.foreign_changes > 0);
+        if advanced.is_some_and(|sharing| !sharing.roster.has_active_peer() && sharing.ledger().is_idle()) {
+            // Another bridge has finished the messages, and has left.
+            return None;
+        }
         // A machine with a full disk still accepts sessions. The messages already sent are the better probe.
-        let answers_others = sharing.is_some_and(|sharing| sharing.foreign_changes > 0);
-        if !answers_others && self.required_destination().is_some_and(|name| self.outgoing.is_silent(name)) {
+        if advanced.is_none()
+            && self.required_destination().is_some_and(|name| self.outgoing.is_silent(name, suspension.stalled_at))
+        {
             return Some(no_acknowledgment());
         }
         (now < suspension.failed_at + suspension.pause).then(|| suspension.fault.clone())

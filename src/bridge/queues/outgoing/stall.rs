@@ -77,11 +77,17 @@ impl OutgoingQueues {
         queues.iter().filter_map(|queue| self.sample(queue).map(|stall| (queue.name.to_string(), stall))).collect()
     }
 
+    /// Returns how many messages a destination has acknowledged.
+    pub(crate) fn acknowledged(&self, name: &FormatName) -> Option<u64> {
+        Some(self.by_name(name)?.sent.load(Ordering::Relaxed))
+    }
+
     /// Returns whether a destination has messages, and has acknowledged none for longer than a working one does.
-    pub(crate) fn is_silent(&self, name: &FormatName) -> bool {
-        self.by_name(name)
-            .and_then(|queue| self.sample(&queue))
-            .is_some_and(|stall| stall.on_destination > MAX_ACK_DELAY)
+    /// `stalled_at` is [`Self::acknowledged`] at a time when the caller has found that itself.
+    pub(crate) fn is_silent(&self, name: &FormatName, stalled_at: Option<u64>) -> bool {
+        let Some(queue) = self.by_name(name).filter(|queue| queue.is_awaiting_destination()) else { return false };
+        stalled_at == Some(queue.sent.load(Ordering::Relaxed))
+            || self.sample(&queue).is_some_and(|stall| stall.on_destination > MAX_ACK_DELAY)
     }
 
     fn sample(&self, queue: &OutgoingQueue) -> Option<Stall> {
