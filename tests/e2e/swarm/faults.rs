@@ -149,6 +149,7 @@ impl World<'_> {
             Fault::NodeCutOff => {
                 self.cluster().rejoin(host).unwrap();
                 self.client.wait_until_recovered(self.brokers);
+                wait_for_blocked_channels(&self.brokers.nodes()[host]);
             }
             Fault::NodeDown => {
                 self.cluster().nodes()[host].start().unwrap();
@@ -298,4 +299,15 @@ impl World<'_> {
 /// A crash can break a quorum queue that was declared seconds ago.
 fn sync_declarations(node: &testkit::PrivateBroker) {
     node.rabbitmqctl(&["eval", "[dets:sync(Table) || Table <- dets:all()], catch mnesia:sync_log()."]).unwrap();
+}
+
+/// A subscription that a node has received while it was cut off blocks until RabbitMQ's own timeout, in real time: 30
+/// seconds for each member of the queue that it tries.
+fn wait_for_blocked_channels(node: &testkit::PrivateBroker) {
+    let blocked = "[P || P <- rabbit_channel:list_local() ++ rabbit_amqp_session:list_local(), \
+                   {'EXIT', {timeout, _}} <- [catch sys:statistics(P, get, 2000)]].";
+    let began = Instant::now();
+    while node.rabbitmqctl(&["eval", blocked]).unwrap().trim() != "[]" {
+        assert!(began.elapsed() < Duration::from_mins(5), "the node's channels stay blocked");
+    }
 }
