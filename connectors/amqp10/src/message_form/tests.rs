@@ -141,3 +141,13 @@ fn values_in_text_share_the_limit_of_their_message() {
     assert_eq!(received.headers.get("a"), Some(&list));
     assert!(matches!(received.headers.get("b"), Some(Value::Bytes(_))));
 }
+
+#[test]
+fn the_delivery_count_becomes_a_header() {
+    for (count, expected) in [(0, None), (7, Some(&Value::Int(7)))] {
+        // A header section with four null fields and the count.
+        let payload = vec![0x00, 0x53, 0x70, 0xC0, 7, 5, 0x40, 0x40, 0x40, 0x40, 0x52, count];
+        let received = decode::incoming(&payload.into(), "q", form(BrokerKind::IbmMq, false, false)).unwrap();
+        assert_eq!(received.headers.get("x-delivery-count"), expected);
+    }
+}

@@ -28,6 +28,8 @@ pub(super) struct Tally {
     /// When the last delivery came, and how often it had gone back.
     pub(super) last_at: Moment,
     last_returns: u32,
+    /// Saves looking at the deliveries while all is well.
+    has_had_returns: bool,
     /// [`Consumer::returns`] when the channel began to close.
     pub(super) returns_at_end: u32,
 }
@@ -42,6 +44,7 @@ impl Tally {
         self.bytes += bytes as u64;
         self.last_at = now;
         self.last_returns = returns;
+        self.has_had_returns |= returns > 0;
     }
 }
 
@@ -75,6 +78,9 @@ impl<P> Consumer<P> {
 
     /// Returns how often the oldest deliveries that it holds have gone back.
     pub(crate) fn returns(&self, tracker: &DeliveryTracker) -> u32 {
+        if !self.tally.has_had_returns {
+            return 0;
+        }
         let overflow = self.overflow.iter().flat_map(|overflow| &overflow.deliveries).map(|(_, identity)| identity);
         let unadmitted = overflow.chain(self.backlog.deliveries.iter().map(|(_, identity, _)| identity)).take(1);
         let attempts = unadmitted.map(|identity| identity.attempt).chain(tracker.first_open(self.channel));

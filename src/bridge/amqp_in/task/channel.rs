@@ -113,12 +113,13 @@ impl ConsumerTask {
                     Ok(Action::Close(end)) => break end,
                     Err(deadline) => {
                         let Channel { consumer, inlet, signing, watch, has_given_back, .. } = &mut channel;
-                        let is_running = !consumer.is_draining();
+                        // Polling a closed channel would use up the task's budget, and so shorten its bursts.
+                        let is_probing = !consumer.is_draining() && !probe.is_empty();
                         event = tokio::select! {
                             biased;
                             Some(completion) = completions.recv() => Some(self.on_completion(completion)),
-                            () = &mut stopped, if is_running => Some(Event::Stop),
-                            Some((why, time)) = outages.recv(), if is_running => Some(Event::Unreachable(why, time)),
+                            () = &mut stopped, if !consumer.is_draining() => Some(Event::Stop),
+                            Some((why, time)) = outages.recv(), if is_probing => Some(Event::Unreachable(why, time)),
                             event = LedgerLink::event(link.as_mut()), if !consumer.is_lost() => Some(event),
                             () = completion(&mut round_trip) => Some(Event::RoundTrip),
                             batch = signing.next(), if !signing.is_empty() => {
@@ -130,7 +131,7 @@ impl ConsumerTask {
                             }
                             () = own_wakeups.notified() => None,
                             _ = wakeups.changed(), if consumer.waits_for_tracker() => None,
-                            inlet = completion(&mut subscribing), if is_running => {
+                            inlet = completion(&mut subscribing), if !consumer.is_draining() => {
                                 connection.mark_unchanged();
                                 channel.on_subscribed(inlet);
                                 None
