@@ -17,7 +17,7 @@ use super::new::{self, NewArgs};
 use super::queue::job::QueueJob;
 use super::queue::remote::RemotePeekArgs;
 use super::receive::{self, ReceiveArgs};
-use super::route::{ExplainArgs, PullImportArgs, RehearseArgs, ResendArgs};
+use super::route::{ExplainRequest, PullImportArgs, RehearseArgs, ResendArgs};
 use super::store::{self, StoreArgs};
 use super::tap::{self, TapArgs};
 use super::version::VERSION;
@@ -25,7 +25,6 @@ use super::{
     ABOUT, AFTER_HELP, BuiltInConnectors, Command, check, completions, decode, directory, help, id, init, key, man,
     queue, reload, route, run, send, status, version,
 };
-use crate::bridge::ExampleEncryption;
 
 /// What a command line asks for. The help text of a variant is the documentation of its arguments' type.
 #[derive(Debug, Parser)]
@@ -47,7 +46,7 @@ pub(super) enum Action {
     #[command(skip)]
     PublicKey(PublicKeyArgs),
     #[command(skip)]
-    ExplainEncrypted(Box<ExplainArgs>),
+    Explain(ExplainRequest),
     #[command(skip)]
     PullImport(PullImportArgs),
     #[command(skip)]
@@ -90,8 +89,8 @@ const EXTENSIONS: &[Extension] = &[
     },
     Extension {
         command: "route",
-        augment: ExplainArgs::augment,
-        parse: |route| ExplainArgs::encrypted(route).map(Action::ExplainEncrypted),
+        augment: ExplainRequest::augment,
+        parse: |route| ExplainRequest::of(route).map(Action::Explain),
     },
     Extension {
         command: "queue",
@@ -157,9 +156,7 @@ impl Action {
             Self::KeyPair(args) => key_pair::run(&args, context),
             Self::ForcedRetire(args) => retire::run(&args, true, context),
             Self::PublicKey(args) => wait_for(async |world| args.run(world).await, context),
-            Self::ExplainEncrypted(args) => {
-                wait_for(async |world| route::run_explain(&args, ExampleEncryption::Always, world).await, context)
-            }
+            Self::Explain(request) => wait_for(async |world| route::run_explain(&request, world).await, context),
             Self::PullImport(args) => args.run(context),
             Self::RemotePeek(args) => wait_for(async |world| args.run(world).await, context),
             Self::QueueJob(args) => wait_for(async |world| args.run(world).await, context),

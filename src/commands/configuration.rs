@@ -14,7 +14,7 @@ use crate::telemetry::text::counted;
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ConfigArgs {
     /// The main configuration file
-    #[arg(long, value_name = "FILE", default_value = "/etc/mqbridge/mqbridge.toml")]
+    #[arg(short, long, value_name = "FILE", default_value = "/etc/mqbridge/mqbridge.toml")]
     pub config: PathBuf,
 }
 

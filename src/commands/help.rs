@@ -1,8 +1,9 @@
-//! Lists the commands in groups in `mqbridge --help`. clap has no headings for subcommands.
+//! The parts of the help that clap lacks: commands in groups, examples that can be pasted, and suggestions by meaning.
 
 use std::fmt::Write as _;
 
 use clap::Command;
+use clap::error::{ContextKind, ContextValue};
 
 /// The daily commands come first.
 const GROUPS: [(&str, &[&str]); 5] = [
@@ -11,6 +12,18 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Test", &["send", "receive", "decode"]),
     ("Security and backup", &["key", "directory", "store"]),
     ("About this program", &["version", "man", "completions"]),
+];
+
+/// Commands of other daemons, and what does their job here.
+const USUAL_WORDS: [(&[&str], &str); 8] = [
+    (&["validate", "test", "configtest", "lint", "config"], "mqbridge check"),
+    (&["start", "serve", "server", "daemon"], "mqbridge run"),
+    (&["health", "info", "stats"], "mqbridge status"),
+    (&["retry", "requeue"], "mqbridge queue replay"),
+    (&["publish"], "mqbridge send"),
+    (&["stop"], "systemctl stop mqbridge"),
+    (&["restart"], "systemctl restart mqbridge"),
+    (&["log", "logs"], "journalctl -u mqbridge"),
 ];
 
 pub(super) fn in_groups(program: Command) -> Command {
@@ -26,13 +39,71 @@ pub(super) fn in_groups(program: Command) -> Command {
     }
     let template = format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n{list}  {literal}help{literal:#}         Show the help of a command\n\n\
-         {header}Options:{header:#}\n{{options}}{{after-help}}"
+         {header}Options:{header:#}\n{{options}}\n\n{}",
+        after_help(&program)
     );
     let position = |name: &str| GROUPS.iter().flat_map(|(_, names)| *names).position(|listed| *listed == name);
     program.help_template(template).mut_subcommands(|command| {
         let position = position(command.get_name());
-        command.display_order(position.unwrap_or(usize::MAX))
+        with_examples(command).display_order(position.unwrap_or(usize::MAX))
     })
+}
+
+/// Puts the examples into the template, whose text clap never wraps. It would wrap `{after-help}` without a backslash,
+/// and a pasted command would then run without its last options.
+fn with_examples(command: Command) -> Command {
+    let template =
+        format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{{all-args}}\n\n{}", after_help(&command));
+    command.help_template(template).mut_subcommands(with_examples)
+}
+
+/// Returns the text after the options. Each indented line of it is one example.
+fn after_help(command: &Command) -> String {
+    let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let lines = text.lines().map(|line| if line.starts_with("  ") { continued(line, 80) } else { line.to_owned() });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Breaks a shell command into lines of `width` columns with backslashes, before unquoted options and operators.
+pub(super) fn continued(example: &str, width: usize) -> String {
+    if example.len() <= width {
+        return example.to_owned();
+    }
+    let mut quote = None;
+    let mut parts: Vec<String> = Vec::new();
+    for word in example.split_inclusive(' ') {
+        match parts.last_mut() {
+            Some(part) if quote.is_some() || !word.starts_with(['-', '|', '&', '>']) => part.push_str(word),
+            _ => parts.push(word.to_owned()),
+        }
+        for mark in word.matches(['\'', '"']) {
+            quote = if quote == Some(mark) { None } else { quote.or(Some(mark)) };
+        }
+    }
+    let mut text = String::new();
+    for part in parts {
+        if text.lines().next_back().is_some_and(|line| line.len() + part.len() >= width) {
+            text.push_str("\\\n    ");
+        }
+        text.push_str(&part);
+    }
+    text
+}
+
+/// Says what the user meant if `word`, the first argument, is no command. clap compares only the spelling.
+pub(super) fn suggest(error: &mut clap::Error, program: &Command, word: &str) {
+    if !matches!(error.get(ContextKind::InvalidSubcommand), Some(ContextValue::String(invalid)) if invalid == word) {
+        return;
+    }
+    let usual = USUAL_WORDS.iter().filter(|(words, _)| words.contains(&word)).map(|(_, meant)| format!("'{meant}'"));
+    let parents = program.get_subcommands().filter(|parent| parent.find_subcommand(word).is_some());
+    let nested = parents.map(|parent| format!("'mqbridge {} {word}'", parent.get_name()));
+    let meant: Vec<_> = usual.chain(nested).collect();
+    if !meant.is_empty() {
+        let tip = format!("did you mean {}?", meant.join(" or "));
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::action::Action;
 use super::config_file::{self, DefaultFile};
-use super::{Command, Exit};
+use super::{Command, Exit, help};
 
 /// A parsed command line.
 #[derive(Debug)]
@@ -26,7 +26,13 @@ impl Invocation {
     pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, Exit> {
         let default_file = DefaultFile::find(std::env::var_os(config_file::VARIABLE), Path::new("."));
         let mut definition = default_file.apply(Self::definition());
-        let matches = definition.try_get_matches_from_mut(arguments).map_err(|error| report(&error))?;
+        let arguments: Vec<_> = arguments.into_iter().collect();
+        let matches = definition.try_get_matches_from_mut(&arguments).map_err(|mut error| {
+            if let Some(word) = arguments.get(1) {
+                help::suggest(&mut error, &definition, &word.to_string_lossy());
+            }
+            report(&error)
+        })?;
         if let Some(hint) = default_file.hint(&matches) {
             let _ = writeln!(io::stderr(), "mqbridge: {hint}");
         }

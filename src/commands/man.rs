@@ -9,6 +9,7 @@ use clap_mangen::roff::{Roff, bold, roman};
 
 use super::Invocation;
 use super::context::{CommandContext, Exit, report_failure};
+use super::help::continued;
 use super::version::VERSION;
 
 /// Arguments of `man`.
@@ -150,7 +151,8 @@ fn examples(roff: &mut Roff, command: &Command) {
         if index > 0 {
             roff.control("PP", []);
         }
-        roff.control("EX", []).text([roman(line)]).control("EE", []);
+        // man indents the text by up to 8 columns.
+        roff.control("EX", []).text([roman(continued(line, 72))]).control("EE", []);
     }
 }
 

@@ -192,7 +192,7 @@ pub enum Command {
     #[command(after_help = "Examples:\n  \
         mqbridge completions bash > /usr/share/bash-completion/completions/mqbridge\n  \
         mqbridge completions zsh > /usr/share/zsh/vendor-completions/_mqbridge\n  \
-        mqbridge completions fish > ~/.config/fish/completions/mqbridge.fish")]
+        mqbridge completions fish > $HOME/.config/fish/completions/mqbridge.fish")]
     Completions(CompletionsArgs),
 
     /// Write the manual pages, one for each command

@@ -52,13 +52,13 @@ pub struct RouteArgs {
 pub enum RouteCommand {
     /// Show where a message to a queue would go, with which headers, and why
     ///
-    /// The options describe the message. The queue is a format name, several with commas between them, or a path name such as
+    /// The options describe the message. Give a route, format names with commas between them, or a path name such as
     /// bridge01\private$\orders; private$\orders is a queue of this machine. The command reads the configuration files, and needs
     /// no running bridge. Exits with 1 if the message would be refused.
     #[command(after_help = "Examples:\n  \
+        mqbridge route explain orders\n  \
         mqbridge route explain 'DIRECT=OS:bridge01\\private$\\orders' --label invoice\n  \
-        mqbridge route explain 'bridge01\\private$\\orders' --sender S-1-5-21-1-2-3-1104 --json\n  \
-        mqbridge route explain 'DIRECT=OS:win01\\private$\\replies,PUBLIC=c778ca24-7c5a-4060-80c0-aeee428d53ae'")]
+        mqbridge route explain 'bridge01\\private$\\orders' --sender S-1-5-21-1-2-3-1104 --json")]
     Explain(Box<ExplainArgs>),
 
     /// Write a route file for each queue of a Windows machine, and print a checklist
@@ -77,8 +77,8 @@ pub struct ExplainArgs {
     /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// The queue, or several with commas between them
-    #[arg(value_name = "FORMATNAME", value_parser = Names::from_str)]
+    /// The route or the queues
+    #[arg(value_name = "NAME", value_parser = Names::from_str)]
     pub names: Names,
     /// The label
     #[arg(long, value_name = "TEXT", value_parser = label)]
@@ -109,11 +109,20 @@ pub struct ExplainArgs {
     pub json: bool,
 }
 
-impl ExplainArgs {
+/// `route explain`, with what its released arguments have no field for.
+#[derive(Debug)]
+pub(super) struct ExplainRequest {
+    args: Box<ExplainArgs>,
+    encryption: ExampleEncryption,
+    /// The name as it was typed, if it can be that of a route.
+    word: Option<String>,
+}
+
+impl ExplainRequest {
     const COMMAND: &str = "explain";
     const ENCRYPTED: &str = "encrypted";
 
-    /// Adds `--encrypted` to the command `route`. These released arguments have no field for it.
+    /// Adds `--encrypted` to the command `route`.
     pub(super) fn augment(route: Command) -> Command {
         let flag = Arg::new(Self::ENCRYPTED).long(Self::ENCRYPTED).action(ArgAction::SetTrue);
         let flag = flag.help("The body is encrypted. By default it is encrypted only if the queue requires that");
@@ -122,10 +131,14 @@ impl ExplainArgs {
         )
     }
 
-    /// Returns the arguments if the command is `route explain --encrypted`.
-    pub(super) fn encrypted(route: &ArgMatches) -> Option<Box<Self>> {
-        let explain = route.subcommand_matches(Self::COMMAND).filter(|explain| explain.get_flag(Self::ENCRYPTED))?;
-        Box::from_arg_matches(explain).ok()
+    /// Returns the request if the command is `route explain`.
+    pub(super) fn of(route: &ArgMatches) -> Option<Self> {
+        let explain = route.subcommand_matches(Self::COMMAND)?;
+        let encryption =
+            if explain.get_flag(Self::ENCRYPTED) { ExampleEncryption::Always } else { ExampleEncryption::IfRequired };
+        let typed = explain.get_raw("names")?.next()?.to_str();
+        let word = typed.filter(|name| !name.contains(['=', '\\', ';'])).map(str::to_owned);
+        Some(Self { args: Box::from_arg_matches(explain).ok()?, encryption, word })
     }
 }
 
@@ -162,21 +175,20 @@ fn path_name(text: &str) -> Result<FormatName, String> {
 /// Runs `mqbridge route`.
 pub async fn run(args: RouteArgs, context: &mut CommandContext<'_>) -> Exit {
     match args.command {
-        RouteCommand::Explain(args) => run_explain(&args, ExampleEncryption::IfRequired, context).await,
+        RouteCommand::Explain(args) => {
+            run_explain(&ExplainRequest { args, encryption: ExampleEncryption::IfRequired, word: None }, context).await
+        }
         RouteCommand::Import(args) => import::run(&args, import::RouteKind::Listening, context),
     }
 }
 
-pub(super) async fn run_explain(
-    args: &ExplainArgs,
-    encryption: ExampleEncryption,
-    context: &mut CommandContext<'_>,
-) -> Exit {
+pub(super) async fn run_explain(request: &ExplainRequest, context: &mut CommandContext<'_>) -> Exit {
+    let args = &request.args;
     let (config, snapshot, problems) = read_for(&args.config.config, context.environment, &[Secret::Directory]);
     show(&problems, context.err);
     let Some(config) = config.filter(|_| problems.is_fine()) else { return Exit::Configuration };
     let mut promises: BTreeMap<_, _> = config.promises().map(|(route, promise)| (route.to_owned(), promise)).collect();
-    match explain(config, snapshot, args, encryption).await {
+    match explain(config, snapshot, request).await {
         Ok((elements, notes)) => {
             let is_refused = elements.iter().any(is_refused);
             promises.retain(|route, _| elements.iter().any(|element| has_route(element, route)));
@@ -204,8 +216,7 @@ fn is_refused(element: &NameExplanation) -> bool {
 async fn explain(
     config: Settings,
     snapshot: Option<Snapshot>,
-    args: &ExplainArgs,
-    encryption: ExampleEncryption,
+    ExplainRequest { args, encryption, word }: &ExplainRequest,
 ) -> Result<(Vec<NameExplanation>, Vec<String>), String> {
     let clock = Clock::start();
     let mut notes = Vec::new();
@@ -229,7 +240,11 @@ async fn explain(
     };
     let mut elements = Vec::new();
     for name in &args.names.0 {
-        let mut element = explainer.explain_with(name, &example, encryption).await.map_err(|why| why.to_string())?;
+        let element = match word {
+            Some(word) => explainer.explain_word(word, name, &example, *encryption).await,
+            None => explainer.explain_with(name, &example, *encryption).await,
+        };
+        let mut element = element.map_err(|why| why.to_string())?;
         if let FormatName::Direct(direct) = name {
             explain_routeless_queue(&mut element, &direct.queue.to_string(), &routeless);
         }

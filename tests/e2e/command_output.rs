@@ -104,7 +104,7 @@ fn explaining_local_queues_needs_no_machine_name_and_reports_messages_without_a_
     };
     let (code, told) = explain(r"private$\orders");
     assert_eq!((code, &told["route"]["name"]), (0, &"orders".into()), "{told}");
-    let (code, told) = explain("orders");
+    let (code, told) = explain(r".\orders");
     assert_eq!((code, &told["example"]["outcome"]), (1, &"unknown-queue".into()), "{told}");
     let failures = told_failures(&explain(r"private$\orders").1);
     assert!(failures.iter().any(|line| line.contains("full") && line.contains("the route retries")), "{failures:?}");

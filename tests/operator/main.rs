@@ -25,4 +25,5 @@ mod receiving;
 mod reference;
 mod released;
 mod report;
+mod route_names;
 mod vectors;

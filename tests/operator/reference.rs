@@ -8,7 +8,9 @@ use std::process::Command as Process;
 use clap::{ArgAction, Command};
 use mqbridge::cli::{self, CompletionsArgs, Exit, ManualArgs, Surroundings};
 use mqbridge::commands::Invocation;
+use test_support::process::mqbridge;
 use test_support::shell;
+use test_support::terminal::finish;
 
 /// Returns all commands with their full names, including those that only group subcommands.
 fn commands() -> Vec<(String, Command)> {
@@ -52,6 +54,58 @@ fn every_command_has_an_example_and_every_example_can_be_typed() {
         shell::commands(r#"a 'b c' | mqbridge x "d \" e" > f"#),
         [&["a", "b c"][..], &["mqbridge", "x", "d \" e"], &[">", "f"]]
     );
+}
+
+/// Asserts that a shell reads `shown` as exactly the command's examples, which the test above parses.
+fn assert_can_be_pasted(shown: &str, command: &Command, width: usize) {
+    assert_eq!(shell::commands(shown), shell::commands(&examples(command).join("\n")), "{shown}");
+    assert!(shown.lines().all(|line| line.len() <= width), "{shown}");
+}
+
+#[test]
+fn the_examples_in_the_help_can_be_pasted_at_any_width() {
+    for (name, command) in commands() {
+        let words: Vec<_> = name.split(' ').skip(1).collect();
+        for (flag, columns) in [("--help", "10"), ("-h", "60"), ("--help", "300"), ("--help", "")] {
+            let (_, help) = finish(mqbridge(&words).arg(flag).env("COLUMNS", columns));
+            let lines = help.lines().skip_while(|line| !["Example:", "Examples:", "Begin with:"].contains(line));
+            let shown: Vec<_> = lines.skip(1).take_while(|line| !line.is_empty()).collect();
+            assert_can_be_pasted(&shown.join("\n"), &command, 80);
+        }
+    }
+}
+
+#[test]
+fn an_unknown_command_gets_the_one_that_was_meant() {
+    let error = |words: &[&str]| {
+        let (code, said) = finish(&mut mqbridge(words));
+        assert_eq!(code, 2, "{said}");
+        said
+    };
+    let assert_means = |word: &str, meant: &str| {
+        let said = error(&[word, "--json"]);
+        assert!(said.contains(&format!("'{meant}'")) && !said.contains("similar"), "{said}");
+    };
+    assert_means("validate", "mqbridge check");
+    assert_means("start", "mqbridge run");
+    assert_means("stop", "systemctl stop mqbridge");
+    let program = Invocation::definition();
+    for (name, command) in commands().into_iter().skip(1) {
+        if program.find_subcommand(command.get_name()).is_none() {
+            assert_means(command.get_name(), &name);
+        }
+    }
+    assert!(error(&["stauts"]).contains("'status'"));
+    assert!(!error(&["queue", "start"]).contains("mqbridge run"));
+}
+
+#[test]
+fn c_is_short_for_config_everywhere() {
+    for (name, command) in commands() {
+        for argument in command.get_arguments() {
+            assert_eq!(argument.get_short() == Some('c'), argument.get_long() == Some("config"), "{name}");
+        }
+    }
 }
 
 /// Commands without `--json`: the daemon itself, and those that generate files for other programs.
@@ -106,6 +160,8 @@ fn every_command_has_a_manual_page() {
         }
         let has_config = command.get_arguments().any(|argument| argument.get_long() == Some("config"));
         assert_eq!(page.contains(".SH FILES\n"), has_config || name == "mqbridge", "{name}");
+        let shown: String = page.split(".EX\n").skip(1).map(|rest| rest.split_once(".EE\n").unwrap().0).collect();
+        assert_can_be_pasted(&shown.replace(r"\-", "-").replace(r"\*(Aq", "'").replace(r"\\", r"\"), &command, 72);
     }
     let (exit, _, err) = run(|surroundings| cli::manual(&ManualArgs { folder: "/dev/null/x".into() }, surroundings));
     assert_eq!(exit, Exit::Failed);

@@ -8,6 +8,7 @@ mod breakdown;
 mod descriptions;
 mod encrypted;
 mod memory;
+mod named;
 mod pulled;
 mod rehearsal;
 mod stored;
@@ -55,6 +56,9 @@ use crate::net::Clock;
 use crate::security::{ClearBody, Keyring, SendKeyCache};
 use crate::store::{Requester, Store, StoreError, StoreOptions};
 
+const IS_FIXED: &str = "its to.queue is this name";
+const FOLLOWS_REPLY_TO: &str = "it sends each message to the queue named in reply-to or msmq-response-queue";
+
 /// Explains how messages would be routed under a configuration.
 pub struct Explainer {
     admission: Admission,
@@ -92,6 +96,12 @@ pub struct Example {
     pub machine: Option<Guid>,
     /// The local address that the sender connects to.
     pub called: Option<IpAddr>,
+}
+
+impl Example {
+    fn called_address(&self) -> IpAddr {
+        self.called.unwrap_or(IpAddr::from([127, 0, 0, 1]))
+    }
 }
 
 /// The delivery mode of an example message.
@@ -409,7 +419,7 @@ impl Explainer {
         example: &Example,
         encryption: ExampleEncryption,
     ) -> Result<NameExplanation, ExplainError> {
-        let called = example.called.unwrap_or(IpAddr::from([127, 0, 0, 1]));
+        let called = example.called_address();
         let rejection = match self.admission.find(name, called) {
             Ok(route) => return Ok(self.taken(name, &route, example, called, encryption).await),
             Err(rejection) => rejection,
@@ -611,6 +621,18 @@ impl Explainer {
         }
     }
 
+    fn remote_route(&self, route: &ReturnRoute, to: &str, because: String) -> RemoteRoute {
+        RemoteRoute {
+            name: route.name.clone(),
+            connector: route.from.connector.clone(),
+            queue: route.from.queue.clone(),
+            because,
+            outgoing_queue: format!("{PREFIX}{to}"),
+            protection: descriptions::protection(route.protection),
+            body: self.options.return_route(&route.name).body.describe(&route.to),
+        }
+    }
+
     /// Returns how a queue on another machine is reached, or `None` if no route can send to it.
     async fn way(&self, name: &FormatName) -> Result<Option<RemoteDestination>, ExplainError> {
         if check_sendable(name).is_err() {
@@ -620,7 +642,7 @@ impl Explainer {
         let mut called = None;
         for route in &self.return_routes {
             let (to, because) = match &route.to.queue {
-                Destination::Fixed(to) if is_same(to, name) => (to, "its to.queue is this name".to_owned()),
+                Destination::Fixed(to) if is_same(to, name) => (to, IS_FIXED.to_owned()),
                 Destination::Fixed(to) => {
                     let spellings = self.locator.spellings(to).await?;
                     if !spellings.iter().any(|spelling| is_same(spelling, name)) {
@@ -628,20 +650,10 @@ impl Explainer {
                     }
                     (to, format!("its to.queue is {to}, which is the same queue according to the directory"))
                 }
-                Destination::ReplyTo => {
-                    (name, "it sends each message to the queue named in reply-to or msmq-response-queue".to_owned())
-                }
+                Destination::ReplyTo => (name, FOLLOWS_REPLY_TO.to_owned()),
             };
             called.get_or_insert(to);
-            routes.push(RemoteRoute {
-                name: route.name.clone(),
-                connector: route.from.connector.clone(),
-                queue: route.from.queue.clone(),
-                because,
-                outgoing_queue: format!("{PREFIX}{to}"),
-                protection: descriptions::protection(route.protection),
-                body: self.options.return_route(&route.name).body.describe(&route.to),
-            });
+            routes.push(self.remote_route(route, &to.to_string(), because));
         }
         // Resolve the machine by the name configured in the route, as the route itself does.
         let Some(called) = called else { return Ok(None) };
