@@ -5,6 +5,7 @@ mod commands;
 mod configurations;
 mod conformance;
 mod containers;
+mod definitions;
 mod events;
 mod identifiers;
 mod key_reference;
