@@ -7,6 +7,8 @@ use std::task::{Context, Poll, Waker};
 use connector_api::{BurstSettlement, DeliveryError, Settlement};
 use futures_util::{FutureExt, StreamExt, stream};
 
+use crate::reported;
+
 type BurstOutcome = Result<(), DeliveryError>;
 
 #[derive(Debug)]
@@ -121,7 +123,7 @@ impl OutcomeSetter {
 impl Drop for OutcomeSetter {
     fn drop(&mut self) {
         if !self.is_settled {
-            self.set(Err(DeliveryError::retry("the async runtime has shut down")));
+            self.set(Err(reported::shutdown()));
         }
     }
 }

@@ -89,7 +89,8 @@ impl BrokerConnection {
                 // A failure before the AMQP handshake was recorded with more detail than lapin's error has.
                 let failure = line.0.state().failure.take();
                 let with_certificate = settings.broker.tls.client.is_some();
-                failure.unwrap_or_else(|| ConnectError::from_handshake(uri, with_certificate, &error))
+                let failure = failure.unwrap_or_else(|| ConnectError::from_handshake(uri, with_certificate, &error));
+                if line.0.is_rabbitmq.load(Ordering::Relaxed) { failure.after_greeting(uri) } else { failure }
             })
         };
         let silent = |_| ConnectError::Silent { peer: uri.endpoint(), stage: line.0.state().stage, limit };

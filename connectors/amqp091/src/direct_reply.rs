@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connector_api::{DeliveryError, Message};
+use connector_api::{DeliveryError, Fault, FaultKind, Message};
 use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
 use lapin::types::ShortString;
 use lapin::{Channel, ErrorKind};
@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use crate::connection::BrokerConnection;
 use crate::entity_checks::{inspect, refuses_access};
 use crate::error::describe;
+use crate::reported;
 use crate::settings::Settings;
 
 const PREFIX: &str = "amq.rabbitmq.reply-to.";
@@ -67,8 +68,12 @@ impl DirectReplies {
             match found.unwrap_or_else(|_| Requester::Unknown("the broker does not answer".to_owned())) {
                 Requester::Connected => {}
                 Requester::Gone => {
-                    let reason = format!("the requester has disconnected, routing key {address:?}");
-                    errors.insert(address.to_owned(), DeliveryError::Unroutable { reason });
+                    let fault = Fault::quoting(address, |address| {
+                        let cause = format!("the requester has disconnected, routing key {address:?}");
+                        let remedy = "let it wait longer for its reply, or give it a reply queue";
+                        Fault::new(FaultKind::Other, &cause, remedy).because(cause)
+                    });
+                    errors.insert(address.to_owned(), reported::unroutable(&self.settings.reporter, fault));
                 }
                 Requester::Unknown(reason) => {
                     tracing::warn!(

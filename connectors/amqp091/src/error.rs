@@ -27,6 +27,11 @@ pub enum ConfigError {
 
 const GRANT_HOST: &str = "grant it with rabbitmqctl set_permissions -p, or correct the URI";
 
+/// An allowance for the rest of the login's frame, mostly the client properties.
+const LOGIN_OVERHEAD: usize = 700;
+/// The default of `initial_frame_max` before RabbitMQ 4.1.
+const LOWEST_LOGIN_LIMIT: usize = 4096;
+
 /// The error of one connection attempt. The message names the peer and the remedy.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
@@ -66,6 +71,8 @@ pub(crate) enum ConnectError {
     Limit { peer: String, reason: String },
     #[error("{peer} aborted the AMQP handshake ({reason}); {hint}")]
     Handshake { peer: String, reason: String, hint: &'static str },
+    #[error("{}", long_password(peer, *length).reveal().reason)]
+    LongPassword { peer: String, length: usize },
     #[error("the connector has no URI")]
     NoUri,
     #[error("{peer}: {reason}")]
@@ -104,6 +111,18 @@ impl ConnectError {
     pub(crate) fn from_tls(peer: &str, source: &io::Error) -> Self {
         let advice = Advice::of_handshake(source, peer, "tls");
         Self::Tls { peer: peer.to_owned(), reason: source.to_string(), advice }
+    }
+
+    /// Corrects the error of a handshake in which RabbitMQ has introduced itself. It hangs up without a reason on a login
+    /// that exceeds its limit, and does not tell that limit.
+    pub(crate) fn after_greeting(self, uri: &BrokerUri) -> Self {
+        let length = uri.password().map_or(0, |password| password.expose().len());
+        match self {
+            Self::Handshake { peer, .. } if length + LOGIN_OVERHEAD > LOWEST_LOGIN_LIMIT => {
+                Self::LongPassword { peer, length }
+            }
+            other => other,
+        }
     }
 
     /// Classifies lapin's error from the AMQP handshake. `with_certificate` is whether a client certificate was
@@ -205,12 +224,31 @@ impl From<ConnectError> for Fault {
             Error::Handshake { peer, hint, .. } => {
                 Self::new(Connection, format!("{peer} aborts the AMQP handshake"), *hint)
             }
+            Error::LongPassword { peer, length } => long_password(peer, *length),
             Error::Unreachable { .. } | Error::LoadAborted(_) | Error::NoUri | Error::Other { .. } => {
                 Self::plain(Connection, error.to_string())
             }
         };
         fault.because(error)
     }
+}
+
+fn long_password(peer: &str, length: usize) -> Fault {
+    let enough = (length + LOGIN_OVERHEAD).next_power_of_two();
+    // Not `Login`, for which the reporter would blame a token's audience or signing key.
+    Fault::new(
+        FaultKind::Connection,
+        format!("{peer} aborts the login, probably because the password has {length} bytes"),
+        format!(
+            "shorten it, or set initial_frame_max = {enough} in rabbitmq.conf; the default is 8192, or \
+             {LOWEST_LOGIN_LIMIT} before RabbitMQ 4.1"
+        ),
+    )
+}
+
+/// Returns the fault of a channel that has closed for no known reason.
+pub(crate) fn closed_channel() -> Fault {
+    Fault::new(FaultKind::Other, "the channel is closed", "see the broker's log; the route opens another by itself")
 }
 
 /// Classifies the error that has closed a channel or an established connection.
@@ -316,6 +354,22 @@ pub(crate) fn is_follow_on_error(error: &lapin::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_long_password_is_blamed_for_an_aborted_login() {
+        let words = |length: usize| {
+            let uri: BrokerUri = format!("amqp://user:{}@broker", "x".repeat(length)).parse().unwrap();
+            let error = ConnectError::Handshake { peer: uri.endpoint(), reason: String::new(), hint: "hint" };
+            Fault::from(error.after_greeting(&uri)).reveal().to_string()
+        };
+        assert_eq!(words(2000), "broker:5672 aborts the AMQP handshake -> hint");
+        assert!(words(3900).contains("initial_frame_max = 8192"));
+        assert_eq!(
+            words(9000),
+            "broker:5672 aborts the login, probably because the password has 9000 bytes -> shorten it, or set \
+             initial_frame_max = 16384 in rabbitmq.conf; the default is 8192, or 4096 before RabbitMQ 4.1"
+        );
+    }
 
     #[test]
     fn the_user_name_is_removed_from_broker_errors() {

@@ -22,10 +22,10 @@ use crate::closing_inlets::ClosingInlets;
 use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
 use crate::deliveries::{ChannelDeliveries, ConsumedQueue};
-use crate::error::fault_of;
+use crate::error::{closed_channel, fault_of};
 use crate::pool::OpenError;
 use crate::route_failures::RouteFailures;
-use crate::{CONNECTION_LOST, entity_checks, large_properties};
+use crate::{CONNECTION_LOST, entity_checks, large_properties, reported};
 
 /// How long to wait for the supervisor's periodic check to report why a connection was lost.
 const LOSS_LIMIT: Duration = Duration::from_secs(3);
@@ -184,7 +184,10 @@ impl Inlet for AmqpInlet {
             let subscription = match &mut self.state {
                 InletState::Open(subscription) => subscription,
                 InletState::Failed(error) => return Err(error.clone()),
-                InletState::Opening => return Err(InletError::new("the inlet was never opened")),
+                InletState::Opening => {
+                    let fault = Fault::plain(FaultKind::Connection, "the inlet was never opened");
+                    return Err(reported::inlet(&self.reporter, fault));
+                }
             };
             match subscription.next().await {
                 Ok(delivery) => {
@@ -206,7 +209,10 @@ impl Inlet for AmqpInlet {
                     let cause = format!("the broker cancelled the consumer of queue {:?}", self.queue);
                     Err(self.fail(Fault::new(FaultKind::Other, cause, format!("the queue may have been deleted{or}"))))
                 }
-                Err(SubscriptionEnd::Connection(reason)) => Err(self.end(reason)),
+                Err(SubscriptionEnd::Connection(reason)) => {
+                    let fault = reason.map_or_else(closed_channel, |reason| self.reporter.fault(&reason));
+                    Err(self.end(fault))
+                }
             }
         }
         .boxed()
@@ -269,13 +275,13 @@ impl AmqpInlet {
             self.routes.reset_backoff(&self.route);
         }
         self.routes.failed(&self.route);
-        let reason = self.reporter.report(fault);
-        self.reporter.inlet_failed(&self.route, &self.queue, &reason);
-        self.end(reason)
+        let error = self.end(fault);
+        self.reporter.inlet_failed(&self.route, &self.queue, &error.reason);
+        error
     }
 
-    fn end(&mut self, reason: String) -> InletError {
-        let error = InletError { reason };
+    fn end(&mut self, fault: Fault) -> InletError {
+        let error = reported::inlet(&self.reporter, fault);
         self.state = InletState::Failed(error.clone());
         error
     }
@@ -293,7 +299,7 @@ enum SubscriptionEnd {
     Channel(Fault),
     /// The broker cancelled the consumer.
     Cancelled,
-    Connection(String),
+    Connection(Option<String>),
 }
 
 struct Subscription {
@@ -319,7 +325,7 @@ impl Subscription {
                 biased;
                 // Ahead of `loss`, which is expensive to poll for every delivery.
                 item = consumer.next(), if is_connected => item,
-                reason = loss(&mut self.lost) => return Err(SubscriptionEnd::Connection(reason)),
+                reason = loss(&mut self.lost) => return Err(SubscriptionEnd::Connection(Some(reason))),
                 () = self.deliveries.moved() => continue,
             };
             let is_open = self.deliveries.channel.status().connected();
@@ -333,9 +339,7 @@ impl Subscription {
                 None if is_open => return Err(SubscriptionEnd::Cancelled),
                 Some(Err(_)) | None => {
                     let reason = timeout(LOSS_LIMIT, loss(&mut self.lost)).await;
-                    return Err(SubscriptionEnd::Connection(
-                        reason.unwrap_or_else(|_| "the channel is closed".to_owned()),
-                    ));
+                    return Err(SubscriptionEnd::Connection(reason.ok()));
                 }
             }
         }

@@ -47,6 +47,7 @@ mod pool;
 mod pool_status;
 mod publisher;
 mod replicas;
+mod reported;
 mod route_failures;
 mod runtime;
 mod sanitize;

@@ -5,13 +5,14 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use connector_api::{BurstSettlement, DeliveryError, Message, Outlet, Settlement};
+use connector_api::{BurstSettlement, DeliveryError, Fault, FaultKind, Message, Outlet, Settlement};
 use futures_util::future::{BoxFuture, ready};
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::time::sleep;
 
 use crate::connection::CHANNEL_RELEASE_DELAY;
 use crate::outlet::{ChannelOutlet, OutletOpener};
+use crate::reported;
 
 /// A channel is closed after it was unused for between one and two of these.
 const IDLE: Duration = Duration::from_secs(30);
@@ -59,8 +60,9 @@ impl OnDemandOutlet {
             }
             () = sleep(OPEN_TIMEOUT) => {
                 pool.routes.failed(&self.route);
-                let reason = pool.held_up(&self.route);
-                Err(DeliveryError::retry(reason.as_deref().unwrap_or("the broker has not opened a channel in time")))
+                let reporter = &pool.settings.reporter;
+                let fault = pool.held_up(&self.route).map_or_else(no_channel, |reason| reporter.fault(&reason));
+                Err(reported::retry(reporter, fault))
             }
         }
     }
@@ -84,6 +86,11 @@ impl OnDemandOutlet {
             }
         });
     }
+}
+
+fn no_channel() -> Fault {
+    let remedy = "check its load, its alarms and the network; the route tries again by itself";
+    Fault::new(FaultKind::Other, "the broker has not opened a channel in time", remedy)
 }
 
 /// Returns whether the channel is gone. One with unconfirmed messages stays: a new channel could overtake them.

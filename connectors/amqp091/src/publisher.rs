@@ -18,8 +18,9 @@ use crate::confirm::ConfirmFuture;
 use crate::connection::loss;
 use crate::direct_reply::is_direct_reply;
 use crate::encode::Publish;
-use crate::error::{fault_of, is_about_message, is_follow_on_error};
+use crate::error::{closed_channel, fault_of, is_about_message, is_follow_on_error};
 use crate::in_flight::InFlight;
+use crate::reported;
 use crate::route_failures::RouteFailures;
 
 /// The handle through which one published message is settled.
@@ -140,7 +141,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> Publisher<W> {
             if moved == 0 {
                 tokio::select! {
                     biased;
-                    reason = loss(&mut lost) => return self.work().give_up(reason),
+                    reason = loss(&mut lost) => return self.work().give_up(&reason),
                     () = poll_fn(|context| self.work().flight.poll_moved(context)) => {}
                     () = &mut no_confirm => return self.work().abandon_after_timeout(limit),
                 }
@@ -220,7 +221,7 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
             self.moves = self.moves.wrapping_add(1);
         }
         if let Some(close_reason) = &self.handler.close_reason {
-            ticket.settle(Err(DeliveryError::retry(close_reason)));
+            ticket.settle(Err(close_reason.clone()));
         } else if self.held_back.is_empty() && (self.handler.may_pipeline() || self.flight.is_empty()) {
             self.start(publish, ticket);
         } else {
@@ -276,13 +277,14 @@ impl<W: Future<Output = lapin::Result<ConfirmFuture>>> PublisherState<W> {
             routes.failed(route);
             reporter.outlet_failed(route, &reason);
         }
-        self.give_up(reason);
+        self.give_up(&reason);
     }
 
-    fn give_up(&mut self, reason: String) {
+    fn give_up(&mut self, reason: &str) {
         // The broker may have closed the channel over a message before it closed the connection; prefer that reason.
         self.round();
-        self.handler.close_reason.get_or_insert(reason);
+        let reporter = &self.handler.reporter;
+        self.handler.close_reason.get_or_insert_with(|| reported::retry(reporter, reporter.fault(reason)));
         // Process the confirms that have already arrived.
         self.round();
         self.round();
@@ -304,7 +306,7 @@ struct ConfirmHandler {
     /// Whether a message was confirmed on this channel, which resets the route's backoff.
     succeeded: bool,
     /// The reason why the channel is unusable; `None` while it is open.
-    close_reason: Option<String>,
+    close_reason: Option<DeliveryError>,
     /// The reason why the connection ended. A publish can fail before [`Publisher::run`] has seen it.
     lost: watch::Receiver<Option<String>>,
     /// Messages that failed on a closed channel before the close reason was known.
@@ -329,7 +331,9 @@ impl ConfirmHandler {
         let confirm = match answer {
             Ok(Some(confirm)) => confirm,
             Ok(None) => {
-                return ticket.settle(Err(DeliveryError::retry("the channel is not in confirm mode")));
+                let remedy = "use a broker that supports publisher confirms";
+                let fault = Fault::new(FaultKind::Other, "the channel is not in confirm mode", remedy);
+                return ticket.settle(Err(reported::retry(&self.reporter, fault)));
             }
             Err(error) => return self.fail(ticket, &error, in_flight),
         };
@@ -352,7 +356,7 @@ impl ConfirmHandler {
                     Fault::new(FaultKind::Other, format!("no queue matches {address}"), remedy)
                         .because(format!("{reply}, {address}"))
                 });
-                Err(DeliveryError::Unroutable { reason: self.reporter.report(fault) })
+                Err(reported::unroutable(&self.reporter, fault))
             }
             PublishOutcome::Nacked => {
                 let fault = ticket.address.fault(|address| {
@@ -362,7 +366,7 @@ impl ConfirmHandler {
                     Fault::new(FaultKind::Other, "a queue in the broker is full or has no leader", remedy)
                         .because(format!("negative confirm: the broker did not accept the message, {address}"))
                 });
-                Err(DeliveryError::retry(self.reporter.report(fault)))
+                Err(reported::retry(&self.reporter, fault))
             }
         };
         ticket.settle(outcome);
@@ -372,12 +376,13 @@ impl ConfirmHandler {
     /// and counted once. A message identified as the cause is refused instead of retried.
     fn fail(&mut self, ticket: PendingPublish, error: &lapin::Error, in_flight: usize) {
         if self.close_reason.is_none() && !is_follow_on_error(error) {
-            let reason = self.reporter.report(fault_of(error));
+            let retry = reported::retry(&self.reporter, fault_of(error));
+            let reason = retry.to_string();
             if error.is_amqp_soft_error() {
                 self.routes.failed(&self.route);
                 self.reporter.outlet_failed(&self.route, &reason);
             }
-            self.close_reason = Some(reason.clone());
+            self.close_reason = Some(retry);
             if is_about_message(error)
                 && self.routes.is_poison_message(&self.route, in_flight, ticket.settler.message_id())
             {
@@ -385,15 +390,19 @@ impl ConfirmHandler {
             }
         }
         match &self.close_reason {
-            Some(reason) => ticket.settle(Err(DeliveryError::retry(reason))),
+            Some(reason) => ticket.settle(Err(reason.clone())),
             None => self.unexplained.push(ticket),
         }
     }
 
     fn explain(&mut self, others: impl Iterator<Item = PendingPublish>) {
         for ticket in self.unexplained.drain(..).chain(others) {
-            let reason = self.close_reason.clone().or_else(|| self.lost.borrow().clone());
-            ticket.settle(Err(DeliveryError::retry(reason.as_deref().unwrap_or("the channel is closed"))));
+            let error = self.close_reason.clone().unwrap_or_else(|| {
+                let lost = self.lost.borrow().clone();
+                let fault = lost.map_or_else(closed_channel, |reason| self.reporter.fault(&reason));
+                reported::retry(&self.reporter, fault)
+            });
+            ticket.settle(Err(error));
         }
     }
 }

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use crate::connection::BrokerConnection;
 use crate::declarations::Declarations;
 use crate::pool::ConnectionPool;
+use crate::reported;
 use crate::settings::Settings;
 use crate::stream::{self, Start};
 use crate::supervised::ConnectionPurpose;
@@ -77,7 +78,7 @@ impl ReadingPools {
         }
         let cause = "no node that the connector reaches has a running replica of the stream";
         let fault = Fault::new(FaultKind::Other, cause, format!("{remedy}, or add a node that has one to uris"));
-        Err(InletError::new(self.settings.reporter.report(fault)))
+        Err(reported::inlet(&self.settings.reporter, fault))
     }
 
     /// Closes all connections permanently.

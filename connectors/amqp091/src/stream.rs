@@ -21,10 +21,11 @@ use crate::CONNECTION_LOST;
 use crate::channels::ChannelPermit;
 use crate::connection::{BrokerConnection, loss};
 use crate::decode::incoming;
-use crate::error::{absence, describe, fault_of};
+use crate::error::{absence, closed_channel, describe, fault_of};
 use crate::inlet::consumer_tag;
 use crate::pool::OpenError;
 use crate::replicas::lacks_replica;
+use crate::reported;
 
 /// A stream removes nothing on an acknowledgment. It only sends more entries.
 const PREFETCH: u16 = 256;
@@ -57,7 +58,9 @@ pub(crate) async fn open(
     start: Start,
 ) -> Opened<Box<dyn StreamReader>> {
     let Ok(name) = ShortString::try_new(name) else {
-        return Ok(Err(InletError::new("the name is longer than the 255 bytes that AMQP allows")));
+        let fault =
+            Fault::new(FaultKind::Other, "the name is longer than the 255 bytes that AMQP allows", "shorten it");
+        return Ok(Err(reported::inlet(reporter, fault)));
     };
     let stream = Stream { link, reporter: Arc::clone(reporter), name, tag: consumer_tag(route) };
     let subscribed = stream.subscribe(start, None).await?;
@@ -100,6 +103,14 @@ struct Reader {
 }
 
 impl Stream {
+    fn error(&self, fault: Fault) -> InletError {
+        reported::inlet(&self.reporter, fault)
+    }
+
+    fn unopened(&self, error: &OpenError) -> InletError {
+        self.error(Fault::plain(FaultKind::Connection, error.to_string()))
+    }
+
     /// Closes `former` first, because the broker may limit channels. It runs in a task, because lapin's `basic_consume`
     /// is not cancel safe.
     fn subscribe(&self, start: Start, former: Option<Subscription>) -> BoxFuture<'static, Opened<Subscription>> {
@@ -160,7 +171,7 @@ impl Stream {
                     .because(reason),
                     None => Fault::plain(fault_of(&error).kind(), reason),
                 };
-                Ok(Err(InletError::new(self.reporter.report(fault))))
+                Ok(Err(self.error(fault)))
             }
             Err(error) => Err(error.into()),
         }
@@ -169,7 +180,7 @@ impl Stream {
 
 impl Subscription {
     /// Returns `None` after [`MAX_SILENCE`]. Cancel safe.
-    async fn next(&mut self) -> Result<Option<Delivery>, InletError> {
+    async fn next(&mut self) -> Result<Option<Delivery>, Fault> {
         let ready = self.consumer.next().now_or_never();
         // The broker's `consumer_timeout` applies to a stream too, so no entry stays open while the reader waits.
         if let Some(tag) = self.unacknowledged.take_if(|tag| ready.is_none() || *tag % ACK_INTERVAL == 0) {
@@ -199,14 +210,13 @@ impl StreamReader for Reader {
                 if let Some(renewal) = &mut self.renewal {
                     let renewed = renewal.await;
                     self.renewal = None;
-                    self.subscription = Some(renewed.map_err(|error| InletError::new(error.to_string()))??);
+                    self.subscription = Some(renewed.map_err(|error| self.stream.unopened(&error))??);
                 }
-                let subscription =
-                    self.subscription.as_mut().ok_or_else(|| InletError::new("the reader has failed"))?;
+                let subscription = self.subscription.as_mut().ok_or_else(|| self.stream.error(closed_channel()))?;
                 let delivery = tokio::select! {
                     biased;
-                    reason = loss(&mut lost) => return Err(InletError::new(reason)),
-                    delivery = subscription.next() => delivery?,
+                    reason = loss(&mut lost) => return Err(self.stream.error(self.stream.reporter.fault(&reason))),
+                    delivery = subscription.next() => delivery.map_err(|fault| self.stream.error(fault))?,
                 };
                 let Some(entry) = delivery.map(incoming) else {
                     // Without any entry so far, the stream was empty or the reader was forgotten. It must miss nothing.
@@ -221,7 +231,9 @@ impl StreamReader for Reader {
                     repeated if repeated == self.last => {}
                     Some(_) => {
                         self.subscription = None;
-                        return Err(InletError::new("the stream has dropped entries that were not read yet"));
+                        let cause = "the stream has dropped entries that were not read yet";
+                        let remedy = "raise its limits of size and age";
+                        return Err(self.stream.error(Fault::new(FaultKind::Other, cause, remedy)));
                     }
                 }
             }
@@ -235,9 +247,10 @@ impl StreamReader for Reader {
             let mut entries = Vec::new();
             let Some(end) = self.oldest.filter(|oldest| *oldest > 0) else { return Ok(entries) };
             let subscribed = self.stream.subscribe(Start::At((end - i64::from(PREFETCH)).max(0)), None).await;
-            let mut subscription = subscribed.map_err(|error| InletError::new(error.to_string()))??;
+            let mut subscription = subscribed.map_err(|error| self.stream.unopened(&error))??;
             loop {
-                let entry = incoming(delivered(subscription.consumer.next().await)?);
+                let delivery = delivered(subscription.consumer.next().await);
+                let entry = incoming(delivery.map_err(|fault| self.stream.error(fault))?);
                 let Some(offset) = offset_of(&entry).filter(|offset| *offset < end) else { return Ok(entries) };
                 self.oldest = self.oldest.min(Some(offset));
                 entries.push(entry.body);
@@ -250,8 +263,9 @@ impl StreamReader for Reader {
     }
 }
 
-fn delivered(item: Option<lapin::Result<Delivery>>) -> Result<Delivery, InletError> {
-    let item =
-        item.ok_or_else(|| InletError::new("the broker cancelled the reader; the stream may have been deleted"))?;
-    item.map_err(|error| InletError::new(describe(&error)))
+fn delivered(item: Option<lapin::Result<Delivery>>) -> Result<Delivery, Fault> {
+    let item = item.ok_or_else(|| {
+        Fault::new(FaultKind::Other, "the broker cancelled the reader", "check that the stream exists")
+    })?;
+    item.map_err(|error| fault_of(&error))
 }

@@ -16,7 +16,6 @@ use crate::connection::Connection;
 use crate::error::{BrokerError, FORCED};
 use crate::{Options, Settings};
 
-pub(crate) const CLOSED: &str = "the connector is closed";
 const REMOVED: &str = "the broker was removed from the configured URIs";
 /// A connection that the broker closes sooner than this was not closed for being idle.
 const LEAST_IDLE: Duration = Duration::from_secs(1);

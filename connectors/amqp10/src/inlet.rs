@@ -16,10 +16,10 @@ use tokio::time::sleep;
 
 use crate::connection::within;
 use crate::dialect::Dialect;
-use crate::direction::{CLOSED, Direction};
+use crate::direction::Direction;
 use crate::error::BrokerError;
 use crate::receiver::{MAX_MESSAGE, RawDelivery, Receiver};
-use crate::{decode, inbox, node_checks};
+use crate::{decode, inbox, node_checks, reported};
 
 type CommandSender = mpsc::UnboundedSender<InletCommand>;
 /// A completion signal, given by dropping the sender.
@@ -92,7 +92,7 @@ fn tell(commands: &CommandSender, command: InletCommand) {
 struct InletHandle {
     commands: CommandSender,
     messages: mpsc::UnboundedReceiver<(IncomingMessage, usize)>,
-    failure: Arc<OnceLock<String>>,
+    failure: Arc<OnceLock<InletError>>,
     shared: Arc<InletShared>,
     saw_dead_letter: bool,
     handed: u64,
@@ -108,7 +108,7 @@ impl Inlet for InletHandle {
             }
             let message = self.messages.recv().await.filter(|_| self.failure.get().is_none());
             let (message, size) =
-                message.ok_or_else(|| InletError::new(self.failure.get().map_or(CLOSED, String::as_str)))?;
+                message.ok_or_else(|| self.failure.get().cloned().unwrap_or_else(reported::closed_inlet))?;
             self.shared.buffered.fetch_sub(size, Ordering::Relaxed);
             self.saw_dead_letter |= message.headers.get("x-first-death-reason").is_some();
             self.handed += 1;
@@ -166,7 +166,7 @@ struct InletTask {
 }
 
 impl InletTask {
-    async fn run(mut self, failure: Arc<OnceLock<String>>) {
+    async fn run(mut self, failure: Arc<OnceLock<InletError>>) {
         let stop = self.direction.stop.clone();
         let mut receiver = None;
         let outcome = tokio::select! {
@@ -177,7 +177,8 @@ impl InletTask {
         if let Err(fault) = outcome {
             let InletOptions { route, address: queue, .. } = &self.options;
             let reporter = &self.direction.reporter;
-            let reason = failure.get_or_init(|| reporter.report(fault.fault.within(&format!("{queue:?}"))));
+            let fault = fault.fault.within(&format!("{queue:?}"));
+            let reason = &failure.get_or_init(|| reported::inlet(reporter, fault)).reason;
             if self.direction.failed(route, reason) {
                 reporter.inlet_failed(route, queue, reason);
             }
@@ -185,7 +186,7 @@ impl InletTask {
         } else {
             receiver.take_if(|receiver| self.handle_pending_commands(receiver).is_err());
         }
-        failure.get_or_init(|| CLOSED.to_owned());
+        failure.get_or_init(reported::closed_inlet);
         // Wakes the inlet, which need not wait for the broker's answer.
         self.outbox = mpsc::unbounded_channel().0;
         if let Some(mut receiver) = receiver {

@@ -26,6 +26,7 @@ mod node_checks;
 mod outcome;
 mod outlet;
 mod receiver;
+mod reported;
 mod request;
 mod sasl;
 mod sender;

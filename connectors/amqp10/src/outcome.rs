@@ -7,6 +7,7 @@ use fe2o3_amqp::types::primitives::{Symbol, Value};
 
 use crate::dialect::Dialect;
 use crate::error::{BrokerError, NOT_FOUND};
+use crate::reported;
 
 impl Dialect {
     /// Maps a delivery state to a settlement; `None` if the state is not terminal.
@@ -16,28 +17,29 @@ impl Dialect {
         to: &str,
         reporter: &Reporter,
     ) -> Option<Result<(), DeliveryError>> {
-        let report = |cause: fn(&str) -> String, remedy| {
-            reporter.report(Fault::quoting(to, |to| Fault::new(FaultKind::Other, cause(to), remedy).because(cause(to))))
+        let quoting = |cause: fn(&str) -> String, remedy| {
+            Fault::quoting(to, |to| Fault::new(FaultKind::Other, cause(to), remedy).because(cause(to)))
         };
         Some(Err(match state {
             DeliveryState::Received(_) => return None,
             DeliveryState::Accepted(_) => return Some(Ok(())),
-            DeliveryState::Released(_) if self.routes_by_bindings => DeliveryError::Unroutable {
-                reason: report(
-                    |to| format!("no queue is bound to {to:?}"),
-                    "create or bind the queue, or correct to.address",
+            DeliveryState::Released(_) if self.routes_by_bindings => reported::unroutable(
+                reporter,
+                quoting(|to| format!("no queue is bound to {to:?}"), "create or bind the queue, or correct to.address"),
+            ),
+            DeliveryState::Released(_) | DeliveryState::Modified(_) => reported::retry(
+                reporter,
+                quoting(
+                    |to| format!("the broker released the message for {to:?}"),
+                    "check the queue, and the broker's log",
                 ),
-            },
-            DeliveryState::Released(_) | DeliveryState::Modified(_) => DeliveryError::retry(report(
-                |to| format!("the broker released the message for {to:?}"),
-                "check the queue, and the broker's log",
-            )),
+            ),
             DeliveryState::Rejected(rejected) if self.routes_by_bindings && rejected.error.is_none() => {
                 let remedy = "let its consumers catch up, or raise its limit; start broker nodes that are down";
-                DeliveryError::retry(report(
-                    |to| format!("a destination queue of {to:?} is full or not available"),
-                    remedy,
-                ))
+                reported::retry(
+                    reporter,
+                    quoting(|to| format!("a destination queue of {to:?} is full or not available"), remedy),
+                )
             }
             DeliveryState::Rejected(rejected) => {
                 let fault =
@@ -46,10 +48,10 @@ impl Dialect {
                 let meant = self.failures.iter().find(|(text, _)| is_generic && fault.text().contains(text));
                 if meant.is_some_and(|(_, condition)| *condition == NOT_FOUND) || (is_generic && self.is_temporary(to))
                 {
-                    DeliveryError::Unroutable { reason: reporter.report(fault.fault) }
+                    reported::unroutable(reporter, fault.fault)
                 } else if meant.is_some() || fault.is_transient() || rejected.error.as_ref().is_some_and(is_unavailable)
                 {
-                    DeliveryError::retry(reporter.report(fault.fault))
+                    reported::retry(reporter, fault.fault)
                 } else {
                     DeliveryError::Refused { reason: fault.to_string() }
                 }

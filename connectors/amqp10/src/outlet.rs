@@ -11,10 +11,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::connection::within;
-use crate::direction::{CLOSED, Direction, FlowControlReason};
+use crate::direction::{Direction, FlowControlReason};
 use crate::error::{BrokerError, TOO_LARGE};
 use crate::frame_stream::ticker;
 use crate::inbox;
+use crate::reported;
 use crate::sender::{Content, QueuedMessage, Sender, log_idle};
 
 const TICK: Duration = Duration::from_millis(250);
@@ -26,7 +27,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_mins(5);
 pub(crate) struct OutletHandle {
     bursts: mpsc::UnboundedSender<Vec<QueuedMessage>>,
     /// The error for every message that the task ends without settling.
-    failure: Arc<OnceLock<String>>,
+    failure: Arc<OnceLock<DeliveryError>>,
 }
 
 impl OutletHandle {
@@ -44,7 +45,7 @@ impl OutletHandle {
     pub(crate) fn submit(&self, burst: impl IntoIterator<Item = Content>) -> Vec<Settlement> {
         let wrap = |content| {
             let ((answer, answered), failure) = (oneshot::channel(), Arc::clone(&self.failure));
-            let ended = move |_| Err(DeliveryError::retry(failure.get().map_or(CLOSED, String::as_str)));
+            let ended = move |_| Err(failure.get().cloned().unwrap_or_else(reported::closed_outlet));
             (QueuedMessage { content, answer }, answered.map(|outcome| outcome.unwrap_or_else(ended)).boxed())
         };
         let (messages, settlements): (Vec<_>, Vec<_>) = burst.into_iter().map(wrap).unzip();
@@ -69,7 +70,7 @@ struct OutletTask {
 }
 
 impl OutletTask {
-    async fn run(mut self, failure: Arc<OnceLock<String>>) {
+    async fn run(mut self, failure: Arc<OnceLock<DeliveryError>>) {
         let stop = self.direction.stop.clone();
         // Declared outside `work`, so that no message is dropped before the failure reason is recorded.
         let (mut first, mut sender) = (Vec::new(), None);
@@ -82,7 +83,7 @@ impl OutletTask {
         self.direction.forget_outlet();
         if let Err(fault) = outcome {
             let (route, reporter) = (self.route.as_str(), &self.direction.reporter);
-            let reason = failure.get_or_init(|| reporter.report(fault.fault.clone()));
+            let reason = &failure.get_or_init(|| reported::retry(reporter, fault.fault.clone())).to_string();
             reporter.outlet_failed(route, reason);
             if !sender.is_some_and(|sender| sender.refuse_culprits(&fault)) {
                 self.direction.failed(route, reason);

@@ -13,6 +13,8 @@ use crate::frame_stream::{Stream, frame_size, malformed, split_payload};
 
 const SASL_HEADER: [u8; 8] = *b"AMQP\x03\x01\0\0";
 const AMQP_HEADER: [u8; 8] = *b"AMQP\0\x01\0\0";
+/// RabbitMQ hangs up without a reason on a longer frame. Its `initial_frame_max` applies only to AMQP 0-9-1.
+const RABBITMQ_LOGIN_LIMIT: usize = 8192;
 
 /// Returns the mechanisms that the broker offered. With a token, the login is anonymous and the token follows.
 pub(crate) async fn log_in(
@@ -60,6 +62,14 @@ pub(crate) async fn log_in(
             }
         },
         Ok(_) => Err(malformed("no SASL outcome")),
+        Err(_) if frame.len() + 4 > RABBITMQ_LOGIN_LIMIT => {
+            let length = settings.credentials(uri).map_or(0, |(_, password)| password.len());
+            let cause = format!("the broker aborts the login, probably because the password has {length} bytes");
+            let remedy =
+                format!("shorten it; RabbitMQ has a fixed limit of {RABBITMQ_LOGIN_LIMIT} bytes for an AMQP 1.0 login");
+            // Not `Login`, for which the reporter would blame a token's audience or signing key.
+            Err(BrokerError::with_remedy(FaultKind::Connection, cause, remedy))
+        }
         Err(error) => Err(BrokerError::with_remedy(FaultKind::Login, format!("{error} during the login"), remedy)),
     }
 }

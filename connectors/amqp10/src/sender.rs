@@ -23,6 +23,7 @@ use crate::encode;
 use crate::error::{BrokerError, TOO_LARGE};
 use crate::frame_stream::malformed;
 use crate::link::{credit_in, has_node};
+use crate::reported;
 
 type OutcomeSender = oneshot::Sender<Result<(), DeliveryError>>;
 
@@ -124,7 +125,9 @@ impl Sender {
             let ticket = PendingDelivery { to, size: payload.as_ref().map_or(0, Bytes::len), answer };
             match payload {
                 _ if matches!(dialect.split(&ticket.to).address, "" | "/queues/") => {
-                    ticket.settle(Err(DeliveryError::Unroutable { reason: "its address is empty".to_owned() }));
+                    let cause = "its address is empty";
+                    let fault = Fault::new(FaultKind::Other, cause, "correct to.address").because(cause);
+                    ticket.settle(Err(reported::unroutable(&self.reporter, fault)));
                 }
                 Ok(payload) => self.waiting.push_back((ticket, payload)),
                 Err(error) => ticket.settle(Err(error)),
@@ -251,18 +254,22 @@ impl Sender {
         for range in ranges.into_iter().flatten() {
             for (_, ticket) in self.unsettled.extract_if(range, |_, _| true) {
                 let outcome = state.as_ref().and_then(|state| dialect.outcome(state, &ticket.to, &self.reporter));
-                let outcome = outcome
-                    .unwrap_or_else(|| Err(DeliveryError::retry("the broker settled the message without an outcome")));
+                let outcome = outcome.unwrap_or_else(|| {
+                    let cause = "the broker settled the message without an outcome";
+                    let remedy = "see the broker's log; the bridge sends the message again";
+                    Err(reported::retry(&self.reporter, Fault::new(FaultKind::Other, cause, remedy)))
+                });
                 if is_too_large {
                     self.too_large = ticket.size;
                 }
                 self.has_succeeded |= outcome.is_ok();
                 self.unanswered = Duration::ZERO;
-                if let Err(DeliveryError::Retry { reason }) = &outcome
+                if let Err(error) = &outcome
                     && self.is_replacement
                     && !self.has_succeeded
+                    && let Some(fault) = reported::fault_of_retry(&self.reporter, error)
                 {
-                    return Err(self.reporter.fault(reason).into());
+                    return Err(fault.into());
                 }
                 ticket.settle(outcome);
             }

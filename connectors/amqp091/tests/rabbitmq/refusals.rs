@@ -12,7 +12,9 @@ use test_support::wait::median;
 use testkit::PrivateBroker;
 use tokio::time::{Instant, timeout};
 
-use crate::peer::{BrokerClient, ExclusiveBroker, TIMEOUT, connector, deliver, deliver_one, fresh_name, open, settle};
+use crate::peer::{
+    BrokerClient, ExclusiveBroker, TIMEOUT, await_status, connector, deliver, deliver_one, fresh_name, open, settle,
+};
 
 /// RabbitMQ's default maximum frame size.
 const FRAME_MAX: usize = 131_072;
@@ -354,4 +356,29 @@ fn limit_messages(broker: &PrivateBroker, bytes: usize) {
         "application:set_env(rabbit, max_message_size, {bytes}), persistent_term:put(max_message_size, {bytes})."
     );
     broker.rabbitmqctl(&["eval", &code]).unwrap();
+}
+
+/// Returns the cause and the remedy of a login with a token of 9,000 bytes.
+async fn login_with_long_token(port: u16) -> String {
+    let uri = format!("amqp://guest:eyJ9.e30.{}@127.0.0.1:{port}/%2f", "x".repeat(8991));
+    let connector = connector(&[&uri]);
+    let status = await_status(&connector, |it| matches!(it, Status::Connecting { reason: Some(_), .. })).await;
+    let Status::Connecting { reason: Some(reason), .. } = status else { unreachable!() };
+    assert!(!reason.contains("xxx"), "the reason quotes the token");
+    connector.close().await;
+    connector.fault(&reason).reveal().to_string()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_token_is_named_with_its_length_and_the_remedy_works() {
+    let own = ExclusiveBroker::turn().await;
+    let words = login_with_long_token(own.broker.port()).await;
+    assert!(words.contains("has 9000 bytes") && words.contains("initial_frame_max = 16384"), "{words}");
+
+    let eval = |code: &'static str| own.act(move |broker| drop(broker.rabbitmqctl(&["eval", code]).unwrap()));
+    eval("application:set_env(rabbit, initial_frame_max, 16384).").await;
+    let words = login_with_long_token(own.broker.port()).await;
+    eval("application:unset_env(rabbit, initial_frame_max).").await;
+    // Now the broker reads the token, which is not the password of guest.
+    assert!(words.starts_with("the broker refuses the OAuth 2 token"), "{words}");
 }

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use connector_api::DeliveryError;
+use connector_api::Fault;
 use fe2o3_amqp::types::performatives::Detach;
 
 use super::{Sender, log_idle};
 use crate::dialect::Addresses;
 use crate::error::{BrokerError, NOT_FOUND};
 use crate::link;
+use crate::reported;
 use crate::target::{self, TargetLink};
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -71,7 +72,7 @@ impl Sender {
             match target::attach(&mut self.connection, handle, [end - 2, end - 1], &to, &self.route).await? {
                 TargetLink::Attaching(name) => name,
                 TargetLink::Unroutable(reason) => {
-                    self.return_waiting(Some(&to), &reason);
+                    self.return_waiting(Some(&to), Fault::unclassified(&reason));
                     return Ok(());
                 }
             }
@@ -137,16 +138,17 @@ impl Sender {
         if !is_temporary && ![NOT_FOUND, "amqp:invalid-field"].contains(&error.condition.as_str()) {
             return Err(error);
         }
-        self.return_waiting(link.node.as_deref(), &self.reporter.report(error.fault));
+        self.return_waiting(link.node.as_deref(), error.fault);
         Ok(())
     }
 
     /// Settles the waiting messages for an address, or all, as unroutable.
-    fn return_waiting(&mut self, to: Option<&str>, reason: &str) {
+    fn return_waiting(&mut self, to: Option<&str>, fault: Fault) {
+        let error = reported::unroutable(&self.reporter, fault);
         self.unanswered = Duration::ZERO;
         for (ticket, payload) in std::mem::take(&mut self.waiting) {
             if to.is_none_or(|to| to == ticket.to) {
-                ticket.settle(Err(DeliveryError::Unroutable { reason: reason.to_owned() }));
+                ticket.settle(Err(error.clone()));
             } else {
                 self.waiting.push_back((ticket, payload));
             }

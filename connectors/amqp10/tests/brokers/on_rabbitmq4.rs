@@ -3,7 +3,9 @@
 use std::sync::LazyLock;
 
 use connector_api::conformance::{ArrivedMessage, numbered, numbers};
-use connector_api::{BrokerConfig, BrokerEntity, ClientCertificate, Connector, Message, TlsFiles, conformance_tests};
+use connector_api::{
+    BrokerConfig, BrokerEntity, BrokerUri, ClientCertificate, Connector, Message, Status, TlsFiles, conformance_tests,
+};
 use lapin::options::{QueueBindOptions, QueueDeclareOptions, QueueDeleteOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties};
@@ -210,4 +212,14 @@ async fn buffered_bytes_are_limited() {
     let reader = make(BrokerConfig { heartbeat: HEARTBEAT, ..config(&proxy.uri()) });
     check_byte_limit(&connector(&rabbit.uri), &reader, &proxy, &queue).await;
     rabbit.delete(&queue).await;
+}
+
+#[tokio::test]
+async fn a_long_token_is_named_with_its_length() {
+    let broker: BrokerUri = SharedBroker::newest_uri().unwrap().parse().unwrap();
+    let connector = connector(&format!("amqp://guest:eyJ9.e30.{}@{}", "x".repeat(8991), broker.endpoint()));
+    let mut status = connector.status();
+    let failed = status.wait_for(|it| matches!(it, Status::Connecting { reason: Some(_), .. }));
+    let found = tokio::time::timeout(TIMEOUT, failed).await.unwrap().unwrap().clone();
+    assert_says(&found, &["has 9000 bytes", "limit of 8192 bytes"]);
 }
