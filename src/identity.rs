@@ -14,7 +14,7 @@ mod modes;
 mod private_keys;
 mod rotation;
 
-use std::fs::{self, DirBuilder};
+use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -23,6 +23,7 @@ use jiff::Timestamp;
 use rand::CryptoRng;
 use serde::{Deserialize, Serialize};
 
+use crate::config::files::{MAX_FILE_SIZE, read_any};
 use crate::mqqb::wire::Guid;
 use crate::security::{KeyError, Keyring, PrivateKey, Provider};
 
@@ -215,7 +216,7 @@ pub(crate) fn read_guid(state_dir: &Path) -> Result<Guid, IdentityError> {
 
 fn read_file(state_dir: &Path) -> Result<(Guid, Timestamp), IdentityError> {
     let path = state_dir.join(IDENTITY_FILE);
-    let text = match fs::read_to_string(&path) {
+    let text = match read_any(&path, MAX_FILE_SIZE).and_then(|bytes| io::read_to_string(bytes.as_slice())) {
         Ok(text) => text,
         Err(why) if why.kind() == io::ErrorKind::NotFound => {
             return Err(IdentityError::Absent(state_dir.to_owned()));

@@ -1,13 +1,14 @@
 //! Reads and writes files that are named on the command line.
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
+use crate::config::files::{MAX_FILE_SIZE, read_any, read_stream};
 use crate::directory::file::material::{self, MaterialError};
 use crate::security::{Certificate, CertificateError, KeyFileError, PrivateKey, PublicKey};
 
@@ -24,26 +25,21 @@ pub(super) enum InputFileError {
     Certificate { path: PathBuf, source: CertificateError },
 }
 
-/// Reads a file, or standard input for `-`.
-pub(super) fn read(path: &Path) -> Result<Bytes, InputFileError> {
-    let mut bytes = Vec::new();
-    let read = if path == Path::new("-") {
-        io::stdin().read_to_end(&mut bytes).map(drop)
-    } else {
-        fs::read(path).map(|read| bytes = read)
-    };
-    read.map(|()| bytes.into()).map_err(|source| InputFileError::Read { path: path.to_owned(), source })
+/// Reads a file of at most `most` bytes, or standard input for `-`.
+pub(super) fn read(path: &Path, most: u64) -> Result<Bytes, InputFileError> {
+    let read = if path == Path::new("-") { read_stream(io::stdin(), most) } else { read_any(path, most) };
+    read.map(Bytes::from).map_err(|source| InputFileError::Read { path: path.to_owned(), source })
 }
 
 /// Reads a private key in PEM format.
 pub(super) fn private_key(path: &Path) -> Result<PrivateKey, InputFileError> {
-    let bytes = Zeroizing::new(read(path)?.to_vec());
+    let bytes = Zeroizing::new(read(path, MAX_FILE_SIZE)?.to_vec());
     Ok(PrivateKey::read(path, &bytes)?)
 }
 
 /// Reads a certificate in DER or PEM format.
 pub(super) fn certificate(path: &Path) -> Result<Certificate, InputFileError> {
-    let der = material::certificate(path, &read(path)?)?;
+    let der = material::certificate(path, &read(path, MAX_FILE_SIZE)?)?;
     Certificate::from_der(der).map_err(|source| InputFileError::Certificate { path: path.to_owned(), source })
 }
 
@@ -62,7 +58,7 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
 
 /// Reads a public key in PEM or PUBLICKEYBLOB format.
 pub(super) fn public_key(path: &Path) -> Result<PublicKey, InputFileError> {
-    Ok(PublicKey::read(path, &read(path)?)?)
+    Ok(PublicKey::read(path, &read(path, MAX_FILE_SIZE)?)?)
 }
 
 /// Writes a new file that only its owner can read, because it may hold the content of messages.

@@ -20,8 +20,8 @@ use super::problem::{Problem, Severity};
 use super::uri_source::{self, AmqpUri};
 use crate::security::{BadAuthority, Keyring, PrivateKey, Trust};
 
-/// Maximum size of a configuration file.
-const MAX_FILE_SIZE: u64 = 1 << 20;
+/// Maximum size of a configuration file, a key or a certificate.
+pub(crate) const MAX_FILE_SIZE: u64 = 1 << 20;
 
 /// The purpose of a file that the configuration refers to, which determines who may read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -221,6 +221,22 @@ pub(crate) fn read(path: &Path) -> Result<String, FileError> {
 /// Reads a file of at most `most` bytes.
 pub(crate) fn read_bytes(path: &Path, most: u64) -> Result<Vec<u8>, FileError> {
     OpenedFile::file(path)?.bytes(most).map(|mut bytes| mem::take(&mut *bytes))
+}
+
+/// Like [`read_bytes`], but the file may also be a pipe or a device.
+pub(crate) fn read_any(path: &Path, most: u64) -> io::Result<Vec<u8>> {
+    read_stream(File::open(path)?, most)
+}
+
+/// Reads `input` to its end, and fails as soon as it has more than `most` bytes.
+pub(crate) fn read_stream(input: impl Read, most: u64) -> io::Result<Vec<u8>> {
+    // Room for a private key, because growing would leave copies of it.
+    let mut bytes = Vec::with_capacity(16 << 10);
+    if input.take(most + 1).read_to_end(&mut bytes)? as u64 > most {
+        let why = FileError::TooLarge { limit: most };
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it {why}")));
+    }
+    Ok(bytes)
 }
 
 /// Reads a secret text file, leaving no other copy in memory. It may have a byte order mark, and then also be in UTF-16,

@@ -7,35 +7,43 @@ use super::problem::{Problem, Quoted, Severity, nearest};
 /// A file may have hundreds of tables of one kind.
 const TABLES_SHOWN: usize = 3;
 
-/// The keys that the code has looked for in vain, by the header of their table. The top of a file has an empty header.
+/// The keys that the code has looked for in vain, with the headers of their tables. The top of a file has an empty header.
 #[derive(Debug, Default)]
-pub(super) struct UnsetKeys(BTreeMap<String, Table>);
-
-#[derive(Debug, Default)]
-struct Table {
-    is_written: bool,
-    keys: BTreeSet<&'static str>,
+pub(super) struct UnsetKeys {
+    all: TablesByKey,
+    /// Only the tables that the file has.
+    written: TablesByKey,
 }
 
 impl UnsetKeys {
     pub(super) fn insert(&mut self, header: &str, is_written: bool, key: &'static str) {
-        match self.0.get_mut(header) {
-            Some(table) => drop(table.keys.insert(key)),
-            None => drop(self.0.insert(header.to_owned(), Table { is_written, keys: [key].into() })),
+        self.all.insert(key, header);
+        if is_written {
+            self.written.insert(key, header);
         }
     }
 
     pub(super) fn merge(&mut self, other: Self) {
-        for (header, table) in other.0 {
-            self.0.entry(header).or_default().keys.extend(table.keys);
+        for (key, headers) in other.all.0 {
+            self.all.0.entry(key).or_default().extend(headers);
         }
     }
+}
 
-    /// Names the tables that lack `key` and pass `filter`.
-    fn places(&self, key: &str, filter: impl Fn(&Table) -> bool) -> Option<String> {
-        let tables = self.0.iter().filter(|(_, table)| table.keys.contains(key) && filter(table));
-        let places: Vec<_> = tables.map(|(header, _)| if header.is_empty() { TOP } else { header }).collect();
-        (!places.is_empty()).then(|| places.into_iter().take(TABLES_SHOWN).collect::<Vec<_>>().join(" or "))
+/// A search of all tables for each stray key would take quadratic time.
+#[derive(Debug, Default)]
+struct TablesByKey(BTreeMap<&'static str, BTreeSet<String>>);
+
+impl TablesByKey {
+    fn insert(&mut self, key: &'static str, header: &str) {
+        self.0.entry(key).or_default().insert(header.to_owned());
+    }
+
+    /// Names the tables that lack `key`.
+    fn places(&self, key: &str) -> Option<String> {
+        let headers = self.0.get(key)?.iter().take(TABLES_SHOWN);
+        let places: Vec<_> = headers.map(|header| if header.is_empty() { TOP } else { header }).collect();
+        Some(places.join(" or "))
     }
 }
 
@@ -61,10 +69,10 @@ pub(super) enum StrayReport {
 impl StrayKey {
     /// Points to a table of the key's own file. Returns `false` if there is none.
     pub(super) fn point_within(&self, unset: &UnsetKeys, problems: &mut Vec<Problem>) -> bool {
-        let (places, is_certain) = match unset.places(&self.name, |table| table.is_written) {
+        let (places, is_certain) = match unset.written.places(&self.name) {
             Some(top) if top == TOP => ("the top of the file, above the first section".to_owned(), true),
             Some(places) => (places, true),
-            None => match unset.places(&self.name, |_| true) {
+            None => match unset.all.places(&self.name) {
                 Some(places) => (format!("a new section {places}"), false),
                 None => return false,
             },
@@ -75,7 +83,7 @@ impl StrayKey {
 
     /// Points to a table of another kind of `file`, if one has the key.
     pub(super) fn point_into(&self, file: &str, unset: &UnsetKeys, problems: &mut Vec<Problem>) {
-        if let Some(places) = unset.places(&self.name, |_| true) {
+        if let Some(places) = unset.all.places(&self.name) {
             self.point_to(&format!("{places} of {file}"), false, problems);
         }
     }

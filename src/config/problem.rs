@@ -1,8 +1,12 @@
+use std::collections::HashMap;
 use std::error::Error;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize, Serializer};
+
+/// More lines would push the first ones, which often cause the others, off the screen.
+const PROBLEMS_SHOWN: usize = 50;
 
 /// An error or warning about the configuration.
 ///
@@ -62,7 +66,8 @@ pub struct Problems(Vec<Problem>);
 impl Problems {
     /// Sorts by file, line and key; errors and warnings stay mixed, as they are in the files.
     pub(crate) fn sorted(mut found: Vec<Problem>, files: &[PathBuf]) -> Self {
-        let rank = |problem: &Problem| files.iter().position(|file| *file == problem.file).unwrap_or(usize::MAX);
+        let ranks: HashMap<_, _> = files.iter().enumerate().rev().map(|(rank, file)| (file, rank)).collect();
+        let rank = |problem: &Problem| ranks.get(&problem.file).copied().unwrap_or(usize::MAX);
         found.sort_by(|a, b| {
             (rank(a), &a.file, a.line, &a.key, a.severity).cmp(&(rank(b), &b.file, b.line, &b.key, b.severity))
         });
@@ -98,14 +103,23 @@ impl Problems {
     }
 }
 
-/// Prints one line for each problem.
+/// Prints one line for each problem, up to a limit. Warnings get the room that the errors leave.
 impl fmt::Display for Problems {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, problem) in self.0.iter().enumerate() {
+        let mut errors = 0..self.errors().count().min(PROBLEMS_SHOWN);
+        let mut warnings = errors.end..PROBLEMS_SHOWN;
+        let shown = self.0.iter().filter(|problem| match problem.severity {
+            Severity::Error => errors.next().is_some(),
+            Severity::Warning => warnings.next().is_some(),
+        });
+        for (index, problem) in shown.enumerate() {
             if index > 0 {
                 f.write_str("\n")?;
             }
             problem.fmt(f)?;
+        }
+        if self.0.len() > PROBLEMS_SHOWN {
+            write!(f, "\nand {} more; at most {PROBLEMS_SHOWN} problems are shown", self.0.len() - PROBLEMS_SHOWN)?;
         }
         Ok(())
     }

@@ -1,6 +1,5 @@
 //! The queue manager's signing certificate, generated from its key.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -10,6 +9,7 @@ use rand::CryptoRng;
 use super::files::{create_once, replace};
 use super::private_keys::PrivateKeys;
 use super::{Identity, IdentityError, is_absent};
+use crate::config::files::{MAX_FILE_SIZE, read_any};
 use crate::security::Certificate;
 
 /// Name of the certificate file in the state directory.
@@ -117,7 +117,7 @@ fn read(state_dir: &Path) -> Result<Option<Certificate>, IdentityError> {
     if is_absent(&path)? {
         return Ok(None);
     }
-    let der = fs::read(&path).map_err(|why| IdentityError::Read { path: path.clone(), why })?;
+    let der = read_any(&path, MAX_FILE_SIZE).map_err(|why| IdentityError::Read { path: path.clone(), why })?;
     let certificate = Certificate::from_der(der.into());
     certificate.map(Some).map_err(|why| IdentityError::Certificate { path, why: why.to_string() })
 }

@@ -17,6 +17,7 @@ mod journal;
 mod key_files;
 mod key_rotation;
 mod keys;
+mod limits;
 mod logs;
 mod new;
 mod pulled_packets;

@@ -2,7 +2,7 @@
 //!
 //! An empty state directory does not show whether it is new or has lost its content. A record in another place does.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
@@ -15,6 +15,7 @@ use crate::commands::configuration::load_for_keys;
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::CommandOutput;
 use crate::config::Config;
+use crate::config::files::{MAX_FILE_SIZE, read_any};
 use crate::daemon::STORE_FILE;
 use crate::identity::{IDENTITY_FILE, IdentityError, read_guid};
 use crate::mqqb::wire::Guid;
@@ -127,7 +128,7 @@ fn is_inside(path: &Path, directory: &Path) -> bool {
 fn write_record(record: &Path, guid: Guid) -> io::Result<()> {
     let text =
         format!("# While this file exists, mqbridge does not replace a lost state directory.\nguid = \"{guid}\"\n");
-    match fs::read(record) {
+    match read_any(record, MAX_FILE_SIZE) {
         Ok(current) if current == text.as_bytes() => return Ok(()),
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}

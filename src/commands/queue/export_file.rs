@@ -24,6 +24,8 @@ const FORMAT: &str = "mqbridge queue export";
 pub(super) const VERSION: u32 = 1;
 /// A file of another kind is refused after this many bytes, although a record may be far longer.
 const MAX_HEADER: u64 = 1 << 20;
+/// A longer line is measured before it is read, so that an endless one does not fill the memory.
+const LONG_LINE: u64 = 8 << 20;
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
 /// The header line of an export file.
@@ -193,12 +195,18 @@ impl VerifiedExport {
 
 /// Reads the next line that is not blank, in the form in which it was written: editors, mail and Git change line ends,
 /// and may add a byte order mark. Returns `false` at the end of the file.
-fn next(file: &mut impl BufRead, line: &mut Vec<u8>) -> Result<bool, ImportFileError> {
+fn next(file: &mut (impl BufRead + Seek), line: &mut Vec<u8>) -> Result<bool, ImportFileError> {
     loop {
         line.clear();
-        let length = file.by_ref().take(MAX_LINE + 1).read_until(b'\n', line)?;
-        if length as u64 > MAX_LINE {
-            return Err(ImportFileError::LineTooLong);
+        let length = file.by_ref().take(LONG_LINE).read_until(b'\n', line)?;
+        if length as u64 == LONG_LINE && !line.ends_with(b"\n") {
+            let rest = file.by_ref().take(MAX_LINE - LONG_LINE + 1).skip_until(b'\n')?;
+            if LONG_LINE + rest as u64 > MAX_LINE {
+                return Err(ImportFileError::LineTooLong);
+            }
+            file.seek_relative(-(rest as u64).cast_signed())?;
+            line.try_reserve_exact(rest + 1).map_err(io::Error::from)?;
+            file.by_ref().take(rest as u64).read_until(b'\n', line)?;
         }
         line.truncate(line.trim_ascii_end().len());
         if line.starts_with(BYTE_ORDER_MARK) {
@@ -268,6 +276,17 @@ mod tests {
             fs::write(&path, saved).unwrap();
             let lines = check(&path).unwrap().records().map(|line| serde_json::from_slice(&line.unwrap()).unwrap());
             assert_eq!(lines.collect::<Vec<Value>>(), [record(0), record(1)]);
+        }
+    }
+
+    #[test]
+    fn a_long_line_is_read_whole() {
+        for length in [LONG_LINE - 1, LONG_LINE, LONG_LINE + 9] {
+            let long = "x".repeat(length as usize) + "\n";
+            let mut file = io::Cursor::new(format!("{long}next\n"));
+            let mut line = Vec::new();
+            assert!(next(&mut file, &mut line).unwrap() && line == long.as_bytes());
+            assert!(next(&mut file, &mut line).unwrap() && line == b"next\n");
         }
     }
 

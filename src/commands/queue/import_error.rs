@@ -5,6 +5,7 @@ use std::io;
 use super::export_file::VERSION;
 use super::packet_file::MAX_MIB;
 use crate::admin::queues::record::RecordError;
+use crate::admin::socket::MAX_LINE;
 
 /// Why a file can't be imported. The messages are worded to follow the file's name.
 #[derive(Debug, thiserror::Error)]
@@ -25,7 +26,7 @@ pub(super) enum ImportFileError {
     Checksum,
     #[error("is damaged: data follows the checksum line")]
     TrailingData,
-    #[error("is damaged: a line is too long")]
+    #[error("is damaged: a line is longer than the limit of {} GiB", MAX_LINE >> 30)]
     LineTooLong,
     #[error("was truncated while it was being read")]
     Shrunk,

@@ -20,7 +20,7 @@ use super::output::CommandOutput;
 use crate::bridge::Credentials;
 use crate::config::problem::Escaped;
 use crate::config::{ParseQuantityError, parse_time};
-use crate::mqqb::wire::{FormatName, Guid, MessageClass, MessageId, Sid};
+use crate::mqqb::wire::{FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId, Sid};
 use crate::net::Clock;
 use crate::security::{Cipher, PublicKey};
 use crate::telemetry::text::shell_quoted;
@@ -324,7 +324,7 @@ fn request(args: SendArgs) -> Result<SendRequest, String> {
         extension: args
             .extension_file
             .as_deref()
-            .map_or(Ok(Bytes::new()), files::read)
+            .map_or(Ok(Bytes::new()), |path| files::read(path, MAX_PACKET_SIZE.into()))
             .map_err(|error| error.to_string())?,
         sign: credentials(&args)?,
         encrypt: receiver(&args)?,
@@ -362,9 +362,12 @@ fn typed_body(args: &SendArgs) -> Result<(Bytes, u32), String> {
 }
 
 fn read_body(args: &SendArgs) -> Result<Bytes, String> {
+    // A conversion can shrink the body until it fits into a packet.
+    let factor = if args.body_as.is_some() { 16 } else { 1 };
+    let most = factor * u64::from(MAX_PACKET_SIZE);
     match (&args.body, &args.body_file) {
         (Some(text), _) => encoded(text, args.body_type),
-        (None, Some(path)) => files::read(path).map_err(|error| error.to_string()),
+        (None, Some(path)) => files::read(path, most).map_err(|error| error.to_string()),
         (None, None) => Ok(Bytes::new()),
     }
 }

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::archive::{Backup, BackupOrigin, FileOwner, Member, MemberLocation, normalized};
 use super::reading::with_progress;
 use super::{StoreCommandError, StoreCommandResult, locate};
+use crate::config::files::read_bytes;
 use crate::commands::config_file::FILE_NAME;
 use crate::commands::configuration::JsonArgs;
 use crate::commands::context::{CommandContext, Exit};
@@ -63,7 +64,7 @@ pub(super) async fn run(
     let mut lines: Vec<_> = missing.iter().map(|(path, _)| format!("restored {}", path.display())).collect();
     let mut differing = Vec::new();
     for (path, member) in present {
-        if fs::read(path).is_ok_and(|contents| contents == *member.contents) {
+        if read_bytes(path, member.contents.len() as u64).is_ok_and(|contents| contents == *member.contents) {
             continue;
         }
         let (copy, mut created) = (path.with_added_extension("from-backup"), CreatedFiles::default());

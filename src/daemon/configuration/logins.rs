@@ -6,6 +6,7 @@ use connector_api::{BrokerUri, TlsFiles};
 use jiff::Timestamp;
 use mqbridge_tls::{Advice, key_file};
 
+use crate::config::files::{MAX_FILE_SIZE, read_bytes};
 use crate::bridge::review;
 use crate::config::entra::EntraConfig;
 use crate::config::machines::MachineLogin;
@@ -73,7 +74,7 @@ fn tls_problem(config: &Settings, section: &str, part: &str, files: &TlsFiles) -
 /// Only a warning, because a broker may not ask for the certificate, and the other connectors must still start.
 fn expired_certificate(config: &Settings, section: &str, part: &str, files: &TlsFiles) -> Option<Problem> {
     let (path, _) = files.identity()?;
-    let chain = key_file::certificates(path, &std::fs::read(path).ok()?).ok()?;
+    let chain = key_file::certificates(path, &read_bytes(path, MAX_FILE_SIZE).ok()?).ok()?;
     let end = chain.iter().filter_map(|der| key_file::expiry(der)).min()?;
     let end = Timestamp::from_second(end.as_secs().try_into().ok()?).ok().filter(|end| *end < Timestamp::now())?;
     let text =

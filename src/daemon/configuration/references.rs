@@ -5,6 +5,7 @@ mod no_sender;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
+use crate::config::files::{MAX_FILE_SIZE, read_bytes};
 use crate::config::problem::{Quoted, suggestion};
 use crate::config::{
     Config, Destination, ForeignComputer, Problem, Protection, Reseal, ResealForm, ReturnRoute, Route, Senders,
@@ -36,7 +37,7 @@ pub(crate) fn of_foreign_computer(
     let name = &computer.name;
     let other_key = |entry: &Machine| {
         let file = computer.public_key_file.as_deref()?;
-        let bytes = std::fs::read(file).map_err(|error| format!("{} can't be read: {error}", file.display()));
+        let bytes = read_bytes(file, MAX_FILE_SIZE).map_err(|why| format!("{} {why}", file.display()));
         match bytes.and_then(|bytes| material::public_key(file, &bytes).map_err(|error| error.to_string())) {
             Ok(key) if entry.keys.named().any(|(_, known)| *known == key) => None,
             Ok(_) => Some(format!(
