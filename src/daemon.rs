@@ -266,11 +266,11 @@ async fn serve(
         let page = options.map(|options| Arc::new(Page::new(Arc::clone(&view), clock, options)));
         around.spawn(http.run(Arc::clone(&view), page, stop.clone()));
     }
-    around.spawn(service.clone().attend(view, clock, stop.clone()));
-    let settle = settle_log(log.clone(), clock);
+    around.spawn(service.clone().attend(Arc::clone(&view), clock, stop.clone()));
+    let logging = futures_util::future::join(view.announce_ready(), settle_log(log.clone(), clock));
     tokio::select! {
         () = signals.next() => {}
-        () = settle => {}
+        ((), ()) = logging => {}
         part = bridge.lost() => return Err(DaemonError::Lost(part)),
         Some(_) = reloading.join_next() => return Err(DaemonError::Lost("reload")),
     }

@@ -655,7 +655,7 @@ impl Store {
         outcome
     }
 
-    /// Returns whether the program that used the store before did not close it.
+    /// Returns whether a bridge has used the store before and did not close it.
     pub(crate) fn follows_crash(&self) -> bool {
         self.writer.shared.follows_crash
     }

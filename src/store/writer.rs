@@ -94,8 +94,11 @@ fn prepare_or_refuse(
         provenance = Provenance::of(place, life, ledger.next_arrival());
         let is_new = version.is_none();
         let is_clean = number(meta.get(schema::META_CLEAN)?) == Some(1) && !provenance.is_restored;
-        follows_crash = !is_new && !is_clean;
-        repeated_below = if follows_crash {
+        let was_left_open = !is_new && !is_clean;
+        // No bridge has run on the store that `init` leaves, or on a backup of it.
+        let is_unused = life == 0 && provenance.watermark.is_none() && ledger.next_arrival() <= 1;
+        follows_crash = was_left_open && !is_unused;
+        repeated_below = if was_left_open {
             ledger.next_arrival()
         } else {
             number(meta.get(schema::META_REPEATED_BELOW)?).unwrap_or(0)

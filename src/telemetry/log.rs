@@ -236,9 +236,9 @@ impl<S: Subscriber> Layer<S> for LogLayer {
         if !is_shown && *metadata.level() > Level::INFO {
             return;
         }
-        let line = LogLine::of(event, is_ours(metadata));
+        let mut line = LogLine::of(event, is_ours(metadata));
         let is_wanted = if is_shown {
-            !is_readable || level >= LogLevel::Debug || !self.0.repeats().is_repeat(&line, (self.0.clock)())
+            !is_readable || level >= LogLevel::Debug || !self.0.leaves_out(&mut line)
         } else {
             is_readable && AT_EVERY_LEVEL.contains(&line.event.as_str())
         };
@@ -290,6 +290,12 @@ impl Log {
     fn shows_library_event(&self, metadata: &Metadata<'_>, level: LogLevel) -> bool {
         let is_quiet = |quiet: &&str| metadata.target().split("::").next() == Some(*quiet);
         !self.quiet.iter().any(is_quiet) && (*metadata.level() <= Level::WARN || level >= LogLevel::Debug)
+    }
+
+    /// Whether the readable style does without this line.
+    fn leaves_out(&self, line: &mut LogLine) -> bool {
+        let mut repeats = self.repeats();
+        (self.format != LogFormat::Json && repeats.sum_up_start(line)) || repeats.is_repeat(line, (self.clock)())
     }
 
     fn put(&self, line: &LogLine) {

@@ -48,6 +48,8 @@ const MAX_SYMPTOMS: usize = 4096;
 #[derive(Debug, Default)]
 pub(super) struct Repeats {
     has_many_routes: bool,
+    /// The number of `declared` lines that were left out. `None` unless the bridge is starting.
+    declared: Option<usize>,
     episodes: HashMap<Symptom, Episode>,
     /// When the bridge last left a message with each machine.
     held: HashMap<String, Timestamp>,
@@ -77,6 +79,25 @@ impl Episode {
 impl Repeats {
     pub(super) const fn set_routes(&mut self, routes: usize) {
         self.has_many_routes = routes > FEW_ROUTES;
+    }
+
+    /// Counts what many routes create at the start, and adds the sum to the line `ready`. Returns whether `line` was counted.
+    pub(super) fn sum_up_start(&mut self, line: &mut LogLine) -> bool {
+        match (line.event.as_str(), self.declared) {
+            ("starting", _) => self.declared = Some(0),
+            ("declared", Some(count)) if self.has_many_routes => {
+                self.declared = Some(count + 1);
+                return true;
+            }
+            ("ready", Some(count)) => {
+                self.declared = None;
+                if count > 0 {
+                    line.message = format!("{}; exchanges and queues created: {count}", line.message);
+                }
+            }
+            _ => {}
+        }
+        false
     }
 
     /// Returns whether a line tells nothing new.

@@ -27,6 +27,7 @@ use super::rare_events::{self, LoopbackProxy, send_as};
 /// Events that other tests trigger and check, with the test file.
 const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("message_held", "tests/e2e/full_disk.rs"),
+    ("ready", "tests/logging/start.rs"),
     ("crash_detected", "tests/e2e/drill/own_faults.rs"),
     ("management_incomplete", "tests/bridge/management.rs"),
     ("order_limits_rate", "tests/bridge/management.rs"),

@@ -14,6 +14,7 @@ mod pulling;
 mod rare_events;
 mod route_levels;
 mod snippets;
+mod start;
 mod systemd;
 mod thread_log;
 mod volume;

@@ -160,6 +160,25 @@ async fn the_classic_style_summarises_and_reports_every_route() {
     assert_eq!(events(&log, "route_forwarding").len(), 11);
 }
 
+#[test]
+fn only_the_readable_text_sums_up_what_many_routes_create_at_the_start() {
+    for (routes, keys, is_summed_up) in [
+        (11, "format = 'text'", true),
+        (10, "format = 'text'", false),
+        (11, "format = 'text'\nstyle = 'classic'", false),
+        (11, "format = 'json'", false),
+    ] {
+        let setup = setup(routes, "");
+        setup.edit("format = 'json'", keys);
+        let log = ThreadLog::of(setup.path());
+        for event in ["starting", "declared", "declared", "ready", "declared"] {
+            tracing::info!(event, "text");
+        }
+        assert_eq!(log.with("declared").len(), if is_summed_up { 1 } else { 3 }, "{keys}");
+        assert_eq!(log.with("exchanges and queues created: 2").len(), usize::from(is_summed_up), "{keys}");
+    }
+}
+
 #[tokio::test]
 async fn the_level_warn_shows_the_recovery_and_the_heartbeat() {
     let setup = Setup::new("[log]\nformat = 'json'\nlevel = 'warn'\nrepeat_limit = 1", &[orders_route::orders("", "")]);

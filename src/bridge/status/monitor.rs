@@ -1,4 +1,4 @@
-//! The task that reports the state of the bridge in the log: problems, summaries and the heartbeat.
+//! The task that reports the state of the bridge in the log: readiness, problems, summaries and the heartbeat.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use super::problems::{Audience, Problem};
 use super::summary::{self, Summaries};
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::services::queue_names::PREFIX;
+use crate::bridge::services::route_state::RouteState;
 use crate::net::Stop;
 use crate::store::QueueId;
 use crate::telemetry::text::{counted, exact_span, span};
@@ -64,6 +65,34 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
 }
 
 impl BridgeView {
+    /// Waits until the bridge is ready, and logs that.
+    pub(crate) async fn announce_ready(self: Arc<Self>) {
+        let mut pause = Duration::from_millis(20);
+        let listen = loop {
+            self.clock.sleep(pause).await;
+            let view = Arc::clone(&self);
+            if let Ok(figures) = tokio::task::spawn_blocking(move || view.figures_for(Audience::Anyone)).await {
+                // A route counts as ready while it still creates its exchanges and queues.
+                let mut routes = figures.routes.iter().chain(&figures.return_routes);
+                if figures.is_ready && !routes.any(|route| route.is_ready && route.state == RouteState::Waiting) {
+                    break figures.queue_manager.listen;
+                }
+            }
+            let longest = (self.route_count() / ROUTES_PER_SECOND).max(1);
+            pause = (pause * 5 / 4).min(Duration::from_secs(longest as u64));
+        };
+        let routes = self.route_count();
+        let address = (!listen.is_empty()).then(|| listen.join(", "));
+        let place = address.as_ref().map(|address| format!(" on {address}")).unwrap_or_default();
+        tracing::info!(
+            event = "ready",
+            routes,
+            address = address.as_deref(),
+            "the bridge is ready{place} with {}",
+            counted(routes, "route")
+        );
+    }
+
     fn route_count(&self) -> usize {
         let active = self.active_routes.now();
         active.routes.entries().len() + active.return_routes.len()

@@ -145,13 +145,18 @@ pub fn adopt(config: &Config, guid: Guid, now: Timestamp) -> Result<bool, String
         None
     };
     let waiting = store.as_ref().map_or(0, |store| store.total_depth().messages);
-    if waiting > 0 {
-        return Err(format!(
+    let adopted = if waiting > 0 {
+        Err(format!(
             "the GUID stays {own}: {} in the queues of the bridge belong to it. Wait until the queues are \
              empty, or empty them (mqbridge queue list), then run: mqbridge init --id {guid}",
             counted(waiting, "message")
-        ));
+        ))
+    } else {
+        Identity::adopt(state_dir, guid, &mut rand::rng(), now).map(drop).map_err(|error| error.to_string())
+    };
+    if let Some(store) = store {
+        // The next start must see how the last run ended. Dropping the store waits for the close.
+        drop(store.close(!store.follows_crash()));
     }
-    Identity::adopt(state_dir, guid, &mut rand::rng(), now).map_err(|error| error.to_string())?;
-    Ok(true)
+    adopted.map(|()| true)
 }
