@@ -2,6 +2,7 @@
 
 mod machines;
 mod management;
+mod overview;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,6 +13,8 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use connector_api::{BrokerEntity, Connector, InletError};
 use serde_json::{Map, Value, json};
 
+use self::overview::Promises;
+use super::layout::wrapped;
 use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::directory::domain::check_domain_with;
@@ -92,14 +95,11 @@ pub(crate) fn check(
     if args.json {
         return (Ok(config), found);
     }
+    let mut summary = config.summary().to_string();
+    summary.extend(snapshot.map(|snapshot| references::senders(&config, &snapshot)));
+    summary.extend(notes_for_several_bridges(&config).map(|note| format!("note: {note}\n")));
     // A closed pipe is not an error: the reader wants no more output.
-    let _ = write!(context.out, "{}", config.summary());
-    if let Some(snapshot) = &snapshot {
-        let _ = write!(context.out, "{}", references::senders(&config, snapshot));
-    }
-    for note in notes_for_several_bridges(&config) {
-        let _ = write_escaped!(context.out, "note: {note}");
-    }
+    let _ = context.out.write_all(summary.lines().map(wrapped).collect::<String>().as_bytes());
     (Ok(config), found)
 }
 
@@ -183,22 +183,42 @@ async fn run_with(
     make_connector: MakeConnector,
     context: &mut CommandContext<'_>,
 ) -> Exit {
-    let (config, mut found) = check(args, context);
-    let look = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
+    // The problems come last, so that they are still on the screen after many routes.
+    let mut problem_lines = Vec::new();
+    let deferring = &mut CommandContext { out: &mut *context.out, err: &mut problem_lines, ..*context };
+    let (config, mut found) = check(args, deferring);
+    let mut promises: Promises =
+        config.iter().flat_map(Settings::promises).map(|(route, promise)| (route.to_owned(), promise)).collect();
+    let mut look = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
         Ok(config) if let Some(problems) = connector_errors(config, make_connector) => {
             show(&problems, context.err);
             add_problems(found, &problems);
             Exit::Configuration
         }
         Ok(config) if args.online => {
-            let (exit, problems) = check_online(config, report, make_connector, context, found).await;
+            let (exit, problems) = check_online(config, report, make_connector, context, &mut promises).await;
             add_problems(found, &problems);
+            found.insert("promises".to_owned(), json!(promises));
             exit
         }
         Ok(_) => Exit::Done,
         Err(exit) => *exit,
     };
-    if args.json { said_as_json(found, context, look).await } else { look(context, &mut found).await }
+    if args.json {
+        let exit = said_as_json(found, deferring, look).await;
+        let _ = context.err.write_all(&problem_lines);
+        return exit;
+    }
+    let exit = look(deferring, &mut found).await;
+    if let Ok(config) = &config {
+        let _ = context.out.write_all(overview::routes(config, &promises).as_bytes());
+    }
+    let _ = context.err.write_all(&problem_lines);
+    let warnings = found.get("warnings").and_then(Value::as_u64).unwrap_or_default();
+    // A failure belongs with its errors.
+    let stream = if exit == Exit::Done { &mut context.out } else { &mut context.err };
+    let _ = stream.write_all(overview::verdict(exit, promises.len(), warnings, args.online).as_bytes());
+    exit
 }
 
 /// Returns the errors that the connectors find in their own settings. Opens no connection.
@@ -219,7 +239,7 @@ async fn check_online(
     report: &ReportArgs,
     make_connector: MakeConnector,
     context: &mut CommandContext<'_>,
-    found: &mut Map<String, Value>,
+    promises: &mut Promises,
 ) -> (Exit, Problems) {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let (mut exit, mut findings) = (Exit::Done, Vec::new());
@@ -246,7 +266,7 @@ async fn check_online(
         for why in broker_problems {
             exit = report_failure(context, &format!("connector {name}: {why}"));
         }
-        let (of_api, more) = management::check(config, name, context, found).await;
+        let (of_api, more) = management::check(config, name, context, promises).await;
         exit = if of_api == Exit::Done { exit } else { of_api };
         findings.extend(more);
     }

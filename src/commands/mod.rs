@@ -15,6 +15,7 @@ pub(crate) mod init;
 mod invocation;
 pub(crate) mod key;
 mod key_pair;
+mod layout;
 pub(crate) mod man;
 mod new;
 pub(crate) mod output;

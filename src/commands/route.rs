@@ -350,7 +350,7 @@ fn in_words(elements: &[NameExplanation], promises: &BTreeMap<String, Promise>, 
         text.push_str(&element_in_words(element));
     }
     for (route, promise) in promises {
-        let _ = write_escaped!(text, "promise of route {route}: {promise}");
+        let _ = write!(text, "promise of route {route}: {promise}");
     }
     for note in notes {
         let _ = write_escaped!(text, "note: {note}");

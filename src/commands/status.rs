@@ -1,22 +1,24 @@
 //! `mqbridge status`.
 
-use std::collections::BTreeMap;
+mod routes;
+
 use std::fmt::Write;
 use std::path::Path;
 
 use clap::Args;
 
+use self::routes::Routes;
+use super::layout::{Table, wrapped};
 use super::configuration::{ConfigArgs, control_socket};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::{print_json, write_escaped};
 use crate::admin::socket::{ControlError, Request, ask};
 use crate::bridge::{
-    DirectoryStatus, FullStatus, KeyCacheStatus, KeyUse, OutgoingStatus, PrivateKeyStatus, Problem, PullStatus,
-    QueueStatus, RouteBalance, SharedRoutes, StatusReport,
+    ConnectorStatus, DirectoryStatus, FullStatus, KeyCacheStatus, KeyUse, OutgoingStatus, PrivateKeyStatus, Problem,
+    QueueManagerStatus, QueueStatus, SessionStatus, SharedRoutes, StatusReport,
 };
-use crate::config::problem::Escaped;
 use crate::directory::cached::CacheCounts;
-use crate::telemetry::text::{counted, span};
+use crate::telemetry::text::{counted, hit_rate, span};
 
 /// Arguments of `status`.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
@@ -59,28 +61,45 @@ async fn ask_full_status(socket: &Path) -> Result<FullStatus, ControlError> {
     serde_json::from_value(answer).map_err(|_| ControlError::Unknown { socket: socket.display().to_string() })
 }
 
-fn render_full(FullStatus { mut report, problems, pulls, balances, bridges, .. }: FullStatus) -> String {
+fn render_full(mut status: FullStatus) -> String {
     // The report has a reason for each route, where the problems have one for each cause.
-    if !report.not_ready.is_empty() && !problems.is_empty() {
-        report.not_ready = vec!["see the problems above".to_owned()];
+    if !status.report.not_ready.is_empty() && !status.problems.is_empty() {
+        status.report.not_ready = vec!["see the problems above".to_owned()];
     }
-    render_problems(&problems) + &render_with(&report, &pulls, &balances, &bridges)
-}
-
-/// Formats the problems. Empty if there are none, so that the output for a healthy bridge begins with its name.
-fn render_problems(problems: &[Problem]) -> String {
+    let routes = Routes::of(&status);
     let mut out = String::new();
     // Writing to a string can't fail.
-    let _ = write_problems(problems, &mut out);
-    out
+    let _ = write_problems(&status.problems, &mut out);
+    let _ = write(&status.report, &routes, &mut out);
+    out + "\n" + &verdict(&status, &routes.needing_attention())
 }
 
+/// With many routes, the problems have left the screen.
+fn verdict(status: &FullStatus, routes: &[&str]) -> String {
+    const NAMED: usize = 3;
+    let mut parts = Vec::new();
+    if !status.report.not_ready.is_empty() {
+        parts.push("the bridge is not ready".to_owned());
+    }
+    if !status.problems.is_empty() {
+        parts.push(format!("{} at the top", counted(status.problems.len(), "problem")));
+    }
+    match routes.len() {
+        0 => {}
+        count @ 1..=NAMED => parts.push(format!("{} marked \"!\": {}", counted(count, "route"), routes.join(", "))),
+        count => parts.push(format!("{count} routes marked \"!\"")),
+    }
+    if parts.is_empty() {
+        return "OK: the bridge is ready, and has no problems\n".to_owned();
+    }
+    wrapped(&format!("ATTENTION: {}", parts.join("; ")))
+}
+
+/// Writes nothing if there are none, so that the output for a healthy bridge begins with its name.
 fn write_problems(problems: &[Problem], out: &mut String) -> std::fmt::Result {
     for Problem { text, remedy, replay, .. } in problems {
-        write_escaped!(out, "problem: {text}")?;
-        if let Some(remedy) = remedy {
-            write_escaped!(out, "  -> {remedy}")?;
-        }
+        out.push_str(&wrapped(&format!("problem: {text}")));
+        out.extend(remedy.iter().map(|remedy| wrapped(&format!("  -> {remedy}"))));
         for command in replay {
             write_escaped!(out, "     {command}")?;
         }
@@ -90,18 +109,10 @@ fn write_problems(problems: &[Problem], out: &mut String) -> std::fmt::Result {
 
 /// Formats the status report for a terminal.
 pub fn render(report: &StatusReport) -> String {
-    render_with(report, &[], &[], &SharedRoutes::new())
-}
-
-fn render_with(
-    report: &StatusReport,
-    pulls: &[PullStatus],
-    balances: &[RouteBalance],
-    bridges: &SharedRoutes,
-) -> String {
+    let routes = Routes { report, problems: &[], pulls: &[], balances: &[], bridges: &SharedRoutes::new() };
     let mut out = String::new();
     // Writing to a string can't fail.
-    let _ = write(report, pulls, balances, bridges, &mut out);
+    let _ = write(report, &routes, &mut out);
     out
 }
 
@@ -146,228 +157,120 @@ fn write_keys(status: &KeyCacheStatus, key_use: &[KeyUse], out: &mut String) -> 
         }
     }
     writeln!(out, "\nkey cache (since the start)")?;
-    let (keys, machines) = (counted(*keys, "key"), counted(*machines, "machine"));
-    writeln!(out, "  holds {keys} of {machines}; removed {evictions}")?;
-    writeln!(
-        out,
-        "  decrypted bodies: {hits} with a cached key, {misses} with RSA, {joined} with the result of another \
-         body"
-    )?;
+    // A body that has waited for the RSA operation of another has needed none of its own.
+    writeln!(out, "  {}", hit_rate(hits.saturating_add(*joined), *misses))?;
+    writeln!(out, "  holds {} of {}; removed {evictions}", counted(*keys, "key"), counted(*machines, "machine"))?;
     writeln!(out, "  {} took {rsa_ms} ms in total", counted(*rsa_operations, "RSA operation"))
 }
 
 fn write_directory(status: &DirectoryStatus, out: &mut String) -> std::fmt::Result {
     let DirectoryStatus { kind, state, server, reason, unreachable_for_s, cache } = status;
-    write!(out, "directory {kind}: {state}")?;
+    let mut line = format!("directory {kind}: {state}");
     if let Some(server) = server {
-        write!(out, ", {}", Escaped(server))?;
+        write!(line, ", {server}")?;
     }
     if let Some(seconds) = unreachable_for_s {
-        write!(out, " for {}: {}", span(*seconds), Escaped(reason.as_deref().unwrap_or_default()))?;
+        write!(line, " for {}: {}", span(*seconds), reason.as_deref().unwrap_or_default())?;
     }
     if let Some(cache) = cache {
         let CacheCounts { hits, misses, lookups } = cache.total();
-        write!(out, "; cache: {hits} hits, {misses} misses, {lookups} lookups")?;
+        write!(line, "; cache: {hits} hits, {misses} misses, {lookups} lookups")?;
     }
-    writeln!(out)?;
+    out.push_str(&wrapped(&line));
     if unreachable_for_s.is_some() {
         writeln!(out, "  until it answers, messages that need a lookup stay with their senders")?;
     }
     Ok(())
 }
 
-fn write(
-    report: &StatusReport,
-    pulls: &[PullStatus],
-    balances: &[RouteBalance],
-    bridges: &SharedRoutes,
-    out: &mut String,
-) -> std::fmt::Result {
-    let manager = &report.queue_manager;
-    write_escaped!(
-        out,
-        "{} ({}), mqbridge {}, up {}",
-        manager.name,
-        manager.guid,
-        manager.version,
-        span(manager.uptime_s)
-    )?;
-    if manager.listen.is_empty() {
+fn write(report: &StatusReport, routes: &Routes<'_>, out: &mut String) -> std::fmt::Result {
+    let QueueManagerStatus { name, guid, version, listen, uptime_s } = &report.queue_manager;
+    out.push_str(&wrapped(&format!("{name} ({guid}), mqbridge {version}, up {}", span(*uptime_s))));
+    if listen.is_empty() {
         writeln!(out, "not listening")?;
     } else {
-        write_escaped!(out, "listening on {}", manager.listen.join(", "))?;
+        out.push_str(&wrapped(&format!("listening on {}", listen.join(", "))));
     }
-    for reason in &report.not_ready {
-        write_escaped!(out, "not ready: {reason}")?;
-    }
+    out.extend(report.not_ready.iter().map(|reason| wrapped(&format!("not ready: {reason}"))));
     if let Some(directory) = &report.directory {
         write_directory(directory, out)?;
     }
-    write_routes(report, pulls, balances, bridges, out)?;
-    writeln!(out, "\nconnectors")?;
-    for connector in &report.connectors {
-        let detail = match (&connector.peer, &connector.reason) {
-            (Some(peer), Some(reason)) => format!("{peer}: {reason}"),
-            (Some(peer), None) => peer.clone(),
-            (None, Some(reason)) => format!("attempt {}: {reason}", connector.attempt),
-            (None, None) => String::new(),
-        };
-        write_escaped!(out, "  {:<20} {:<11} {detail}", connector.name, connector.state)?;
-    }
-    write_outgoing(report, out)?;
-    // The lines of routes and destinations already say what waits for them.
-    let is_shown = |queue: &&QueueStatus| queue.messages > 0 && !["route", "outgoing"].contains(&queue.kind.as_str());
-    if report.queues.iter().any(|queue| is_shown(&queue)) {
-        writeln!(out, "\nother queues")?;
-    }
-    for queue in report.queues.iter().filter(is_shown) {
-        let routeless = if queue.has_no_route() { "  no route has this queue" } else { "" };
-        write_escaped!(
-            out,
-            "  {:<40} {:>10} messages {:>14} bytes{routeless}",
-            queue.name,
-            queue.messages,
-            queue.bytes
-        )?;
-    }
-    writeln!(out, "\nsessions")?;
-    for session in &report.sessions {
-        write_escaped!(
-            out,
-            "  {:<24} {} {} open for {}, {} messages received",
-            session.peer,
-            session.source_machine,
-            session.role,
-            span(session.age_s),
-            session.received_messages
-        )?;
-    }
-    if report.sessions.is_empty() {
-        writeln!(out, "  none")?;
-    }
-    Ok(())
+    write!(out, "{routes}{}{}{}{}", connectors(report), destinations(report), other_queues(report), sessions(report))
 }
 
-/// Writes one line for each route, and below it the reason if the route has one.
-fn write_routes(
-    report: &StatusReport,
-    pulls: &[PullStatus],
-    balances: &[RouteBalance],
-    bridges: &SharedRoutes,
-    out: &mut String,
-) -> std::fmt::Result {
-    writeln!(out, "\nroutes (since the start)")?;
-    let balances: BTreeMap<_, _> = balances.iter().map(|balance| (balance.route.as_str(), balance)).collect();
-    // A bare report has no balances, and neither has that of an older bridge.
-    let figures = |route: &str, counters: String| balances.get(route).map_or(counters, |balance| sum(balance));
-    for route in &report.routes {
-        let counters = format!(
-            "{} in, {} confirmed, {} refused, {} dead-lettered, {} set aside, {} waiting",
-            route.received_messages,
-            route.confirmed_messages,
-            route.rejected_messages,
-            route.dead_lettered_messages,
-            route.set_aside_messages,
-            route.queue_messages,
-        );
-        let mut text = format!("{} -> {}: {}", route.queue, route.connector, figures(&route.name, counters));
-        if route.queue_messages > 0 {
-            write!(text, "; the oldest has waited {}", span(route.queue_oldest_seconds))?;
-        }
-        let pull = pulls.iter().find(|pull| pull.route == route.name);
-        if let Some(PullStatus { state, given_back_messages, repeated_messages, .. }) = pull {
-            write!(text, "; on Windows {state}, {given_back_messages} given back, {repeated_messages} repeated")?;
-        }
-        if let Some(pull) = pull.filter(|pull| pull.pulled_messages > 0) {
-            write!(text, ", the last had waited {}", span(pull.last_age_s))?;
-        }
-        // The reason of a failed pull is that of its route.
-        let of_pull = pull.filter(|pull| pull.state != "failing").and_then(|pull| pull.reason.as_ref());
-        write_route(&route.name, &route.state, &text, route.reason.iter().chain(of_pull), out)?;
-    }
-    for route in &report.return_routes {
-        let counters = format!("{} accepted, {} refused", route.received_messages, route.rejected_messages);
-        let figures = figures(&route.name, counters);
-        let mut text = format!("{} {} -> {}: {figures}", route.connector, route.queue, route.destination);
-        match bridges.get(&route.name) {
-            Some(bridges) if bridges.is_empty() => text.push_str("; bridges: unknown while the route does not run"),
-            Some(bridges) => {
-                let bridges: Vec<_> = bridges.iter().map(|bridge| format!("{} {}", bridge.name, bridge.role)).collect();
-                write!(text, "; bridges: {}", bridges.join(", "))?;
-            }
-            None => {}
-        }
-        write_route(&route.name, &route.state, &text, route.reason.iter(), out)?;
-    }
-    match balances.get("") {
-        Some(balance) if balance.accepted > 0 => writeln!(out, "  {:<32} {}", "(no route)", sum(balance))?,
-        // Transactional messages for other machines stay with their senders, and so are in no balance.
-        _ if report.rejected_without_route > 0 => {
-            let (refused, whose) = match report.rejected_without_route {
-                1 => ("1 message was".to_owned(), "its"),
-                count => (format!("{count} messages were"), "their"),
-            };
-            writeln!(out, "  {refused} refused because no route has {whose} queue")?;
-        }
-        _ => {}
-    }
-    if report.final_acks_owed > 0 {
-        let owed = counted(report.final_acks_owed, "acknowledgment");
-        write_escaped!(out, "  {owed} of transactional messages not yet delivered to the senders")?;
-    }
-    Ok(())
+/// Leaves out a zero, so that the other numbers stand out.
+fn figure(number: u64) -> String {
+    if number == 0 { "-".to_owned() } else { number.to_string() }
 }
 
-fn write_route<'a>(
-    name: &str,
-    state: &str,
-    text: &str,
-    mut reasons: impl Iterator<Item = &'a String>,
-    out: &mut String,
-) -> std::fmt::Result {
-    write_escaped!(out, "  {name:<20} {state:<11} {text}")?;
-    reasons.try_for_each(|reason| write_escaped!(out, "  {:<20} {reason}", ""))
+fn oldest(messages: u64, seconds: u64) -> String {
+    if messages == 0 { "-".to_owned() } else { span(seconds) }
 }
 
-fn sum(RouteBalance { accepted, delivered, waiting, kept, discarded, .. }: &RouteBalance) -> String {
-    format!("{accepted} accepted = {delivered} delivered + {waiting} waiting + {kept} kept + {discarded} discarded")
+fn connectors(report: &StatusReport) -> Table {
+    let mut table = Table::new(3);
+    table.heading(&["connectors", "state", "server"]);
+    for ConnectorStatus { name, state, peer, reason, attempt } in &report.connectors {
+        table.row(&[&format!("  {name}"), state, peer.as_deref().unwrap_or("-")]);
+        match (peer, reason) {
+            (Some(_), Some(reason)) => table.detail(reason),
+            (None, Some(reason)) => table.detail(&format!("attempt {attempt}: {reason}")),
+            (_, None) => {}
+        }
+    }
+    table
 }
 
-/// Writes the destinations that fail or for which something waits.
-fn write_outgoing(report: &StatusReport, out: &mut String) -> std::fmt::Result {
+/// Lists the destinations that fail or for which something waits.
+fn destinations(report: &StatusReport) -> Table {
+    let mut table = Table::new(2);
+    table.heading(&["destinations", "state", "sent", "expired", "waiting", "oldest"]);
     let is_busy =
-        |queue: &&OutgoingStatus| queue.queue_messages + queue.final_acks_awaited > 0 || queue.reason.is_some();
-    if report.outgoing.iter().any(|queue| is_busy(&queue)) {
-        writeln!(out, "\ndestinations")?;
-    }
+        |queue: &&OutgoingStatus| queue.queue_messages > 0 || queue.final_acks_awaited > 0 || queue.reason.is_some();
     for queue in report.outgoing.iter().filter(is_busy) {
-        write_escaped!(
-            out,
-            "  {:<40} {:<10} {} sent, {} expired, {} waiting{}",
-            queue.destination,
-            queue.state,
-            queue.sent_messages,
-            queue.expired_messages,
-            queue.queue_messages,
-            match queue.queue_messages {
-                0 => String::new(),
-                _ => format!(", the oldest for {}", span(queue.queue_oldest_seconds)),
-            },
-        )?;
+        table.row(&[
+            format!("  {}", queue.destination),
+            queue.state.clone(),
+            figure(queue.sent_messages),
+            figure(queue.expired_messages),
+            figure(queue.queue_messages),
+            oldest(queue.queue_messages, queue.queue_oldest_seconds),
+        ]);
         if queue.unacknowledged_messages > 0 || queue.final_acks_awaited > 0 {
             let resend =
                 queue.next_resend_s.map_or_else(String::new, |wait| format!(", next attempt in {}", span(wait)));
-            write_escaped!(
-                out,
-                "  {:<40} {} without order acknowledgment{resend}; {} without final acknowledgment",
-                "",
-                queue.unacknowledged_messages,
-                queue.final_acks_awaited,
-            )?;
+            table.detail(&format!(
+                "{} without order acknowledgment{resend}; {} without final acknowledgment",
+                queue.unacknowledged_messages, queue.final_acks_awaited,
+            ));
         }
         if let (Some(reason), Some(since)) = (&queue.reason, queue.failing_for_s) {
-            write_escaped!(out, "  {:<40} failing for {}, attempt {}: {reason}", "", span(since), queue.attempt)?;
+            table.detail(&format!("failing for {}, attempt {}: {reason}", span(since), queue.attempt));
         }
     }
-    Ok(())
+    table
+}
+
+/// The rows of routes and destinations already say what waits for them.
+fn other_queues(report: &StatusReport) -> Table {
+    let mut table = Table::new(1);
+    table.heading(&["other queues", "messages", "bytes"]);
+    let is_shown = |queue: &&QueueStatus| queue.messages > 0 && !["route", "outgoing"].contains(&queue.kind.as_str());
+    for queue in report.queues.iter().filter(is_shown) {
+        table.row(&[format!("  {}", queue.name), figure(queue.messages), figure(queue.bytes)]);
+        if queue.has_no_route() {
+            table.detail("no route has this queue");
+        }
+    }
+    table
+}
+
+fn sessions(report: &StatusReport) -> Table {
+    let mut table = Table::new(3);
+    table.heading(&["sessions", "queue manager", "opened by", "open for", "received"]);
+    for SessionStatus { peer, source_machine, role, age_s, received_messages } in &report.sessions {
+        let opener = if role == "initiator" { "the bridge" } else { "the peer" };
+        table.row(&[&format!("  {peer}"), source_machine, opener, &span(*age_s), &figure(*received_messages)]);
+    }
+    table
 }

@@ -13,6 +13,8 @@ use crate::mqqb::wire::FormatName;
 /// Each list has all the events that can break that part of the promise.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Promise {
+    #[serde(skip)]
+    direction: Direction,
     loss: Vec<Risk>,
     /// The loss of dead letters, of refused messages, and of the copies that would become dead letters.
     loss_of_kept: Vec<Risk>,
@@ -24,7 +26,13 @@ pub(crate) struct Promise {
     stronger: Option<&'static str>,
 }
 
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direction {
+    FromMsmq,
+    ToMsmq,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum Risk {
     DiskLost,
@@ -68,32 +76,33 @@ pub(crate) struct BrokerFacts {
 }
 
 impl Risk {
-    const fn clause(self) -> &'static str {
+    fn clause(self, direction: Direction) -> &'static str {
         match self {
             Self::DiskLost => "the bridge loses its disk",
-            Self::Failure => "a bridge or connection fails",
+            Self::Failure => "the bridge, the broker or a connection fails",
             Self::Failover => "another bridge continues after a failure",
             Self::SecondBridge => "a second bridge serves the route",
             Self::OtherConsumer => "another program reads the queue",
             Self::NoSingleActiveConsumer => "the queue has no single active consumer",
-            Self::MissingId => "they have no unique message-id",
-            Self::EqualMessages => "two are equal and have no unique message-id",
-            Self::ReusedId => "two have the same MSMQ id",
-            Self::LateRepeat => "Windows has forgotten their ids",
+            Self::MissingId => "it has no unique message-id",
+            Self::EqualMessages => "it equals an earlier one and has no unique message-id",
+            Self::ReusedId => "it has the MSMQ id of an earlier one",
+            Self::LateRepeat => "it is resent after Windows has forgotten its id, which takes 30 minutes",
             Self::LedgerLost => "the broker loses the ledger",
-            Self::Resend => "you run route resend",
-            Self::SourceChanged => "[from] changes while they are in transit",
-            Self::RouteChanged => "the route changes while they are in transit",
+            Self::Resend => "you run mqbridge route resend",
+            Self::SourceChanged => "[from] changes while it is in transit",
+            Self::RouteChanged => "the route changes while it is in transit",
             Self::QuotaFull => "a failure follows a full to.quota",
-            Self::Express => "they are express and the receiver restarts",
-            Self::Refusal => "Windows refuses them",
-            Self::Discarded => "the route's settings discard them",
-            Self::BrokerDiscards => "the queue's settings discard them",
-            Self::DeliveryLimit => "failures return them more often than the queue's delivery limit permits",
+            Self::Express if direction == Direction::FromMsmq => "it is express and the broker restarts",
+            Self::Express => "it is express and Windows restarts",
+            Self::Refusal => "Windows refuses it",
+            Self::Discarded => "the route's settings discard it",
+            Self::BrokerDiscards => "a limit of the broker's queue discards it",
+            Self::DeliveryLimit => "it goes back to the broker's queue until it reaches a delivery limit",
             Self::DelayedRetry => "the queue delays returned messages",
-            Self::LateRedelivery => "a classic queue's priorities or a delay keep them from a takeover",
-            Self::BrokerRejects => "the broker rejects one",
-            Self::BrokerRejectsNonTransactional => "the broker rejects a non-transactional one",
+            Self::LateRedelivery => "a classic queue's priorities or a delay keep it from a takeover",
+            Self::BrokerRejects => "the broker rejects a message",
+            Self::BrokerRejectsNonTransactional => "it is not transactional and the broker rejects it",
         }
     }
 }
@@ -119,6 +128,7 @@ impl Route {
             (USE_CONFIRMED, uses_disk),
         ];
         Promise {
+            direction: Direction::FromMsmq,
             loss: selected(&[
                 (Risk::DiskLost, uses_disk),
                 (Risk::Express, !is_transactional),
@@ -150,17 +160,18 @@ impl ReturnRoute {
         let is_direct = matches!(self.to.queue, Destination::Fixed(FormatName::Direct(_)));
         let stronger = [
             (
-                "The queue has a delivery limit; with delivery-limit = 2147483647, returned messages would stay in it.",
+                "With delivery-limit = 2147483647 on the queue, returned messages would stay in it.",
                 broker.has_delivery_limit == Some(true),
             ),
             (
-                "With to.delivery = \"transactional\", Windows would report refusals and lose nothing.",
+                "With to.delivery = \"transactional\", Windows would report refusals and drop repeats.",
                 !is_transactional,
             ),
             (USE_CONFIRMED, !has_ledger && self.to.queue != Destination::ReplyTo),
             ("With a DIRECT= name in to.queue, a standby could take over alone.", has_ledger && !is_direct),
         ];
         Promise {
+            direction: Direction::ToMsmq,
             loss: selected(&[
                 (Risk::DiskLost, uses_disk),
                 (Risk::Refusal, !is_transactional),
@@ -210,25 +221,46 @@ impl Settings {
 
 impl Promise {
     pub(crate) fn risks_delivery_limit(&self) -> bool {
-        self.loss.iter().any(|risk| matches!(risk, Risk::DeliveryLimit))
+        self.loss.contains(&Risk::DeliveryLimit)
+    }
+
+    /// Returns what holds apart from the listed exceptions.
+    pub(crate) fn headline(&self) -> String {
+        let repeats = self.duplicates.iter().any(|risk| matches!(risk, Risk::Failure | Risk::LateRepeat));
+        let count = if repeats { "at least once" } else { "exactly once" };
+        // For a route that pulls beside other readers, they are no exception.
+        let is_unordered = self.direction == Direction::FromMsmq && self.reordering.contains(&Risk::OtherConsumer);
+        format!("{count}, {}", if is_unordered { "in any order" } else { "in order" })
+    }
+
+    fn after_crash(&self) -> &'static str {
+        if self.duplicates.contains(&Risk::Failure) {
+            "A crash of the bridge loses no message, but can repeat one."
+        } else if self.duplicates.contains(&Risk::LateRepeat) {
+            "With unique message-ids, a crash of the bridge loses no message, but can repeat one."
+        } else {
+            "With unique message-ids, a crash of the bridge neither loses nor repeats a message."
+        }
     }
 }
 
+/// Prints the headline, and below it one indented line for each exception.
 impl fmt::Display for Promise {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let part = |risks: &[Risk], what: &str| {
-            let clauses: Vec<_> = risks.iter().map(|risk| risk.clause()).collect();
-            match clauses.split_last() {
-                None => format!("are never {what}"),
-                Some((only, [])) => format!("are {what} only if {only}"),
-                Some((last, others)) => format!("are {what} only if {} or {last}", others.join(", ")),
-            }
-        };
-        let (loss, duplicates) = (part(&self.loss, "lost"), part(&self.duplicates, "repeated"));
-        write!(f, "Messages {loss}; they {duplicates}; they {}.", part(&self.reordering, "overtaken"))?;
+        writeln!(f, "{}\n  {}", self.headline(), self.after_crash())?;
         if self.takeover_needs_former_bridge {
-            f.write_str(" After a crash, a standby waits until the crashed bridge is back.")?;
+            writeln!(f, "  After a crash, a standby waits until the crashed bridge is back.")?;
         }
-        self.stronger.iter().try_for_each(|stronger| write!(f, " {stronger}"))
+        for (what, risks) in [("lost", &self.loss), ("repeated", &self.duplicates), ("overtaken", &self.reordering)] {
+            if risks.is_empty() {
+                writeln!(f, "  A message is never {what}.")?;
+            } else {
+                writeln!(f, "  A message can be {what} only")?;
+            }
+            for (index, risk) in risks.iter().enumerate() {
+                writeln!(f, "    {} if {}", if index == 0 { "  " } else { "or" }, risk.clause(self.direction))?;
+            }
+        }
+        self.stronger.iter().try_for_each(|stronger| writeln!(f, "  {stronger}"))
     }
 }

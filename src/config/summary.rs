@@ -5,14 +5,12 @@ use connector_api::QueueDeclaration;
 
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
-use super::files::meant_as;
 use super::problem::Escaped;
 use super::process::{HttpConfig, KeysConfig};
-use super::promise::BrokerFacts;
 use super::resolved::UnroutablePolicy;
 use super::return_route::{Delivery, Destination, Protection, ReturnRoute};
 use super::route::{
-    Accepts, Acknowledge, Authenticate, ExtensionPolicy, FailureDestination, OnQuota, Privacy, Reseal, ResealForm,
+    Accepts, Authenticate, ExtensionPolicy, FailureDestination, OnQuota, Privacy, Reseal, ResealForm,
     Route, SecurityMode,
 };
 use super::senders::Senders;
@@ -42,7 +40,7 @@ impl Settings {
 
 impl Summary<'_> {
     fn write(&self, f: &mut fmt::Formatter<'_>, options: &Options) -> fmt::Result {
-        let Config { queue_manager, store, keys, directory, routes, return_routes, http, admin, warnings, .. } = self.0;
+        let Config { queue_manager, store, keys, directory, routes, return_routes, http, admin, .. } = self.0;
         write!(f, "queue manager {}", queue_manager.name)?;
         if !queue_manager.accept_as.is_empty() {
             write!(f, ", also named {}", queue_manager.accept_as.join(", "))?;
@@ -112,19 +110,11 @@ impl Summary<'_> {
             let options = options.route(&route.name);
             write_route(f, route, &options, machine)?;
             write_declarations(f, route.declarations(&options))?;
-            writeln!(f, "  promise: {}", route.promise(&options, BrokerFacts::default()))?;
         }
         for route in return_routes {
             let options = options.return_route(&route.name);
             write_return_route(f, route, &options)?;
             write_declarations(f, route.declarations(&options))?;
-            writeln!(f, "  promise: {}", route.promise(&options, BrokerFacts::default()))?;
-        }
-        // Repeat these at the end, because the warnings above the summary are easily missed.
-        for warning in warnings {
-            if let Some(meant) = meant_as(&warning.file) {
-                writeln!(f, "NOT READ: {}; rename it to {}", warning.file.display(), meant.display())?;
-            }
         }
         Ok(())
     }
@@ -146,7 +136,7 @@ fn write_http(f: &mut fmt::Formatter<'_>, http: &HttpConfig) -> fmt::Result {
         Some(limit) => {
             writeln!(
                 f,
-                "; any client of the page sees labels and {} of the bodies that were set aside",
+                "; any client of the page sees labels and {} of each failed message's body",
                 Size(limit as u64)
             )
         }
@@ -231,7 +221,7 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
     let full = match from.on_quota {
         _ if options.pull.is_some() => "then messages stay on Windows",
         OnQuota::Hold => "then sessions are closed",
-        OnQuota::Refuse => "then messages are refused",
+        OnQuota::Refuse => "then new messages fail",
     };
     let in_flight = to.window();
     writeln!(f, "  holds at most {}, {full}; {in_flight} in flight", Size(from.quota))?;
@@ -245,12 +235,11 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
     let refused = place(refused);
     let extension = match to.extension_policy {
         ExtensionPolicy::Omit => "are left out",
-        ExtensionPolicy::DeadLetter if from.acknowledge == Acknowledge::Confirmed => "are refused",
-        ExtensionPolicy::DeadLetter => "make dead letters",
+        ExtensionPolicy::DeadLetter => "fail",
     };
     writeln!(
         f,
-        "  refused messages: {refused}; unroutable ones: {unroutable}; extensions over {} {extension}",
+        "  failed messages: {refused}; unroutable ones: {unroutable}; extensions over {} {extension}",
         Size(to.extension_limit)
     )?;
     if let Some(body) = to.body {
@@ -283,7 +272,7 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
 
 fn place(aside: &FailureDestination) -> String {
     match aside {
-        FailureDestination::DeadLetter => "dead letters".to_owned(),
+        FailureDestination::DeadLetter => "system$;deadletter or deadxact".to_owned(),
         FailureDestination::SubQueue(name) => format!(";{name}"),
         FailureDestination::Exchange(name) => format!("exchange \"{name}\""),
     }
@@ -309,9 +298,9 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
         }
     }
     f.write_str(match (to.dead_letter, options.keep_expired) {
-        (true, _) => "; what can't be delivered becomes a dead letter\n",
-        (false, true) => "; what expires on the bridge becomes a dead letter\n",
-        (false, false) => "; what can't be delivered is dropped\n",
+        (true, _) => "\n  what can't be delivered becomes a failed message\n",
+        (false, true) => "\n  what expires on the bridge becomes a failed message\n",
+        (false, false) => "\n  what can't be delivered is dropped\n",
     })?;
     if !options.keep_message_id {
         writeln!(f, "  gives each message a new id")?;

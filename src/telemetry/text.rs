@@ -7,6 +7,15 @@ pub(crate) fn counted<N: Copy + Display + PartialEq + From<u8>>(number: N, noun:
     if number == N::from(1) { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 
+/// Formats the lookups of a cache. The rate is rounded down, so that 100 % means no miss.
+pub(crate) fn hit_rate(hits: u64, misses: u64) -> String {
+    let counts = format!("{}, {misses} {}", counted(hits, "hit"), if misses == 1 { "miss" } else { "misses" });
+    match hits.saturating_mul(1000).checked_div(hits.saturating_add(misses)) {
+        Some(per_mille) => format!("{counts}, hit rate {}.{} %", per_mille / 10, per_mille % 10),
+        None => counts,
+    }
+}
+
 /// Formats a duration in its largest unit.
 pub(crate) fn span(seconds: u64) -> String {
     match seconds {

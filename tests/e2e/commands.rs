@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixListener;
 
 use serde_json::{Value, json};
+use test_support::terminal::words;
 use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use test_support::process::{NO_BROKER, TIMEOUT, eventually, mqbridge, return_route, route, status};
 use test_support::sender::{deliver, message, runtime};
@@ -27,7 +28,7 @@ fn status_begins_with_the_problems_without_an_http_port() {
     let (code, text, errors) = run(&["status", "--config", setup.config().to_str().unwrap()]);
     assert_eq!((code, errors.as_str()), (0, ""));
     assert!(text.starts_with("problem: connector rabbit is not connected"), "{text}");
-    assert!(text.contains("; messages of route orders wait, none is lost\n  -> "), "{text}");
+    assert!(words(&text).contains("; messages of route orders wait, none is lost -> "), "{text}");
     assert!(text.contains("\n\nbridge01 (") && text.contains("\nnot ready: see the problems above\n"), "{text}");
     let report = status(&setup);
     let kinds: Vec<_> = report["problems"].as_array().unwrap().iter().map(|problem| &problem["kind"]).collect();

@@ -49,7 +49,7 @@ fn one_line_makes_a_route_shared() {
     let short = format!("shared = true\n{plain}");
     assert_eq!(check(&short, &["check"]), check(&format!("required = false\n{long}"), &["check"]));
     let promise =
-        "lost only if two are equal and have no unique message-id, the queue's settings discard them or failures";
+        "lost only\n       if it equals an earlier one and has no unique message-id\n    or if a limit of";
     for command in [&["check"][..], &["route", "explain", DESTINATION]] {
         assert!(check(&short, command).1.contains(promise), "{command:?}");
         assert!(check(&plain, command).1.contains("With shared = true"), "{command:?}");

@@ -219,7 +219,7 @@ fn commands_make_and_show_the_identity() {
     let make = InitArgs { config: args.clone(), id: None, json: false };
     let (exit, _, err) = run(|surroundings| cli::init(&make, surroundings));
     assert_eq!(exit, Exit::Configuration);
-    assert!(err.ends_with("\n3 errors, 0 warnings\n"), "{err}");
+    assert!(err.contains("\n3 errors, 0 warnings\n"), "{err}");
     fs::remove_file(dir.path().join("routes/a.toml")).unwrap();
 
     let (exit, out, err) = run(|surroundings| cli::id(&show(false), surroundings));
@@ -411,5 +411,5 @@ fn check_shows_all_problems_or_the_summary() {
     assert_eq!((exit, out.as_str()), (Exit::Configuration, ""));
     let expected = format!("keys.private_key_file: {}/absent.pem does not exist\n", dir.path().display());
     assert!(err.contains(&expected), "{err}");
-    assert!(err.contains("warning: routes_dir: ") && err.ends_with("\n1 error, 1 warning\n"), "{err}");
+    assert!(err.contains("warning: routes_dir: ") && err.contains("\n1 error, 1 warning\n"), "{err}");
 }

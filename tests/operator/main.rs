@@ -20,6 +20,7 @@ mod keys;
 mod limits;
 mod logs;
 mod new;
+mod overviews;
 mod pulled_packets;
 mod pulling;
 mod receiving;

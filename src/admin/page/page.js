@@ -100,7 +100,7 @@ const code = (text) => el('bdi', { class: 'code' }, text.split(/(?<=[\\/.:;=])/)
 
 const STATES = {
   forwarding: ['ok', '●'], up: ['ok', '●'], connected: ['ok', '●'], reachable: ['ok', '●'],
-  waiting: ['idle', '○'], idle: ['idle', '○'], untried: ['idle', '○'], connecting: ['warn', '◆'], blocked: ['warn', '◆'],
+  standby: ['ok', '○'], waiting: ['idle', '○'], idle: ['idle', '○'], untried: ['idle', '○'], connecting: ['warn', '◆'], blocked: ['warn', '◆'],
   failing: ['bad', '▲'], unreachable: ['bad', '▲'], closed: ['bad', '■'], stopped: ['warn', '■'],
 };
 
@@ -433,7 +433,7 @@ function drawFigures() {
 // The same words and figures as in the route's line of mqbridge status.
 const ofBalance = (route, term) => better0(status.balances.find((balance) => balance.route === route.name)?.[term] ?? 0);
 const failureColumns = [
-  { head: 'Kept', title: 'failed messages since startup that can be replayed', cls: 'num', cell: (route) => ofBalance(route, 'kept') },
+  { head: 'Failed', title: 'failed messages since startup that can be replayed', cls: 'num', cell: (route) => ofBalance(route, 'kept') },
   { head: 'Discarded', title: 'since startup', cls: 'num', cell: (route) => ofBalance(route, 'discarded') },
 ];
 
@@ -442,7 +442,10 @@ const named = (title, ...below) => [name(title), el('span', { class: 'sub' }, be
 // Adds the state of a pulling route's queue on Windows, unless it only repeats the route's.
 function routeState(route) {
   const pull = status.pulls.find((pull) => pull.route === route.name);
-  return state(route.state, pull && pull.state !== route.state ? pull.state : null);
+  // This bridge is the first of a shared route.
+  const role = pull?.state ?? status.bridges?.[route.name]?.[0]?.role;
+  const word = route.state === 'forwarding' && role === 'standby' ? role : route.state;
+  return state(word, pull && pull.state !== word ? pull.state : null);
 }
 
 function drawRoutes() {
@@ -469,7 +472,7 @@ const perSecond = (number) => [rate(number), number === null ? null : el('span',
 function drawReturnRoutes() {
   const columns = [
     { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' on ', name(route.connector)) },
-    { head: 'State', cls: 'state-column', cell: (route) => state(route.state) },
+    { head: 'State', cls: 'state-column', cell: routeState },
     { head: 'Received', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('return-route', route.name)[0], route.received_messages) },
     { head: 'Received per second', cls: 'chart', cell: (route) => curve(hourOf('return-route', route.name, 0), null, 'messages received per second', '/s') },
     { head: 'Destination', cls: 'text', cell: (route) => code(route.destination === '{reply_to}' ? 'reply-to of each message' : route.destination) },
@@ -492,7 +495,7 @@ function drawDestinations() {
     { head: 'Oldest', cls: 'num', cell: (queue) => (queue.queue_messages ? span(queue.queue_oldest_seconds) : '–') },
     { head: 'Backlog', cls: 'chart backlog', cell: (queue) => curve(hourOf('destination', queue.destination, 2), null, 'messages waiting', '') },
     { head: 'Not acked', title: 'transactional messages that were sent and have no order acknowledgment yet', cls: 'num', cell: (queue) => count(queue.unacknowledged_messages) },
-    { head: 'Final ack due', title: 'transactional messages that are kept until their final acknowledgment', cls: 'num', cell: (queue) => count(queue.final_acks_awaited) },
+    { head: 'Final ack due', title: 'transactional messages that wait for their final acknowledgment', cls: 'num', cell: (queue) => count(queue.final_acks_awaited) },
     { head: 'Expired', title: 'messages that expired or could not be sent, since startup', cls: 'num', cell: (queue) => count(queue.expired_messages) },
   ];
   const urgency = (queue) => [queue.state === 'failing' ? 0 : 1, -queue.queue_messages];
@@ -563,7 +566,7 @@ function drawRefusals() {
     { head: 'Messages', cls: 'num', cell: (refusal) => count(refusal.messages) },
   ];
   const rows = [...status.refusals].sort((a, b) => b.messages - a.messages || (a.outcome < b.outcome ? -1 : 1));
-  if (rows.length) table(byId('refusals'), 'Messages refused, by reason and route', columns, rows, (row) => `${row.route} ${row.outcome} ${row.class}`);
+  if (rows.length) table(byId('refusals'), 'Messages that failed on arrival, by reason and route', columns, rows, (row) => `${row.route} ${row.outcome} ${row.class}`);
   byId('refusals').hidden = rows.length === 0;
 }
 
@@ -588,7 +591,7 @@ function drawKeys() {
   const pair = (label, ...value) => el('div', null, el('dt', null, label), el('dd', null, value));
   const opened = cache.hits + cache.joined + cache.misses;
   fill(section.querySelector('dl'),
-    pair('Bodies decrypted', count(opened)),
+    pair('Bodies decrypted', count(opened), `: ${plural(cache.hits + cache.joined, 'hit')}, ${plural(cache.misses, 'miss', 'misses')}`),
     pair('Cache hit rate', opened ? `${Math.floor(((cache.hits + cache.joined) / opened) * 1000) / 10} %` : '–'),
     pair('RSA operations', count(cache.rsa_operations), cache.rsa_operations ? `, ${(cache.rsa_ms / cache.rsa_operations).toFixed(1)} ms each` : ''),
     pair('Cached keys', count(cache.keys), ` from ${plural(cache.machines, 'machine')}`),

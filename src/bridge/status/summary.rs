@@ -13,7 +13,7 @@ use crate::bridge::services::route_state::RouteState;
 use crate::config::LogStyle;
 use crate::store::Depth;
 use crate::telemetry::RouteReading;
-use crate::telemetry::text::counted;
+use crate::telemetry::text::{counted, hit_rate};
 
 pub(super) const EVERY: Duration = Duration::from_secs(10);
 
@@ -183,7 +183,8 @@ impl Summaries {
                 key_cache_keys = cache.keys,
                 most_misses = view.decryptor.most_misses(),
                 private_keys = KeyUse::summary(&view.key_use()),
-                "key cache statistics since startup"
+                "key cache since the start: {}",
+                hit_rate(cache.hits + cache.joined, cache.misses)
             );
         }
     }

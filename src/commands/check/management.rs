@@ -1,7 +1,6 @@
 //! The part of `check --online` that reads a broker's management API.
 
-use serde_json::{Map, Value, json};
-
+use super::overview::Promises;
 use crate::bridge::review::{self, Review};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::write_escaped;
@@ -14,7 +13,7 @@ pub(super) async fn check(
     config: &Settings,
     connector: &str,
     context: &mut CommandContext<'_>,
-    found: &mut Map<String, Value>,
+    all_promises: &mut Promises,
 ) -> (Exit, Vec<Problem>) {
     let Some(management) = config.options.management.get(connector) else { return (Exit::Done, Vec::new()) };
     let topology = match review::read(management, Clock::start()).await {
@@ -44,14 +43,7 @@ pub(super) async fn check(
             );
         }
     }
-    for (route, promise) in promises {
-        if let Some(known) =
-            found.get_mut("promises").and_then(|all| all.get_mut(&route)).filter(|it| **it != json!(promise))
-        {
-            let _ = write_escaped!(context.out, "route {route}: promise with this broker: {promise}");
-            *known = json!(promise);
-        }
-    }
+    all_promises.extend(promises);
     let warning = |text| Problem {
         severity: Severity::Warning,
         file: config.source_files.first().cloned().unwrap_or_default(),

@@ -20,6 +20,7 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::{Clock, StopSwitch};
 use mqbridge::telemetry::log;
 use serde_json::{Value, json};
+use test_support::terminal::words;
 use test_support::bridge::{send_as, settings};
 use test_support::machine::FakeQueueManager;
 use test_support::metrics::HttpEndpoint;
@@ -81,7 +82,7 @@ impl MonitoredBridge {
             let output = self.command(false).await;
             let field = |name| problems[0][name].as_str().unwrap_or_default();
             let lines = format!("problem: {}\n  -> {}\n", field("text"), field("remedy"));
-            if field("text").contains(wanted) && page["problems"] == problems && output.starts_with(&lines) {
+            if field("text").contains(wanted) && page["problems"] == problems && words(&output).starts_with(&words(&lines)) {
                 return problems[0].take();
             }
             assert!(Instant::now() < deadline, "{problems}\n{}\n{output}", page["problems"]);

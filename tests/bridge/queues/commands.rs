@@ -107,7 +107,7 @@ fn queue_commands_list_move_export_purge_and_import() {
     assert!(shown.contains(&format!("from {ORDERS} at {set_aside}: moved by an operator\n")), "{shown}");
     let status = bridge.json(&["status", "--json"]);
     assert_eq!(status["routes"][0]["set_aside_messages"], 2);
-    assert!(bridge.ok(&["status"]).contains("300 waiting + 2 kept"));
+    assert!(test_support::terminal::words(&bridge.ok(&["status"])).contains(" 302 - 300 2 - "));
 
     let file = bridge.path("orders.jsonl");
     let file = file.to_str().unwrap();

@@ -5,6 +5,7 @@ use std::process::Stdio;
 use mqbridge::mqqb::wire::{UserHeader, UserMessage};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use test_support::terminal::words;
 use test_support::process::{NO_BROKER, mqbridge, route, until};
 use test_support::sender::{deliver, message, message_to};
 use test_support::setup::Setup;
@@ -217,7 +218,7 @@ fn status_has_one_line_for_each_route() {
     for route in &routes {
         assert_eq!(report.iter().filter(|line| line.contains(route)).count(), 1, "{status}");
     }
-    assert!(status.contains("rabbit: 2 accepted = 0 delivered + 2 waiting + 0 kept + 0 discarded"), "{status}");
+    assert!(words(&status).contains(" waiting 2 - 2 - - "), "{status}");
     assert!(report.len() < 40, "{status}");
 }
 
@@ -231,7 +232,7 @@ fn status_and_log_no_longer_count_messages_that_have_been_replayed() {
         let status = test_support::process::status(&bridge.setup);
         status["balances"].as_array().unwrap().iter().map(|it| it["kept"].as_u64().unwrap()).sum::<u64>()
     };
-    let status = || bridge.run(&["status"]).1;
+    let status = || words(&bridge.run(&["status"]).1);
     let wait_for = |event: &str, cause: &str| {
         let line = bridge.process.wait_for(|line| line["event"] == event && line["cause"].to_string().contains(cause));
         line["message"].to_string()

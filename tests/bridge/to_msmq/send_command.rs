@@ -70,7 +70,7 @@ async fn a_message_without_a_route_is_not_reported_as_a_success() {
         );
     }
     let status = mqbridge::admin::status::render(&bridge.report());
-    assert!(status.contains("\n  1 message was refused because no route has its queue\n"), "{status}");
+    assert!(status.contains("\n1 message matched no route\n"), "{status}");
 
     let (exit, text) = send(&bridge, "plain", "--wait-final --count 3 --delivery express").await;
     assert_eq!(exit, Exit::Done, "{text}");

@@ -36,7 +36,8 @@ mod on_proton {
 
     use mqbridge::mqqb::wire::UserMessage;
     use serde_json::{Map, Value, json};
-    use test_support::process::{BridgeProcess, until};
+    use test_support::terminal::words;
+use test_support::process::{BridgeProcess, until};
     use test_support::sender::{deliver, message};
     use testkit::{BrokerProfile, Outage, ProtonBroker, TokenServer};
 
@@ -199,7 +200,7 @@ mod on_proton {
         bridge.wait_for_words("connector_retry", &["no token from Entra ID", "HTTP 503"]);
         fixture.tokens.issuer().outage = None;
         bridge.wait_for_words("connector_retry", &[refusal]);
-        until("the status shows the cause", || fixture.output(&["status"]).1.contains(refusal));
+        until("the status shows the cause", || words(&fixture.output(&["status"]).1).contains(refusal));
         assert_eq!(broker.accepted().unwrap().len(), 0);
         fixture.rotate(SECRET);
         round_trip(&fixture, &bridge, 2);

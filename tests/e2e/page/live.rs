@@ -5,6 +5,7 @@ use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
 use serde_json::Value;
+use test_support::terminal::words;
 use test_support::broker::{QueueConsumer, unique};
 use test_support::process::{BridgeProcess, TIMEOUT, eventually, mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
@@ -127,7 +128,6 @@ fn the_page_and_the_command_show_the_same_problems() {
     let output = mqbridge(&["status", "--config", running.setup.config().to_str().unwrap()]).output().unwrap();
     let output = String::from_utf8(output.stdout).unwrap();
     let command = output.split_once("\n\nbridge01 (").unwrap().0.replace("problem: ", "").replace("\n  -> ", " → ");
-    let command = command.replace("\n     ", "\n");
     // Ignore ages, because the page and the command were queried at different times.
     let without_age = |text: &str| {
         let Some((before, rest)) = text.split_once(", the last ") else { return text.to_owned() };
@@ -145,7 +145,7 @@ fn the_page_and_the_command_show_the_same_problems() {
     ]
     .join("\n");
     assert_eq!(without_age(page.unwrap().as_str().unwrap()), expected);
-    assert_eq!(without_age(&command), expected);
+    assert_eq!(without_age(&words(&command)), words(&expected));
     assert!(!output.contains("onerror"), "the label stays hidden: {output}");
 }
 

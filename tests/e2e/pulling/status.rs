@@ -1,6 +1,7 @@
 //! Each state of a pulling route in `status`, `/readyz`, `/metrics` and the log.
 
 use serde_json::{Value, json};
+use test_support::terminal::words;
 use test_support::process::{route, until};
 use test_support::remote_read::{CallKind, Fault};
 use testkit::{ScapyServer, SharedBroker};
@@ -32,8 +33,8 @@ fn observe(pull: &PullSetup, state: &str, is_ready: bool) -> (Value, String) {
     assert_eq!(current, [format!("mqbridge_pull_state{{route=\"orders\",state=\"{state}\"}} 1")]);
     assert_contains(&metrics, &[&format!("mqbridge_route_ready{{route=\"orders\"}} {}\n", u8::from(is_ready))]);
 
-    let text = pull.command(&["status"]);
-    assert_contains(&text, &[&format!("{ORIGIN} -> rabbit: "), &format!("; on Windows {state}, ")]);
+    let text = words(&pull.command(&["status"]));
+    assert_contains(&text, &[&format!("{ORIGIN} {state} ")]);
     (status, text)
 }
 
@@ -52,7 +53,7 @@ fn a_route_is_shown_as_standby_pulling_and_paused() {
         "pulled_messages": 0, "given_back_messages": 0, "repeated_messages": 0, "last_age_s": 0,
     });
     assert_eq!(status["pulls"], json!([expected]));
-    assert_contains(&text, &[reason]);
+    assert_contains(&text, &[reason, "oldest orders standby "]);
 
     // The first message is pulled twice, because its deletion is lost.
     windows.fail_next(CallKind::End, Fault::CutBefore);
@@ -60,7 +61,7 @@ fn a_route_is_shown_as_standby_pulling_and_paused() {
     assert_eq!(application.ordinals(3), [1, 2, 3]);
     wait_until_empty(&windows);
     let (status, text) = observe(&pull, "pulling", true);
-    assert_contains(&text, &["0 given back, 1 repeated, the last had waited "]);
+    assert_contains(&text, &[&format!("{ORIGIN} pulling {} - 1 ", status["pulls"][0]["pulled_messages"])]);
     let age = status["pulls"][0]["last_age_s"].as_u64().unwrap();
     assert!(age > 0, "the standby has waited for its next attempt");
     assert_contains(

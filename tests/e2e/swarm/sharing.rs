@@ -80,7 +80,8 @@ fn the_status_shows_who_is_active_and_who_stands_by() {
         let name = |host: usize| format!("bridge{host}");
         let both = json!({ name(active): "active", name(standby): "standby" });
         world.tick_until("they agree", |world| world.roles(0) == both && world.roles(1) == both);
-        assert!(world.command(standby, &["status"]).unwrap().contains(&format!("{} active", name(active))));
+        let shown = world.command(standby, &["status"]).unwrap();
+        assert!(shown.contains(&format!("{} active", name(active))) && shown.contains("  standby  "), "{shown}");
         world.kill(standby);
         world.tick_until("the silent one is gone", |world| world.roles(active) == json!({ name(active): "active" }));
         world.hosts[standby].start();

@@ -96,10 +96,9 @@ fn a_misnamed_route_file_is_reported_once() {
     assert!(lines[0].contains("\"a\", \"b\", \"c\", \"d\", \"e\" and 4 more"), "{lines:?}");
 }
 
-/// Windows editors and Explorer can alter file names. The summary lists such files last, because the warnings are far
-/// above it.
+/// Windows editors and Explorer can alter file names.
 #[test]
-fn a_route_file_misnamed_by_windows_is_listed_in_the_summary() {
+fn a_route_file_misnamed_by_windows_gets_a_warning() {
     let files = ConfigFiles::new(MAIN)
         .with("routes/orders.toml", ROUTE)
         .with("routes/Prices.TOML", ROUTE)
@@ -111,10 +110,6 @@ fn a_route_file_misnamed_by_windows_is_listed_in_the_summary() {
         )
     };
     assert_eq!(files.problems(), [why("Prices.TOML", "Prices.toml"), why("audit.toml.txt", "audit.toml")]);
-    let shown = Summary(&files.load().unwrap()).to_string().replace(&format!("{}/", files.dir.path().display()), "");
-    let end = "NOT READ: routes/Prices.TOML; rename it to routes/Prices.toml\n\
-               NOT READ: routes/audit.toml.txt; rename it to routes/audit.toml\n";
-    assert!(shown.ends_with(end), "{shown}");
 }
 
 #[test]

@@ -258,23 +258,12 @@ route orders: DIRECT=OS:bridge01\\private$\\Orders
   non-transparent: signatures are verified and bodies are decrypted
   holds at most 1 GiB, then sessions are closed; 512 in flight
   acknowledges a message when the broker has confirmed it or it is on this disk
-  refused messages: ;failed; unroutable ones: tried again; extensions over 64 KiB are left out
-  promise: Messages are lost only if the bridge loses its disk, they are express and the receiver restarts or the queue's \
-settings discard them; they are repeated \
-only if a bridge or connection fails, a second bridge serves the route or the broker rejects one; they are overtaken only if the \
-broker rejects one or a second bridge serves the route. With to.strict_order = true, a rejection would not change the order.
+  failed messages: ;failed; unroutable ones: tried again; extensions over 64 KiB are left out
 route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
-  sends express or recoverable, as each message specifies, with 4d to reach its queue; what can't be delivered is dropped
+  sends express or recoverable, as each message specifies, with 4d to reach its queue
+  what can't be delivered is dropped
   not signed, not encrypted
   holds at most 1 GiB for a destination; 256 deliveries open, settled after 1m at the latest
-  promise: Messages are lost only if the bridge loses its disk, Windows refuses them, they are express and the receiver restarts, \
-two are equal and have no unique message-id, two have the same MSMQ id, the route's settings discard them, \
-the queue's settings discard them or failures return them more often than the queue's delivery limit permits; they are repeated \
-only if they have no unique message-id, the bridge loses its disk, another bridge continues after a failure, Windows has forgotten \
-their ids or [from] changes while they are in transit; they are overtaken only if a second bridge serves the route, the queue has \
-no single active consumer, another program reads the queue, the queue delays returned messages, \
-a failure follows a full to.quota or the route changes while they are \
-in transit. With to.delivery = \"transactional\", Windows would report refusals and lose nothing.
 "
     );
     config.routes[0].from.min_signature = Signature::V2;

@@ -137,7 +137,7 @@ fn each_provider_has_its_own_key_and_status_shows_which_without_showing_any() {
     for wanted in [
         &format!("  {}, 2048 bits, current key for enhanced, aes\n", fingerprint(&own)),
         "holds 3 keys of 1 machine; removed 0\n",
-        "0 with a cached key, 4 with RSA, 0 with the result of another body",
+        "  0 hits, 4 misses, hit rate 0.0 %\n",
         "4 RSA operations took ",
     ] {
         assert!(text.contains(wanted), "{text}");

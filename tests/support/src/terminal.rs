@@ -100,3 +100,8 @@ pub fn send(port: u16, queue: &str, label: &str) {
     let (code, text) = finish(&mut mqbridge(&["send", "--port", &port.to_string(), "--to", &to, "--label", label]));
     assert_eq!(code, 0, "{text}");
 }
+
+/// Returns the words of a command's output with single spaces, whatever its columns and line breaks.
+pub fn words(output: &str) -> String {
+    output.split_whitespace().collect::<Vec<_>>().join(" ")
+}

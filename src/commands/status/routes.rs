@@ -1,0 +1,191 @@
+//! The table of routes in `mqbridge status`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use super::{figure, oldest};
+use crate::bridge::{FullStatus, Problem, PullStatus, RouteBalance, SharedRoutes, StatusReport};
+use crate::commands::layout::{Table, wrapped};
+use crate::telemetry::text::counted;
+
+pub(super) struct Routes<'a> {
+    pub(super) report: &'a StatusReport,
+    pub(super) problems: &'a [Problem],
+    pub(super) pulls: &'a [PullStatus],
+    /// A bare report has none, and neither has that of an older bridge. The routes' counters then take their place.
+    pub(super) balances: &'a [RouteBalance],
+    pub(super) bridges: &'a SharedRoutes,
+}
+
+struct Row<'a> {
+    name: &'a str,
+    state: &'a str,
+    balance: RouteBalance,
+    oldest: String,
+    reason: Option<&'a String>,
+    has_problem: bool,
+}
+
+impl Row<'_> {
+    fn needs_attention(&self) -> bool {
+        self.has_problem || self.balance.kept > 0 || !["forwarding", "standby", ""].contains(&self.state)
+    }
+
+    fn add_to(&self, table: &mut Table) {
+        table.row(&[
+            format!("{} {}", if self.needs_attention() { '!' } else { ' ' }, self.name),
+            self.state.to_owned(),
+            figure(self.balance.accepted),
+            figure(self.balance.delivered),
+            figure(self.balance.waiting),
+            figure(self.balance.kept),
+            figure(self.balance.discarded),
+            self.oldest.clone(),
+        ]);
+        if let Some(reason) = self.reason {
+            table.detail(reason);
+        }
+    }
+}
+
+/// JSON and metrics call a standby `forwarding`, because it is healthy.
+fn shown_state<'a>(state: &'a str, role: Option<&'a String>) -> &'a str {
+    role.filter(|role| state == "forwarding" && *role == "standby").map_or(state, String::as_str)
+}
+
+impl<'a> Routes<'a> {
+    pub(super) fn of(FullStatus { report, problems, pulls, balances, bridges, .. }: &'a FullStatus) -> Self {
+        Self { report, problems, pulls, balances, bridges }
+    }
+
+    pub(super) fn needing_attention(&self) -> Vec<&'a str> {
+        self.rows().iter().flatten().filter(|row| row.needs_attention()).map(|row| row.name).collect()
+    }
+
+    /// Returns the rows of the routes from MSMQ, and of those to MSMQ.
+    fn rows(&self) -> [Vec<Row<'a>>; 2] {
+        let balances: BTreeMap<_, _> = self.balances.iter().map(|balance| (&balance.route, balance)).collect();
+        let in_problems: BTreeSet<_> = self.problems.iter().flat_map(|problem| &problem.routes).collect();
+        let mut rows = [self.rows_from_msmq(), self.rows_to_msmq()];
+        for row in rows.iter_mut().flatten() {
+            row.has_problem |= in_problems.contains(&row.balance.route);
+            if let Some(balance) = balances.get(&row.balance.route) {
+                row.balance.clone_from(balance);
+            }
+        }
+        rows
+    }
+
+    fn rows_from_msmq(&self) -> Vec<Row<'a>> {
+        let pulls: BTreeMap<_, _> = self.pulls.iter().map(|pull| (&pull.route, &pull.state)).collect();
+        let rows = self.report.routes.iter().map(|route| Row {
+            name: &route.name,
+            state: shown_state(&route.state, pulls.get(&route.name).copied()),
+            balance: RouteBalance {
+                route: route.name.clone(),
+                accepted: route.received_messages + route.rejected_messages,
+                delivered: route.confirmed_messages,
+                waiting: route.queue_messages,
+                kept: route.rejected_messages + route.dead_lettered_messages + route.set_aside_messages,
+                discarded: 0,
+            },
+            oldest: oldest(route.queue_messages, route.queue_oldest_seconds),
+            reason: route.reason.as_ref(),
+            has_problem: false,
+        });
+        rows.collect()
+    }
+
+    fn rows_to_msmq(&self) -> Vec<Row<'a>> {
+        let outgoing: BTreeMap<_, _> = self.report.outgoing.iter().map(|it| (it.destination.to_lowercase(), it)).collect();
+        let subjects: BTreeSet<_> = self.problems.iter().filter_map(|problem| problem.subject.as_ref()).collect();
+        let rows = self.report.return_routes.iter().map(|route| {
+            let queue = outgoing.get(&route.destination.to_lowercase());
+            let own_role = self.bridges.get(&route.name).and_then(|bridges| Some(&bridges.first()?.role));
+            let waiting = queue.map_or(0, |queue| queue.queue_messages);
+            Row {
+                name: &route.name,
+                state: shown_state(&route.state, own_role),
+                balance: RouteBalance {
+                    route: route.name.clone(),
+                    accepted: route.received_messages + route.rejected_messages,
+                    delivered: queue.map_or(0, |queue| queue.sent_messages),
+                    waiting,
+                    kept: route.rejected_messages,
+                    discarded: 0,
+                },
+                oldest: oldest(waiting, queue.map_or(0, |queue| queue.queue_oldest_seconds)),
+                reason: route.reason.as_ref(),
+                // The problem of a destination names only the routes that have stopped consuming.
+                has_problem: queue.is_some_and(|it| waiting > 0 && (it.reason.is_some() || subjects.contains(&it.destination))),
+            }
+        });
+        rows.collect()
+    }
+
+    fn pulled_queues(&self) -> Table {
+        let mut table = Table::new(2);
+        table.heading(&["pulled queues", "state", "pulled", "given back", "repeated", "last waited"]);
+        for pull in self.pulls {
+            table.row(&[
+                format!("  {}", pull.queue),
+                pull.state.clone(),
+                figure(pull.pulled_messages),
+                figure(pull.given_back_messages),
+                figure(pull.repeated_messages),
+                oldest(pull.pulled_messages, pull.last_age_s),
+            ]);
+            // The reason of a failed pull is that of its route.
+            if let Some(reason) = pull.reason.as_ref().filter(|_| pull.state != "failing") {
+                table.detail(reason);
+            }
+        }
+        table
+    }
+
+    /// Writes one line for all routes that have the same bridges in the same roles.
+    fn write_bridges(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut groups = BTreeMap::<Vec<_>, Vec<_>>::new();
+        for (route, bridges) in self.bridges.iter().filter(|(_, bridges)| !bridges.is_empty()) {
+            let roles = bridges.iter().map(|bridge| format!("{} {}", bridge.name, bridge.role));
+            groups.entry(roles.collect()).or_default().push(route.as_str());
+        }
+        if !groups.is_empty() {
+            writeln!(f, "\nbridges of shared routes")?;
+        }
+        for (roles, routes) in groups {
+            f.write_str(&wrapped(&format!("  {}: {}", routes.join(", "), roles.join(", "))))?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Routes<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [mut from_msmq, to_msmq] = self.rows();
+        let routeless = self.balances.iter().find(|balance| balance.route.is_empty() && balance.accepted > 0);
+        from_msmq.extend(routeless.cloned().map(|balance| {
+            Row { name: "(no route)", state: "", balance, oldest: oldest(0, 0), reason: None, has_problem: false }
+        }));
+        let mut table = Table::new(2);
+        for (title, rows) in [("routes from MSMQ", from_msmq), ("routes to MSMQ", to_msmq)] {
+            if !rows.is_empty() {
+                table.heading(&[title, "state", "accepted", "delivered", "waiting", "failed", "discarded", "oldest"]);
+            }
+            for row in rows {
+                row.add_to(&mut table);
+            }
+        }
+        write!(f, "{table}")?;
+        // Transactional messages for other machines stay with their senders, and so are in no balance.
+        if routeless.is_none() && self.report.rejected_without_route > 0 {
+            writeln!(f, "\n{} matched no route", counted(self.report.rejected_without_route, "message"))?;
+        }
+        if self.report.final_acks_owed > 0 {
+            let owed = counted(self.report.final_acks_owed, "acknowledgment");
+            writeln!(f, "\n{owed} of transactional messages not yet delivered to the senders")?;
+        }
+        write!(f, "{}", self.pulled_queues())?;
+        self.write_bridges(f)
+    }
+}
