@@ -55,7 +55,7 @@ $Causes = @{
     ReceiveTimeout = 'The clocks of the two machines differ.', 'troubleshooting.md#messages-expire'
     NotQueued = 'Windows did not put the message into its own queue, or -ReplyTo does not name this machine.', 'pilot.md#pulling'
     NotPulled = 'The bridge does not pull; pull_failed in its log says why. Check that the routes of its folder "pull" are in "routes", that [machines.windows] has this machine, the account of -PullAccount and its password, and that the firewall admits TCP 135 and the RPC ports below.', 'pilot.md#pulling'
-    PulledAnswer = 'The bridge has pulled the message, but has set it aside, cannot reach RabbitMQ, or its route "pilot-answers-new-id" is failing.', 'pilot.md#pulling'
+    PulledAnswer = 'The bridge has pulled the message, but holds it as a failed message, cannot reach RabbitMQ, or its route "pilot-answers-new-id" is failing.', 'pilot.md#pulling'
     NotDeleted = 'The bridge has forwarded the message, but Windows did not delete it, or does not acknowledge a remote read.', 'pilot.md#pulling'
     PullQueueExists = 'Another pilot is running, or an earlier one was killed. Delete that queue in Computer Management.', 'pilot.md#pulling'
     NotExclusive = 'A pulling route has exclusive = false, or Windows does not keep a remote reader and a local one apart.', 'pulling.md#a-standby'

@@ -324,7 +324,7 @@ tests:
               job: 'mqbridge'
               queue: 'private$\orders;failed'
             exp_annotations:
-              summary: '3 messages are set aside in private$\orders;failed on bridge01:9180'
+              summary: '3 failed messages in private$\orders;failed on bridge01:9180'
               description: >-
                 They could not be forwarded, or an operator put them there. mqbridge queue peek shows the reason of
                 each. Remove the cause, then run mqbridge queue replay. If no route has the queue any more, restore the route
@@ -372,7 +372,7 @@ tests:
               job: 'mqbridge'
               queue: 'system$;deadxact'
             exp_annotations:
-              summary: '2 dead letters in system$;deadxact on bridge01:9180'
+              summary: '2 failed messages in system$;deadxact on bridge01:9180'
               description: >-
                 mqbridge queue peek shows the reason of each. Run mqbridge queue replay, or export and purge them.
               runbook_url: docs/monitoring.md#mqbridgedeadletters
@@ -422,9 +422,9 @@ tests:
               instance: 'bridge01:9180'
               job: 'mqbridge'
             exp_annotations:
-              summary: 'bridge01:9180 discards refused messages'
+              summary: 'bridge01:9180 discards failed messages'
               description: >-
-                The queue for refused messages has reached [store] refused_quota. message_discarded in the log names each
+                A queue for failed messages has reached [store] refused_quota. message_discarded in the log names each
                 message. Replay or purge that queue, or raise the quota.
               runbook_url: docs/monitoring.md#mqbridgemessagesdiscarded
 
@@ -464,7 +464,7 @@ tests:
               route: 'orders'
               reason: 'expired'
             exp_annotations:
-              summary: 'Messages for route orders on bridge01:9180 are refused: expired'
+              summary: 'Messages for route orders on bridge01:9180 fail on arrival: expired'
               description: >-
                 message_refused in the log (delivery_refused for messages from the broker) names the message and the
                 reason. Senders are notified only if they requested acknowledgments.
@@ -505,7 +505,7 @@ tests:
               job: 'mqbridge'
               reason: 'unknown-queue'
             exp_annotations:
-              summary: 'Messages without a route arrive at bridge01:9180 and are refused: unknown-queue'
+              summary: 'Messages without a route arrive at bridge01:9180 and fail: unknown-queue'
               description: >-
                 message_refused in the log names the queue, the sending machine and the closest existing queue name. The
                 cause is a mistyped name, a missing route, or a name of this machine that accept_as lacks. Senders are
@@ -550,7 +550,7 @@ tests:
               summary: 'Signatures of messages to bridge01:9180 are rejected: bad-signature'
               description: >-
                 message_refused with this outcome names peer and sender. The sender's certificate is not registered, or
-                the messages are forged. The messages were refused.
+                the messages are forged. The messages have failed.
               runbook_url: docs/monitoring.md#mqbridgesignaturefailures
 
   - name: 'MqbridgeSignatureFailures is quiet'
@@ -661,7 +661,7 @@ tests:
             exp_annotations:
               summary: 'A sender''s clock is 2m 0s ahead, seen from bridge01:9180'
               description: >-
-                Set both clocks by NTP. With a wrong clock, messages with short time limits are refused as expired, or
+                Set both clocks by NTP. With a wrong clock, messages with short time limits fail as expired, or
                 live too long. Behind can also mean that a machine is sending a backlog.
               runbook_url: docs/monitoring.md#mqbridgeclockskew
 
@@ -682,7 +682,7 @@ tests:
             exp_annotations:
               summary: 'A sender''s clock is 15m 0s behind, seen from bridge01:9180'
               description: >-
-                Set both clocks by NTP. With a wrong clock, messages with short time limits are refused as expired, or
+                Set both clocks by NTP. With a wrong clock, messages with short time limits fail as expired, or
                 live too long. Behind can also mean that a machine is sending a backlog.
               runbook_url: docs/monitoring.md#mqbridgeclockskew
 
@@ -922,7 +922,7 @@ tests:
             exp_annotations:
               summary: 'Queue private$\orders on bridge01:9180 is 81% full'
               description: >-
-                At from.quota its messages are held or refused. mqbridge status shows why the route does not forward.
+                At from.quota its messages are held or fail. mqbridge status shows why the route does not forward.
               runbook_url: docs/monitoring.md#mqbridgequeuenearlyfull
 
   - name: 'MqbridgeQueueNearlyFull is quiet'

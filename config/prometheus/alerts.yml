@@ -117,7 +117,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $value }} messages are set aside in {{ $labels.queue }} on {{ $labels.instance }}'
+          summary: '{{ $value }} failed messages in {{ $labels.queue }} on {{ $labels.instance }}'
           description: >-
             They could not be forwarded, or an operator put them there. mqbridge queue peek shows the reason of each.
             Remove the cause, then run mqbridge queue replay. If no route has the queue any more, restore the route first.
@@ -129,7 +129,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $value }} dead letters in {{ $labels.queue }} on {{ $labels.instance }}'
+          summary: '{{ $value }} failed messages in {{ $labels.queue }} on {{ $labels.instance }}'
           description: >-
             mqbridge queue peek shows the reason of each. Run mqbridge queue replay, or export and purge them.
           runbook_url: docs/monitoring.md#mqbridgedeadletters
@@ -139,9 +139,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.instance }} discards refused messages'
+          summary: '{{ $labels.instance }} discards failed messages'
           description: >-
-            The queue for refused messages has reached [store] refused_quota. message_discarded in the log names each
+            A queue for failed messages has reached [store] refused_quota. message_discarded in the log names each
             message. Replay or purge that queue, or raise the quota.
           runbook_url: docs/monitoring.md#mqbridgemessagesdiscarded
 
@@ -161,7 +161,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Messages for route {{ $labels.route }} on {{ $labels.instance }} are refused: {{ $labels.reason }}'
+          summary: 'Messages for route {{ $labels.route }} on {{ $labels.instance }} fail on arrival: {{ $labels.reason }}'
           description: >-
             message_refused in the log (delivery_refused for messages from the broker) names the message and the reason.
             Senders are notified only if they requested acknowledgments.
@@ -172,7 +172,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Messages without a route arrive at {{ $labels.instance }} and are refused: {{ $labels.reason }}'
+          summary: 'Messages without a route arrive at {{ $labels.instance }} and fail: {{ $labels.reason }}'
           description: >-
             message_refused in the log names the queue, the sending machine and the closest existing queue name. The
             cause is a mistyped name, a missing route, or a name of this machine that accept_as lacks. Senders are
@@ -187,7 +187,7 @@ groups:
           summary: 'Signatures of messages to {{ $labels.instance }} are rejected: {{ $labels.result }}'
           description: >-
             message_refused with this outcome names peer and sender. The sender's certificate is not registered, or the
-            messages are forged. The messages were refused.
+            messages are forged. The messages have failed.
           runbook_url: docs/monitoring.md#mqbridgesignaturefailures
 
       - alert: MqbridgeFinalAcksOwedRising
@@ -222,7 +222,7 @@ groups:
         annotations:
           summary: 'A sender''s clock is {{ $value | humanizeDuration }} {{ $labels.direction }}, seen from {{ $labels.instance }}'
           description: >-
-            Set both clocks by NTP. With a wrong clock, messages with short time limits are refused as expired, or live
+            Set both clocks by NTP. With a wrong clock, messages with short time limits fail as expired, or live
             too long. Behind can also mean that a machine is sending a backlog.
           runbook_url: docs/monitoring.md#mqbridgeclockskew
 
@@ -302,7 +302,7 @@ groups:
         annotations:
           summary: 'Queue {{ $labels.queue }} on {{ $labels.instance }} is {{ $value | humanizePercentage }} full'
           description: >-
-            At from.quota its messages are held or refused. mqbridge status shows why the route does not forward.
+            At from.quota its messages are held or fail. mqbridge status shows why the route does not forward.
           runbook_url: docs/monitoring.md#mqbridgequeuenearlyfull
 
       - alert: MqbridgeStoreFailing

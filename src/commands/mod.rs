@@ -142,8 +142,8 @@ pub enum Command {
 
     /// Find, replay and delete failed messages, and manage the queues of the running bridge
     ///
-    /// A failed message is one that the bridge keeps because it was refused or could not be delivered. Each has a route and a
-    /// reason. Begin with "mqbridge queue failed".
+    /// A failed message is one that the bridge holds because it could not accept, forward or deliver it. Each has a
+    /// route and a reason. Begin with "mqbridge queue failed".
     #[command(
         arg_required_else_help = true,
         after_help = "Examples:\n  mqbridge queue failed\n  mqbridge queue peek orders --body\n  \

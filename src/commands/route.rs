@@ -54,7 +54,7 @@ pub enum RouteCommand {
     ///
     /// The options describe the message. Give a route, format names with commas between them, or a path name such as
     /// bridge01\private$\orders; private$\orders is a queue of this machine. The command reads the configuration files, and needs
-    /// no running bridge. Exits with 1 if the message would be refused.
+    /// no running bridge. Exits with 1 if the message would fail.
     #[command(after_help = "Examples:\n  \
         mqbridge route explain orders\n  \
         mqbridge route explain 'DIRECT=OS:bridge01\\private$\\orders' --label invoice\n  \
@@ -439,11 +439,11 @@ fn outcome_in_words(text: &mut String, outcome: &ExampleOutcome, form: TargetFor
     };
     match outcome {
         ExampleOutcome::Refused { class, outcome, why } => {
-            say(&format_args!("such a message is refused: {class} ({outcome})"));
+            say(&format_args!("such a message fails: {class} ({outcome})"));
             say(&format_args!("  {why}"));
         }
         ExampleOutcome::SetAside { why } => {
-            say(&"such a message is accepted and set aside");
+            say(&"such a message is accepted and then fails");
             say(&format_args!("  {why}"));
         }
         ExampleOutcome::Held { why } => {

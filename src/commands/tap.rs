@@ -20,7 +20,7 @@ use crate::telemetry::text::counted;
 
 /// Show the messages that pass through the running bridge
 ///
-/// The command shows both directions, and refused messages. It consumes nothing, and no route waits for it: if it reads
+/// The command shows both directions, and failed messages. It consumes nothing, and no route waits for it: if it reads
 /// too slowly, it misses messages and reports how many on standard error. It keeps running through reloads, and ends
 /// when the bridge stops.
 #[derive(Args, Debug)]
@@ -146,7 +146,11 @@ impl PrintedMessage {
     fn to_text(&self) -> String {
         let TapItem { time, route, passage, .. } = &self.item;
         let time = time.split_once('T').map_or(time.as_str(), |(_, time_of_day)| time_of_day);
-        let mut line = format!("{time} {} {}", route.as_deref().unwrap_or("-"), passage.outcome);
+        let outcome = match passage.outcome.as_str() {
+            "refused" | "set-aside" => "failed",
+            other => other,
+        };
+        let mut line = format!("{time} {} {outcome}", route.as_deref().unwrap_or("-"));
         let bytes = passage.bytes.map(|bytes| bytes.to_string());
         for (name, value) in [
             ("message_id", passage.message_id.as_deref()),

@@ -489,7 +489,7 @@ fn warn_of_store_quota(store: StoreConfig, routes: &[Route], path: &Path, contex
     let kept = journals.saturating_add(2 * store.dead_letter_quota);
     if kept >= store.quota {
         let text = format!(
-            "the two dead-letter queues and the journals may hold {} together, and [store] quota is {}: once \
+            "failed messages and the journals may hold {} together, and [store] quota is {}: once \
              they are full, no more messages are accepted; raise quota, or lower dead_letter_quota and \
              journal_quota",
             values::Size(kept),

@@ -388,7 +388,7 @@ fn read_store(section: &Section<'_>) -> (StoreConfig, Option<u64>) {
     let refused_quota = section.size("refused_quota", 0..=1 << 50);
     // Anyone who reaches the port can fill this queue.
     if let Some(size) = refused_quota.as_ref().filter(|size| size.value > quota / 2) {
-        let text = "refused messages could take the store from the routes; set at most half of [store] quota";
+        let text = "failed messages could take the store from the routes; set at most half of [store] quota";
         section.error("refused_quota", size.line, text.to_owned());
     }
     section.finish();

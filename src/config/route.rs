@@ -55,7 +55,8 @@ impl Route {
     fn refusal_warning(&self, is_pulling: bool) -> Option<&'static str> {
         if self.refusal_exchanges().any(|name| name == self.to.exchange) {
             return Some(
-                "this is also to.exchange, so its consumers may get raw MSMQ packets; use an exchange for refusals alone",
+                "this is also to.exchange, so its consumers may get raw MSMQ packets; use an exchange for \
+                 failed messages alone",
             );
         }
         let reseals_clear_bodies = self.reseal.is_some() && self.from.privacy != Privacy::Required;

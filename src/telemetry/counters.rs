@@ -120,9 +120,9 @@ counters! {
         "mqbridge_returned_messages_total" Returned returned +returned;
     "Messages that expired while waiting in the route's queue."
         "mqbridge_expired_total" Expired expired +expired;
-    "Messages that could not be forwarded and were dead-lettered."
+    "Failed messages moved to system$;deadletter, system$;deadxact or an exchange."
         "mqbridge_dead_lettered_messages_total" DeadLettered dead_lettered +dead_lettered;
-    "Messages that could not be forwarded and were set aside in a sub-queue."
+    "Failed messages moved to a sub-queue."
         "mqbridge_set_aside_messages_total" SetAside set_aside +set_aside;
     "Messages whose extension could not be unpacked and was forwarded unchanged."
         "mqbridge_unparsed_headers_total" Unparsed unparsed +unparsed;

@@ -12,6 +12,7 @@ mod key_reference;
 mod links;
 mod performance;
 mod powershell;
+mod wording;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -65,7 +65,7 @@ fn status_reads_older_and_newer_bridges_and_prints_no_control_characters() {
     });
     let older = status_text(&answer);
     let problems = format!(
-        "problem: connector rabbit is blocked: {escaped}\n  -> free memory or disk on the broker\nproblem: 2 dead letters\n"
+        "problem: connector rabbit is blocked: {escaped}\n  -> free memory or disk on the broker\nproblem: 2 failed messages that the bridge could not deliver\n"
     );
     assert!(older.starts_with(&problems), "{older}");
 

@@ -206,7 +206,7 @@ fn messages_that_a_full_quota_discards_are_a_problem() {
     deliver(bridge.address, &[1, 2, 3].map(|ordinal| large("ordrs", ordinal)));
     assert_eq!(bridge.wait_for_event("message_discarded")["reason"], "quota-full");
     let problem = &status(&setup)["problems"][0];
-    assert!(problem["text"].as_str().unwrap().starts_with("1 refused message discarded"), "{problem}");
+    assert!(problem["text"].as_str().unwrap().starts_with("1 failed message discarded"), "{problem}");
 
     let (code, output) = paste(bridge.wait_for_event("message_refused")["replay"].as_str().unwrap());
     assert_eq!(code, 1, "{output}");

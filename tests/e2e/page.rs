@@ -54,7 +54,7 @@ fn the_page_fits_all_screen_sizes() {
     }
     // Each problem is shown with its remedy.
     let attention = text(&mut browser, "#attention");
-    let refused = r"12 messages from 10.20.0.12 refused, kept for replay → add a route, or did the sender mean";
+    let refused = r"12 messages from 10.20.0.12 failed (can be replayed) → add a route, or did the sender mean";
     assert!(attention.contains(refused), "{attention}");
     let aside = text(&mut browser, "#set-aside");
     for command in ["mqbridge queue replay audit", "mqbridge queue replay deadletter"] {

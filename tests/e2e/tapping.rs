@@ -181,7 +181,7 @@ fn a_tap_outlives_reloads_and_ends_with_the_bridge() {
     assert!(bridge.stop().success());
     let (endless, counting) = (endless.wait(), counting.wait());
     assert_eq!((endless.code, endless.err.as_str()), (Some(0), "the bridge has stopped\n"));
-    assert!(endless.out.contains(" orders refused message_id="), "{}", endless.out);
+    assert!(endless.out.contains(" orders failed message_id="), "{}", endless.out);
     assert!(counting.code == Some(1) && counting.err.contains("stopped after 1 of 2 messages"), "{counting:?}");
 
     let bridge = setup.spawn();

@@ -22,7 +22,7 @@ fn systemd_is_notified_throughout_the_process_lifecycle() {
     let (systemd, path) = systemd_at(&setup);
     let mut process = setup.start(&[("NOTIFY_SOCKET", &path)]);
     let ready = systemd.word();
-    assert_eq!(ready, ["READY=1", "STATUS=0 of 1 routes forwarding; 0 messages waiting, 0 set aside"]);
+    assert_eq!(ready, ["READY=1", "STATUS=0 of 1 routes forwarding; 0 messages waiting, 0 failed"]);
     // The port accepts connections as soon as the process reports readiness.
     let listening = process.wait_for_event("listening");
     std::net::TcpStream::connect(listening["address"].as_str().unwrap()).unwrap();

@@ -276,7 +276,7 @@ fn route_explain_follows_a_message_through_the_queue_on_windows() {
     assert_eq!(code, 1);
     assert_has(&shown, &[r"note: route orders pulls from win01\private$\orders, and accepts nothing from senders"]);
     operator.route("orders", "machine = 'win01'\nqueue = 'orders'\nsenders = ['S-1-5-21-1-2-3-1104']");
-    assert_has(&operator.run(&["route", "explain", r"win01\orders"]).1, &["accepted and set aside"]);
+    assert_has(&operator.run(&["route", "explain", r"win01\orders"]).1, &["accepted and then fails"]);
     assert_eq!(server.connections(), 0);
 }
 

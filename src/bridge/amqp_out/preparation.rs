@@ -247,7 +247,7 @@ impl<'a> PublishPreparer<'a> {
         tracing::warn!(
             event = "body_unread", route = %self.route.config.name, source_machine = %id.source, message_id = %id,
             reason = %reason,
-            "cannot convert a message body; the message is forwarded unchanged or set aside, as to.body_policy \
+            "cannot convert a message body; the message is forwarded unchanged or fails, as to.body_policy \
              specifies"
         );
     }

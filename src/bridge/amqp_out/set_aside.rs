@@ -146,7 +146,7 @@ impl SetAsideHandler {
         tracing::error!(
             event = "refusal_exchange_failed", route = %self.route.config.name, exchange = %exchange,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), reason = %why,
-            "the exchange for refused messages did not accept a message; it is kept in the local store only"
+            "the exchange for failed messages did not accept a message; it is in the local store only"
         );
         undeliverable.reason = format!("{}; exchange {exchange:?} did not accept it: {why}", undeliverable.reason);
     }
@@ -189,7 +189,7 @@ impl SetAsideHandler {
         tracing::warn!(
             event = "dead_letter_failed", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), reason = %error,
-            replay = %self.replay_command(name), "cannot forward a message or set it aside; it stays in its queue and blocks the route"
+            replay = %self.replay_command(name), "cannot move a failed message; it stays in its queue and blocks the route"
         );
         let fault = match error {
             StoreError::QueueFull { .. } => Fault::new(

@@ -192,7 +192,7 @@ pub(super) fn failures(entry: &RouteEntry) -> Vec<ExplanationRow> {
     let notice = if entry.is_pulling() { "is not notified" } else { "is notified if it requested that" };
     let place = |aside: &FailureDestination| match aside {
         FailureDestination::DeadLetter => {
-            format!("it is dead-lettered, its sender {notice}, and the next message proceeds")
+            format!("it is moved to system$;deadletter or deadxact, its sender {notice}, and the next message proceeds")
         }
         FailureDestination::SubQueue(name) => {
             format!(

@@ -707,7 +707,7 @@ fn elsewhere(
         way: Some(way),
         example: None,
         notes: std::iter::once(format!(
-            "a message sent to this bridge under this name is refused as {}: {rejection}",
+            "a message sent to this bridge under this name fails as {}: {rejection}",
             rejection.terms().class
         ))
         .chain(left_with_sender(rejection))
@@ -733,7 +733,7 @@ fn refused(name: &FormatName, rejection: &Rejection) -> NameExplanation {
 }
 
 fn left_with_sender(rejection: &Rejection) -> Option<String> {
-    rejection.is_for_others().then(|| "a transactional message is not refused: it stays with its sender".to_owned())
+    rejection.is_for_others().then(|| "a transactional message does not fail: it stays with its sender".to_owned())
 }
 
 /// MSMQ compares names without regard to case.

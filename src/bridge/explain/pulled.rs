@@ -97,7 +97,7 @@ fn admits(route: &RouteEntry, source: &PullSource, max_message: u32) -> Vec<Expl
     rows.extend([
         line("size", format!("packets of up to {max_message} bytes")),
         line("expiry", expiry),
-        line("other messages", "are pulled, and kept as on_failure.refused says"),
+        line("other messages", "are pulled, fail, and go where on_failure.refused says"),
         line("acknowledge", format!("Windows deletes a message {}", from.acknowledge.when())),
         line("quota", quota),
         line("readers", format!("{readers}; at most {} messages are locked at once", source.prefetch)),

@@ -68,7 +68,7 @@ impl RefusalReport {
             event = "message_refused", route, queue = %destination, peer = %peer, source_machine = %id.source,
             message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
             reason = %diagnosis.reason, kept_in, replay,
-            "message refused and {}: {cause} -> {remedy}", if kept_in.is_some() { "kept" } else { "not kept" }
+            "message failed{}: {cause} -> {remedy}", if kept_in.is_some() { "" } else { " (discarded)" }
         );
         match letter {
             LetterOutcome::NotStored => services.balances.discard(account, route, &self.identity, keeping.otherwise),
@@ -77,7 +77,7 @@ impl RefusalReport {
                 tracing::warn!(
                     event = "message_dead_lettered", route, queue = DEAD_LETTERS, source_machine = %id.source,
                     message_id = %id, class = %terms.class, reason = %diagnosis.reason, replay,
-                    "refused message moved to the dead-letter queue, as the sender requested"
+                    "failed message moved to {DEAD_LETTERS}, as the sender requested"
                 );
             }
             LetterOutcome::Stored | LetterOutcome::Duplicate => {}
@@ -94,7 +94,7 @@ impl RefusalReport {
         tracing::warn!(
             event = "message_held", route = self.route_name(), queue = %destination, peer = %peer,
             source_machine = %id.source, message_id = %id, reason = %error,
-            "cannot store a refused message; its session is closed and the sender keeps the message"
+            "cannot store a failed message; its session is closed and the sender keeps the message"
         );
     }
 }

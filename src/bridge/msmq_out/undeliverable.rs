@@ -266,7 +266,7 @@ impl SenderContext {
                     event = "message_not_sent", route, queue = %origin, message_id = %id, class = %class, reason = %reason,
                     outcome = if keep { "dead-letter" } else { "dropped" }, replay,
                     "a message was not sent, because {reason}; {}",
-                    kept_in.map_or_else(|| "it is discarded, as no dead letter was requested".to_owned(), |name| format!("it is kept in {name}"))
+                    kept_in.map_or_else(|| "it is discarded, as no copy was requested".to_owned(), |name| format!("it is now in {name}"))
                 );
             }
             // `dead_letter` has logged it.
@@ -275,7 +275,7 @@ impl SenderContext {
             }
             Err(error) => tracing::warn!(
                 event = "dead_letter_failed", queue = %origin, message_id = %id, reason = %error,
-                "cannot remove an undeliverable message; it stays in its outgoing queue"
+                "cannot remove a failed message; it stays in its outgoing queue"
             ),
         }
         result.map(drop)

@@ -67,7 +67,7 @@ impl SystemQueues {
         if let Err(StoreError::QueueFull { .. }) = &moved {
             self.warn_queue_full(
                 name,
-                "undeliverable messages stay in their current queue",
+                "failed messages stay in their current queue",
                 Some(&self.replay.of(None, name)),
             );
         }
@@ -86,7 +86,7 @@ impl SystemQueues {
                 queue,
                 outcome,
                 replay,
-                "a system journal or dead-letter queue is full"
+                "the system journal or a queue for failed messages is full"
             );
         }
     }

@@ -130,7 +130,7 @@ impl<'a> Findings<'a> {
         // A missing exchange or queue is reported without this API, and a route that declares adds its own binding.
         let effect = match route.unroutable_policy(options) {
             UnroutablePolicy::Retry => Some("messages wait"),
-            UnroutablePolicy::SetAside(_) => Some("messages are set aside"),
+            UnroutablePolicy::SetAside(_) => Some("messages fail"),
             // The route expects to have no subscriber at times.
             UnroutablePolicy::Drop => None,
         };

@@ -108,7 +108,7 @@ impl Admission {
         }
         self.names.replace(names);
         Some(self.left_behind.close_sessions(
-            "queue_manager.accept_as changed; messages refused as addressed to another machine are \
+            "queue_manager.accept_as changed; failed messages addressed to another machine are \
                      checked again",
         ))
     }

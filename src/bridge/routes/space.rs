@@ -63,8 +63,8 @@ impl RouteEntry {
         let needed = self.last_overflow.bytes(services.clock.now());
         let set_aside = store.sub_queue_depth(self.queue).bytes;
         if set_aside > 0 && set_aside + needed.unwrap_or(1) > from.quota {
-            let fate = if from.on_quota == OnQuota::Refuse { "are refused" } else { "stay on Windows" };
-            let (cause, effect) = ("set-aside messages fill from.quota", format!("new messages {fate}"));
+            let fate = if from.on_quota == OnQuota::Refuse { "fail" } else { "stay on Windows" };
+            let (cause, effect) = ("failed messages fill from.quota", format!("new messages {fate}"));
             let remedy = format!(
                 "raise the quota, or export and purge them, or remove their cause and run: {}",
                 services.replay.of(Some(&self.config.name), &self.queue_name)

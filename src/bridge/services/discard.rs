@@ -38,11 +38,11 @@ impl DiscardReason {
         match self {
             Self::Purged => "an operator purged its queue",
             Self::Unroutable => "no queue is bound for it, and on_failure.unroutable is \"drop\"",
-            Self::Expired => "it expired before it was sent, and no dead letter was requested",
+            Self::Expired => "it expired before it was sent, and no copy was requested",
             Self::RefusedByDestination => "the destination refused it, and to.dead_letter is false",
-            Self::KeepingOff => "it was refused, and the configuration allows no copy; see [store] refused_quota",
+            Self::KeepingOff => "it failed, and the configuration allows no copy; see [store] refused_quota",
             Self::QuotaFull => {
-                "it was refused, and [store] refused_quota has no room for it; replay or purge the refused messages, \
+                "it failed, and [store] refused_quota has no room for it; replay or purge the failed messages, \
                  or raise the quota and restart"
             }
         }

@@ -27,11 +27,11 @@ pub(crate) struct KeptDelivery {
 /// A frame is not the stored form of a delivery.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InvalidDeliveryFrame {
-    #[error("the header of a kept delivery is missing or incomplete")]
+    #[error("the header of a failed message is missing or incomplete")]
     NoHeader,
-    #[error("the header of a kept delivery is invalid: {0}")]
+    #[error("the header of a failed message is invalid: {0}")]
     Header(#[from] serde_json::Error),
-    #[error("the header of a kept delivery has invalid Base64")]
+    #[error("the header of a failed message has invalid Base64")]
     Base64,
 }
 

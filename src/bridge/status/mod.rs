@@ -213,7 +213,7 @@ impl BridgeView {
         let active_routes = self.active_routes.now();
         let there = active_routes.routes.entries().iter().map(|route| (&route.config.name, pulls::is_failing(route)));
         let names = there.chain(active_routes.return_routes.iter().map(|route| (&route.config.name, false)));
-        let (mut routes, mut forwarding, mut waiting, mut aside) = (0_u64, 0_u64, 0, 0);
+        let (mut routes, mut forwarding, mut waiting, mut failed) = (0_u64, 0_u64, 0, 0);
         for (name, cannot_pull) in names {
             routes += 1;
             forwarding += u64::from(!cannot_pull && self.states.of(name) == RouteState::Forwarding);
@@ -222,11 +222,11 @@ impl BridgeView {
             let messages = self.store.depth(queue).messages;
             match QueueKind::of(&name, &self.admission) {
                 QueueKind::Route | QueueKind::Outgoing => waiting += messages,
-                QueueKind::SubQueue => aside += messages,
+                QueueKind::SubQueue | QueueKind::DeadLetter => failed += messages,
                 _ => {}
             }
         }
-        format!("{forwarding} of {routes} routes forwarding; {waiting} messages waiting, {aside} set aside")
+        format!("{forwarding} of {routes} routes forwarding; {waiting} messages waiting, {failed} failed")
     }
 
     /// Returns the latest observation of the store's writer thread, for the watchdog.

@@ -262,7 +262,7 @@ fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s
         Ending::Quiet => ("quiet", format!("closed after {duration}, as it has not recurred for an hour")),
         Ending::Replaced => ("replaced", format!("replaced by another problem after {duration}")),
     };
-    let rest = if needs_replay { ", but kept messages need a replay" } else { "" };
+    let rest = if needs_replay { ", but failed messages need a replay" } else { "" };
     let text = format!("{prefix}{how}{rest}; the problem was: {cause}");
     if problem.facts.is_error {
         tracing::error!(event = "problem_closed", problem = number, kind, duration_s, outcome, cause, "{text}");

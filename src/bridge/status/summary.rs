@@ -107,7 +107,7 @@ impl Summaries {
             tracing::info!(
                 event = "refusals_without_route",
                 rejected_messages = nowhere,
-                "messages refused since startup because they matched no route"
+                "messages that failed since startup because they matched no route"
             );
         }
     }

@@ -15,9 +15,9 @@ const NAMES: &str = "Which messages: \"failed\" for all failed messages, the nam
 const FILTERS: &str = "Select only messages that match. Fields are id, route (\"-\" for none, \"?\" if unknown), \
     reason (a part of it), label, class, origin, \
                        source_machine, older_than and newer_than (times such as 2h). Repeat the option to combine conditions";
-const REPLAY: &str = "This works for set-aside messages, dead letters and refused messages of both directions. A message \
-                      that was refused must pass every check again. The command lists why each group of messages stays \
-                      where it is, and fails if messages matched and none could be moved.";
+const REPLAY: &str = "This works for failed messages of both directions. A message that failed on arrival must pass \
+    every check again. The command lists why each group of messages stays where it is, and fails if \
+    messages matched and none could be moved.";
 
 /// A subcommand with its selection. The released arguments have no fields for all of it.
 #[derive(Debug)]

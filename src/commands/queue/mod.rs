@@ -37,7 +37,7 @@ pub struct QueueArgs {
 /// Subcommands of `queue`, which work on the bridge's internal queues.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum QueueCommand {
-    /// List the queues, with dead letters and journals, and how much they hold
+    /// List the queues, with failed messages and journals, and how much they hold
     #[command(after_help = "Examples:\n  mqbridge queue list --config /etc/mqbridge/mqbridge.toml\n  \
                             mqbridge queue list --json | jq '.[] | select(.messages > 0)'")]
     List(JsonArgs),
@@ -47,7 +47,7 @@ pub enum QueueCommand {
                             mqbridge queue peek 'private$\\orders' --limit 5 --json\n  \
                             mqbridge queue peek --remote orders --body --save first.bin")]
     Peek(PeekArgs),
-    /// Move messages to a route of your choice, to a sub-queue, or to the dead letters
+    /// Move messages to a route of your choice, to a sub-queue, or to `system$;deadletter`
     ///
     /// Messages keep their order and their ids. Each is in exactly one of the two queues at any time. Messages that reach FROM in
     /// the meantime stay there. If a message may have been published before, it is marked msmq-redelivered. A message enters a
@@ -59,7 +59,7 @@ pub enum QueueCommand {
     Move(MoveArgs),
     /// Delete messages for good
     ///
-    /// Senders get `NACK_Q_PURGED` if they asked for acknowledgments. No acknowledgments are sent for dead letters and
+    /// Senders get `NACK_Q_PURGED` if they asked for acknowledgments. No acknowledgments are sent for system queues and
     /// journal copies. The name of a route means its failed messages only together with --where.
     #[command(after_help = "Examples:\n  mqbridge queue purge failed --where id=order-17 --yes\n  \
                             mqbridge queue purge orders --where older_than=30d --dry-run\n  \
@@ -72,7 +72,7 @@ pub enum QueueCommand {
     /// Put the messages of an exported file into a queue
     ///
     /// The command checks the whole file first, and imports nothing if it is damaged. Messages that are already in the
-    /// queue are duplicated, and the command reports how many. It also accepts messages from an exchange for refused
+    /// queue are duplicated, and the command reports how many. It also accepts messages from an exchange for failed
     /// messages: a file of their bodies, or the JSON list of the broker's management API. If you exported
     /// "failed", "refused" or a route and name it again, each message returns to the queue that it came from.
     #[command(after_help = "Examples:\n  mqbridge queue import failed failed.jsonl\n  \

@@ -32,7 +32,7 @@ impl PeekedMessage {
             let is_for_windows = self.row.origin.as_ref().is_some_and(|origin| origin.starts_with("outgoing:"));
             let without = if is_for_windows { "no route known" } else { "no route" };
             let route = self.route.as_ref().map_or_else(|| without.to_owned(), |route| format!("route {route}"));
-            let _ = write_escaped!(out, "    {route}, kept in {queue}");
+            let _ = write_escaped!(out, "    {route}, now in {queue}");
         }
         if let Some(origin) = &self.pulled_from {
             let arrived = self.arrived_at.as_deref().unwrap_or("-");

@@ -304,7 +304,7 @@ fn silence(taken_by: Guid, what: &str, to: &FormatName) -> String {
     let to = Escaped(&shell_quoted(&to.to_text())).to_string();
     format!(
         "queue manager {taken_by} has received {what}, but does not confirm the arrival in the queue.\nIf it is \
-         a bridge, it has refused the message. The reason is in its log (message_refused), or run there:\n  \
+         a bridge, the message has failed. The reason is in its log (message_refused), or run there:\n  \
          mqbridge route explain {to}\nIf it is a Windows machine, it may not know where to send the \
          confirmation: check the queue."
     )

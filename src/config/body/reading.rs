@@ -53,7 +53,7 @@ impl BodyReading {
         let code_page = self.0.code_page.map(|page| format!("; 8-bit text is read as {page}")).unwrap_or_default();
         let others = match conversion.policy {
             BodyPolicy::Pass => "pass unchanged, with the header msmq-body-unread",
-            BodyPolicy::SetAside => "are treated as refused messages",
+            BodyPolicy::SetAside => "fail, and go to on_failure.refused",
         };
         format!("bodies become {form} (to.body){lists}{code_page}; unreadable ones {others}")
     }

@@ -113,7 +113,7 @@ impl BodyWriting {
         };
         let others = match self.policy(target) {
             BodyPolicy::Pass => "pass unchanged",
-            BodyPolicy::SetAside => "are rejected, so the broker dead-letters or drops them",
+            BodyPolicy::SetAside => "fail, and are rejected",
         };
         let is_xml = target.body.is_some_and(|body| body.form == TargetFormat::Xml);
         let lists = if is_xml { "; arrays become repeated elements unless to.lists names them" } else { "" };

@@ -264,7 +264,7 @@ async fn expired_messages_wait_for_room_among_the_dead_letters_and_windows_is_no
     }
     observed.wait_for_queue("all are stored", |queue| queue.queue_messages == 3).await;
     observed.setup.set_forward(5 * 86_400);
-    observed.wait_for_problem("a dead-letter queue is full").await;
+    observed.wait_for_problem("dead_letter_quota is full").await;
     observed.bridge.purge("system$;deadletter").await.unwrap();
     observed.wait_for_queue("one moves while the machine is off", |queue| queue.queue_messages == 1).await;
 
@@ -277,6 +277,6 @@ async fn expired_messages_wait_for_room_among_the_dead_letters_and_windows_is_no
     assert_eq!(kinds().await, ["dead-letters-waiting", "dead-letters"]);
     observed.bridge.purge("system$;deadletter").await.unwrap();
     observed.wait_for_queue("the last one moves", |queue| queue.expired_messages == 3).await;
-    observed.wait_for_problem("1 dead letter").await;
+    observed.wait_for_problem("1 failed message that the bridge could not deliver").await;
     assert_eq!(kinds().await, ["dead-letters"]);
 }

@@ -309,7 +309,7 @@ async fn undeliverable_messages_go_where_the_explanation_predicts() {
     assert!(said("on_failure.refused").contains(r"moved to private$\orders;failed"), "{:?}", element.failures);
     assert!(said("on_failure.unroutable").contains("the route retries"), "{:?}", element.failures);
     assert!(said("a permission is missing").contains("the route retries"), "{:?}", element.failures);
-    assert!(said("to.extension_limit").contains("it is dead-lettered"), "{:?}", element.failures);
+    assert!(said("to.extension_limit").contains("moved to system$;deadletter"), "{:?}", element.failures);
 
     let running = setup.start().await;
     let mut long = orders_route::message(1);

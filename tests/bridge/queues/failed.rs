@@ -253,11 +253,11 @@ fn status_and_log_no_longer_count_messages_that_have_been_replayed() {
     wait_for("problem_opened", "ordrs");
     refuse("invoics", 41..51);
     bridge.ok(&["queue", "purge", "refused", "--limit", "5", "--yes"]);
-    assert!(status().contains("20 messages from 127.0.0.1 refused, 15 still kept"), "{}", status());
+    assert!(status().contains("20 messages from 127.0.0.1 failed (15 can still be replayed)"), "{}", status());
     bridge.ok(&["queue", "move", "refused", "orders", "--where", r"origin=private$\ordrs"]);
-    assert_eq!(status().matches("kept for replay").count(), 1, "{}", status());
+    assert_eq!(status().matches("can be replayed").count(), 1, "{}", status());
     bridge.ok(&["queue", "purge", "refused", "--yes"]);
-    assert!(kept() == 0 && !status().contains("kept for replay"), "{}", status());
+    assert!(kept() == 0 && !status().contains("can be replayed"), "{}", status());
     add_route("ordrs");
     assert!(!wait_for("problem_closed", "ordrs").contains("replay"));
 }

@@ -45,7 +45,7 @@ async fn a_route_that_set_aside_messages_fill_is_not_ready_until_they_are_replay
     running.wait_for_depth(FAILED, 3).await;
     treat(&setup, PublishResponse::Accept);
     assert!(!offer(&running, of_size(message(4), 300_000)).await);
-    let reason = why_not_ready(&running, "set-aside messages fill from.quota").await;
+    let reason = why_not_ready(&running, "failed messages fill from.quota").await;
     assert!(reason.contains("mqbridge queue replay orders"), "{reason}");
 
     assert_eq!(running.replay(FAILED).await.messages, 3);

@@ -15,7 +15,7 @@ use testkit::{ScapyServer, SharedBroker};
 use super::{Drill, HTTP, http};
 use crate::pulling::fixture::{Application, PullSetup, WRONG_PASSWORD, pulling, windows};
 
-const KEPT: &str = "1 message from 127.0.0.1 refused, kept for replay";
+const KEPT: &str = "1 message from 127.0.0.1 failed (can be replayed)";
 
 /// Starts a working route `orders`, with these keys in `[from]`.
 fn orders(name: &'static str, from: &str) -> Drill {
@@ -73,7 +73,7 @@ fn a_wrong_queue_name() {
     let cause = r"no route has the queue DIRECT=OS:bridge01\private$\errors";
     let problem = drill.expect(cause, KEPT, "-> add a route");
     assert_eq!(drill.count("did the sender mean"), 0, "orders is another word");
-    let kept = drill.expect("1 refused message kept", "kept", "mqbridge queue failed shows why");
+    let kept = drill.expect("1 failed message", "not accept", "mqbridge queue failed shows why");
     drill.correct("routes/orders.toml", "[to]", "[to]\nmax_in_flight = 7");
     assert_eq!(drill.kinds(), ["refused", "refused-kept"], "this reload has not removed the cause");
     drill.correct("routes/orders.toml", r"$\orders", r"$\errors");
@@ -114,7 +114,7 @@ fn a_label_that_is_too_long() {
     let mut headers = FieldTable::default();
     headers.insert("msmq-label".into(), AMQPValue::LongString("x".repeat(300).into()));
     let drill = replying("long-label", &machine, BasicProperties::default().with_headers(headers));
-    let problem = drill.expect("its label has 300 characters; MSMQ allows 249", "kept for replay", "set to.label");
+    let problem = drill.expect("its label has 300 characters; MSMQ allows 249", "can be replayed", "set to.label");
     drill.correct("routes/replies.toml", "[to]", "[to]\nlabel = 'reply'");
     drill.recovers(problem, "reloaded");
     drill.command(&["queue", "replay", "system$;unsendable", "--config", "mqbridge.toml"]);
@@ -127,7 +127,7 @@ fn a_message_that_expires_on_its_way_to_windows() {
         (FakeQueueManager::new("win01"), BasicProperties::default().with_expiration("4000".into()));
     let line = replying("expired-reply", &machine, properties).wait_for(&["event=message_not_sent"]);
     assert!(
-        line.contains("because it expired before it reached its queue; it is kept in system$;deadletter  "),
+        line.contains("because it expired before it reached its queue; it is now in system$;deadletter  "),
         "{line}"
     );
 }
@@ -166,7 +166,7 @@ fn a_clock_that_is_behind() {
     (late.user.sent_time, late.base.time_to_reach_queue) = (now() - 7200, 600);
     deliver(drill.bridge.address, &[late]);
     let problem =
-        drill.expect("expire before they arrive", "1 message from 127.0.0.1 refused", "synchronise the sender's clock");
+        drill.expect("expire before they arrive", "1 message from 127.0.0.1 failed", "synchronise the sender's clock");
     // Without a time limit, a message passes although the clock is still wrong.
     let mut unlimited = message("orders", 2);
     unlimited.user.sent_time = now() - 7200;

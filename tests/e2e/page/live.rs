@@ -86,7 +86,7 @@ fn the_page_shows_live_activity() {
     deliver(running.bridge.address, &[message("nowhere", 101)]);
     wait(&mut browser, "document.getElementById('refusals').innerText.includes('unknown-queue')");
     let attention = text(&mut browser, "#attention");
-    assert!(attention.contains("1 dead letter") && attention.contains("no route has the queue"), "{attention}");
+    assert!(attention.contains("1 failed message that the bridge could not deliver") && attention.contains("no route has the queue"), "{attention}");
     assert!(text(&mut browser, "#refusals").contains("no route has the queue"));
 
     // The chart appears once there are samples, which are taken every ten seconds.
@@ -136,11 +136,11 @@ fn the_page_and_the_command_show_the_same_problems() {
     let config = running.setup.config();
     let replay = |queue: &str| format!("mqbridge queue replay {queue} --config {}", config.display());
     let expected = [
-        "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 refused, kept for replay → add a \
+        "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 failed (can be replayed) → add a \
          route, or correct the sender's queue name",
-        "1 refused message kept → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
+        "1 failed message that the bridge did not accept → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
         &replay("refused"),
-        "1 dead letter → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
+        "1 failed message that the bridge could not deliver → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
         &replay("deadletter"),
     ]
     .join("\n");

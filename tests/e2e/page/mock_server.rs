@@ -324,11 +324,11 @@ fn problems(scene: StatusScenario, status: &Value) -> Value {
         problem("destination-stalled", &stalled, Some(check)),
         problem(
             "refused",
-            r"no route has the queue private$\ordrs; 12 messages from 10.20.0.12 refused, kept for replay",
+            r"no route has the queue private$\ordrs; 12 messages from 10.20.0.12 failed (can be replayed)",
             Some(r"add a route, or did the sender mean private$\orders?"),
         ),
-        problem("set-aside", "3 messages set aside", Some(replay_them)),
-        problem("dead-letters", "2 dead letters", Some(replay_them)),
+        problem("set-aside", "3 failed messages that the bridge could not forward", Some(replay_them)),
+        problem("dead-letters", "2 failed messages that the bridge could not deliver", Some(replay_them)),
     ];
     problems[3]["replay"] = json!([replay(r"private$\audit;failed")]);
     problems[4]["replay"] = json!([replay("system$;deadletter")]);

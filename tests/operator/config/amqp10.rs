@@ -31,7 +31,7 @@ fn the_dialect_and_the_jms_options_are_checked_and_shown() {
         ("dialect = 'servicebus'", "did you mean \"service-bus\"?"),
         ("jms_property_names = true", "names that JMS allows"),
         ("jms_text_messages = true", "TextMessage"),
-        ("backout_queue = 'APP.BOQ'", "refused messages of IBM MQ to APP.BOQ"),
+        ("backout_queue = 'APP.BOQ'", "failed messages of IBM MQ to APP.BOQ"),
         ("backout_queue = 'APP BOQ'", "1 to 48 letters"),
     ] {
         let shown = with_connector(&format!("{URIS}\n{line}")).checked();

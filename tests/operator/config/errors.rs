@@ -209,7 +209,7 @@ fn the_set_aside_destination_must_be_valid() {
     assert_eq!(
         lines,
         [
-            "mqbridge.toml: warning: the two dead-letter queues and the journals may hold 3 GiB together, and [store] quota is 3 GiB: \
+            "mqbridge.toml: warning: failed messages and the journals may hold 3 GiB together, and [store] quota is 3 GiB: \
         once they are full, no more messages are accepted; raise quota, or lower dead_letter_quota and journal_quota"
         ]
     );
@@ -328,7 +328,7 @@ fn confirmed_needs_exchanges_for_failures_and_has_no_journal() {
         ("", "refused = \"exchange:\"", ":9: on_failure.refused", "a name of 1 to 255 bytes"),
         ("", "refused = \"exchange: x\"", ":9: on_failure.refused", "without spaces"),
         ("", &format!("{refused}\nunroutable = \"retry\""), ":10: on_failure.unroutable", "remove the key"),
-        ("", "refused = \"exchange:orders\"", "warning: on_failure: this is also to.exchange", "for refusals alone"),
+        ("", "refused = \"exchange:orders\"", "warning: on_failure: this is also to.exchange", "for failed messages alone"),
         ("journal = true", refused, ":4: from.journal", "remove the journal"),
     ] {
         let lines = wrong(from, on_failure);

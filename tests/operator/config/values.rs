@@ -278,7 +278,7 @@ route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
     assert!(Summary(&config).to_string().contains("\n  serves health and metrics on http://127.0.0.1:9180\n"));
     config.http = Some(page_as("a.example", 256));
     assert!(Summary(&config).to_string().contains(
-        "http://127.0.0.1:9180, the page also as a.example; any client of the page sees labels and 256 B of the bodies that were set aside\n"
+        "http://127.0.0.1:9180, the page also as a.example; any client of the page sees labels and 256 B of each failed message's body\n"
     ));
     config.queue_manager.ping_first = true;
     assert!(Summary(&config).to_string().contains("\n  pings other machines before it connects to them\n"));

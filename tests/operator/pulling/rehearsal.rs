@@ -50,7 +50,7 @@ fn a_rehearsal_says_what_would_become_of_each_message_and_takes_none() {
         &text,
         &[
             r"route orders: peeked at 8 messages of win01\private$\orders, to its end",
-            "would be forwarded: 5\nwould be refused, and kept as on_failure says: 3\n       2  ",
+            "would be forwarded: 5\nwould fail, and go where on_failure says: 3\n       2  ",
             "queue_manager.max_message allows 65536",
             "       1  cannot decode the packet",
             "forwarded with a body that does not convert: 1",

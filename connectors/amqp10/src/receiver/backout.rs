@@ -130,7 +130,7 @@ impl Backout {
                 queue,
                 backout_queue,
                 reason,
-                "cannot move a refused message to the backout queue; it stays in its queue"
+                "cannot move a failed message to the backout queue; it stays in its queue"
             );
         }
     }

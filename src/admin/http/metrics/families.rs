@@ -103,7 +103,7 @@ fn balance(text: &mut PrometheusWriter, balances: &[RouteBalance], discards: &[D
 fn messages_in(text: &mut PrometheusWriter, figures: &BridgeSnapshot) {
     use RouteCounter::{Duplicates, Express, Held, ReceivedBytes, Recoverable, Transactional, UnreadBodies};
     counted(text, &[Express, Recoverable, Transactional, ReceivedBytes, Held, UnreadBodies], all_routes(figures));
-    let help = "Messages that were refused. The route label is empty if they matched no route.";
+    let help = "Messages that failed on arrival. The route label is empty if they matched no route.";
     let mut rejected = text.family("mqbridge_rejected_messages_total", help);
     for (refusal, count) in &figures.refusals {
         let class = refusal.class.to_string();
@@ -141,7 +141,7 @@ fn messages_on(text: &mut PrometheusWriter, routes: &[RouteStats], counters: &[C
     use RouteCounter::{Confirmed, DeadLettered, InFlight, Retried, Returned, SetAside, Unparsed};
     counted(text, &[Confirmed, Retried, Returned, SetAside, DeadLettered, Unparsed], routes.iter());
     table_counters(text, counters, Direction::FromMsmq);
-    text.family("mqbridge_set_aside_messages", "Messages currently set aside in the sub-queues of a route.")
+    text.family("mqbridge_set_aside_messages", "Failed messages currently in the sub-queues of a route.")
         .by("route", routes.iter().map(|route| (&route.name, route.set_aside)));
     counted(text, &[InFlight], routes.iter());
     let help = "Time from storing a message to its confirm by the broker.";

@@ -206,7 +206,7 @@ impl<'a> ForwarderDriver<'a> {
                     self.route.counters.retried();
                     let fault = self
                         .fault_of(&error)
-                        .within(&format!("exchange {exchange:?} did not accept a refused message"));
+                        .within(&format!("exchange {exchange:?} did not accept a failed message"));
                     let remedy = "make that exchange take messages, or correct it in on_failure";
                     self.fail(position, fault.edit(|it| it.remedy = Some(remedy.to_owned())));
                 }

@@ -51,7 +51,7 @@ impl QueueAdmin {
                 from.name
             )),
             (QueueKind::Journal, QueueKind::DeadLetter) => no(format!(
-                "{} holds copies of messages that were forwarded; they cannot become dead letters",
+                "{} holds copies of messages that were forwarded; they cannot become failed messages",
                 from.name
             )),
             (_, QueueKind::SubQueue) if self.route(to).is_none() => {

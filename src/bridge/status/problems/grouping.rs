@@ -75,9 +75,9 @@ fn damaged_store() -> Problem {
 /// Reports messages that were lost to a full quota, for as long as refusals are reported.
 fn discarded_messages((messages, ago): (u64, Duration), now: Moment) -> Option<Problem> {
     let left = RECENT.checked_sub(ago).filter(|left| !left.is_zero())?;
-    let effect = format!("{} discarded", counted(messages, "refused message"));
+    let effect = format!("{} discarded", counted(messages, "failed message"));
     let cause = "[store] refused_quota had no room";
-    let remedy = "replay or purge the refused messages, or raise the quota and restart; message_discarded in the log \
+    let remedy = "replay or purge the failed messages, or raise the quota and restart; message_discarded in the log \
                   names the messages that must be sent again";
     let text = format!("{effect}, the last {} ago: {cause}", span(ago.as_secs()));
     let mut problem = Problem::new("discarded", cause, &effect, remedy).worded(&text).counting(messages);
@@ -150,13 +150,13 @@ fn stranded(error: &StoreError, seen: &Observations) -> Option<Problem> {
     let fault = match error {
         StoreError::QueueFull { .. } => Fault::new(
             FaultKind::Other,
-            "a dead-letter queue is full",
-            "replay or purge its messages, or raise dead_letter_quota and restart",
+            "dead_letter_quota is full",
+            "replay or purge the failed messages, or raise the quota and restart",
         ),
         error => store_fault(error),
     };
     let Diagnosis { cause, remedy, .. } = Diagnosis::of(&fault, seen.audience);
-    let problem = Problem::new("dead-letters-waiting", &cause, "undeliverable messages use up to.quota", &remedy);
+    let problem = Problem::new("dead-letters-waiting", &cause, "failed messages use up to.quota", &remedy);
     (!follows_from_store(&fault, seen)).then_some(problem)
 }
 
@@ -335,18 +335,18 @@ fn kept(kind: &str, seen: &Observations) -> Option<Problem> {
     let queues = seen.queues.iter().filter(|queue| kept_as(queue) == Some(kind));
     let total =
         Some(queues.clone().fold(0, |sum, queue| queue.messages.saturating_add(sum))).filter(|total| *total > 0)?;
-    let (cause, effect) = match kind {
-        "refused-kept" => {
-            ("refused messages wait for an operator", format!("{} kept", counted(total, "refused message")))
-        }
-        "set-aside" => ("messages could not be forwarded", format!("{} set aside", counted(total, "message"))),
-        _ => ("messages could not be delivered", counted(total, "dead letter")),
+    let (cause, failure) = match kind {
+        "refused-kept" => ("messages were not accepted", "did not accept"),
+        "set-aside" => ("messages could not be forwarded", "could not forward"),
+        _ => ("messages could not be delivered", "could not deliver"),
     };
+    let effect = counted(total, "failed message");
+    let text = format!("{effect} that the bridge {failure}");
     let remedy = "mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good";
     let commands: BTreeSet<_> = queues.filter_map(|queue| seen.replay.get(&queue.name)).collect();
     Some(Problem {
         replay: commands.into_iter().take(MAX_COMMANDS).cloned().collect(),
-        ..Problem::new(kind, cause, &effect, remedy).worded(&effect).counting(total)
+        ..Problem::new(kind, cause, &effect, remedy).worded(&text).counting(total)
     })
 }
 

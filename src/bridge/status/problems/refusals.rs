@@ -61,14 +61,14 @@ pub(super) fn problem(group: &RefusalGroup, now: Moment) -> Problem {
     let from = group.sender_address().map_or_else(String::new, |address| {
         format!(" from {address}{}", if group.has_other_senders { " and others" } else { "" })
     });
-    let refused = format!("{}{from} refused", counted(kept + released + discarded, "message"));
+    let failed = format!("{}{from} failed", counted(kept + released + discarded, "message"));
     let mut effect = match (*kept, *discarded) {
-        (0, 0) if *released > 0 => format!("{refused}, and since replayed, moved or purged"),
-        (kept, 0) if *released > 0 => format!("{refused}, {kept} still kept for replay"),
+        (0, 0) if *released > 0 => format!("{failed} (since replayed or removed)"),
+        (kept, 0) if *released > 0 => format!("{failed} ({kept} can still be replayed)"),
         (0, 0) => format!("they stay with their sender{}", from.replacen(" from", "", 1)),
-        (_, 0) => format!("{refused}, kept for replay"),
-        (0, _) if *released == 0 => format!("{refused} and discarded"),
-        (kept, discarded) => format!("{refused}, {kept} kept and {discarded} discarded"),
+        (_, 0) => format!("{failed} (can be replayed)"),
+        (0, _) if *released == 0 => format!("{failed} (discarded)"),
+        (kept, discarded) => format!("{failed} ({kept} to replay, {discarded} discarded)"),
     };
     let last = group.last.unwrap_or(now);
     let ago = now.saturating_since(last).as_secs();

@@ -81,8 +81,8 @@ fn every_kind_is_listed_once_and_in_order() {
             "destination-failing: destination win01 is failing, 3 messages waiting: refused",
             "directory: the directory is unreachable; senders keep messages that need a lookup",
             "no-route: 1 message in queue old, which has no route",
-            "set-aside: 5 messages set aside",
-            "dead-letters: 1 dead letter",
+            "set-aside: 5 failed messages that the bridge could not forward",
+            "dead-letters: 1 failed message that the bridge could not deliver",
         ]
     );
 }

@@ -29,7 +29,7 @@ const REHEARSE: &str = "rehearse";
 ///
 /// The command only peeks: it takes no message, locks none and publishes nothing, so the queue's reader can keep running.
 /// Each message passes the route's checks, conversion and routing. It needs neither a running bridge nor a broker, and
-/// Ctrl-C ends it with the results so far. Exits with 1 if a message would be refused or can't be converted.
+/// Ctrl-C ends it with the results so far. Exits with 1 if a message would fail or can't be converted.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  \
     mqbridge route rehearse orders\n  \

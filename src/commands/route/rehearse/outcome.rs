@@ -92,7 +92,7 @@ impl Outcome<'_> {
         let _ = write_escaped!(text, "route {route}: peeked at {read} of {}, {end}", source.origin());
         text += "Nothing was taken or published.\n\n";
         let _ = writeln!(text, "would be forwarded: {}", findings.forwarded);
-        breakdown(&mut text, "would be refused, and kept as on_failure says", &findings.refused);
+        breakdown(&mut text, "would fail, and go where on_failure says", &findings.refused);
         if let Some(number) = findings.stops_at {
             let _ = writeln!(
                 text,

@@ -74,7 +74,7 @@ impl ConnectorOptions {
             writeln!(f, "  sends text as JMS TextMessage")?;
         }
         if let Some(queue) = &self.backout_queue {
-            writeln!(f, "  moves refused messages of IBM MQ to {queue}")?;
+            writeln!(f, "  moves failed messages of IBM MQ to {queue}")?;
         }
         Ok(())
     }
