@@ -6,6 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::config::problem::{PROBLEMS_SHOWN, omitted};
 use crate::bridge::{ChangedNames, KeyUse, ReloadChanges, Stopping};
 use crate::config::{LogLevel, Problem, Problems};
 
@@ -100,13 +101,9 @@ impl ReloadReport {
 impl fmt::Display for ReloadReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { file, changes: ReloadChanges { routes, connectors }, .. } = self;
-        for warning in &self.warnings {
-            writeln!(f, "{warning}")?;
-        }
+        write_problems(f, self.warnings.iter())?;
         if !self.taken {
-            for problem in &self.problems {
-                writeln!(f, "{}", problem.shown)?;
-            }
+            write_problems(f, self.problems.iter().map(|problem| &problem.shown))?;
             let count = self.problems.len();
             let errors = if count == 1 { "1 error".to_owned() } else { format!("{count} errors") };
             return writeln!(f, "{errors}; nothing was applied, and the previous configuration stays in effect");
@@ -158,6 +155,12 @@ impl fmt::Display for ReloadAnswer {
         self.report.fmt(f)?;
         self.keys.iter().try_for_each(|line| writeln!(f, "{line}"))
     }
+}
+
+fn write_problems(f: &mut fmt::Formatter<'_>, lines: impl ExactSizeIterator<Item: fmt::Display>) -> fmt::Result {
+    let rest = omitted(lines.len());
+    lines.take(PROBLEMS_SHOWN).try_for_each(|line| writeln!(f, "{line}"))?;
+    rest.map_or(Ok(()), |line| writeln!(f, "{line}"))
 }
 
 fn write_differences(f: &mut fmt::Formatter<'_>, what: &str, differences: &ChangedNames) -> fmt::Result {

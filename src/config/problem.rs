@@ -6,7 +6,13 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize, Serializer};
 
 /// More lines would push the first ones, which often cause the others, off the screen.
-const PROBLEMS_SHOWN: usize = 50;
+pub(crate) const PROBLEMS_SHOWN: usize = 50;
+
+/// Returns the line that follows the shown ones of `count` problems, if there are more.
+pub(crate) fn omitted(count: usize) -> Option<String> {
+    (count > PROBLEMS_SHOWN)
+        .then(|| format!("and {} more; at most {PROBLEMS_SHOWN} problems are shown", count - PROBLEMS_SHOWN))
+}
 
 /// An error or warning about the configuration.
 ///
@@ -118,10 +124,7 @@ impl fmt::Display for Problems {
             }
             problem.fmt(f)?;
         }
-        if self.0.len() > PROBLEMS_SHOWN {
-            write!(f, "\nand {} more; at most {PROBLEMS_SHOWN} problems are shown", self.0.len() - PROBLEMS_SHOWN)?;
-        }
-        Ok(())
+        omitted(self.0.len()).map_or(Ok(()), |line| write!(f, "\n{line}"))
     }
 }
 

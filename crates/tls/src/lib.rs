@@ -6,6 +6,7 @@ mod advice;
 pub mod key_file;
 mod verifier;
 
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -145,12 +146,30 @@ fn system_authorities() -> Result<RootCertStore, TlsError> {
 }
 
 fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
-    fs::read(path).map(Zeroizing::new).map_err(|source| TlsError::Read { path: path.to_owned(), source })
+    read_limited(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })
+}
+
+fn read_limited(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+    /// A bundle of all public authorities has a fiftieth of this.
+    const LIMIT: u64 = 16 << 20;
+    let file = fs::File::open(path)?;
+    // A growing buffer would leave copies of a private key behind.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(file.metadata()?.len().min(LIMIT) as usize + 1));
+    if file.take(LIMIT + 1).read_to_end(&mut bytes)? as u64 > LIMIT {
+        return Err(io::Error::other(format!("it is larger than the limit of {} MiB", LIMIT >> 20)));
+    }
+    Ok(bytes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_endless_file_is_refused_with_the_limit() {
+        let error = read(Path::new("/dev/zero")).unwrap_err().to_string();
+        assert!(error.contains("the limit of 16 MiB"), "{error}");
+    }
 
     #[test]
     fn unusable_ca_files_are_refused() {

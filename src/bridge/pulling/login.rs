@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use connector_api::{Fault, FaultKind};
 
+use crate::config::files::{MAX_FILE_SIZE, read_any};
 use crate::mqqb::remote::{Access, Ntlm, SecurityContext, SecurityError};
 use crate::net::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
 use futures_util::future::BoxFuture;
@@ -252,7 +253,7 @@ impl Login {
                 }
                 MachineLogin::Kerberos { account, keytab } => {
                     let unreadable = |error| SecurityError::Unavailable(format!("{}: {error}", keytab.display()));
-                    let keys = Zeroizing::new(std::fs::read(&keytab).map_err(unreadable)?);
+                    let keys = Zeroizing::new(read_any(&keytab, MAX_FILE_SIZE).map_err(unreadable)?);
                     (account, Sha256::digest(&*keys), Secret::Keytab(keytab))
                 }
             };
