@@ -14,10 +14,10 @@ use connector_api::{BrokerEntity, Connector, InletError};
 use serde_json::{Map, Value, json};
 
 use self::overview::Promises;
-use super::layout::wrapped;
 use super::configuration::{ConfigArgs, show};
 use super::context::{CommandContext, Exit, report_failure};
 use super::directory::domain::check_domain_with;
+use super::layout::wrapped;
 use super::output::{said_as_json, write_escaped};
 use super::problem_report::ReportArgs;
 use crate::config::{

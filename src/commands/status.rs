@@ -8,9 +8,9 @@ use std::path::Path;
 use clap::Args;
 
 use self::routes::Routes;
-use super::layout::{Table, wrapped};
 use super::configuration::{ConfigArgs, control_socket};
 use super::context::{CommandContext, Exit, report_failure};
+use super::layout::{Table, wrapped};
 use super::output::{print_json, write_escaped};
 use crate::admin::socket::{ControlError, Request, ask};
 use crate::bridge::{

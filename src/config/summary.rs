@@ -10,8 +10,8 @@ use super::process::{HttpConfig, KeysConfig};
 use super::resolved::UnroutablePolicy;
 use super::return_route::{Delivery, Destination, Protection, ReturnRoute};
 use super::route::{
-    Accepts, Authenticate, ExtensionPolicy, FailureDestination, OnQuota, Privacy, Reseal, ResealForm,
-    Route, SecurityMode,
+    Accepts, Authenticate, ExtensionPolicy, FailureDestination, OnQuota, Privacy, Reseal, ResealForm, Route,
+    SecurityMode,
 };
 use super::senders::Senders;
 use super::strength::Signature;
@@ -134,11 +134,7 @@ fn write_http(f: &mut fmt::Formatter<'_>, http: &HttpConfig) -> fmt::Result {
     }
     match http.body_preview {
         Some(limit) => {
-            writeln!(
-                f,
-                "; any client of the page sees labels and {} of each failed message's body",
-                Size(limit as u64)
-            )
+            writeln!(f, "; any client of the page sees labels and {} of each failed message's body", Size(limit as u64))
         }
         None => writeln!(f),
     }

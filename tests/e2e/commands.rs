@@ -5,11 +5,11 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixListener;
 
 use serde_json::{Value, json};
-use test_support::terminal::words;
 use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use test_support::process::{NO_BROKER, TIMEOUT, eventually, mqbridge, return_route, route, status};
 use test_support::sender::{deliver, message, runtime};
 use test_support::setup::Setup;
+use test_support::terminal::words;
 use test_support::virtual_host::VirtualHost;
 use testkit::{PrivateBroker, SharedBroker};
 

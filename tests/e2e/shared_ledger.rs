@@ -48,8 +48,7 @@ fn one_line_makes_a_route_shared() {
     let (plain, long) = (return_route("q", DESTINATION, "", TRANSACTIONAL), shared("q", "q.ledger"));
     let short = format!("shared = true\n{plain}");
     assert_eq!(check(&short, &["check"]), check(&format!("required = false\n{long}"), &["check"]));
-    let promise =
-        "lost only\n       if it equals an earlier one and has no unique message-id\n    or if a limit of";
+    let promise = "lost only\n       if it equals an earlier one and has no unique message-id\n    or if a limit of";
     for command in [&["check"][..], &["route", "explain", DESTINATION]] {
         assert!(check(&short, command).1.contains(promise), "{command:?}");
         assert!(check(&plain, command).1.contains("With shared = true"), "{command:?}");

@@ -146,7 +146,8 @@ fn status_with_30_routes_marks_the_one_with_failed_messages_and_not_the_standby(
     let mut answer = healthy(&shops, &["laboratory-results-north", "payments", "receipts"]);
     answer["balances"][16] =
         json!({ "route": "shop-17", "accepted": 905, "delivered": 900, "waiting": 0, "kept": 5, "discarded": 0 });
-    answer["queues"] = json!([{ "name": r"private$\shop-17;failed", "kind": "sub-queue", "messages": 5, "bytes": 6120 }]);
+    answer["queues"] =
+        json!([{ "name": r"private$\shop-17;failed", "kind": "sub-queue", "messages": 5, "bytes": 6120 }]);
     // The command then derives them from the queues.
     answer["problems"] = Value::Null;
     let bridge = |name, role| json!({ "name": name, "guid": "", "role": role });

@@ -127,9 +127,9 @@ impl QueueAdmin {
             (QueueKind::Route, Some(route), _) => self.admit_to_route(candidate, &route, is_unchecked).await,
             (QueueKind::SubQueue, Some(route), Some(message)) => self.check_security(message, &route).await,
             // A route that is configured later would forward it.
-            (QueueKind::Route | QueueKind::NoRoute | QueueKind::SubQueue | QueueKind::Journal, _, Some(_)) => {
-                Err(MoveRefusal::Other(format!("it failed on arrival, and no route of {} could check it again", to.name)))
-            }
+            (QueueKind::Route | QueueKind::NoRoute | QueueKind::SubQueue | QueueKind::Journal, _, Some(_)) => Err(
+                MoveRefusal::Other(format!("it failed on arrival, and no route of {} could check it again", to.name)),
+            ),
             _ => Ok(candidate.stored.marks),
         }
     }

@@ -97,7 +97,8 @@ impl<'a> Routes<'a> {
     }
 
     fn rows_to_msmq(&self) -> Vec<Row<'a>> {
-        let outgoing: BTreeMap<_, _> = self.report.outgoing.iter().map(|it| (it.destination.to_lowercase(), it)).collect();
+        let outgoing: BTreeMap<_, _> =
+            self.report.outgoing.iter().map(|it| (it.destination.to_lowercase(), it)).collect();
         let subjects: BTreeSet<_> = self.problems.iter().filter_map(|problem| problem.subject.as_ref()).collect();
         let rows = self.report.return_routes.iter().map(|route| {
             let queue = outgoing.get(&route.destination.to_lowercase());
@@ -117,7 +118,8 @@ impl<'a> Routes<'a> {
                 oldest: oldest(waiting, queue.map_or(0, |queue| queue.queue_oldest_seconds)),
                 reason: route.reason.as_ref(),
                 // The problem of a destination names only the routes that have stopped consuming.
-                has_problem: queue.is_some_and(|it| waiting > 0 && (it.reason.is_some() || subjects.contains(&it.destination))),
+                has_problem: queue
+                    .is_some_and(|it| waiting > 0 && (it.reason.is_some() || subjects.contains(&it.destination))),
             }
         });
         rows.collect()
@@ -164,8 +166,13 @@ impl fmt::Display for Routes<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [mut from_msmq, to_msmq] = self.rows();
         let routeless = self.balances.iter().find(|balance| balance.route.is_empty() && balance.accepted > 0);
-        from_msmq.extend(routeless.cloned().map(|balance| {
-            Row { name: "(no route)", state: "", balance, oldest: oldest(0, 0), reason: None, has_problem: false }
+        from_msmq.extend(routeless.cloned().map(|balance| Row {
+            name: "(no route)",
+            state: "",
+            balance,
+            oldest: oldest(0, 0),
+            reason: None,
+            has_problem: false,
         }));
         let mut table = Table::new(2);
         for (title, rows) in [("routes from MSMQ", from_msmq), ("routes to MSMQ", to_msmq)] {

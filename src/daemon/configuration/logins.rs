@@ -6,9 +6,9 @@ use connector_api::{BrokerUri, TlsFiles};
 use jiff::Timestamp;
 use mqbridge_tls::{Advice, key_file};
 
-use crate::config::files::{MAX_FILE_SIZE, read_bytes};
 use crate::bridge::review;
 use crate::config::entra::EntraConfig;
+use crate::config::files::{MAX_FILE_SIZE, read_bytes};
 use crate::config::machines::MachineLogin;
 use crate::config::{Problem, Problems, Secret, Settings, Severity};
 

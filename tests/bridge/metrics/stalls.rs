@@ -20,12 +20,12 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::{Clock, StopSwitch};
 use mqbridge::telemetry::log;
 use serde_json::{Value, json};
-use test_support::terminal::words;
 use test_support::bridge::{send_as, settings};
 use test_support::machine::FakeQueueManager;
 use test_support::metrics::HttpEndpoint;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
+use test_support::terminal::words;
 use test_support::traffic::{message, send};
 use test_support::wait::{TIMEOUT, pass, until};
 
@@ -82,7 +82,10 @@ impl MonitoredBridge {
             let output = self.command(false).await;
             let field = |name| problems[0][name].as_str().unwrap_or_default();
             let lines = format!("problem: {}\n  -> {}\n", field("text"), field("remedy"));
-            if field("text").contains(wanted) && page["problems"] == problems && words(&output).starts_with(&words(&lines)) {
+            if field("text").contains(wanted)
+                && page["problems"] == problems
+                && words(&output).starts_with(&words(&lines))
+            {
                 return problems[0].take();
             }
             assert!(Instant::now() < deadline, "{problems}\n{}\n{output}", page["problems"]);

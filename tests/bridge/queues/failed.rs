@@ -5,10 +5,10 @@ use std::process::Stdio;
 use mqbridge::mqqb::wire::{UserHeader, UserMessage};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use test_support::terminal::words;
 use test_support::process::{NO_BROKER, mqbridge, route, until};
 use test_support::sender::{deliver, message, message_to};
 use test_support::setup::Setup;
+use test_support::terminal::words;
 
 use super::commands::QueueCommandFixture;
 

@@ -36,9 +36,9 @@ mod on_proton {
 
     use mqbridge::mqqb::wire::UserMessage;
     use serde_json::{Map, Value, json};
-    use test_support::terminal::words;
-use test_support::process::{BridgeProcess, until};
+    use test_support::process::{BridgeProcess, until};
     use test_support::sender::{deliver, message};
+    use test_support::terminal::words;
     use testkit::{BrokerProfile, Outage, ProtonBroker, TokenServer};
 
     use super::*;

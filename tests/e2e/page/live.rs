@@ -5,11 +5,11 @@ use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
 use serde_json::Value;
-use test_support::terminal::words;
 use test_support::broker::{QueueConsumer, unique};
 use test_support::process::{BridgeProcess, TIMEOUT, eventually, mqbridge, route};
 use test_support::sender::{deliver, message, runtime};
 use test_support::setup::Setup;
+use test_support::terminal::words;
 use testkit::{PortBlock, SharedBroker};
 
 use super::mock_server::HOSTILE;
@@ -86,7 +86,11 @@ fn the_page_shows_live_activity() {
     deliver(running.bridge.address, &[message("nowhere", 101)]);
     wait(&mut browser, "document.getElementById('refusals').innerText.includes('unknown-queue')");
     let attention = text(&mut browser, "#attention");
-    assert!(attention.contains("1 failed message that the bridge could not deliver") && attention.contains("no route has the queue"), "{attention}");
+    assert!(
+        attention.contains("1 failed message that the bridge could not deliver")
+            && attention.contains("no route has the queue"),
+        "{attention}"
+    );
     assert!(text(&mut browser, "#refusals").contains("no route has the queue"));
 
     // The chart appears once there are samples, which are taken every ten seconds.

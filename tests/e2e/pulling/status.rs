@@ -1,9 +1,9 @@
 //! Each state of a pulling route in `status`, `/readyz`, `/metrics` and the log.
 
 use serde_json::{Value, json};
-use test_support::terminal::words;
 use test_support::process::{route, until};
 use test_support::remote_read::{CallKind, Fault};
+use test_support::terminal::words;
 use testkit::{ScapyServer, SharedBroker};
 
 use super::fixture::{

@@ -328,7 +328,12 @@ fn confirmed_needs_exchanges_for_failures_and_has_no_journal() {
         ("", "refused = \"exchange:\"", ":9: on_failure.refused", "a name of 1 to 255 bytes"),
         ("", "refused = \"exchange: x\"", ":9: on_failure.refused", "without spaces"),
         ("", &format!("{refused}\nunroutable = \"retry\""), ":10: on_failure.unroutable", "remove the key"),
-        ("", "refused = \"exchange:orders\"", "warning: on_failure: this is also to.exchange", "for failed messages alone"),
+        (
+            "",
+            "refused = \"exchange:orders\"",
+            "warning: on_failure: this is also to.exchange",
+            "for failed messages alone",
+        ),
         ("journal = true", refused, ":4: from.journal", "remove the journal"),
     ] {
         let lines = wrong(from, on_failure);

@@ -204,9 +204,8 @@ impl<'a> ForwarderDriver<'a> {
                 }
                 Err(error @ DeliveryError::Retry { .. }) => {
                     self.route.counters.retried();
-                    let fault = self
-                        .fault_of(&error)
-                        .within(&format!("exchange {exchange:?} did not accept a failed message"));
+                    let fault =
+                        self.fault_of(&error).within(&format!("exchange {exchange:?} did not accept a failed message"));
                     let remedy = "make that exchange take messages, or correct it in on_failure";
                     self.fail(position, fault.edit(|it| it.remedy = Some(remedy.to_owned())));
                 }
