@@ -188,7 +188,7 @@ pub(super) async fn run_explain(request: &ExplainRequest, context: &mut CommandC
     show(&problems, context.err);
     let Some(config) = config.filter(|_| problems.is_fine()) else { return Exit::Configuration };
     let mut promises: BTreeMap<_, _> = config.promises().map(|(route, promise)| (route.to_owned(), promise)).collect();
-    match explain(config, snapshot, request).await {
+    match Box::pin(explain(config, snapshot, request)).await {
         Ok((elements, notes)) => {
             let is_refused = elements.iter().any(is_refused);
             promises.retain(|route, _| elements.iter().any(|element| has_route(element, route)));
@@ -367,7 +367,7 @@ fn element_in_words(element: &NameExplanation) -> String {
         Verdict::Taken => "accepted",
         Verdict::LeadsElsewhere => "leads to another machine",
         Verdict::Refused if matches!(element.example, Some(ExampleOutcome::Held { .. })) => "undecided",
-        Verdict::Refused => "refused",
+        Verdict::Refused => "not accepted",
     };
     let _ = write_escaped!(text, "{}: {verdict}", element.format_name);
     if element.verdict != Verdict::Refused {

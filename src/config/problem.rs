@@ -10,8 +10,12 @@ pub(crate) const PROBLEMS_SHOWN: usize = 50;
 
 /// Returns the line that follows the shown ones of `count` problems, if there are more.
 pub(crate) fn omitted(count: usize) -> Option<String> {
-    (count > PROBLEMS_SHOWN)
-        .then(|| format!("and {} more; at most {PROBLEMS_SHOWN} problems are shown", count - PROBLEMS_SHOWN))
+    (count > PROBLEMS_SHOWN).then(|| {
+        format!(
+            "and {} more; at most {PROBLEMS_SHOWN} problems are shown, and check --json lists all",
+            count - PROBLEMS_SHOWN
+        )
+    })
 }
 
 /// An error or warning about the configuration.

@@ -29,7 +29,8 @@ pub(crate) struct Promise {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Direction {
     FromMsmq,
-    ToMsmq,
+    /// With the delivery of all its messages, if the route sets one.
+    ToMsmq(Option<Delivery>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -164,14 +165,14 @@ impl ReturnRoute {
                 broker.has_delivery_limit == Some(true),
             ),
             (
-                "With to.delivery = \"transactional\", Windows would report refusals and drop repeats.",
+                "With to.delivery = \"transactional\", Windows would report refusals and lose nothing.",
                 !is_transactional,
             ),
             (USE_CONFIRMED, !has_ledger && self.to.queue != Destination::ReplyTo),
             ("With a DIRECT= name in to.queue, a standby could take over alone.", has_ledger && !is_direct),
         ];
         Promise {
-            direction: Direction::ToMsmq,
+            direction: Direction::ToMsmq(self.to.delivery),
             loss: selected(&[
                 (Risk::DiskLost, uses_disk),
                 (Risk::Refusal, !is_transactional),
@@ -225,21 +226,26 @@ impl Promise {
     }
 
     /// Returns what holds apart from the listed exceptions.
-    pub(crate) fn headline(&self) -> String {
-        let repeats = self.duplicates.iter().any(|risk| matches!(risk, Risk::Failure | Risk::LateRepeat));
-        let count = if repeats { "at least once" } else { "exactly once" };
-        // For a route that pulls beside other readers, they are no exception.
-        let is_unordered = self.direction == Direction::FromMsmq && self.reordering.contains(&Risk::OtherConsumer);
-        format!("{count}, {}", if is_unordered { "in any order" } else { "in order" })
+    pub(crate) fn headline(&self) -> &'static str {
+        match self.direction {
+            // For a route that pulls beside other readers, they are no exception.
+            Direction::FromMsmq if self.reordering.contains(&Risk::OtherConsumer) => "at least once, in any order",
+            Direction::ToMsmq(Some(Delivery::Transactional)) => "exactly once per message-id, in order",
+            Direction::ToMsmq(Some(Delivery::Express)) => "best effort, in order",
+            Direction::FromMsmq | Direction::ToMsmq(_) => "at least once, in order",
+        }
     }
 
-    fn after_crash(&self) -> &'static str {
-        if self.duplicates.contains(&Risk::Failure) {
-            "A crash of the bridge loses no message, but can repeat one."
-        } else if self.duplicates.contains(&Risk::LateRepeat) {
-            "With unique message-ids, a crash of the bridge loses no message, but can repeat one."
-        } else {
-            "With unique message-ids, a crash of the bridge neither loses nor repeats a message."
+    /// Many crashes can reach a delivery limit, and a takeover has risks of its own. The lists name both.
+    const fn after_crash(&self) -> &'static str {
+        match self.direction {
+            Direction::FromMsmq => "A crash and restart of the bridge loses no message, but can repeat some.",
+            Direction::ToMsmq(Some(Delivery::Transactional)) => {
+                "With unique message-ids, one crash and restart neither loses nor repeats a message."
+            }
+            Direction::ToMsmq(_) => {
+                "With unique message-ids, one crash and restart loses no message, but can repeat some."
+            }
         }
     }
 }

@@ -85,6 +85,7 @@ impl Repeats {
     pub(super) fn sum_up_start(&mut self, line: &mut LogLine) -> bool {
         match (line.event.as_str(), self.declared) {
             ("starting", _) => self.declared = Some(0),
+            ("reloading", _) => self.declared = None,
             ("declared", Some(count)) if self.has_many_routes => {
                 self.declared = Some(count + 1);
                 return true;

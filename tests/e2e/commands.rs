@@ -126,7 +126,7 @@ fn check_online_reports_whether_the_broker_accepts_the_login() {
     let nowhere = Setup::with_broker(&uri, "", &routes.each_ref().map(|(name, route)| (*name, route.as_str())));
     let (code, out, errors) = run(&["check", "--online", "--config", nowhere.config().to_str().unwrap()]);
     assert_eq!(
-        (code, errors.lines().count()),
+        (code, errors.matches("mqbridge: ").count()),
         (1, 2),
         "what depends on the message can't be looked for: {out}{errors}"
     );

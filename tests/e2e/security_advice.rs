@@ -78,6 +78,7 @@ fn the_log_names_the_machines_that_miss_the_key_cache() {
     let miss = bridge.wait_for_event("key_cache_miss");
     assert_eq!((&miss["address"], &miss["cipher"]), (&"127.0.0.1".into(), &"aes256".into()));
     let summary = bridge.wait_for(|line| line["event"] == "key_cache_summary" && line["key_cache_hits"] == 2);
+    assert_eq!(summary["message"], "key cache since the start: 2 hits, 1 miss, hit rate 66.6 %");
     assert_eq!(summary["most_misses"], format!("{} (127.0.0.1): 1", miss["source_machine"].as_str().unwrap()));
     assert_eq!(bridge.count("key_cache_miss"), 1);
 }

@@ -4,6 +4,7 @@
 
 mod crash_recovery;
 mod key_change;
+mod many_routes;
 mod readability;
 mod round_trip;
 mod security_modes;

@@ -6,8 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
-use test_support::process::mqbridge;
+use test_support::process::program;
 use test_support::setup::Builder;
+
+/// Returns the program with 1.5 GB of address space, so that it can't read everything first.
+fn mqbridge(arguments: &[&str]) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", r#"ulimit -v 1500000 && exec "$0" "$@""#]).arg(program()).args(arguments);
+    shell
+}
 
 /// Creates a sparse file of 3 GiB.
 fn huge_file(folder: &Path, beginning: &str) -> PathBuf {

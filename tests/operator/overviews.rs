@@ -59,7 +59,27 @@ fn check_with_30_routes_ends_with_each_route_the_warnings_and_a_verdict() {
     let last_screen: Vec<_> = output.lines().rev().take(40).collect();
     assert!(last_screen[0].starts_with("OK: the configuration is valid, with 30 routes and 1 warning"));
     assert!(last_screen[2].starts_with("routes/audit.toml.txt: warning: "));
-    assert_eq!(last_screen.iter().filter(|line| line.ends_with(" once, in order")).count(), 30);
+    assert_eq!(last_screen.iter().filter(|line| line.ends_with(", in order")).count(), 30);
+}
+
+#[test]
+fn the_promise_follows_the_settings() {
+    let folder = starter();
+    screen(&folder, r#"printf '[machines.win02]\nuser = "u"\npassword = "p"\n' >> mqbridge.toml"#);
+    let from_msmq = |from, to| route("it", "x", "k", from, to);
+    for (route, expected) in [
+        (from_msmq("transactional = true", ""), "overtaken only\n       if a second bridge"),
+        (
+            from_msmq("transactional = true", "transactional_order = false"),
+            "overtaken only\n       if the broker rejects",
+        ),
+        (from_msmq("machine = 'win02'\nexclusive = false", ""), "it: at least once, in any order\n"),
+        (return_route("q", r"DIRECT=OS:win01\q", "", "delivery = 'express'"), "it: best effort, in order\n"),
+    ] {
+        fs::write(folder.path().join("routes/it.toml"), route).unwrap();
+        let output = screen(&folder, r#""$P" route explain it"#);
+        assert!(output.contains(expected), "{output}");
+    }
 }
 
 #[test]
@@ -71,7 +91,7 @@ fn a_failed_check_ends_with_its_errors_and_says_which_part_has_failed() {
     assert!(last[1].starts_with("mqbridge: connector rabbit: "), "{output}");
     fs::write(folder.path().join("routes/echo.toml"), "[").unwrap();
     let output = screen(&folder, r#""$P" check --online"#);
-    assert!(output.ends_with("\nFAILED: the bridge would not start with this configuration\n"), "{output}");
+    assert!(output.ends_with("\nFAILED: correct the errors above, and check again\n"), "{output}");
 }
 
 #[test]
@@ -159,12 +179,12 @@ fn status_with_30_routes_marks_the_one_with_failed_messages_and_not_the_standby(
 }
 
 #[test]
-fn status_marks_a_route_that_still_accepts_messages_for_a_failing_destination() {
-    let mut answer = healthy(&[], &["payments", "receipts"]);
-    answer["outgoing"] = json!([{
-        "queue": "", "destination": r"DIRECT=OS:WIN01\private$\receipts", "state": "failing", "reason": "timeout",
-        "attempt": 2, "sent_messages": 0, "expired_messages": 0, "queue_messages": 3, "queue_bytes": 9,
-        "queue_oldest_seconds": 70,
-    }]);
+fn neither_advice_nor_failed_messages_in_an_exchange_mark_a_route() {
+    let mut answer = healthy(&["orders".into()], &["payments", "receipts"]);
+    answer["balances"][0]["kept"] = 1.into();
+    answer["problems"] = json!([
+        { "kind": "broker-setting", "text": "", "routes": ["orders", "payments"] },
+        { "kind": "destination-failing", "text": "", "sending_routes": ["receipts"] },
+    ]);
     assert_eq!(marked(&status(&answer)), ["receipts"]);
 }

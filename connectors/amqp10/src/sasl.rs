@@ -62,9 +62,9 @@ pub(crate) async fn log_in(
             }
         },
         Ok(_) => Err(malformed("no SASL outcome")),
-        Err(_) if frame.len() + 4 > RABBITMQ_LOGIN_LIMIT => {
+        Err(error) if frame.len() + 4 > RABBITMQ_LOGIN_LIMIT => {
             let length = settings.credentials(uri).map_or(0, |(_, password)| password.len());
-            let cause = format!("the broker aborts the login, probably because the password has {length} bytes");
+            let cause = format!("{error} during the login, probably because the password has {length} bytes");
             let remedy =
                 format!("shorten it; RabbitMQ has a fixed limit of {RABBITMQ_LOGIN_LIMIT} bytes for an AMQP 1.0 login");
             // Not `Login`, for which the reporter would blame a token's audience or signing key.

@@ -67,14 +67,18 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
 impl BridgeView {
     /// Waits until the bridge is ready, and logs that.
     pub(crate) async fn announce_ready(self: Arc<Self>) {
+        const START_TIMEOUT_S: u64 = 60;
         let mut pause = Duration::from_millis(20);
         let listen = loop {
             self.clock.sleep(pause).await;
             let view = Arc::clone(&self);
             if let Ok(figures) = tokio::task::spawn_blocking(move || view.figures_for(Audience::Anyone)).await {
-                // A route counts as ready while it still creates its exchanges and queues.
+                // The bridge counts as ready while routes create their queues, or optional ones first connect.
                 let mut routes = figures.routes.iter().chain(&figures.return_routes);
-                if figures.is_ready && !routes.any(|route| route.is_ready && route.state == RouteState::Waiting) {
+                let mut connectors = figures.connectors.iter().map(|connector| &connector.status);
+                let is_starting = routes.any(|route| route.is_ready && route.state == RouteState::Waiting)
+                    || connectors.any(|connector| connector.peer.is_none() && connector.reason.is_none());
+                if figures.is_ready && (!is_starting || figures.queue_manager.uptime_s >= START_TIMEOUT_S) {
                     break figures.queue_manager.listen;
                 }
             }

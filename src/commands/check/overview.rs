@@ -38,11 +38,12 @@ pub(super) fn routes(config: &Settings, promises: &Promises) -> String {
 }
 
 pub(super) fn verdict(exit: Exit, routes: usize, warnings: u64, is_online: bool) -> String {
-    let counts = format!("{} and {}", counted(routes, "route"), counted(warnings, "warning"));
+    let mut counts = counted(routes, "route");
+    counts.extend((warnings > 0).then(|| format!(" and {}", counted(warnings, "warning"))));
     match exit {
         Exit::Done if is_online => format!("OK: the configuration has passed the online checks, with {counts}\n"),
         Exit::Done => format!("OK: the configuration is valid, with {counts}; --online also tests the brokers\n"),
         Exit::Failed => "FAILED: the configuration is valid, but the online checks have found errors\n".to_owned(),
-        Exit::Usage | Exit::Configuration => "FAILED: the bridge would not start with this configuration\n".to_owned(),
+        Exit::Usage | Exit::Configuration => "FAILED: correct the errors above, and check again\n".to_owned(),
     }
 }

@@ -28,7 +28,7 @@ struct Row<'a> {
 
 impl Row<'_> {
     fn needs_attention(&self) -> bool {
-        self.has_problem || self.balance.kept > 0 || !["forwarding", "standby", ""].contains(&self.state)
+        self.has_problem || !["forwarding", "standby", ""].contains(&self.state)
     }
 
     fn add_to(&self, table: &mut Table) {
@@ -65,13 +65,18 @@ impl<'a> Routes<'a> {
     /// Returns the rows of the routes from MSMQ, and of those to MSMQ.
     fn rows(&self) -> [Vec<Row<'a>>; 2] {
         let balances: BTreeMap<_, _> = self.balances.iter().map(|balance| (&balance.route, balance)).collect();
-        let in_problems: BTreeSet<_> = self.problems.iter().flat_map(|problem| &problem.routes).collect();
+        // One policy of the broker can concern all routes, and would hide the one that does not work.
+        let problems = self.problems.iter().filter(|problem| problem.kind != "broker-setting");
+        let in_problems: BTreeSet<_> = problems.flat_map(|it| it.routes.iter().chain(&it.sending_routes)).collect();
+        // Failed messages that went to an exchange stay in the balance, but need nothing from the bridge.
+        let holds_failed =
+            self.report.queues.iter().any(|it| it.messages > 0 && ["sub-queue", "dead-letter"].contains(&&*it.kind));
         let mut rows = [self.rows_from_msmq(), self.rows_to_msmq()];
         for row in rows.iter_mut().flatten() {
-            row.has_problem |= in_problems.contains(&row.balance.route);
             if let Some(balance) = balances.get(&row.balance.route) {
                 row.balance.clone_from(balance);
             }
+            row.has_problem = in_problems.contains(&row.balance.route) || holds_failed && row.balance.kept > 0;
         }
         rows
     }
@@ -99,7 +104,6 @@ impl<'a> Routes<'a> {
     fn rows_to_msmq(&self) -> Vec<Row<'a>> {
         let outgoing: BTreeMap<_, _> =
             self.report.outgoing.iter().map(|it| (it.destination.to_lowercase(), it)).collect();
-        let subjects: BTreeSet<_> = self.problems.iter().filter_map(|problem| problem.subject.as_ref()).collect();
         let rows = self.report.return_routes.iter().map(|route| {
             let queue = outgoing.get(&route.destination.to_lowercase());
             let own_role = self.bridges.get(&route.name).and_then(|bridges| Some(&bridges.first()?.role));
@@ -117,9 +121,7 @@ impl<'a> Routes<'a> {
                 },
                 oldest: oldest(waiting, queue.map_or(0, |queue| queue.queue_oldest_seconds)),
                 reason: route.reason.as_ref(),
-                // The problem of a destination names only the routes that have stopped consuming.
-                has_problem: queue
-                    .is_some_and(|it| waiting > 0 && (it.reason.is_some() || subjects.contains(&it.destination))),
+                has_problem: false,
             }
         });
         rows.collect()
@@ -169,10 +171,10 @@ impl fmt::Display for Routes<'_> {
         from_msmq.extend(routeless.cloned().map(|balance| Row {
             name: "(no route)",
             state: "",
+            has_problem: balance.kept > 0,
             balance,
             oldest: oldest(0, 0),
             reason: None,
-            has_problem: false,
         }));
         let mut table = Table::new(2);
         for (title, rows) in [("routes from MSMQ", from_msmq), ("routes to MSMQ", to_msmq)] {

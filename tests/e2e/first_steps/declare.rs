@@ -7,7 +7,7 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 use test_support::process::{NO_BROKER, eventually, mqbridge, return_route, route, status, until};
 use test_support::setup::Setup;
-use test_support::terminal::{finish, operate, send};
+use test_support::terminal::{finish, operate, send, words};
 use test_support::virtual_host::VirtualHost;
 use testkit::{BrokerOptions, PrivateBroker, Release};
 
@@ -153,7 +153,7 @@ fn existing_objects_stay_and_a_missing_permission_holds_up_only_its_route() {
     let checked = operate(&setup, &["check", "--online"]);
     let line =
         r#"  creates if missing: queue "fresh", bound to exchange "fresh" with "key", dead letters in "fresh.dead""#;
-    assert!(checked.contains(line), "{checked}");
+    assert!(words(&checked).contains(&words(line)), "{checked}");
     assert_eq!(objects(), before);
 
     host.set_permissions("^$", ".*", ".*");

@@ -18,7 +18,8 @@ fn the_state_of_the_queue_on_windows_is_shown_below_that_of_the_route() {
     let shows = |state: &str| {
         format!("document.querySelector('#routes tbody .state')?.innerText.trim().endsWith({state:?}) === true")
     };
-    wait(&mut browser, &shows("forwarding\nstandby"));
+    wait(&mut browser, &shows("standby"));
+    assert!(!text(&mut browser, "#routes").contains("forwarding"));
     assert!(text(&mut browser, "#routes").contains(LOCAL_QUEUE));
     windows.release(old_reader);
     wait(&mut browser, &shows("forwarding\npulling"));

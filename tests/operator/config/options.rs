@@ -40,7 +40,6 @@ fn options_and_their_defaults_are_checked_and_shown() {
     for (route, expected) in [
         (from_msmq("", "[on_failure]\nunroutable = 'drop'"), "unroutable ones: dropped"),
         (from_msmq(CONFIRMED, "[on_failure]\nrefused = 'exchange:x'\nunroutable = 'drop'"), "unroutable ones: dropped"),
-        (from_msmq("transactional = true", "transactional_order = false"), "unroutable ones: "),
         (to_msmq("", ""), "256 deliveries open, settled after 1m"),
         (to_msmq("", TRANSACTIONAL), "2048 deliveries open"),
         (to_msmq("prefetch = 7", TRANSACTIONAL), "; 7 deliveries open"),

@@ -152,7 +152,7 @@ fn names_in_routes_are_checked_against_the_directory() {
     let listed = "[[queue]]\npath = 'bridge01\\private$\\orders'\naccess = [\"orders-senders\"]\n";
     setup.write("directory.toml", std::fs::read_to_string(setup.file()).unwrap() + listed);
     let (_, out, _) = run(&setup, &["check"]);
-    let line = "\ndirectory: bridge01\\private$\\orders of route orders accepts messages from orders-senders; the route's own list must";
+    let line = "\ndirectory: bridge01\\private$\\orders of route orders accepts messages from orders-senders;\n    the route's own list must";
     assert!(out.contains(line), "{out}");
     // The bridge ignores the directory's list then.
     route("orders", "[\"ORDERS-senders\"]\nin_directory = false", "reseal_for = \"WIN01\"");

@@ -287,7 +287,7 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
     // A destination that has been failing for five minutes is stalled, and is still the same problem.
     problem.facts.key = format!("destination\n{key}");
     problem.facts.destinations = faults.iter().map(|fault| fault.queue.destination.clone()).collect();
-    problem.facts.sending_routes = faults.iter().flat_map(|fault| fault.routes.clone()).collect();
+    problem.sending_routes = faults.iter().flat_map(|fault| fault.routes.clone()).collect();
     problem.facts.stops_messages = true;
     Some(problem)
 }

@@ -230,7 +230,8 @@ fn replaces(new: &Problem, old: &Problem) -> bool {
         one.iter().any(|name| other.contains(name))
     };
     let stops_the_same = overlap(&old.routes, &new.routes)
-        || overlap(&old.facts.sending_routes, &new.routes)
+        // The messages for a destination go back to the broker when their routes' connector fails.
+        || overlap(&old.sending_routes, &new.routes)
         || overlap(&old.facts.destinations, &new.facts.destinations);
     // A connector that is back has recovered, whatever its routes meet next.
     old.kind != "connector"

@@ -55,6 +55,9 @@ pub(crate) struct Problem {
     /// The routes that have the problem.
     #[serde(default)]
     pub(crate) routes: Vec<String>,
+    /// The routes that send to its destinations. They have the problem themselves only once they stop consuming.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) sending_routes: Vec<String>,
     /// The commands that replay the kept messages which the problem is about, one for each queue.
     #[serde(default)]
     pub(crate) replay: Vec<String>,
@@ -76,8 +79,6 @@ pub(super) struct Facts {
     /// Whether the problem explains the backlogs of its routes and destinations.
     pub(super) stops_messages: bool,
     pub(super) destinations: Vec<String>,
-    /// The routes that send to those destinations. Their messages go back to the broker when their connector fails.
-    pub(super) sending_routes: Vec<String>,
     /// The queues of the store in which its messages wait. They outlive their routes.
     pub(super) queues: Vec<String>,
     /// The connector whose failure would hide the problem.
@@ -176,6 +177,7 @@ impl Problem {
             remedy: Some(one_line(remedy)),
             reason: None,
             routes: Vec::new(),
+            sending_routes: Vec::new(),
             replay: Vec::new(),
             facts: Facts { key: kind.to_owned(), ..Facts::default() },
         }
