@@ -92,6 +92,10 @@ pub(super) fn continued(example: &str, width: usize) -> String {
 
 /// Says what the user meant if `word`, the first argument, is no command. clap compares only the spelling.
 pub(super) fn suggest(error: &mut clap::Error, program: &Command, word: &str) {
+    let tip = |text: String| ContextValue::StyledStrs(vec![text.into()]);
+    if ["-c", "--config"].contains(&word) {
+        error.insert(ContextKind::Suggested, tip(format!("the command comes first, as in 'mqbridge run {word} FILE'")));
+    }
     if !matches!(error.get(ContextKind::InvalidSubcommand), Some(ContextValue::String(invalid)) if invalid == word) {
         return;
     }
@@ -100,9 +104,8 @@ pub(super) fn suggest(error: &mut clap::Error, program: &Command, word: &str) {
     let nested = parents.map(|parent| format!("'mqbridge {} {word}'", parent.get_name()));
     let meant: Vec<_> = usual.chain(nested).collect();
     if !meant.is_empty() {
-        let tip = format!("did you mean {}?", meant.join(" or "));
         error.remove(ContextKind::SuggestedSubcommand);
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        error.insert(ContextKind::Suggested, tip(format!("did you mean {}?", meant.join(" or "))));
     }
 }
 

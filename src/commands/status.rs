@@ -76,7 +76,7 @@ fn render_full(mut status: FullStatus) -> String {
 
 /// With many routes, the problems have left the screen.
 fn verdict(status: &FullStatus, routes: &[&str]) -> String {
-    const NAMED: usize = 3;
+    const NAMED: usize = 10;
     let mut parts = Vec::new();
     if !status.report.not_ready.is_empty() {
         parts.push("the bridge is not ready".to_owned());

@@ -91,9 +91,9 @@ impl Risk {
             Self::LateRepeat => "it is resent after Windows has forgotten its id, which takes 30 minutes",
             Self::LedgerLost => "the broker loses the ledger",
             Self::Resend => "you run mqbridge route resend",
-            Self::SourceChanged => "[from] changes while it is in transit",
+            Self::SourceChanged => "the route's section [from] changes while it is in transit",
             Self::RouteChanged => "the route changes while it is in transit",
-            Self::QuotaFull => "a failure follows a full to.quota",
+            Self::QuotaFull => "something fails after to.quota was full",
             Self::Express if direction == Direction::FromMsmq => "it is express and the broker restarts",
             Self::Express => "it is express and Windows restarts",
             Self::Refusal => "Windows refuses it",
@@ -101,7 +101,7 @@ impl Risk {
             Self::BrokerDiscards => "a limit of the broker's queue discards it",
             Self::DeliveryLimit => "it goes back to the broker's queue until it reaches a delivery limit",
             Self::DelayedRetry => "the queue delays returned messages",
-            Self::LateRedelivery => "a classic queue's priorities or a delay keep it from a takeover",
+            Self::LateRedelivery => "a classic queue's priorities or a delay hold it back during a takeover",
             Self::BrokerRejects => "the broker rejects a message",
             Self::BrokerRejectsNonTransactional => "it is not transactional and the broker rejects it",
         }
@@ -165,7 +165,7 @@ impl ReturnRoute {
                 broker.has_delivery_limit == Some(true),
             ),
             (
-                "With to.delivery = \"transactional\", Windows would report refusals and lose nothing.",
+                "With to.delivery = \"transactional\", Windows would report refusals and drop repeats.",
                 !is_transactional,
             ),
             (USE_CONFIRMED, !has_ledger && self.to.queue != Destination::ReplyTo),
@@ -241,10 +241,10 @@ impl Promise {
         match self.direction {
             Direction::FromMsmq => "A crash and restart of the bridge loses no message, but can repeat some.",
             Direction::ToMsmq(Some(Delivery::Transactional)) => {
-                "With unique message-ids, one crash and restart neither loses nor repeats a message."
+                "With unique message-ids, a crash and restart neither loses nor repeats a message."
             }
             Direction::ToMsmq(_) => {
-                "With unique message-ids, one crash and restart loses no message, but can repeat some."
+                "With unique message-ids, a crash and restart loses no message, but can repeat some."
             }
         }
     }
@@ -254,6 +254,9 @@ impl Promise {
 impl fmt::Display for Promise {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\n  {}", self.headline(), self.after_crash())?;
+        if !self.loss.contains(&Risk::DiskLost) {
+            writeln!(f, "  Messages in transit survive the loss of the bridge's disk, but failed ones on it do not.")?;
+        }
         if self.takeover_needs_former_bridge {
             writeln!(f, "  After a crash, a standby waits until the crashed bridge is back.")?;
         }

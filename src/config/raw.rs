@@ -17,7 +17,7 @@ use super::connection_string::is_connection_string;
 use super::environment::{SubstitutionError, substitute};
 use super::files::{FileUse, NamedFile};
 use super::misplaced::{StrayKey, StrayReport, UnsetKeys};
-use super::problem::{Escaped, Problem, Quoted, Severity, suggestion};
+use super::problem::{Escaped, PROBLEMS_SHOWN, Problem, Quoted, Severity, suggestion};
 use super::secrets::{self, Secret};
 use super::values::{self, Size, Time};
 
@@ -598,14 +598,17 @@ impl<'a> Section<'a> {
     /// Reports all keys that were never read as unknown. The root must be the last section to finish.
     pub(crate) fn finish(&self) {
         let asked = self.asked.borrow();
+        // So many keys are no typing errors, and a suggestion for each would take seconds.
+        let has_advice = self.table.is_some_and(|table| table.len() <= asked.len() + PROBLEMS_SHOWN);
         for key in self.table.into_iter().flat_map(|table| table.keys()) {
             let name: &str = key.get_ref();
             if asked.contains(name) {
                 continue;
             }
             let place = if self.path.is_empty() { "this file".to_owned() } else { format!("[{}]", self.path) };
-            let text = format!("unknown key{}", suggestion(name, asked.iter().copied(), &format!("{place} may have")));
-            if !self.has_section(name) {
+            let advice = has_advice.then(|| suggestion(name, asked.iter().copied(), &format!("{place} may have")));
+            let text = format!("unknown key{}", advice.unwrap_or_default());
+            if has_advice && !self.has_section(name) {
                 let index = self.document.context.problems.borrow().len();
                 self.note_stray(name, StrayReport::Unknown(index, asked.iter().copied().collect()));
             }

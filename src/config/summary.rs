@@ -235,7 +235,7 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
     };
     writeln!(
         f,
-        "  failed messages: {refused}; unroutable ones: {unroutable}; extensions over {} {extension}",
+        "  failed messages go to {refused}; unroutable ones: {unroutable}\n  extensions over {} {extension}",
         Size(to.extension_limit)
     )?;
     if let Some(body) = to.body {
@@ -261,7 +261,7 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
         writeln!(f, "  delivers expired messages")?;
     }
     if !required {
-        writeln!(f, "  the bridge counts as ready without it")?;
+        writeln!(f, "  the bridge counts as ready without this route")?;
     }
     Ok(())
 }
@@ -269,7 +269,7 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
 fn place(aside: &FailureDestination) -> String {
     match aside {
         FailureDestination::DeadLetter => "system$;deadletter or deadxact".to_owned(),
-        FailureDestination::SubQueue(name) => format!(";{name}"),
+        FailureDestination::SubQueue(name) => format!("the sub-queue \"{name}\""),
         FailureDestination::Exchange(name) => format!("exchange \"{name}\""),
     }
 }
@@ -299,7 +299,7 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
         (false, false) => "\n  what can't be delivered is dropped\n",
     })?;
     if !options.keep_message_id {
-        writeln!(f, "  gives each message a new id")?;
+        writeln!(f, "  gives each message a new id in MSMQ")?;
     }
     if let Some(label) = &options.label {
         writeln!(f, "  sets the label {label:?}")?;
@@ -358,7 +358,7 @@ fn write_return_route(f: &mut fmt::Formatter<'_>, route: &ReturnRoute, options: 
         writeln!(f, "  asks for acknowledgments of {}", asked.join(" and "))?;
     }
     if !required {
-        writeln!(f, "  the bridge counts as ready without it")?;
+        writeln!(f, "  the bridge counts as ready without this route")?;
     }
     Ok(())
 }

@@ -14,6 +14,7 @@ use super::systemd::SystemdNotifier;
 use super::{MakeConnector, configuration, environment};
 use crate::admin::reload::{ReloadReply, ReloadReport, ReloadRequests};
 use crate::bridge::{BridgeView, Credentials, KeySlots, KeyUse, ReloadInput, ReloadPlan, Reloader, Stopping};
+use crate::config::problem::PROBLEMS_SHOWN;
 use crate::config::{
     ActiveConfig, Config, FileFingerprints, LdapConfig, Options, Problem, Problems, Settings, Severity,
 };
@@ -126,7 +127,7 @@ impl ReloadTask {
             Err(problems) => {
                 self.refit.counters().reloaded(false);
                 self.refit.counters().set_reload_failure(problems.errors().next().map(reload_failure));
-                for problem in problems.errors() {
+                for problem in problems.errors().take(PROBLEMS_SHOWN) {
                     tracing::error!(
                         event = "config_not_reloaded", file = %problem.file.display(), key = problem.key.as_deref(),
                         reason = %problem,

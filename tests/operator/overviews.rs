@@ -134,7 +134,7 @@ fn healthy(from_msmq: &[String], to_msmq: &[&str]) -> Value {
         "routes": routes.collect::<Value>(), "return_routes": return_routes.collect::<Value>(),
         "balances": balances.collect::<Value>(),
         "connectors": [{ "name": "rabbit", "state": "up", "peer": "rabbit1:5672", "attempt": 0 }],
-        "sessions": [{ "peer": "192.0.2.7:50112", "source_machine": guid, "role": "acceptor", "age_s": 90, "received_messages": 129 }],
+        "sessions": [{ "peer": "192.0.2.7:50112", "source_machine": "992fdb96-0086-4d26-8727-e0bc3dc12f2d", "role": "acceptor", "age_s": 90, "received_messages": 129 }],
     })
 }
 

@@ -315,7 +315,7 @@ fn a_bridge_without_a_port_reloads_its_machines_and_keeps_the_queues_of_removed_
     server.stop();
     let bridge = BridgeProcess::spawn(mqbridge(&["run", "--config", operator.0.config().to_str().unwrap()]));
     operator.wait_until_it_answers();
-    assert_has(&operator.ok(&["status"]), &["not listening", PULLED]);
+    assert_has(&operator.ok(&["status"]), &["not listening", PULLED.trim_start_matches("pull:")]);
 
     operator.ok(&["queue", "import", "Orders;later", "first.bin"]);
     let later = format!("{PULLED};later");

@@ -132,7 +132,7 @@ impl SetAsideHandler {
         tracing::warn!(
             event = "message_dead_lettered", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), class = %undeliverable.class, reason = %undeliverable.reason,
-            replay, "cannot forward a message, and keeps it in {name}: {}", undeliverable.reason
+            replay, "message failed, and is now in {name}: {}", undeliverable.reason
         );
     }
 
@@ -163,7 +163,7 @@ impl SetAsideHandler {
         tracing::warn!(
             event = "message_set_aside", route = %self.route.config.name, queue = %name,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), class = %undeliverable.class, reason = %undeliverable.reason,
-            replay = %self.replay_command(name), "cannot forward a message, and keeps it in {name}: {}", undeliverable.reason
+            replay = %self.replay_command(name), "message failed, and is now in {name}: {}", undeliverable.reason
         );
     }
 

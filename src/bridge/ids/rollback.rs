@@ -70,8 +70,8 @@ impl RollbackGuard {
             tracing::warn!(
                 event = "crash_detected",
                 queue_messages = store.total_depth().messages,
-                "the last run crashed or was killed; no acknowledged message is lost, but the broker may get some again, \
-                 marked with msmq-redelivered"
+                "the last run crashed, or stopped with unconfirmed messages; no acknowledged message is lost, but the \
+                 broker may get some again, marked with msmq-redelivered"
             );
         }
         let first_id = first_id(watermark, store.take_ordinals(0).await?, now);

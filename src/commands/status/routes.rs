@@ -22,13 +22,13 @@ struct Row<'a> {
     state: &'a str,
     balance: RouteBalance,
     oldest: String,
-    reason: Option<&'a String>,
+    reason: Option<&'a str>,
     has_problem: bool,
 }
 
 impl Row<'_> {
     fn needs_attention(&self) -> bool {
-        self.has_problem || !["forwarding", "standby", ""].contains(&self.state)
+        self.has_problem || self.reason.is_some() || !["forwarding", "standby", ""].contains(&self.state)
     }
 
     fn add_to(&self, table: &mut Table) {
@@ -67,7 +67,8 @@ impl<'a> Routes<'a> {
         let balances: BTreeMap<_, _> = self.balances.iter().map(|balance| (&balance.route, balance)).collect();
         // One policy of the broker can concern all routes, and would hide the one that does not work.
         let problems = self.problems.iter().filter(|problem| problem.kind != "broker-setting");
-        let in_problems: BTreeSet<_> = problems.flat_map(|it| it.routes.iter().chain(&it.sending_routes)).collect();
+        let in_problems: BTreeSet<_> = problems.flat_map(|problem| &problem.routes).collect();
+        let held_up: BTreeSet<_> = self.problems.iter().flat_map(|problem| &problem.sending_routes).collect();
         // Failed messages that went to an exchange stay in the balance, but need nothing from the bridge.
         let holds_failed =
             self.report.queues.iter().any(|it| it.messages > 0 && ["sub-queue", "dead-letter"].contains(&&*it.kind));
@@ -77,6 +78,9 @@ impl<'a> Routes<'a> {
                 row.balance.clone_from(balance);
             }
             row.has_problem = in_problems.contains(&row.balance.route) || holds_failed && row.balance.kept > 0;
+            if held_up.contains(&row.balance.route) {
+                row.reason.get_or_insert("its destination does not take messages");
+            }
         }
         rows
     }
@@ -95,10 +99,15 @@ impl<'a> Routes<'a> {
                 discarded: 0,
             },
             oldest: oldest(route.queue_messages, route.queue_oldest_seconds),
-            reason: route.reason.as_ref(),
+            reason: route.reason.as_deref(),
             has_problem: false,
         });
-        rows.collect()
+        rows.chain(self.row_without_route()).collect()
+    }
+
+    fn row_without_route(&self) -> Option<Row<'a>> {
+        let balance = self.balances.iter().find(|balance| balance.route.is_empty() && balance.accepted > 0)?.clone();
+        Some(Row { name: "(no route)", state: "", balance, oldest: oldest(0, 0), reason: None, has_problem: false })
     }
 
     fn rows_to_msmq(&self) -> Vec<Row<'a>> {
@@ -120,7 +129,7 @@ impl<'a> Routes<'a> {
                     discarded: 0,
                 },
                 oldest: oldest(waiting, queue.map_or(0, |queue| queue.queue_oldest_seconds)),
-                reason: route.reason.as_ref(),
+                reason: route.reason.as_deref(),
                 has_problem: false,
             }
         });
@@ -166,16 +175,7 @@ impl<'a> Routes<'a> {
 
 impl fmt::Display for Routes<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [mut from_msmq, to_msmq] = self.rows();
-        let routeless = self.balances.iter().find(|balance| balance.route.is_empty() && balance.accepted > 0);
-        from_msmq.extend(routeless.cloned().map(|balance| Row {
-            name: "(no route)",
-            state: "",
-            has_problem: balance.kept > 0,
-            balance,
-            oldest: oldest(0, 0),
-            reason: None,
-        }));
+        let [from_msmq, to_msmq] = self.rows();
         let mut table = Table::new(2);
         for (title, rows) in [("routes from MSMQ", from_msmq), ("routes to MSMQ", to_msmq)] {
             if !rows.is_empty() {
@@ -187,7 +187,7 @@ impl fmt::Display for Routes<'_> {
         }
         write!(f, "{table}")?;
         // Transactional messages for other machines stay with their senders, and so are in no balance.
-        if routeless.is_none() && self.report.rejected_without_route > 0 {
+        if self.row_without_route().is_none() && self.report.rejected_without_route > 0 {
             writeln!(f, "\n{} matched no route", counted(self.report.rejected_without_route, "message"))?;
         }
         if self.report.final_acks_owed > 0 {

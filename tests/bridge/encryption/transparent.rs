@@ -170,7 +170,7 @@ fn encrypt(message: &mut UserMessage) {
 /// Waits until the route has kept a delivery, and returns its line in the log.
 async fn kept() -> String {
     let line = eventually("a refusal", || thread_log::take_lines("delivery_refused").pop()).await;
-    assert!(line.contains("and keeps it"), "{line}");
+    assert!(line.contains("failed (can be replayed)"), "{line}");
     line
 }
 

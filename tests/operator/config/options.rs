@@ -104,7 +104,7 @@ fn the_keys_for_replies_are_checked_and_shown() {
     let valid = replies("exchange = ''\nrouting_key = '{reply_to}'");
     for (route, expected) in [
         (valid.clone(), "routing key \"{reply_to}\""),
-        (valid.clone(), "unroutable ones: ;failed"),
+        (valid.clone(), "unroutable ones: the sub-queue \"failed\""),
         (format!("{valid}[on_failure]\nunroutable = 'retry'"), "would block all replies"),
         (format!("declare = true\n{valid}"), "create their own reply queues"),
         (replies("exchange = 'x'\nrouting_key = '{reply_to}'"), "exchange \"x\", routing key \"{reply_to}\""),

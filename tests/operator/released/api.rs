@@ -341,8 +341,8 @@ released! {
             frame_max channel_max connection_timeout mechanism warnings }
         ClientCertificate: struct { cert_file key_file }
         Connector: trait { name status inlet_status set_credential_source begin declare restrict_addresses
-            restrict_to_queues held_up fault outlet inlet unconsumed queue_counts stream stream_tail probe missing unfit
-            unwritable why_unchecked close }
+            restrict_to_queues held_up fault outlet inlet unconsumed queue_counts dead_connection_timeout stream
+            stream_tail probe missing unfit unwritable why_unchecked close }
         Credentials: impl { new uri_for }
         Credentials: struct { uris password; .. }
         Delivery: impl { accept refuse requeue }
@@ -477,7 +477,8 @@ released! {
         Keys: impl { may_match }
         Login: impl { new }
         Queue: impl { name is_quorum is_durable is_temporary may_reject drops_head message_ttl expires delivery_limit
-            retention dead_letters consumer_timeout has_single_active_consumer has_max_priority consumer_tags }
+            retention dead_letters consumer_timeout has_single_active_consumer has_known_settings delays_returns
+            has_default_disconnected_timeout has_max_priority consumer_tags retries_dead_letters }
         Reach: impl { why_may_reject }
         Reach: struct { queues is_complete is_always_routed; .. }
         ReadError: enum { Network{0} Tls{0} Timeout{0} Refused{0} Status{status resource} Malformed{resource line

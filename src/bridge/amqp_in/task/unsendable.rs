@@ -126,7 +126,7 @@ impl ConsumerTask {
             foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
             exchange, routing_key = %incoming.address.routing_key, reason = %reason, kept_in, replay,
             "{}: {}",
-            if kept_in.is_some() { "cannot send a message, and keeps it" } else { "cannot send a message, which is lost unless the broker keeps dead letters" },
+            if kept_in.is_some() { "message failed (can be replayed)" } else { "message failed, and is lost unless the broker keeps dead letters" },
             fault.reveal()
         );
         services.counters.taps.offer(&config.name, || tap::refused_delivery(incoming, reason));

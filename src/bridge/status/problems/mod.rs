@@ -56,7 +56,7 @@ pub(crate) struct Problem {
     #[serde(default)]
     pub(crate) routes: Vec<String>,
     /// The routes that send to its destinations. They have the problem themselves only once they stop consuming.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub(crate) sending_routes: Vec<String>,
     /// The commands that replay the kept messages which the problem is about, one for each queue.
     #[serde(default)]
