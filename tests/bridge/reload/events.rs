@@ -225,7 +225,8 @@ fn directory_access_lists_are_reloaded() {
 fn a_signal_before_the_bridge_runs_does_not_end_the_process() {
     const PIPE: usize = 64 << 10;
     let setup = setup("");
-    let nonsense = (0..3000).map(|number| format!("nonsense{number} = 1\n")).collect::<Vec<_>>().concat();
+    // Only 50 errors are printed, so each has a long key.
+    let nonsense = (0..50).map(|number| format!("key{number:04000} = 1\n")).collect::<Vec<_>>().concat();
     fs::write(setup.config(), nonsense + &fs::read_to_string(setup.config()).unwrap()).unwrap();
     let mut process = mqbridge(&["run", "--config", setup.config().to_str().unwrap()]);
     let mut process = process.stderr(Stdio::piped()).spawn().unwrap();
