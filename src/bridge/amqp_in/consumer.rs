@@ -342,7 +342,11 @@ impl<P> Consumer<P> {
     pub(crate) fn handle(&mut self, event: Event<P>, tracker: &mut DeliveryTracker, now: Moment) {
         match event {
             Event::Delivered(delivery, identity) => {
-                self.backlog.inflow = Inflow::Since(now);
+                // Otherwise steady traffic would prolong the wait for a redelivery that never comes.
+                if identity.attempt.redelivered != Some(false) || self.backlog.waits_for != Some(BacklogWait::Delivery)
+                {
+                    self.backlog.inflow = Inflow::Since(now);
+                }
                 self.tally.on_delivery(size(&delivery.message), identity.attempt.returns, now);
                 if let Some(window) = &mut self.window {
                     window.on_delivery(size(&delivery.message), tracker.open_deliveries(self.channel), now);

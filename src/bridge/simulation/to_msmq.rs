@@ -207,6 +207,7 @@ fn simulate(scenario: Scenario) -> usize {
             assert!(step < 40_000, "messages are stuck");
         }
         audit::check_outcome(&world, &bridges, ids);
+        world.streams.iter().for_each(LedgerStream::check_sequences);
         taken_over += world.audit.taken_over;
         prefetch_changes += world.audit.prefetch_changes;
     }
@@ -330,11 +331,19 @@ fn a_shared_ledger_skips_messages_that_have_left_the_broker() {
 }
 
 #[test]
-fn a_shared_ledger_loses_nothing_with_competing_consumers_or_a_restored_disk() {
-    use Fault::{Crash, Restore, Snapshot, WindowsOff};
+fn a_shared_ledger_loses_nothing_with_competing_consumers() {
     let reported = Scenario { duplicates: Duplicates::Reported, ..SHARED_LEDGER };
     simulate(Scenario { has_competing_consumers: true, bridges: 2, ids: &[Ids::Reused], ..reported });
-    simulate(Scenario { faults: &[Crash, Restore, Snapshot, WindowsOff], ..reported });
+}
+
+#[test]
+fn a_shared_ledger_loses_nothing_with_a_restored_disk() {
+    use Fault::{Crash, Restore, Snapshot, WindowsOff};
+    let faults = &[Crash, Restore, Snapshot, WindowsOff];
+    // A single bridge takes over only its own sequences.
+    for bridges in [3, 1] {
+        simulate(Scenario { bridges, faults, duplicates: Duplicates::Reported, ..SHARED_LEDGER });
+    }
 }
 
 #[test]

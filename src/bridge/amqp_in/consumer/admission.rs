@@ -9,10 +9,12 @@ use super::sharing::Resend;
 use super::{
     Action, Consumer, Lookahead, MAX_BACKLOG_BYTES, OVERFLOW_TIMEOUT, Sharing, TranslationJob, deduct_waiting, size,
 };
+use crate::bridge::deliveries::DeliveryIdentity;
 use crate::bridge::deliveries::ledger::SentMessage;
 use crate::bridge::deliveries::tracker::{Admission, DeliveryTracker, Evidence};
 use crate::bridge::queues::outgoing::stall::MAX_ACK_DELAY;
 use crate::mqqb::Moment;
+use crate::mqqb::wire::MessageId;
 
 /// A broker sends its redeliveries together, so a pause ends them.
 const REDELIVERY_PAUSE: Duration = Duration::from_secs(2);
@@ -21,7 +23,7 @@ const REDELIVERY_PAUSE: Duration = Duration::from_secs(2);
 /// waiting too early, these are sent twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Inflow {
-    /// The time of the last delivery.
+    /// The time of the last delivery. During the wait, only redeliveries count.
     Since(Moment),
     /// A round trip has to show that the pause is not a failure of the connection.
     Paused,
@@ -45,12 +47,24 @@ impl<P> Consumer<P> {
         let (first, identity, _) = self.backlog.deliveries.front()?;
         let bytes = size(&first.message);
         if self.is_taking_over() && !matches!(tracker.evidence(self.channel, identity), Evidence::Elsewhere(..)) {
+            let next = self.sharing.as_ref()?.own_to_resend(tracker).next();
+            if next.is_some_and(|next| self.move_to_front(&next, tracker)) {
+                return self.admit_next(tracker, now);
+            }
             return self.wait_for_takeover(tracker, now);
         }
         let identities = self.backlog.deliveries.iter().map(|(_, identity, _)| identity);
         let Some(evidence) = self.backlog.lookahead.next(tracker, self.channel, identities, is_complete) else {
             return self.wait_for_delivery(now);
         };
+        if !matches!(evidence, Evidence::Repeat(_) | Evidence::Elsewhere(..)) {
+            // Rule 7 of the ledger: a new message would begin a new sequence.
+            let own: Vec<_> = self.sharing.iter().flat_map(|sharing| sharing.own_to_resend(tracker)).collect();
+            if !own.is_empty() {
+                self.backlog.lookahead = Lookahead::default();
+                return self.admit_earlier(&own, is_complete, tracker, now);
+            }
+        }
         let mut resend = None;
         if let (Evidence::Elsewhere(number, id), Some(sharing)) = (evidence, &mut self.sharing) {
             match sharing.resend((id, self.options.channel.source), bytes, tracker) {
@@ -122,27 +136,35 @@ impl<P> Consumer<P> {
         tracker: &mut DeliveryTracker,
         now: Moment,
     ) -> Option<Action<P>> {
-        let delivered_id = |identity| match tracker.evidence(self.channel, identity) {
-            Evidence::Elsewhere(_, id) => Some(id),
-            _ => None,
-        };
-        let first = earlier.first()?;
-        let mut identities = self.backlog.deliveries.iter().map(|(_, identity, _)| identity);
-        if let Some(index) =
-            identities.position(|it| it.fingerprint == first.fingerprint && delivered_id(it) == Some(first.id))
-        {
-            let delivery = self.backlog.deliveries.remove(index)?;
-            self.backlog.deliveries.push_front(delivery);
+        if self.move_to_front(earlier.first()?, tracker) {
             return self.admit_next(tracker, now);
         }
         if !is_complete {
             return self.wait_for_delivery(now);
         }
         let delivered: HashSet<_> =
-            self.backlog.deliveries.iter().filter_map(|(_, identity, _)| delivered_id(identity)).collect();
+            self.backlog.deliveries.iter().filter_map(|(_, identity, _)| self.recorded_id(identity, tracker)).collect();
         let missing = earlier.iter().map(|sent| sent.id).take_while(|id| !delivered.contains(id));
         self.sharing.as_mut()?.make_void(missing, tracker);
         None
+    }
+
+    /// Makes the delivery of a record the next to be admitted. Returns `false` if the backlog does not have it.
+    fn move_to_front(&mut self, sent: &SentMessage, tracker: &DeliveryTracker) -> bool {
+        let index = self.backlog.deliveries.iter().position(|(_, identity, _)| {
+            identity.fingerprint == sent.fingerprint && self.recorded_id(identity, tracker) == Some(sent.id)
+        });
+        let Some(delivery) = index.and_then(|index| self.backlog.deliveries.remove(index)) else { return false };
+        self.backlog.deliveries.push_front(delivery);
+        self.backlog.lookahead = Lookahead::default();
+        true
+    }
+
+    fn recorded_id(&self, identity: &DeliveryIdentity, tracker: &DeliveryTracker) -> Option<MessageId> {
+        match tracker.evidence(self.channel, identity) {
+            Evidence::Elsewhere(_, id) => Some(id),
+            _ => None,
+        }
     }
 
     /// Passes the deliveries of a draining channel to the tracker, which acknowledges the repeats and requeues the others.

@@ -307,10 +307,15 @@ impl Sharing {
             return Ok(Some(SharingAction::Append(self.encode(&note))));
         }
         let mut entry = Entry { kind: EntryKind::Update, ..self.hello.clone() };
-        match tracker.ledger_queue(self.channel).filter(|queue| !queue.is_empty()) {
+        let next = tracker.ledger_queue(self.channel).and_then(|queue| queue.sent.front().copied());
+        let may_record = next.is_some_and(|next| !self.has_open_sequence_before(&next, tracker));
+        match tracker.ledger_queue(self.channel).filter(|queue| may_record || !queue.changes.is_empty()) {
             Some(queue) => {
-                entry.sent.extend(queue.sent.drain(..));
                 entry.changes.extend(queue.changes.drain(..queue.changes.len().min(MAX_CHANGES)));
+                // A change that preceded its record would be ignored.
+                if may_record || entry.changes.iter().any(|(id, _)| self.ledger.get(*id).is_none()) {
+                    entry.sent.extend(queue.sent.drain(..));
+                }
             }
             None if self.must_requeue && self.takeover.is_none() => {
                 return Err("messages that could not be taken over from another bridge are fetched again".to_owned());
@@ -322,6 +327,13 @@ impl Sharing {
         }
         self.timeout_at = Some(now + LEDGER_TIMEOUT);
         Ok(Some(SharingAction::Append(entry.encode())))
+    }
+
+    /// Rule 7 of the ledger. The sender goes on after the order acknowledgment, but the ledger shows that only later.
+    fn has_open_sequence_before(&self, next: &SentMessage, tracker: &DeliveryTracker) -> bool {
+        let open = self.ledger.open_before(next, None).filter_map(|id| self.ledger.get(id));
+        let mut earlier = open.take_while(|record| record.sent.sequence < next.sequence);
+        earlier.any(|record| record.sent.destination == next.destination && tracker.will_finish(record.sent.id))
     }
 
     fn poll_takeover(&mut self, tracker: &mut DeliveryTracker) -> Option<SharingAction> {
@@ -382,6 +394,17 @@ impl Sharing {
         } else {
             Resend::After(earlier.into_iter().filter_map(|id| self.ledger.get(id)).map(|record| record.sent).collect())
         }
+    }
+
+    /// Returns the open records of this bridge that its restored disk lacks, and that it has not resent yet.
+    pub(super) fn own_to_resend(&self, tracker: &DeliveryTracker) -> impl Iterator<Item = SentMessage> {
+        let takeover = self.takeover.as_ref().filter(|takeover| takeover.bridge == self.hello.bridge);
+        let open =
+            || self.ledger.open_after(self.hello.bridge, takeover.map(Takeover::last_position).unwrap_or_default());
+        let is_missing = |id: &MessageId| !tracker.is_sent_from_here(*id);
+        // A restored disk lacks the latest records, so the last one decides whether to look at the others.
+        let candidates = open().next_back().filter(is_missing).map(|_| open());
+        candidates.into_iter().flatten().filter(is_missing).filter_map(|id| Some(self.ledger.get(id)?.sent))
     }
 
     pub(super) fn make_void(&mut self, ids: impl IntoIterator<Item = MessageId>, tracker: &mut DeliveryTracker) {

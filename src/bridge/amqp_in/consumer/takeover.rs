@@ -41,6 +41,10 @@ impl Takeover {
         (is_same && self.bytes < MAX_BACKLOG_BYTES).then_some(self.last_number)
     }
 
+    pub(super) const fn last_position(&self) -> (TxSequenceId, u32) {
+        (self.sequence, self.last_number)
+    }
+
     pub(super) fn is_acknowledged(&self) -> bool {
         self.open.is_empty()
     }

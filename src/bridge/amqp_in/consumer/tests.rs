@@ -1,3 +1,5 @@
+mod new_sequences;
+
 use bytes::Bytes;
 use connector_api::{Address, Receipt};
 

@@ -11,6 +11,8 @@
 //! 5. Before a position is skipped, its record is made void. An order acknowledgment covers skipped positions too, and
 //!    must not pass for their arrival.
 //! 6. Only the bridge that has recorded a message keeps a copy. The others relay its final acknowledgment in a [`Note`].
+//! 7. A bridge records a message in a new sequence only when its earlier sequences have no open record. The destination
+//!    acknowledges only the latest sequence of a sender, so a takeover of an earlier one would never end.
 
 mod entry;
 mod note;

@@ -172,6 +172,16 @@ impl Ledger {
         self.open.range((start, Bound::Excluded(position(sent)))).map(|(_, id)| *id)
     }
 
+    /// Returns the open records of a bridge that follow a position, also those in later sequences.
+    pub(crate) fn open_after(
+        &self,
+        bridge: Guid,
+        (sequence, number): (TxSequenceId, u32),
+    ) -> impl DoubleEndedIterator<Item = MessageId> {
+        let end = (bridge, TxSequenceId { timestamp: u32::MAX, ordinal: u32::MAX }, u32::MAX);
+        self.open.range((Bound::Excluded((bridge, sequence, number)), Bound::Included(end))).map(|(_, id)| *id)
+    }
+
     fn change(&mut self, id: MessageId, change: Change, is_in_term: bool, is_own: bool) -> bool {
         let Some(record) = self.records.get_mut(&id) else { return false };
         match change {

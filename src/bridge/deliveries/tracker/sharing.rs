@@ -99,6 +99,15 @@ impl DeliveryTracker {
         entry.is_some_and(|entry| entry.row != RowState::Elsewhere)
     }
 
+    /// Whether this bridge will append the outcome of a recorded message without a further delivery. It may not do so for a
+    /// dead letter that stays in its outgoing queue.
+    pub(crate) fn will_finish(&self, id: MessageId) -> bool {
+        let entry = self.by_listed_id.get(&id).and_then(|number| self.entry(*number));
+        entry.is_some_and(|it| {
+            it.row == RowState::Gone || it.row.key().is_some() && it.outcome != SendOutcome::DeadLetter
+        })
+    }
+
     /// Whether a route has stored messages from an earlier channel, of which its shared ledger may know the fate.
     pub(crate) fn has_unresolved_rows(&self, source: Source) -> bool {
         let mut entries = self.shared_entries(source, true).into_iter().filter_map(|number| self.entry(number));
@@ -264,9 +273,12 @@ impl DeliveryTracker {
 
     fn queue_for_ledger(&mut self, id: ChannelId, add: impl FnOnce(&mut LedgerQueue)) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
-        if channel.to_append.is_empty() {
+        // Records can wait in the queue for a change, so the first of each kind wakes the consumer.
+        let empty_parts = |queue: &LedgerQueue| (queue.changes.is_empty(), queue.sent.is_empty());
+        let before = empty_parts(&channel.to_append);
+        add(&mut channel.to_append);
+        if empty_parts(&channel.to_append) != before {
             self.actions.push_back(Action::WakeConsumer(id));
         }
-        add(&mut channel.to_append);
     }
 }
