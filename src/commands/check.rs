@@ -22,6 +22,7 @@ use super::output::{said_as_json, write_escaped};
 use super::problem_report::ReportArgs;
 use crate::config::{
     Acknowledge, Config, DirectoryConfig, Privacy, Problem, Problems, Route, SecurityMode, Settings, Severity,
+    SummaryScope,
 };
 use crate::daemon::configuration::read;
 use crate::daemon::configuration::references;
@@ -81,6 +82,7 @@ impl ReportingCheckArgs {
 /// Returns the configuration if it is usable, and the object that `--json` prints.
 pub(crate) fn check(
     args: &CheckArgs,
+    scope: SummaryScope,
     context: &mut CommandContext<'_>,
 ) -> (Result<Settings, Exit>, Map<String, Value>) {
     let (config, snapshot, problems) = read(&args.config.config, context.environment);
@@ -95,7 +97,7 @@ pub(crate) fn check(
     if args.json {
         return (Ok(config), found);
     }
-    let mut summary = config.summary().to_string();
+    let mut summary = config.summary_of(scope).to_string();
     summary.extend(snapshot.map(|snapshot| references::senders(&config, &snapshot)));
     summary.extend(notes_for_several_bridges(&config).map(|note| format!("note: {note}\n")));
     // A closed pipe is not an error: the reader wants no more output.
@@ -186,7 +188,7 @@ async fn run_with(
     // The problems come last, so that they are still on the screen after many routes.
     let mut problem_lines = Vec::new();
     let deferring = &mut CommandContext { out: &mut *context.out, err: &mut problem_lines, ..*context };
-    let (config, mut found) = check(args, deferring);
+    let (config, mut found) = check(args, SummaryScope::Settings, deferring);
     let mut promises: Promises =
         config.iter().flat_map(Settings::promises).map(|(route, promise)| (route.to_owned(), promise)).collect();
     let mut look = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {

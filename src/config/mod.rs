@@ -101,6 +101,7 @@ pub(crate) use signing::{SignAs, SigningOptions};
 pub(crate) use strength::ciphers_line;
 pub use strength::{CipherChoice, Hash, Signature};
 pub use summary::Summary;
+pub(crate) use summary::SummaryScope;
 pub(crate) use target::TargetForm;
 pub use uri_source::{AmqpUri, UriSource};
 pub use values::{ParseQuantityError, parse_size, parse_time};

@@ -5,8 +5,10 @@ use connector_api::QueueDeclaration;
 
 use crate::mqqb::wire::{DirectName, FormatName, Protocol};
 
+use super::files::meant_as;
 use super::problem::Escaped;
 use super::process::{HttpConfig, KeysConfig};
+use super::promise::BrokerFacts;
 use super::resolved::UnroutablePolicy;
 use super::return_route::{Delivery, Destination, Protection, ReturnRoute};
 use super::route::{
@@ -22,25 +24,37 @@ use super::{Config, DirectoryConfig, Options, ReturnOptions, RouteOptions, Setti
 /// A readable summary of a [`Config`], with canonical names and defaults, and without secrets.
 pub struct Summary<'a>(pub &'a Config);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SummaryScope {
+    Complete,
+    /// Without promises and misnamed files, for a caller that prints them afterwards.
+    Settings,
+}
+
 impl fmt::Display for Summary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.write(f, &Options::default())
+        self.write(f, &Options::default(), SummaryScope::Complete)
     }
 }
 
 impl Settings {
     /// Returns the [`Summary`] including the options, with notes on default senders that the routes refuse.
     pub fn summary(&self) -> impl fmt::Display {
-        fmt::from_fn(|f| {
-            Summary(&self.config).write(f, &self.options)?;
+        self.summary_of(SummaryScope::Complete)
+    }
+
+    pub(crate) fn summary_of(&self, scope: SummaryScope) -> impl fmt::Display {
+        fmt::from_fn(move |f| {
+            Summary(&self.config).write(f, &self.options, scope)?;
             super::admissibility::note(self).map_or(Ok(()), |note| writeln!(f, "note: {note}"))
         })
     }
 }
 
 impl Summary<'_> {
-    fn write(&self, f: &mut fmt::Formatter<'_>, options: &Options) -> fmt::Result {
-        let Config { queue_manager, store, keys, directory, routes, return_routes, http, admin, .. } = self.0;
+    fn write(&self, f: &mut fmt::Formatter<'_>, options: &Options, scope: SummaryScope) -> fmt::Result {
+        let is_complete = scope == SummaryScope::Complete;
+        let Config { queue_manager, store, keys, directory, routes, return_routes, http, admin, warnings, .. } = self.0;
         write!(f, "queue manager {}", queue_manager.name)?;
         if !queue_manager.accept_as.is_empty() {
             write!(f, ", also named {}", queue_manager.accept_as.join(", "))?;
@@ -110,11 +124,22 @@ impl Summary<'_> {
             let options = options.route(&route.name);
             write_route(f, route, &options, machine)?;
             write_declarations(f, route.declarations(&options))?;
+            if is_complete {
+                write!(f, "  promise: {}", route.promise(&options, BrokerFacts::default()))?;
+            }
         }
         for route in return_routes {
             let options = options.return_route(&route.name);
             write_return_route(f, route, &options)?;
             write_declarations(f, route.declarations(&options))?;
+            if is_complete {
+                write!(f, "  promise: {}", route.promise(&options, BrokerFacts::default()))?;
+            }
+        }
+        for warning in warnings.iter().filter(|_| is_complete) {
+            if let Some(meant) = meant_as(&warning.file) {
+                writeln!(f, "NOT READ: {}; rename it to {}", warning.file.display(), meant.display())?;
+            }
         }
         Ok(())
     }

@@ -402,6 +402,7 @@ fn check_shows_all_problems_or_the_summary() {
     let (exit, out, err) = check(&config);
     assert_eq!((exit, err.as_str()), (Exit::Done, ""));
     assert!(out.contains("route orders: DIRECT=OS:bridge01\\private$\\orders\n"), "{out}");
+    assert!(out.contains("\n  promise: at least once"), "{out}");
 
     // The configuration is valid, but refers to a missing file.
     let dir = TempDir::new().unwrap();

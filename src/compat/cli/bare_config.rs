@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::{CheckArgs, Exit, add_problems, show};
 use crate::commands::context::CommandContext;
 use crate::commands::{self, configuration};
-use crate::config::{Config, Problems, Settings};
+use crate::config::{Config, Problems, Settings, SummaryScope};
 use crate::directory::file::Snapshot;
 
 /// Reads a configuration, inspects the files that it names, and prints the problems.
@@ -36,7 +36,7 @@ pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> (Optio
 
 /// The offline part of `mqbridge check`. Returns the configuration if it is valid, and the output for `--json`.
 pub fn check(args: &CheckArgs, context: &mut CommandContext<'_>) -> (Result<Config, Exit>, Map<String, Value>) {
-    let (settings, mut found) = commands::check::check(args, context);
+    let (settings, mut found) = commands::check::check(args, SummaryScope::Complete, context);
     let config = settings.and_then(|settings| {
         settings.into_config().map_err(|problems| {
             add_problems(&mut found, &problems);

@@ -96,9 +96,10 @@ fn a_misnamed_route_file_is_reported_once() {
     assert!(lines[0].contains("\"a\", \"b\", \"c\", \"d\", \"e\" and 4 more"), "{lines:?}");
 }
 
-/// Windows editors and Explorer can alter file names.
+/// Windows editors and Explorer can alter file names. The summary lists such files last, because the warnings are far
+/// above it.
 #[test]
-fn a_route_file_misnamed_by_windows_gets_a_warning() {
+fn a_route_file_misnamed_by_windows_is_listed_in_the_summary() {
     let files = ConfigFiles::new(MAIN)
         .with("routes/orders.toml", ROUTE)
         .with("routes/Prices.TOML", ROUTE)
@@ -110,6 +111,10 @@ fn a_route_file_misnamed_by_windows_gets_a_warning() {
         )
     };
     assert_eq!(files.problems(), [why("Prices.TOML", "Prices.toml"), why("audit.toml.txt", "audit.toml")]);
+    let shown = Summary(&files.load().unwrap()).to_string().replace(&format!("{}/", files.dir.path().display()), "");
+    let end = "NOT READ: routes/Prices.TOML; rename it to routes/Prices.toml\n\
+               NOT READ: routes/audit.toml.txt; rename it to routes/audit.toml\n";
+    assert!(shown.ends_with(end), "{shown}");
 }
 
 #[test]
