@@ -68,3 +68,19 @@ fn of_60000_unknown_keys_the_text_shows_50_and_json_has_all() {
     let json: Value = serde_json::from_slice(&check.arg("--json").output().unwrap().stdout).unwrap();
     assert!(json["problems"].as_array().unwrap().len() >= 60_000);
 }
+
+#[test]
+fn a_reload_shows_and_logs_50_problems() {
+    let setup = Builder::new().build();
+    let bridge = setup.spawn();
+    let keys: Vec<_> = (0..60).map(|number| format!("k{number} = 1\n")).collect();
+    let valid = fs::read_to_string(setup.config()).unwrap();
+    fs::write(setup.config(), keys.concat() + &valid).unwrap();
+    let mut reload = mqbridge(&["reload", "--config"]);
+    let text = assert_refused(reload.arg(setup.config()), "more; at most 50 problems are shown");
+    assert_eq!(text.matches("unknown key").count(), 50);
+    fs::write(setup.config(), valid).unwrap();
+    assert!(reload.output().unwrap().status.success());
+    bridge.wait_for_event("config_reloaded");
+    assert_eq!(bridge.count("config_not_reloaded"), 50);
+}

@@ -18,7 +18,7 @@ use crate::connection::BrokerConnection;
 use crate::pool::OpenError;
 use crate::settings::{CONNECT_TIMEOUT, Settings};
 use crate::topology::{DeclareError, Declarer};
-use crate::{CONNECTION_LOST, PROBE_CLOSE_LIMIT};
+use crate::{CONNECTION_LOST, PROBE_CLOSE_LIMIT, reported};
 
 /// Maximum number of routes that declare concurrently. Each needs its own connection.
 const CONCURRENCY: usize = 4;
@@ -189,7 +189,7 @@ impl Topology {
             it.reason =
                 format!("returned as unroutable: {}; the route declares its queue and binding again", it.reason);
         });
-        DeliveryError::retry(self.reporter.report(fault))
+        reported::retry(&self.reporter, fault)
     }
 }
 

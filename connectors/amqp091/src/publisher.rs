@@ -412,3 +412,33 @@ impl AsRef<str> for PendingPublish {
         self.settler.message_id()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use connector_api::{Credentials, SharedCredentials};
+
+    use super::*;
+    use crate::burst::Burst;
+
+    #[tokio::test]
+    async fn a_channel_that_has_closed_without_a_reason_fails_its_messages_with_a_remedy() {
+        let credentials = Arc::new(SharedCredentials::new(Credentials::new(Vec::new(), None)));
+        let mut handler = ConfirmHandler {
+            route: "orders".to_owned(),
+            routes: Arc::default(),
+            reporter: Arc::new(Reporter::new("rabbit", credentials, || 0)),
+            answered: false,
+            cautious: 0,
+            succeeded: false,
+            close_reason: None,
+            lost: watch::channel(None).1,
+            unexplained: Vec::new(),
+        };
+        let address = Arc::new(Address { exchange: "".into(), routing_key: "orders".into() });
+        let burst = Burst::new(["1"].into_iter());
+        handler.explain(burst.settlers().map(|settler| PendingPublish { settler, address: Arc::clone(&address) }));
+        let error = burst.settlements().remove(0).await.unwrap_err();
+        let fault = handler.reporter.fault(&error.to_string());
+        assert!(fault.reveal().remedy.as_ref().unwrap().contains("see the broker's log"));
+    }
+}
