@@ -71,7 +71,7 @@ fn of_60000_unknown_keys_the_text_shows_50_and_json_has_all() {
 
 #[test]
 fn a_reload_shows_and_logs_50_problems() {
-    let setup = Builder::new().build();
+    let setup = Builder::with_broker("amqp://127.0.0.1:1").build();
     let bridge = setup.spawn();
     let keys: Vec<_> = (0..60).map(|number| format!("k{number} = 1\n")).collect();
     let valid = fs::read_to_string(setup.config()).unwrap();
