@@ -17,6 +17,8 @@ use crate::security::{Certificate, CertificateError, KeyFileError, PrivateKey, P
 pub(super) enum InputFileError {
     #[error("{} can't be read: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
+    #[error("standard input can't be read: {0}")]
+    StandardInput(#[source] io::Error),
     #[error(transparent)]
     Format(#[from] MaterialError),
     #[error(transparent)]
@@ -27,8 +29,10 @@ pub(super) enum InputFileError {
 
 /// Reads a file of at most `most` bytes, or standard input for `-`.
 pub(super) fn read(path: &Path, most: u64) -> Result<Bytes, InputFileError> {
-    let read = if path == Path::new("-") { read_stream(io::stdin(), most) } else { read_any(path, most) };
-    read.map(Bytes::from).map_err(|source| InputFileError::Read { path: path.to_owned(), source })
+    if path == Path::new("-") {
+        return read_stream(io::stdin(), most).map(Bytes::from).map_err(InputFileError::StandardInput);
+    }
+    read_any(path, most).map(Bytes::from).map_err(|source| InputFileError::Read { path: path.to_owned(), source })
 }
 
 /// Reads a private key in PEM format.

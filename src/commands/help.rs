@@ -94,7 +94,7 @@ pub(super) fn continued(example: &str, width: usize) -> String {
 pub(super) fn suggest(error: &mut clap::Error, program: &Command, word: &str) {
     let tip = |text: String| ContextValue::StyledStrs(vec![text.into()]);
     if ["-c", "--config"].contains(&word) {
-        error.insert(ContextKind::Suggested, tip(format!("the command comes first, as in 'mqbridge run {word} FILE'")));
+        error.insert(ContextKind::Suggested, tip(format!("the command comes first: 'mqbridge COMMAND {word} FILE'")));
     }
     if !matches!(error.get(ContextKind::InvalidSubcommand), Some(ContextValue::String(invalid)) if invalid == word) {
         return;

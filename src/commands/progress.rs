@@ -8,8 +8,8 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use crate::admin::socket::{Request, ask};
 use crate::bridge::QueueStatus;
 
-const KNOWN: &str = "{bar:30} {pos} of {len} messages, {per_sec}, {eta} left";
-const UNKNOWN: &str = "{spinner} {pos} messages, {per_sec}";
+const KNOWN: &str = "{bar:30} {pos} of {len} messages, {per_sec:0}, {eta} left";
+const UNKNOWN: &str = "{spinner} {pos} messages, {per_sec:0}";
 
 /// A progress bar on standard error. Hidden unless that is a terminal.
 pub(super) struct Progress(ProgressBar);

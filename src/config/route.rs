@@ -338,8 +338,10 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
     let connectors = surroundings.connectors;
     let name = document.path.file_stem().map_or_else(String::new, |stem| stem.to_string_lossy().into_owned());
     if !is_name(&name) {
-        let text =
-            format!("{} can't be the name of a route: use at most 64 letters, digits, \"-\" and \"_\"", Quoted(&name));
+        let text = format!(
+            "{} can't be the name of a route: use at most 64 ASCII letters, digits, \"-\" and \"_\"",
+            Quoted(&name)
+        );
         document.context.report(Severity::Error, document.path, None, None, text);
     }
     let (from, to) = (root.section("from"), root.section("to"));

@@ -260,7 +260,8 @@ fn write_forwarding(f: &mut fmt::Formatter<'_>, route: &Route, options: &RouteOp
     };
     writeln!(
         f,
-        "  failed messages go to {refused}; unroutable ones: {unroutable}\n  extensions over {} {extension}",
+        "  what can't be published fails, and goes to {refused}\n  \
+         unroutable messages: {unroutable}; extensions over {} {extension}",
         Size(to.extension_limit)
     )?;
     if let Some(body) = to.body {

@@ -40,7 +40,7 @@ const EXPLANATIONS: [(&str, &str, &str); 20] = [
     ("bad-signature", "invalid signature", "see message_refused in the log"),
     ("wrong-owner", "the certificate is not registered for the sender", "if the sender is genuine, register the certificate"),
     ("untrusted", "from.trust rejects the certificate", "renew the certificate, or add its authority"),
-    ("unproven", "not signed by a known sender", "sign the messages, or set from.authenticate = \"optional\""),
+    ("unproven", "not signed by a known sender", "sign with a registered certificate, or set from.authenticate = \"optional\""),
     ("access-denied", "the sender has no permission", "add its SID to from.senders, or to the queue's access list"),
     ("unopened", "bodies are encrypted for another key", OTHER_KEY_REMEDY),
     ("not-encrypted", "encryption is required", "encrypt the messages, or change from.privacy"),

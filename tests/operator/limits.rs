@@ -48,9 +48,10 @@ fn a_huge_body_or_extension_is_refused_from_a_file_and_from_standard_input() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();
     for flag in ["--body-file", "--extension-file"] {
-        for path in [file.as_path(), Path::new("-")] {
+        for (path, name) in [(file.as_path(), "huge"), (Path::new("-"), "standard input")] {
             let mut send = mqbridge(&["send", "--to", r"DIRECT=TCP:127.0.0.1\private$\q", "--port", &port, flag]);
-            assert_refused(send.arg(path).stdin(File::open(&file).unwrap()), "larger than the limit of 4 MiB");
+            let words = format!("{name} can't be read: it is larger than the limit of 4 MiB");
+            assert_refused(send.arg(path).stdin(File::open(&file).unwrap()), &words);
         }
     }
 }

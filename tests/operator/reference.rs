@@ -88,7 +88,7 @@ fn an_unknown_command_gets_the_one_that_was_meant() {
     };
     assert_means("validate", "mqbridge check");
     assert_means("start", "mqbridge run");
-    assert_means("-c", "mqbridge run -c FILE");
+    assert_means("-c", "mqbridge COMMAND -c FILE");
     assert_means("stop", "systemctl stop mqbridge");
     let program = Invocation::definition();
     for (name, command) in commands().into_iter().skip(1) {

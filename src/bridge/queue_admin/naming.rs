@@ -10,7 +10,7 @@ use crate::bridge::queues::outgoing::QueuePurpose;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::admission::Admission;
 use crate::bridge::services::queue_names::{
-    DEAD_LETTERS, FINAL_PREFIX, JOURNAL, PREFIX, REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE,
+    DEAD_LETTERS, FAILED, FINAL_PREFIX, JOURNAL, PREFIX, REFUSED, TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE,
     system_queue,
 };
 use crate::config::check_sub_queue;
@@ -286,6 +286,8 @@ impl QueueAdmin {
     fn unknown(&self, text: &str, name: &str) -> QueueError {
         let mut names: Vec<String> = self.store.queues().into_iter().map(|(name, _)| name).collect();
         names.extend(self.route_names());
+        // The word itself is unknown only as a target.
+        names.extend((!text.eq_ignore_ascii_case(FAILED)).then(|| FAILED.to_owned()));
         names.sort_by_cached_key(|other| strsim::damerau_levenshtein(&name.to_lowercase(), &other.to_lowercase()));
         let nearest = names.into_iter().next();
         let near = |other: &String| strsim::damerau_levenshtein(name, other) <= 2 + name.len() / 6;

@@ -84,7 +84,7 @@ pub fn run(args: &DecodeArgs, context: &mut CommandContext<'_>) -> Exit {
     match input.take(LARGEST + 1).read_to_end(&mut file) {
         Err(error) => return report_failure(context, &cannot_read(&error)),
         Ok(_) if file.len() as u64 > LARGEST => {
-            let why = format!("{} is not a capture and is larger than {LARGEST} bytes", args.file.display());
+            let why = format!("{} is not a capture and is larger than {} MiB", args.file.display(), LARGEST >> 20);
             return report_failure(context, &why);
         }
         Ok(_) => {}

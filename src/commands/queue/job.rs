@@ -46,7 +46,7 @@ impl QueueJob {
         let replay = new(
             "replay",
             about,
-            "Examples:\n  mqbridge queue replay orders --dry-run\n  mqbridge queue replay refused --rate 50\n  \
+            "Examples:\n  mqbridge queue replay orders --dry-run\n  mqbridge queue replay failed --rate 50\n  \
              mqbridge queue replay failed --where reason=unroutable --limit 1",
         );
         let rate = Arg::new("rate").long("rate").value_name("N").value_parser(value_parser!(u32).range(1..));

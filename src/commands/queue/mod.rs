@@ -53,7 +53,7 @@ pub enum QueueCommand {
     /// the meantime stay there. If a message may have been published before, it is marked msmq-redelivered. A message enters a
     /// route's queue only if it passes the same checks as in a replay. Messages in a sub-queue count as failed, whoever put them there.
     #[command(after_help = "Examples:\n  \
-        mqbridge queue move refused orders --where origin='private$\\ordrs' --dry-run\n  \
+        mqbridge queue move failed orders --where origin='private$\\ordrs' --dry-run\n  \
         mqbridge queue move 'private$\\orders;journal' orders --where newer_than=2h --rate 50\n  \
         mqbridge queue move 'private$\\orders' 'private$\\orders;later' --where label=invoice --limit 100")]
     Move(MoveArgs),

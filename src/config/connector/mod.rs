@@ -109,7 +109,7 @@ pub(super) fn read(section: &Section<'_>, machine: &str) -> Connectors {
     for (name, entry) in section.entries() {
         connectors.names.push(name.to_owned());
         if !is_name(name) {
-            entry.section_error("a connector name may contain only letters, digits, \"-\" and \"_\"".to_owned());
+            entry.section_error("a connector name may contain only ASCII letters, digits, \"-\" and \"_\"".to_owned());
         }
         let kind = BrokerKind::of_section(&entry);
         let (config, options) = (kind.read)(&entry, machine, &mut connectors.secret_line);

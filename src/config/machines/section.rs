@@ -53,8 +53,8 @@ impl Machines {
             Some(format!("a name with dots needs quotes: write [machines.\"{}\"]", Escaped(name)))
         } else if !is_section_name(name) {
             Some(format!(
-                "{} can't be the name of a machine: use at most {MAX_NAME} letters, digits, \"-\", \"_\" and \".\", and \
-                 write its address as host",
+                "{} can't be the name of a machine: use at most {MAX_NAME} ASCII letters, digits, \"-\", \"_\" and \
+                 \".\", and write its address as host",
                 Quoted(name)
             ))
         } else {

@@ -142,7 +142,7 @@ fn the_page_and_the_command_show_the_same_problems() {
     let expected = [
         "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 failed (can be replayed) → add a \
          route, or correct the sender's queue name",
-        "1 failed message that the bridge did not accept → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
+        "1 failed message that did not pass the checks on arrival → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
         &replay("refused"),
         "1 failed message that the bridge could not deliver → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
         &replay("deadletter"),

@@ -161,7 +161,7 @@ fn errors_in_names_and_connectors_are_reported_with_line_and_remedy() {
         ),
         (
             format!("{MAIN}[connectors.\"ra bbit\"]\ntype = \"amqp091\"\nuris = [\"amqp://rabbit\"]\n"),
-            "mqbridge.toml:7: connectors.ra bbit: a connector name may contain only letters, digits, \"-\" and \"_\"",
+            "mqbridge.toml:7: connectors.ra bbit: a connector name may contain only ASCII letters, digits, \"-\" and \"_\"",
         ),
         (
             format!("{MAIN}[connectors]\nspare = 1\n"),

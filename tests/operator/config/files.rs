@@ -30,7 +30,7 @@ fn all_files_are_checked_at_once() {
             "routes/a.toml:1: not TOML: unclosed table, expected `]`",
             "routes/b.toml:2: from.queue: a string is expected, not an integer",
             "routes/b.toml:4: to.connector: there is no connector \"rabit\"; did you mean \"rabbit\"?",
-            "routes/c d.toml: \"c d\" can't be the name of a route: use at most 64 letters, digits, \"-\" and \
+            "routes/c d.toml: \"c d\" can't be the name of a route: use at most 64 ASCII letters, digits, \"-\" and \
          \"_\"",
             "routes: warning: ignored, because these are not route files: \"notes.txt\"; a route is a file NAME.toml",
         ]

@@ -38,8 +38,11 @@ fn refused_messages_may_take_at_most_half_of_the_store() {
 #[test]
 fn options_and_their_defaults_are_checked_and_shown() {
     for (route, expected) in [
-        (from_msmq("", "[on_failure]\nunroutable = 'drop'"), "unroutable ones: dropped"),
-        (from_msmq(CONFIRMED, "[on_failure]\nrefused = 'exchange:x'\nunroutable = 'drop'"), "unroutable ones: dropped"),
+        (from_msmq("", "[on_failure]\nunroutable = 'drop'"), "unroutable messages: dropped"),
+        (
+            from_msmq(CONFIRMED, "[on_failure]\nrefused = 'exchange:x'\nunroutable = 'drop'"),
+            "unroutable messages: dropped",
+        ),
         (to_msmq("", ""), "256 deliveries open, settled after 1m"),
         (to_msmq("", TRANSACTIONAL), "2048 deliveries open"),
         (to_msmq("prefetch = 7", TRANSACTIONAL), "; 7 deliveries open"),
@@ -104,7 +107,7 @@ fn the_keys_for_replies_are_checked_and_shown() {
     let valid = replies("exchange = ''\nrouting_key = '{reply_to}'");
     for (route, expected) in [
         (valid.clone(), "routing key \"{reply_to}\""),
-        (valid.clone(), "unroutable ones: the sub-queue \"failed\""),
+        (valid.clone(), "unroutable messages: the sub-queue \"failed\""),
         (format!("{valid}[on_failure]\nunroutable = 'retry'"), "would block all replies"),
         (format!("declare = true\n{valid}"), "create their own reply queues"),
         (replies("exchange = 'x'\nrouting_key = '{reply_to}'"), "exchange \"x\", routing key \"{reply_to}\""),

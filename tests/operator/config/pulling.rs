@@ -205,7 +205,7 @@ fn routes_and_sections_are_matched_by_name() {
     assert_one(&named("win01.corp.example", "win01.corp.example"), "write [machines.\"win01.corp.example\"]");
     assert_one(&named("10.1.2.9", "10.1.2.9"), "write [machines.\"10.1.2.9\"]");
     assert_one(&named("'a;b'", "a;b"), "can't be the name of a machine");
-    assert_one(&named(&"m".repeat(65), &"m".repeat(65)), "at most 64 letters");
+    assert_one(&named(&"m".repeat(65), &"m".repeat(65)), "at most 64 ASCII letters");
     assert_one(&named("17", "17"), "machines.17.host: is missing");
     assert_one(
         &named("win01", "win1"),

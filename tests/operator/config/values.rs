@@ -261,8 +261,8 @@ route orders: DIRECT=OS:bridge01\\private$\\Orders
   non-transparent: signatures are verified and bodies are decrypted
   holds at most 1 GiB, then sessions are closed; 512 in flight
   acknowledges a message when the broker has confirmed it or it is on this disk
-  failed messages go to the sub-queue \"failed\"; unroutable ones: tried again
-  extensions over 64 KiB are left out
+  what can't be published fails, and goes to the sub-queue \"failed\"
+  unroutable messages: tried again; extensions over 64 KiB are left out
 route replies: queue \"replies\" of rabbit to DIRECT=OS:win01\\private$\\Replies
   sends express or recoverable, as each message specifies, with 4d to reach its queue
   what can't be delivered is dropped

@@ -336,12 +336,12 @@ fn kept(kind: &str, seen: &Observations) -> Option<Problem> {
     let total =
         Some(queues.clone().fold(0, |sum, queue| queue.messages.saturating_add(sum))).filter(|total| *total > 0)?;
     let (cause, failure) = match kind {
-        "refused-kept" => ("messages were not accepted", "did not accept"),
-        "set-aside" => ("messages could not be forwarded", "could not forward"),
-        _ => ("messages could not be delivered", "could not deliver"),
+        "refused-kept" => ("messages were not accepted", "did not pass the checks on arrival"),
+        "set-aside" => ("messages could not be forwarded", "the bridge could not forward"),
+        _ => ("messages could not be delivered", "the bridge could not deliver"),
     };
     let effect = counted(total, "failed message");
-    let text = format!("{effect} that the bridge {failure}");
+    let text = format!("{effect} that {failure}");
     let remedy = "mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good";
     let commands: BTreeSet<_> = queues.filter_map(|queue| seen.replay.get(&queue.name)).collect();
     Some(Problem {
