@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use lapin::options::{QueueBindOptions, QueuePurgeOptions};
+use lapin::ExchangeKind;
+use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueuePurgeOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use test_support::broker::{Publisher, QueueConsumer, declare_durable, unique};
 use test_support::process::{return_route, route, status, until};
@@ -91,7 +92,17 @@ fn a_missing_exchange() {
     let cause = format!("the broker has no exchange '{exchange}'");
     let problem = drill.expect(&cause, "messages wait in the bridge", "create it, or correct to.exchange");
     until("several attempts", || super::http(&drill.http, "/metrics").1.lines().any(has_retried_often));
-    runtime().block_on(async { QueueConsumer::declare(&uri, &exchange).await.receive(1).await });
+    runtime().block_on(async {
+        // An exchange that got its binding in a second step would cause another problem in between.
+        let bound = unique("bound");
+        let consumer = QueueConsumer::declare(&uri, &bound).await;
+        let mut arguments = FieldTable::default();
+        arguments.insert("alternate-exchange".into(), AMQPValue::LongString(bound.into()));
+        let client = Publisher::connect(&uri).await;
+        let options = ExchangeDeclareOptions::default();
+        client.channel.exchange_declare(exchange.into(), ExchangeKind::Topic, options, arguments).await.unwrap();
+        consumer.receive(1).await
+    });
     drill.recovers(problem, "resolved");
     assert_eq!((drill.count("event=outlet_failed"), drill.count("event=route_failing")), (1, 1));
 }

@@ -73,7 +73,7 @@ fn a_wrong_queue_name() {
     let cause = r"no route has the queue DIRECT=OS:bridge01\private$\errors";
     let problem = drill.expect(cause, KEPT, "-> add a route");
     assert_eq!(drill.count("did the sender mean"), 0, "orders is another word");
-    let kept = drill.expect("1 failed message", "not accept", "mqbridge queue failed shows why");
+    let kept = drill.expect("1 failed message", "checks on arrival", "mqbridge queue failed shows why");
     drill.correct("routes/orders.toml", "[to]", "[to]\nmax_in_flight = 7");
     assert_eq!(drill.kinds(), ["refused", "refused-kept"], "this reload has not removed the cause");
     drill.correct("routes/orders.toml", r"$\orders", r"$\errors");
