@@ -4,8 +4,12 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use msmq_bodies::{OutputFormat, TargetFormat, read, write};
+use msmq_bodies::{
+    JsonShape, OutputFormat, ReadOptions, Schema, TargetFormat, WriteFormat, WriteOptions, read, read_with, write,
+    write_with,
+};
 use test_support::body_encoders;
+use test_support::oracles::bodies::SHOP_SCHEMA;
 
 const SIZES: [usize; 3] = [1 << 10, 64 << 10, 4 << 20];
 
@@ -32,9 +36,50 @@ fn main() {
         let times = answers.each_ref().map(|json| median(|| write(json.as_bytes(), target).unwrap()));
         println!("| JSON | `{word}` | {} |", times.join(" | "));
     }
+    by_schema();
+}
+
+/// Compares `to.schema` with the settings that it replaces, on the same bodies.
+fn by_schema() {
+    let schema = Schema::parse(&[("shop.xsd".to_owned(), SHOP_SCHEMA.into())]).unwrap();
+    let line = "<Line><Count>2</Count><Price>3.50</Price></Line>";
+    let orders =
+        SIZES.map(|size| format!("<Order><Id>7</Id><Lines>{}</Lines></Order>", line.repeat(size / line.len())));
+    let mut stable = ReadOptions::default();
+    stable.shape = JsonShape::Stable;
+    stable.lists.add("Lines/Line").unwrap();
+    let mut lists = WriteOptions::new(WriteFormat::Basic(TargetFormat::Xml));
+    lists.lists = stable.lists.clone();
+    let rows = orders.each_ref().map(|xml| {
+        let with_schema = || schema.to_json(xml.as_bytes(), 0, None).unwrap().body;
+        let without = || read_with(xml.as_bytes(), 0, OutputFormat::Json, &stable).unwrap().decoded.body;
+        let json = with_schema();
+        let rooted = [b"{\"Order\":", &json[..], b"}"].concat();
+        [
+            compare(micros(with_schema), micros(without)),
+            compare(
+                micros(|| schema.to_xml(&json, None, &[]).unwrap()),
+                micros(|| write_with(&rooted, "", &lists).unwrap()),
+            ),
+        ]
+    });
+    println!("| `xml` | `json` by a schema | {} |", rows.each_ref().map(|row| row[0].as_str()).join(" | "));
+    println!("| JSON | `xml` by a schema | {} |", rows.each_ref().map(|row| row[1].as_str()).join(" | "));
+}
+
+fn compare(micros: f64, without_schema: f64) -> String {
+    format!("{} ({:.2})", shown(micros), micros / without_schema)
 }
 
 fn median<T>(convert: impl Fn() -> T) -> String {
+    shown(micros(convert))
+}
+
+fn shown(micros: f64) -> String {
+    format!("{micros:.*} µs", usize::from(micros < 10.0))
+}
+
+fn micros<T>(convert: impl Fn() -> T) -> f64 {
     let (begun, mut times) = (Instant::now(), Vec::new());
     while times.len() < 11 || begun.elapsed() < Duration::from_millis(200) {
         let start = Instant::now();
@@ -42,6 +87,5 @@ fn median<T>(convert: impl Fn() -> T) -> String {
         times.push(start.elapsed());
     }
     times.sort_unstable();
-    let micros = times[times.len() / 2].as_secs_f64() * 1e6;
-    format!("{micros:.*} µs", usize::from(micros < 10.0))
+    times[times.len() / 2].as_secs_f64() * 1e6
 }

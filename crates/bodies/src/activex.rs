@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use encoding_rs::Encoding;
+
 use crate::decode_error::{BodyDecodeError, malformed, unsupported};
 use crate::json::{JsonWriter, not_finite};
 use crate::values::{self, UtcOffset};
@@ -25,7 +27,9 @@ pub(crate) const DOTNET_BINARY: u32 = 0x300;
 
 enum VariantValue<'a> {
     Null,
-    Text(Cow<'a, str>),
+    String(text::Decoded<'a>),
+    /// A date or a GUID, which is a string in JSON.
+    Text(String),
     /// A number or boolean, written the same way in JSON and in text.
     Plain(String),
     Single(f32),
@@ -39,17 +43,27 @@ pub(crate) fn is_self_describing(body_type: u32) -> bool {
     body_type != 0 && body_type != DOTNET_BINARY && !BYTES.contains(&body_type)
 }
 
+/// Returns the converted body, and the original encoding if it is a string that stays text.
 pub(crate) fn read(
     body: &[u8],
     body_type: u32,
     wanted: OutputFormat,
     code_page: Option<CodePage>,
-) -> Result<Vec<u8>, BodyDecodeError> {
+) -> Result<(Vec<u8>, Option<&'static Encoding>), BodyDecodeError> {
     let value = value(body, body_type, code_page)?;
-    let mut json = JsonWriter::new(limits::result_size(body.len()));
+    let encoding = match &value {
+        VariantValue::String(decoded) if wanted == OutputFormat::Text => Some(decoded.encoding),
+        _ => None,
+    };
+    Ok((convert(value, wanted, body.len())?, encoding))
+}
+
+fn convert(value: VariantValue, wanted: OutputFormat, size: usize) -> Result<Vec<u8>, BodyDecodeError> {
+    let mut json = JsonWriter::new(limits::result_size(size));
     match (wanted, value) {
         (OutputFormat::Text, VariantValue::Null) => return Ok(Vec::new()),
-        (OutputFormat::Text, VariantValue::Text(text)) => {
+        (OutputFormat::Text, VariantValue::Text(text)) => return Ok(text.into()),
+        (OutputFormat::Text, VariantValue::String(text::Decoded { text, .. })) => {
             return Ok(match xml::declared_as_utf8(&text) {
                 Cow::Owned(redeclared) => redeclared.into(),
                 Cow::Borrowed(_) => text.into_owned().into(),
@@ -63,6 +77,7 @@ pub(crate) fn read(
             return Ok(not_finite(number).unwrap_or_default().into());
         }
         (_, VariantValue::Null) => json.raw("null")?,
+        (_, VariantValue::String(decoded)) => json.string(&decoded.text)?,
         (_, VariantValue::Text(text)) => json.string(&text)?,
         (_, VariantValue::Plain(text)) => json.raw(&text)?,
         (_, VariantValue::Single(number)) => json.single(number)?,
@@ -82,7 +97,7 @@ fn value(body: &[u8], body_type: u32, code_page: Option<CodePage>) -> Result<Var
         5 => VariantValue::Double(f64::from_le_bytes(sized(body)?)),
         6 => VariantValue::Plain(values::currency(i64::from_le_bytes(sized(body)?))),
         7 => date(sized(body)?)?,
-        STRING | WIDE_STRING => VariantValue::Text(text::decode_wide(body, code_page)?),
+        STRING | WIDE_STRING => VariantValue::String(text::decode_wide(body, code_page)?),
         // COM writes a boolean as two bytes, System.Messaging as one.
         11 => match body {
             [low] => VariantValue::Plain((*low != 0).to_string()),
@@ -94,8 +109,8 @@ fn value(body: &[u8], body_type: u32, code_page: Option<CodePage>) -> Result<Var
         19 | 23 => VariantValue::Plain(u32::from_le_bytes(sized(body)?).to_string()),
         20 => VariantValue::Plain(i64::from_le_bytes(sized(body)?).to_string()),
         21 => VariantValue::Plain(u64::from_le_bytes(sized(body)?).to_string()),
-        ANSI_STRING => VariantValue::Text(text::decode_ansi(body, code_page)?),
-        72 => VariantValue::Text(uuid::Uuid::from_bytes_le(sized(body)?).to_string().into()),
+        ANSI_STRING => VariantValue::String(text::decode_ansi(body, code_page)?),
+        72 => VariantValue::Text(uuid::Uuid::from_bytes_le(sized(body)?).to_string()),
         65 | 0x1011 | 0x2011 => VariantValue::Bytes(body),
         68 | 69 => return unsupported("a serialized COM object can be read only by its own class"),
         number => return unsupported(format!("the body type {number} is not supported")),
@@ -112,7 +127,7 @@ fn date(bytes: [u8; 8]) -> Result<VariantValue<'static>, BodyDecodeError> {
     let (days, ticks) = (f64::from_le_bytes(bytes), i64::from_le_bytes(bytes));
     let text = if ticks > 0 && days < 1e-9 { values::date(ticks, UtcOffset::Unknown) } else { values::ole_date(days) };
     match text {
-        Some(text) => Ok(VariantValue::Text(text.into())),
+        Some(text) => Ok(VariantValue::Text(text)),
         None => malformed("its date is out of range"),
     }
 }

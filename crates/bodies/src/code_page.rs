@@ -30,6 +30,10 @@ impl CodePage {
         self.0.name()
     }
 
+    pub(crate) const fn of(encoding: &'static Encoding) -> Self {
+        Self(encoding)
+    }
+
     pub(crate) fn encoding(self) -> &'static Encoding {
         self.0
     }

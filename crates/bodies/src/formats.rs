@@ -78,6 +78,8 @@ pub struct DecodedMessage<'a> {
     pub decoded: DecodedBody<'a>,
     /// The SOAP action of a WCF call.
     pub soap_action: Option<String>,
+    /// How the body was encoded, if it is a text that has only been decoded.
+    pub original: Option<crate::OriginalText>,
 }
 
 /// The format in which to write a body for Windows programs.

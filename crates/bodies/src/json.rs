@@ -1,5 +1,7 @@
 //! A streaming JSON writer with size and depth limits. It needs no tree of values.
 
+use std::ops::Range;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
@@ -34,6 +36,37 @@ impl JsonWriter {
     /// Returns the number of open brackets.
     pub(crate) fn depth(&self) -> usize {
         self.depth
+    }
+
+    pub(crate) fn position(&self) -> usize {
+        self.text.len()
+    }
+
+    /// Writes again what was written between two positions: a value, or the members of an object.
+    pub(crate) fn repeat(&mut self, written: Range<usize>) -> Result<(), BodyDecodeError> {
+        let written = self.without_comma(written);
+        if !written.is_empty() {
+            self.room(written.len())?;
+            self.text.extend_from_within(written);
+        }
+        Ok(())
+    }
+
+    /// Turns the simple value that was written since `start` into the name of a member, and returns that in quotes.
+    pub(crate) fn make_key(&mut self, start: usize) -> &[u8] {
+        let start = self.without_comma(start..self.text.len()).start;
+        if self.text.get(start) != Some(&b'"') {
+            self.text.insert(start, b'"');
+            self.text.push(b'"');
+        }
+        self.text.push(b':');
+        self.follows = false;
+        &self.text[start..self.text.len() - 1]
+    }
+
+    fn without_comma(&self, written: Range<usize>) -> Range<usize> {
+        let has_comma = !written.is_empty() && self.text.get(written.start) == Some(&b',');
+        written.start + usize::from(has_comma)..written.end
     }
 
     /// Continues the non-empty object or array that was just closed.

@@ -67,7 +67,7 @@ impl<'a> JsonIndex<'a> {
                 b'{' | b'[' => {
                     open.push(number);
                     if open.len() > limits::DEPTH {
-                        return Err(BodyEncodeError::new(format!(
+                        return Err(BodyEncodeError::about_form(format!(
                             "its values are nested more than {} deep",
                             limits::DEPTH
                         )));

@@ -2,9 +2,13 @@
 
 use std::borrow::Cow;
 
+use encoding_rs::Encoding;
+
 use crate::decode_error::{BodyDecodeError, unsupported};
 use crate::formats::{JSON, TEXT, XML};
-use crate::{BodyFormat, DecodedBody, DecodedMessage, OutputFormat, ReadOptions, activex, nrbf, text, wcf, xml};
+use crate::{
+    BodyFormat, DecodedBody, DecodedMessage, OriginalText, OutputFormat, ReadOptions, activex, nrbf, text, wcf, xml,
+};
 
 /// Converts a body to text or JSON. `body_type` is the message's body type, such as 8 for a string or 768 for .NET
 /// binary serialization.
@@ -23,20 +27,20 @@ pub fn read_with<'a>(
 ) -> Result<DecodedMessage<'a>, BodyDecodeError> {
     let json_or = |other| if wanted == OutputFormat::Json { JSON } else { other };
     let read_activex = || {
-        let converted = activex::read(body, body_type, wanted, options.code_page)?;
-        Ok(DecodedBody::new(converted, json_or(TEXT), BodyFormat::ActiveX))
+        let (converted, encoding) = activex::read(body, body_type, wanted, options.code_page)?;
+        Ok((DecodedBody::new(converted, json_or(TEXT), BodyFormat::ActiveX), encoding))
     };
     let mut soap_action = None;
-    let decoded = if body.is_empty() {
-        DecodedBody { body: body.into(), content_type: TEXT, form: None }
+    let (decoded, encoding) = if body.is_empty() {
+        (DecodedBody { body: body.into(), content_type: TEXT, form: None }, None)
     } else if activex::is_self_describing(body_type) {
         read_activex()?
     } else if wcf::is_frame(body) {
         let (converted, action) = wcf::read(body, wanted, options)?;
         soap_action = action;
-        DecodedBody::new(converted, json_or(XML), BodyFormat::Wcf)
+        (DecodedBody::new(converted, json_or(XML), BodyFormat::Wcf), None)
     } else if nrbf::is_binary(body) {
-        DecodedBody::new(nrbf::read(body, wanted, options.shape)?, json_or(TEXT), BodyFormat::DotnetBinary)
+        (DecodedBody::new(nrbf::read(body, wanted, options.shape)?, json_or(TEXT), BodyFormat::DotnetBinary), None)
     } else {
         let is_byte_array = activex::BYTES.contains(&body_type);
         match read_text(body, is_byte_array, wanted, options)? {
@@ -45,8 +49,12 @@ pub fn read_with<'a>(
             None => return unsupported("its format is not recognized"),
         }
     };
-    Ok(DecodedMessage { decoded, soap_action })
+    let original = encoding.map(|encoding| OriginalText::of(body, body_type, encoding));
+    Ok(DecodedMessage { decoded, soap_action, original })
 }
+
+/// A converted body, with its original encoding if the conversion has changed nothing else.
+type Converted<'a> = (DecodedBody<'a>, Option<&'static Encoding>);
 
 /// Converts XML, JSON or plain text. Returns `None` for a body that is to be treated as bytes.
 fn read_text<'a>(
@@ -54,17 +62,17 @@ fn read_text<'a>(
     is_byte_array: bool,
     wanted: OutputFormat,
     options: &ReadOptions,
-) -> Result<Option<DecodedBody<'a>>, BodyDecodeError> {
-    let text = match text::decode_untyped(body, options.code_page) {
-        Ok(text) => text,
+) -> Result<Option<Converted<'a>>, BodyDecodeError> {
+    let text::Decoded { text, encoding } = match text::decode_untyped(body, options.code_page) {
+        Ok(decoded) => decoded,
         Err(why) if xml::is_xml(body) || (!is_byte_array && text::starts_like_text(body)) => return Err(why),
         Err(_) => return Ok(None),
     };
     if xml::is_xml(text.as_bytes()) {
         return Ok(Some(match xml::read(&text, body.len(), wanted, options)? {
-            xml::ConvertedXml::Text(text) => DecodedBody::new(text.into_bytes(), TEXT, BodyFormat::Xml),
-            xml::ConvertedXml::Xml(xml) => DecodedBody::new(xml.into_bytes(), XML, BodyFormat::Xml),
-            xml::ConvertedXml::Json(json) => DecodedBody::new(json, JSON, BodyFormat::Xml),
+            xml::ConvertedXml::Text(text) => (DecodedBody::new(text.into_bytes(), TEXT, BodyFormat::Xml), None),
+            xml::ConvertedXml::Xml(xml) => (DecodedBody::new(xml.into_bytes(), XML, BodyFormat::Xml), Some(encoding)),
+            xml::ConvertedXml::Json(json) => (DecodedBody::new(json, JSON, BodyFormat::Xml), None),
         }));
     }
     let wants_base64 = is_byte_array && wanted == OutputFormat::Json;
@@ -81,5 +89,5 @@ fn read_text<'a>(
         Cow::Borrowed(text) => text.as_bytes().into(),
         Cow::Owned(text) => text.into_bytes().into(),
     };
-    Ok(Some(DecodedBody { body, content_type, form }))
+    Ok(Some((DecodedBody { body, content_type, form }, form.map(|_| encoding))))
 }

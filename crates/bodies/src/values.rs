@@ -1,8 +1,10 @@
 //! Formats the dates, durations and decimals that Windows stores as numbers.
 
+use std::borrow::Cow;
+
 use jiff::civil::{Date, DateTime, Time};
 
-const TICKS_PER_SECOND: i64 = 10_000_000;
+pub(crate) const TICKS_PER_SECOND: i64 = 10_000_000;
 const TICKS_PER_DAY: i64 = 86_400 * TICKS_PER_SECOND;
 
 /// The UTC offset of a date, as far as it is known.
@@ -125,6 +127,29 @@ pub(crate) fn decimal(number: u128, negative: bool, scale: usize) -> String {
 pub(crate) fn currency(number: i64) -> String {
     let text = decimal(number.unsigned_abs().into(), number < 0, 4);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+/// Normalizes a number for JSON. XML also allows `+1`, `01`, `.5` and `1.`.
+pub(crate) fn json_number(text: &str) -> Option<Cow<'_, str>> {
+    if is_json_number(text) {
+        return Some(text.into());
+    }
+    let (sign, digits) = match text.strip_prefix('-') {
+        Some(digits) => ("-", digits),
+        None => ("", text.strip_prefix('+').unwrap_or(text)),
+    };
+    let (mantissa, exponent) = digits.find(['e', 'E']).map_or((digits, ""), |place| digits.split_at(place));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    if whole.is_empty() && fraction.is_empty() {
+        return None;
+    }
+    let whole = match whole.trim_start_matches('0') {
+        "" => "0",
+        whole => whole,
+    };
+    let point = if fraction.is_empty() { "" } else { "." };
+    let json = [sign, whole, point, fraction, exponent].concat();
+    is_json_number(&json).then_some(json.into())
 }
 
 /// Returns whether the text is a valid JSON number.

@@ -13,17 +13,23 @@ use crate::{CodePage, xml};
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
+/// A text, and the encoding that its bytes had.
+pub(crate) struct Decoded<'a> {
+    pub(crate) text: Cow<'a, str>,
+    pub(crate) encoding: &'static Encoding,
+}
+
 /// Decodes a body of type 8 or 31.
-pub(crate) fn decode_wide(body: &[u8], code_page: Option<CodePage>) -> Result<Cow<'_, str>, BodyDecodeError> {
+pub(crate) fn decode_wide(body: &[u8], code_page: Option<CodePage>) -> Result<Decoded<'_>, BodyDecodeError> {
     // `XmlMessageFormatter` writes UTF-8, whatever body type the program sets afterwards.
-    if has_declaration(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)) {
+    if has_declaration(body) {
         return decode_untyped(body, code_page);
     }
     decode(body, if body.starts_with(&[0xfe, 0xff]) { UTF_16BE } else { UTF_16LE })
 }
 
 /// Decodes a body of type 30.
-pub(crate) fn decode_ansi(body: &[u8], code_page: Option<CodePage>) -> Result<Cow<'_, str>, BodyDecodeError> {
+pub(crate) fn decode_ansi(body: &[u8], code_page: Option<CodePage>) -> Result<Decoded<'_>, BodyDecodeError> {
     let (body, marked) = content(body);
     if let Some(encoding) = marked {
         return decode(body, encoding);
@@ -52,7 +58,7 @@ pub(crate) fn decode_ansi(body: &[u8], code_page: Option<CodePage>) -> Result<Co
 }
 
 /// Decodes a body whose type names no encoding.
-pub(crate) fn decode_untyped(body: &[u8], code_page: Option<CodePage>) -> Result<Cow<'_, str>, BodyDecodeError> {
+pub(crate) fn decode_untyped(body: &[u8], code_page: Option<CodePage>) -> Result<Decoded<'_>, BodyDecodeError> {
     let (body, marked) = content(body);
     if let Some(encoding) = marked {
         return decode(body, encoding);
@@ -113,7 +119,7 @@ fn without_nuls(body: &[u8]) -> &[u8] {
     &body[..body.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)]
 }
 
-fn decode<'a>(body: &'a [u8], encoding: &'static Encoding) -> Result<Cow<'a, str>, BodyDecodeError> {
+fn decode<'a>(body: &'a [u8], encoding: &'static Encoding) -> Result<Decoded<'a>, BodyDecodeError> {
     let is_utf16 = encoding == UTF_16LE || encoding == UTF_16BE;
     let length = match without_nuls(body).len() {
         length if !is_utf16 => length,
@@ -121,7 +127,7 @@ fn decode<'a>(body: &'a [u8], encoding: &'static Encoding) -> Result<Cow<'a, str
         length if body.len().is_multiple_of(2) || body.ends_with(&[0, 0]) => length.next_multiple_of(2),
         _ => body.len(),
     };
-    match encoding.decode_without_bom_handling_and_without_replacement(&body[..length]) {
+    let text = match encoding.decode_without_bom_handling_and_without_replacement(&body[..length]) {
         Some(Cow::Borrowed(text)) => Ok(bare(text).into()),
         Some(Cow::Owned(text)) if bare(&text).len() == text.len() => Ok(text.into()),
         Some(Cow::Owned(text)) => Ok(bare(&text).to_owned().into()),
@@ -130,7 +136,15 @@ fn decode<'a>(body: &'a [u8], encoding: &'static Encoding) -> Result<Cow<'a, str
             malformed(format!("its XML is not valid in its declared encoding {}", encoding.name()))
         }
         None => malformed(format!("its text is not valid {}", encoding.name())),
-    }
+    }?;
+    Ok(Decoded { text, encoding })
+}
+
+/// Returns whether decoding has removed more from a body than a byte order mark: trailing NULs, or a frame.
+pub(crate) fn is_trimmed(body: &[u8], encoding: &'static Encoding) -> bool {
+    let width = if encoding == UTF_16LE || encoding == UTF_16BE { 2 } else { 1 };
+    let unmarked = Encoding::for_bom(body).map_or(body, |(_, length)| &body[length..]);
+    body.ends_with(&[0, 0][..width]) || unmarked.iter().find(|byte| **byte != 0) == Some(&hl7::START_BLOCK)
 }
 
 /// Returns decoded text without byte order marks and frame.

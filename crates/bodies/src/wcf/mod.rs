@@ -26,7 +26,7 @@ pub(crate) fn read(
     wanted: OutputFormat,
     options: &ReadOptions,
 ) -> Result<(Vec<u8>, Option<String>), BodyDecodeError> {
-    let limit = result_size(body.len());
+    let limit = limits::expanded_size(body.len());
     let mut frame = Frame::read(body)?;
     let mut dictionary = Dictionary::default();
     let [open, separator, close] = match wanted {
@@ -63,17 +63,6 @@ pub(crate) fn read(
         result.extend(close.bytes());
     }
     Ok((result, action))
-}
-
-/// Returns the maximum size of the XML and of the result.
-///
-/// One byte of a `bool[]`, or three bytes with a name from the dictionary, become a whole element. So a small body may
-/// grow more than in other formats, but not beyond what the largest MSMQ message may become in any of them.
-fn result_size(body: usize) -> usize {
-    // `<a:boolean>false</a:boolean>` has 28 bytes. Callers hold many results at once, so there is little to spare.
-    const GROWTH: usize = 32;
-    const LARGEST_MESSAGE: usize = 4 << 20;
-    body.saturating_mul(GROWTH).min(limits::result_size(LARGEST_MESSAGE)).max(limits::result_size(body))
 }
 
 /// An action that is too long is omitted, because its beginning could be another operation's action.

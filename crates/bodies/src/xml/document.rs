@@ -38,14 +38,14 @@ enum NodeKind {
 }
 
 /// An attribute, with the references in its value resolved.
-pub(super) struct Attribute<'a> {
-    pub(super) name: &'a str,
-    pub(super) value: Cow<'a, str>,
+pub(crate) struct Attribute<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) value: Cow<'a, str>,
 }
 
 impl<'a> Attribute<'a> {
     /// Returns the prefix that this attribute declares, which is empty for the default namespace.
-    pub(super) fn declared_prefix(&self) -> Option<&'a str> {
+    pub(crate) fn declared_prefix(&self) -> Option<&'a str> {
         if self.name == "xmlns" { Some("") } else { self.name.strip_prefix("xmlns:") }
     }
 
@@ -106,7 +106,7 @@ impl<'a> Document<'a> {
         }
     }
 
-    pub(super) const ROOT: usize = 0;
+    pub(crate) const ROOT: usize = 0;
 
     /// Returns the text from the root element onward.
     pub(crate) fn without_prolog(&self) -> &'a str {
@@ -123,7 +123,7 @@ impl<'a> Document<'a> {
         self.piece(element).trim_start_matches('<').trim_end_matches('>').trim_end_matches('/')
     }
 
-    pub(super) fn attributes(&self, element: usize) -> Result<Vec<Attribute<'a>>, BodyDecodeError> {
+    pub(crate) fn attributes(&self, element: usize) -> Result<Vec<Attribute<'a>>, BodyDecodeError> {
         let tag = self.tag_content(element);
         let (mut attributes, mut names) = (Vec::new(), HashSet::new());
         // The library's own duplicate check is quadratic.
@@ -146,12 +146,12 @@ impl<'a> Document<'a> {
         self.nodes.get(next as usize).map_or(self.text.len(), |next| next.start as usize) - start as usize
     }
 
-    pub(super) fn name(&self, element: usize) -> &'a str {
+    pub(crate) fn name(&self, element: usize) -> &'a str {
         let tag = &self.piece(element)[1..];
         &tag[..name_length(tag)]
     }
 
-    pub(super) fn elements(&self, parent: usize) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn elements(&self, parent: usize) -> impl Iterator<Item = usize> + '_ {
         self.children(parent).filter(|child| self.nodes[*child].kind == NodeKind::Element)
     }
 
@@ -176,7 +176,7 @@ impl<'a> Document<'a> {
     }
 
     /// Like [`Self::text`], but without the indentation around child elements and CDATA sections, as .NET reads it.
-    pub(super) fn significant_text(&self, element: usize) -> Result<Cow<'a, str>, BodyDecodeError> {
+    pub(crate) fn significant_text(&self, element: usize) -> Result<Cow<'a, str>, BodyDecodeError> {
         let kind = |node: usize| self.nodes[node].kind;
         if !self.children(element).any(|child| matches!(kind(child), NodeKind::Element | NodeKind::CData)) {
             return self.text(element);
@@ -211,7 +211,7 @@ impl<'a> Document<'a> {
 }
 
 /// Returns whether the text has only the white space of XML.
-pub(super) fn is_blank(text: &str) -> bool {
+pub(crate) fn is_blank(text: &str) -> bool {
     text.bytes().all(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))
 }
 

@@ -18,7 +18,7 @@ pub(crate) fn is_xml(body: &[u8]) -> bool {
 
 /// Decodes XML to text, using the encoding indicated by its byte order mark, first bytes or declaration.
 pub(crate) fn decode(body: &[u8]) -> Result<Cow<'_, str>, BodyDecodeError> {
-    text::decode_untyped(body, None)
+    Ok(text::decode_untyped(body, None)?.text)
 }
 
 /// Returns the encoding that the declaration of 8-bit XML names.
@@ -40,7 +40,8 @@ pub(crate) fn declared_encoding(body: &[u8]) -> Result<Option<&'static Encoding>
 
 /// Returns whether 8-bit text starts with an XML declaration.
 pub(crate) fn has_declaration(body: &[u8]) -> bool {
-    let rest = body.trim_ascii_start().strip_prefix(b"<?xml");
+    // A string that was made from the bytes of a stream begins with their byte order mark.
+    let rest = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii_start().strip_prefix(b"<?xml");
     rest.and_then(<[u8]>::first).is_some_and(u8::is_ascii_whitespace)
 }
 

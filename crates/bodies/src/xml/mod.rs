@@ -1,9 +1,9 @@
 //! Converts XML bodies, from `XmlMessageFormatter` or any other source.
 
-mod document;
+pub(crate) mod document;
 pub(crate) mod encoding;
 mod members;
-mod names;
+pub(crate) mod names;
 mod render;
 mod simple;
 pub(crate) mod soap;
@@ -37,7 +37,8 @@ pub(crate) fn read(
     let document = Document::read(text)?;
     match wanted {
         OutputFormat::Text => match simple::read(&document, JsonShape::Literal) {
-            Some(value) => Ok(ConvertedXml::Text(value.into_text())),
+            // A string can hold XML, whose declaration must match the bytes that it becomes.
+            Some(value) => Ok(ConvertedXml::Text(declared_as_utf8(&value.into_text()).into_owned())),
             None => Ok(ConvertedXml::Xml(declared_as_utf8(text).into_owned())),
         },
         OutputFormat::Json => {
@@ -50,4 +51,10 @@ pub(crate) fn read(
             .map(ConvertedXml::Json)
         }
     }
+}
+
+/// Returns the content of a document that is a single string, if that is XML itself.
+pub(crate) fn quoted_xml(document: &Document) -> Option<String> {
+    let text = simple::read(document, JsonShape::Stable)?.into_text();
+    is_xml(text.as_bytes()).then_some(text)
 }

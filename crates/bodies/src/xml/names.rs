@@ -9,7 +9,7 @@ pub(crate) const ARRAYS: &str = "http://schemas.microsoft.com/2003/10/Serializat
 pub(crate) const SCHEMA_INSTANCE: &str = "http://www.w3.org/2001/XMLSchema-instance";
 
 /// Returns the prefix, which may be empty, and the local name.
-pub(super) fn split(name: &str) -> (&str, &str) {
+pub(crate) fn split(name: &str) -> (&str, &str) {
     name.split_once(':').filter(|(_, local)| !local.is_empty()).unwrap_or(("", name))
 }
 
@@ -22,7 +22,7 @@ pub(super) fn plain(name: &str) -> &str {
     undecorated(local(name))
 }
 
-fn undecorated(name: &str) -> &str {
+pub(crate) fn undecorated(name: &str) -> &str {
     let property = name.strip_prefix("_x003C_").and_then(|name| name.strip_suffix("_x003E_k__BackingField"));
     property.filter(|property| !property.is_empty()).unwrap_or(name)
 }

@@ -101,22 +101,7 @@ pub(super) fn read(document: &Document, shape: JsonShape) -> Option<XmlScalar> {
     Some(XmlScalar::Plain { text, json })
 }
 
-/// Normalizes a number for JSON. XML also allows `+1`, `01`, `.5` and `1.`.
 fn number(text: String) -> Option<XmlScalar> {
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(digits) => ("-", digits),
-        None => ("", text.strip_prefix('+').unwrap_or(&text)),
-    };
-    let (mantissa, exponent) = digits.find(['e', 'E']).map_or((digits, ""), |place| digits.split_at(place));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    if whole.is_empty() && fraction.is_empty() {
-        return None;
-    }
-    let whole = match whole.trim_start_matches('0') {
-        "" => "0",
-        whole => whole,
-    };
-    let point = if fraction.is_empty() { "" } else { "." };
-    let json = [sign, whole, point, fraction, exponent].concat();
-    values::is_json_number(&json).then_some(XmlScalar::Plain { text, json })
+    let json = values::json_number(&text)?.into_owned();
+    Some(XmlScalar::Plain { text, json })
 }

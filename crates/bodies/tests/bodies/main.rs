@@ -10,6 +10,7 @@ mod limits;
 mod manual;
 mod memory;
 mod mono;
+mod schema;
 mod text;
 mod wcf;
 mod writing;

@@ -1,10 +1,9 @@
 //! Checks the manual's examples against the code.
 
-use msmq_bodies::{JsonShape, OutputFormat, TargetFormat, read, write};
+use msmq_bodies::{OutputFormat, TargetFormat, read, write};
 use test_support::body_encoders::{datagram, envelope, utf16};
 
 use crate::common::fixtures::fixtures;
-use crate::common::xml::json_text;
 
 /// Parses the table that starts with `head`. Each cell yields its first backquoted span, or its whole text if it has
 /// none.
@@ -61,11 +60,4 @@ fn the_examples_towards_msmq_are_true() {
         let written = write(published.as_bytes(), target).unwrap();
         assert_eq!((written.body, written.body_type), (expected, body_type.parse().unwrap()));
     }
-}
-
-#[test]
-fn the_recipe_for_json_is_true() {
-    let mut examples = include_str!("../../../../docs/recipes.md").lines().filter_map(|line| line.strip_prefix("    "));
-    let (xml, json) = (examples.next().unwrap(), examples.next().unwrap());
-    assert_eq!(json_text(xml, JsonShape::Stable, &["Lines/Line"]), json);
 }

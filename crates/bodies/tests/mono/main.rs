@@ -6,6 +6,7 @@ mod code_pages;
 #[path = "../common/mod.rs"]
 mod common;
 mod formatters;
+mod recipe;
 mod wcf;
 mod writing;
 mod xml;

@@ -1,8 +1,10 @@
 //! Invariants of body conversion.
 
+use std::sync::LazyLock;
+
 use msmq_bodies::{
-    BodyDecodeError, BodyFormat, Charset, CodePage, EncodedBody, JsonShape, Lists, OutputFormat, ReadOptions,
-    TargetFormat, WcfOptions, WriteFormat, WriteOptions, read, read_with, transcode, write_with,
+    BodyDecodeError, BodyFormat, Charset, CodePage, EncodedBody, JsonShape, Lists, OutputFormat, ReadOptions, Schema,
+    SchemaMismatch, TargetFormat, WcfOptions, WriteFormat, WriteOptions, read, read_with, transcode, write_with,
 };
 
 /// An entry of each form, with the names that the corpus uses.
@@ -20,6 +22,70 @@ pub fn bodies(input: &[u8]) {
     strings(body);
     documents(body);
     transcoding(body, code_page);
+    schemas(body, body_type);
+}
+
+/// A schema with the constructs that `xsd.exe` writes most.
+pub const SHOP_SCHEMA: &str = r#"<xs:schema xmlns:xs="http://www.w3.org/2001/XMLSchema" xmlns:w="http://microsoft.com/wsdl/types/">
+  <xs:element name="Order" nillable="true" type="Order"/>
+  <xs:complexType name="Order">
+    <xs:sequence>
+      <xs:element minOccurs="1" maxOccurs="1" name="Id" type="xs:int"/>
+      <xs:element minOccurs="0" maxOccurs="1" name="Customer" type="xs:string"/>
+      <xs:element minOccurs="0" maxOccurs="1" name="State" type="State"/>
+      <xs:element minOccurs="0" maxOccurs="1" name="Retries" type="xs:byte" default="3"/>
+      <xs:element minOccurs="0" maxOccurs="1" name="Sent" type="xs:dateTime"/>
+      <xs:element minOccurs="0" maxOccurs="1" name="Wait" type="w:TimeSpan"/>
+      <xs:element minOccurs="0" maxOccurs="1" name="Lines" type="ArrayOfLine"/>
+      <xs:element minOccurs="0" maxOccurs="unbounded" name="Note" type="xs:string"/>
+    </xs:sequence>
+    <xs:attribute name="Hash" type="xs:hexBinary"/>
+  </xs:complexType>
+  <xs:simpleType name="State">
+    <xs:restriction base="xs:string"><xs:enumeration value="Open"/><xs:enumeration value="Paid"/></xs:restriction>
+  </xs:simpleType>
+  <xs:complexType name="ArrayOfLine">
+    <xs:sequence><xs:element minOccurs="0" maxOccurs="unbounded" name="Line" nillable="true" type="Line"/></xs:sequence>
+  </xs:complexType>
+  <xs:complexType name="Line">
+    <xs:sequence>
+      <xs:element minOccurs="1" maxOccurs="1" name="Count" type="xs:int"/>
+      <xs:element minOccurs="0" maxOccurs="1" name="Price" type="xs:decimal"/>
+    </xs:sequence>
+  </xs:complexType>
+  <xs:complexType name="Gift">
+    <xs:complexContent><xs:extension base="Line">
+      <xs:sequence><xs:element minOccurs="0" maxOccurs="1" name="Card" type="xs:string"/></xs:sequence>
+    </xs:extension></xs:complexContent>
+  </xs:complexType>
+</xs:schema>"#;
+
+/// The input is a body for [`SHOP_SCHEMA`]. If it has a NUL, it is also a schema, followed by a body for that.
+fn schemas(input: &[u8], body_type: u32) {
+    static SHOP: LazyLock<Schema> =
+        LazyLock::new(|| Schema::parse(&[("shop.xsd".to_owned(), SHOP_SCHEMA.into())]).expect("a schema"));
+    if let Some(json) = convert_by(&SHOP, input, body_type) {
+        let xml = SHOP.to_xml(&json, None, &[]).expect("its own JSON").body;
+        SHOP.to_json(&xml, 0, None).expect("its own XML");
+    }
+    let mut parts = input.splitn(2, |byte| *byte == 0);
+    if let (Some(schema), Some(body)) = (parts.next(), parts.next())
+        && let Ok(schema) = Schema::parse(&[("input.xsd".to_owned(), schema.into())])
+    {
+        convert_by(&schema, body, 0);
+    }
+}
+
+/// Converts a body in both directions. Returns its JSON if it is XML.
+fn convert_by(schema: &Schema, body: &[u8], body_type: u32) -> Option<Vec<u8>> {
+    let [json, xml] = [schema.to_json(body, body_type, None), schema.to_xml(body, None, &[])].map(|converted| {
+        let fits = |why: &SchemaMismatch| assert!(why.to_string().len() < 8000, "a reason fits into a header");
+        converted.inspect_err(fits).ok().map(|converted| converted.body)
+    });
+    if let Some(xml) = xml {
+        assert_readable(&xml, OutputFormat::Text);
+    }
+    json.inspect(|json| assert!(serde_json::from_slice::<serde::de::IgnoredAny>(json).is_ok(), "JSON"))
 }
 
 fn lists() -> Lists {

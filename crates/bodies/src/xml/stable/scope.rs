@@ -3,11 +3,9 @@
 use std::rc::Rc;
 
 use crate::decode_error::{BodyDecodeError, excessive};
+use crate::limits;
 use crate::xml::document::Attribute;
 use crate::xml::names::{ARRAYS, SCHEMA_INSTANCE, SERIALIZATION, split};
-
-/// The maximum number of bindings in a scope, which bounds the time of a lookup.
-const BINDINGS: usize = 256;
 
 /// The namespaces that affect the JSON.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,7 +65,7 @@ impl<'a> Scope<'a> {
             if scope.resolve(prefix) == namespace {
                 continue;
             }
-            if scope.length == BINDINGS {
+            if scope.length == limits::NAMESPACES {
                 return excessive("its XML declares too many namespaces");
             }
             scope.innermost = Some(Rc::new(Binding { prefix, namespace, outer: scope.innermost.take() }));

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 /// Appends the whole text of an element.
-pub(super) fn push_content(xml: &mut String, text: &str) {
+pub(crate) fn push_content(xml: &mut String, text: &str) {
     // .NET's `XmlTextReader` drops text that is all white space, unless it has a decimal reference. Unlike `xml:space`,
     // that changes nothing for other readers.
     let is_blank = text.bytes().all(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r'));

@@ -11,16 +11,15 @@ use std::collections::HashSet;
 use crate::encode_error::BodyEncodeError;
 use crate::json_index::{JsonIndex, Member, Value};
 use crate::{Lists, limits};
-use escape::push_content;
 use prefixes::Prefixes;
 
 pub(crate) use super::names::{SCHEMA_INSTANCE, SERIALIZATION};
-pub(crate) use escape::{push_attribute, push_text};
+pub(crate) use escape::{push_attribute, push_content, push_text};
 pub(crate) use name::{encode_name, invalid_name, is_name, split_name};
 pub(crate) use prefixes::{XML, check_binding, check_space, undeclared};
-pub(crate) use scalar::scalar_text;
+pub(crate) use scalar::{plain_number, scalar_text};
 
-const DECLARATION: &str = "<?xml version=\"1.0\"?>\n";
+pub(crate) const DECLARATION: &str = "<?xml version=\"1.0\"?>\n";
 
 /// Wraps text in the XML that `new XmlMessageFormatter(new[] { typeof(string) })` reads.
 pub(crate) fn write_text(text: &str) -> String {
@@ -44,7 +43,8 @@ pub(crate) fn write(json: &str, lists: &Lists) -> Result<String, BodyEncodeError
 }
 
 fn root<'a>(index: &JsonIndex<'a>, lists: &'a Lists) -> Result<Member<'a>, BodyEncodeError> {
-    let refuse = |reason: &str| BodyEncodeError::new(format!("XML needs exactly one root element, but {reason}"));
+    let refuse =
+        |reason: &str| BodyEncodeError::about_form(format!("XML needs exactly one root element, but {reason}"));
     match index.value(0) {
         Value::Object => {
             let [(name, value)] = <[_; 1]>::try_from(index.members(0)?)

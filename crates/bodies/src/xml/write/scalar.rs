@@ -15,7 +15,7 @@ pub(crate) fn scalar_text<'a>(name: &str, value: Value<'a>) -> Result<Option<Cow
         Value::String(text) => unescaped(text).map(Some),
         Value::Word("null") => Ok(None),
         Value::Word(word @ ("true" | "false")) => Ok(Some(word.into())),
-        Value::Word(word) => Ok(Some(number(word))),
+        Value::Word(word) => Ok(Some(plain_number(word))),
         Value::Object | Value::Array => {
             Err(BodyEncodeError::new(format!("{name} must be a string, number, boolean or null")))
         }
@@ -23,7 +23,7 @@ pub(crate) fn scalar_text<'a>(name: &str, value: Value<'a>) -> Result<Option<Cow
 }
 
 /// Removes the exponent, which `decimal` rejects, and a fraction of zeros, which integers reject.
-fn number(json: &str) -> Cow<'_, str> {
+pub(crate) fn plain_number(json: &str) -> Cow<'_, str> {
     let Some((mantissa, exponent)) = json.split_once(['e', 'E']) else { return without_zero_fraction(json).into() };
     let (sign, mantissa) = mantissa.strip_prefix('-').map_or(("", mantissa), |digits| ("-", digits));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -75,7 +75,7 @@ mod tests {
             ("1e-999999", "1e-999999"),
             ("10e9223372036854775807", "10e9223372036854775807"),
         ] {
-            assert_eq!(number(json), xml);
+            assert_eq!(plain_number(json), xml);
         }
     }
 }

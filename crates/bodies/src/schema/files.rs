@@ -1,0 +1,153 @@
+//! Parses the files beside a schema, and selects those that belong to it.
+//!
+//! Microsoft's tools write one file for each namespace, and their imports name no file. So a file is found by its target
+//! namespace. The file of a base class does not import those of its derived classes at all.
+
+use std::collections::HashSet;
+
+use roxmltree::{Document, Node};
+
+use super::InvalidSchema;
+use super::model::{Namespace, XSD};
+use crate::{text, xml};
+
+pub(super) struct File<'a> {
+    pub(super) name: &'a str,
+    document: Document<'a>,
+}
+
+impl<'a> File<'a> {
+    fn parse(name: &'a str, text: &'a str) -> Result<Self, InvalidSchema> {
+        let invalid = |line, problem| InvalidSchema { file: name.to_owned(), line, problem };
+        if !xml::is_xml(text.as_bytes()) {
+            return Err(invalid(None, "it is not XML; export the schema with xsd.exe or svcutil".to_owned()));
+        }
+        // The parser is recursive, so a reader that is not must limit the depth first.
+        if let Err(limit @ crate::BodyDecodeError::Excessive(_)) = xml::Document::read(text) {
+            return Err(invalid(None, limit.to_string()));
+        }
+        let document = Document::parse(text).map_err(|error| invalid(None, format!("its XML is invalid: {error}")))?;
+        let file = Self { name, document };
+        if !file.root().has_tag_name((XSD, "schema")) {
+            let problem = "the root element is not xs:schema; export the schema with xsd.exe or svcutil";
+            return Err(file.invalid(file.root(), problem));
+        }
+        Ok(file)
+    }
+
+    pub(super) fn root(&self) -> Node<'_, 'a> {
+        self.document.root_element()
+    }
+
+    pub(super) fn namespace(&self) -> &str {
+        self.root().attribute("targetNamespace").unwrap_or_default()
+    }
+
+    pub(super) fn invalid(&self, node: Node, problem: impl Into<String>) -> InvalidSchema {
+        let line = self.document.text_pos_at(node.range().start).row;
+        InvalidSchema { file: self.name.to_owned(), line: Some(line), problem: problem.into() }
+    }
+
+    fn globals(&self, kind: &'static str) -> impl Iterator<Item = Node<'_, 'a>> {
+        self.root().children().filter(move |node| node.has_tag_name((XSD, kind)))
+    }
+
+    /// Returns whether the file is as `svcutil` writes it. It gives each type a nillable element of the same name, and
+    /// unlike `xsd.exe` it never spells out `maxOccurs="1"`.
+    pub(super) fn is_data_contract(&self) -> bool {
+        let nillable = self.globals("element").filter(|element| element.attribute("nillable") == Some("true"));
+        let elements: HashSet<_> = nillable.map(|element| element.attribute("name")).collect();
+        let mut types = self.globals("complexType").chain(self.globals("simpleType")).peekable();
+        let has_plain_attribute = |node: Node| node.has_tag_name((XSD, "attribute")) && node.has_attribute("name");
+        types.peek().is_some()
+            && types.all(|node| elements.contains(&node.attribute("name")))
+            && !self.root().descendants().any(|it| it.attribute("maxOccurs") == Some("1") || has_plain_attribute(it))
+    }
+
+    fn bases(&self) -> impl Iterator<Item = (&str, &str)> {
+        let extensions = self.root().descendants().filter(|node| node.has_tag_name((XSD, "extension")));
+        extensions.filter_map(|node| resolve(node, node.attribute("base")?))
+    }
+}
+
+/// Returns the namespace and the local name of a qualified name in an attribute of `node`.
+pub(super) fn resolve<'a>(node: Node<'a, '_>, name: &'a str) -> Option<(&'a str, &'a str)> {
+    match name.trim().split_once(':') {
+        Some(("xml", local)) => Some((xml::write::XML, local)),
+        Some((prefix, local)) => Some((node.lookup_namespace_uri(Some(prefix))?, local)),
+        None => Some((node.lookup_namespace_uri(None).unwrap_or_default(), name.trim())),
+    }
+}
+
+/// Calls `then` with the first of `files`, followed by those that belong to it.
+pub(super) fn with_selected<T>(
+    files: &[(String, Vec<u8>)],
+    then: impl FnOnce(&[&File]) -> Result<T, InvalidSchema>,
+) -> Result<T, InvalidSchema> {
+    let invalid = |name: &str, problem: String| InvalidSchema { file: name.to_owned(), line: None, problem };
+    let texts: Vec<_> = files.iter().map(|(name, bytes)| (name, text::decode_untyped(bytes, None))).collect();
+    let mut parsed = texts.iter().map(|(name, text)| match text {
+        Ok(decoded) => File::parse(name, &decoded.text),
+        Err(error) => Err(invalid(name, error.to_string())),
+    });
+    let main = parsed.next().ok_or_else(|| invalid("the schema", "it has no file".to_owned()))??;
+    let others: Vec<_> = parsed.collect();
+    then(&Folder { files: &others }.select(&main)?)
+}
+
+/// The files beside the main one. An invalid one matters only if an import is not found.
+struct Folder<'f, 'a> {
+    files: &'f [Result<File<'a>, InvalidSchema>],
+}
+
+impl<'f, 'a> Folder<'f, 'a> {
+    fn select(&self, main: &'f File<'a>) -> Result<Vec<&'f File<'a>>, InvalidSchema> {
+        let bases: Vec<(_, HashSet<_>)> = self.files.iter().flatten().map(|it| (it, it.bases().collect())).collect();
+        let mut namespaces: HashSet<_> = Namespace::KNOWN.into_iter().skip(1).chain([main.namespace()]).collect();
+        let mut selected = vec![main];
+        let mut next = 0;
+        while let Some(&file) = selected.get(next) {
+            next += 1;
+            for import in file.globals("import") {
+                let namespace = import.attribute("namespace").unwrap_or_default();
+                if namespaces.insert(namespace) {
+                    let found = self.find(namespace, import.attribute("schemaLocation"));
+                    selected.push(found.map_err(|problem| file.invalid(import, problem))?);
+                }
+            }
+            let classes: HashSet<_> = file.globals("complexType").filter_map(|node| node.attribute("name")).collect();
+            let is_own = |(namespace, name): &(&str, &str)| *namespace == file.namespace() && classes.contains(name);
+            for (other, _) in bases.iter().filter(|(_, bases)| bases.iter().any(is_own)) {
+                if namespaces.insert(other.namespace()) {
+                    let found = self.find(other.namespace(), None);
+                    selected.push(found.map_err(|problem| other.invalid(other.root(), problem))?);
+                }
+            }
+        }
+        Ok(selected)
+    }
+
+    /// Finds the file of a namespace. Of a `location`, only the file name counts, so nothing is ever fetched.
+    fn find(&self, namespace: &str, location: Option<&str>) -> Result<&'f File<'a>, String> {
+        let found: Vec<_> = self.files.iter().flatten().filter(|file| file.namespace() == namespace).collect();
+        let name = location.and_then(|location| location.rsplit(['/', '\\']).next()).unwrap_or_default();
+        if let Some(named) = found.iter().find(|file| file.name.eq_ignore_ascii_case(name)) {
+            return Ok(named);
+        }
+        let Some(first) = found.first() else {
+            let invalid = self.files.iter().find_map(|file| file.as_ref().err());
+            let hint = invalid.map(|invalid| format!(", or correct {invalid}")).unwrap_or_default();
+            return Err(format!(
+                "no .xsd file in the same folder has the imported namespace {namespace:?}; copy all files that the tool \
+                 has written{hint}"
+            ));
+        };
+        match found.iter().find(|other| other.document.input_text() != first.document.input_text()) {
+            Some(other) => Err(format!(
+                "both {} and {} have the namespace {namespace:?}; give each schema a folder of its own",
+                first.name, other.name
+            )),
+            None => Ok(first),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Converts between the XML of a .NET class and the JSON that System.Text.Json has for it, by the class's schema.
+//!
+//! `files` selects the files of a schema, and `compile` turns them into a `model` of the classes. `to_json` and `to_xml`
+//! walk a body and the model together. Neither drops, rounds or invents a value: they fail, and name the member.
+
+mod compile;
+mod error;
+mod files;
+mod model;
+mod selection;
+mod simple;
+mod temporal;
+mod to_json;
+mod to_xml;
+
+use std::sync::Arc;
+
+use self::error::Failure;
+pub use self::error::{InvalidSchema, SchemaMismatch};
+use self::model::Model;
+use crate::decode_error::BodyDecodeError;
+use crate::xml::Document;
+use crate::{Charset, CodePage, OutputFormat, activex, nrbf, text, xml};
+
+/// The classes that an XML schema describes, as `xsd.exe` writes it for `XmlSerializer`, or `svcutil /dconly` for data
+/// contracts. Cheap to clone.
+///
+/// ```
+/// let xsd = br#"<schema xmlns="http://www.w3.org/2001/XMLSchema">
+///   <element name="Order"><complexType><sequence><element name="Id" type="int"/></sequence></complexType></element>
+/// </schema>"#;
+/// let schema = msmq_bodies::Schema::parse(&[("order.xsd".to_owned(), xsd.to_vec())])?;
+/// assert_eq!(schema.to_json(b"<Order><Id>7</Id></Order>", 0, None)?.body, br#"{"Id":7}"#);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Schema(Arc<Model>);
+
+/// A body that a [`Schema`] has converted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SchemaBody {
+    /// JSON or XML, in UTF-8.
+    pub body: Vec<u8>,
+    /// The name of the class that the root element stands for.
+    pub class: String,
+}
+
+impl Schema {
+    /// Reads the schema in the first of `files`, which are names with contents. The others are the files beside it, of
+    /// which it uses those that it imports, and those that derive classes from its own.
+    pub fn parse(files: &[(String, Vec<u8>)]) -> Result<Self, InvalidSchema> {
+        files::with_selected(files, compile::compile).map(|model| Self(Arc::new(model)))
+    }
+
+    /// Returns the names of the files that the schema consists of.
+    pub fn files(&self) -> &[String] {
+        &self.0.files
+    }
+
+    /// Returns the names of the classes that a body can have.
+    pub fn classes(&self) -> impl Iterator<Item = &str> {
+        self.0.roots.iter().map(|root| root.class.as_str())
+    }
+
+    /// Converts an MSMQ body with XML to JSON. The XML may also be the content of a string from COM or .NET.
+    /// `code_page` is that of [`ReadOptions`](crate::ReadOptions).
+    pub fn to_json(
+        &self,
+        body: &[u8],
+        body_type: u32,
+        code_page: Option<CodePage>,
+    ) -> Result<SchemaBody, SchemaMismatch> {
+        let options = crate::ReadOptions { code_page, ..Default::default() };
+        let converted = if activex::is_self_describing(body_type) || nrbf::is_binary(body) {
+            let text = crate::read_with(body, body_type, OutputFormat::Text, &options);
+            text.map_err(Failure::from).and_then(|text| self.xml_to_json(&text.decoded.body, None))
+        } else {
+            self.xml_to_json(body, code_page)
+        };
+        Ok(converted?)
+    }
+
+    fn xml_to_json(&self, body: &[u8], code_page: Option<CodePage>) -> Result<SchemaBody, Failure> {
+        if !xml::is_xml(body) {
+            return Err(BodyDecodeError::Unsupported("it is not XML, and a schema describes only XML".into()).into());
+        }
+        let text = text::decode_untyped(body, code_page)?.text;
+        let document = Document::read(&text)?;
+        match xml::quoted_xml(&document) {
+            Some(quoted) => to_json::convert(&self.0, &Document::read(&quoted)?, body.len()),
+            None => to_json::convert(&self.0, &document, body.len()),
+        }
+    }
+
+    /// Converts JSON to XML. `type_names` are what the publisher has called the class, in the notation of any .NET
+    /// framework. If none of them is a class of the schema, the members of the JSON decide.
+    pub fn to_xml(
+        &self,
+        body: &[u8],
+        charset: Option<Charset>,
+        type_names: &[String],
+    ) -> Result<SchemaBody, SchemaMismatch> {
+        let json = charset.unwrap_or(Charset::UTF_8).decode(body).map_err(Failure::from)?;
+        Ok(to_xml::convert(&self.0, &json, type_names)?)
+    }
+}

@@ -1,0 +1,368 @@
+//! Converts JSON to XML by a schema.
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashSet};
+use std::fmt::Write as _;
+
+use super::error::{Effort, Failure};
+use super::model::{Choice, Class, Content, Element, Member, Model, Name, Namespace, Occurs, Place, TypeId};
+use super::selection::{Selector, TYPE_MEMBER, bare_name};
+use super::simple::Simple;
+use super::{SchemaBody, temporal};
+use crate::json_index::{self, JsonIndex, Value, unescaped};
+use crate::xml::write::{DECLARATION, push_attribute, push_content};
+use crate::{BodyEncodeError, limits};
+
+pub(super) fn convert(model: &Model, text: &str, type_names: &[String]) -> Result<SchemaBody, Failure> {
+    let json = JsonIndex::read(text)?;
+    let (value, in_envelope) = unwrapped(&json)?;
+    if json.value(value) == Value::NULL {
+        return Err(Failure::new("is null"));
+    }
+    let names = in_envelope.iter().map(AsRef::as_ref).chain(type_names.iter().flat_map(|names| names.split(';')));
+    let mut selector = Selector { model, json: &json, effort: Effort::new(), buffer: String::new() };
+    let members = members_of(&json, value)?;
+    let (root, type_id) = selector.select(&roots_named(model, names), value, &members)?;
+    let mut writer = Writer {
+        model,
+        json: &json,
+        selector,
+        xml: DECLARATION.to_owned(),
+        limit: limits::expanded_size(text.len()),
+        default_namespace: if model.has_unqualified_names { Namespace::NONE } else { root.name.namespace },
+        prefixed: BTreeSet::new(),
+    };
+    let class = model.roots.iter().find(|it| it.element == *root).map_or(&root.name.local, |it| &it.class);
+    writer.typed_element(root, type_id, value, &members).map_err(|failure| failure.in_member(class))?;
+    Ok(SchemaBody { body: writer.finish().into(), class: class.clone() })
+}
+
+/// Returns the message in the envelope that MassTransit publishes by default, and the names of its types. For any
+/// other JSON, it returns the whole.
+fn unwrapped<'a>(json: &JsonIndex<'a>) -> Result<(usize, Vec<Cow<'a, str>>), Failure> {
+    let members = members_of(json, 0)?;
+    let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, value)| *value);
+    let (Some(message), Some(types)) = (member("message"), member("messageType")) else { return Ok((0, Vec::new())) };
+    let urn = |name| match json.value(name) {
+        Value::String(name) if name.starts_with("\"urn:message:") => unescaped(name).ok(),
+        _ => None,
+    };
+    let names: Vec<_> = json.children(types).filter_map(urn).collect();
+    Ok((if names.is_empty() { 0 } else { message }, names))
+}
+
+/// Returns the roots with the first of `names` that the schema has, or else all.
+fn roots_named<'m, 'n>(model: &'m Model, names: impl Iterator<Item = &'n str>) -> Vec<&'m Element> {
+    /// A class names itself, and then its base classes and interfaces.
+    const MOST_NAMES: usize = 32;
+    let with_name = |name: &str| -> Vec<_> {
+        let is_named = |own: &str| bare_name(own).eq_ignore_ascii_case(name);
+        let roots = model.roots.iter().filter(|root| is_named(&root.class) || is_named(&root.element.name.local));
+        roots.map(|root| &root.element).collect()
+    };
+    let mut found = names.take(MOST_NAMES).map(bare_name).map(with_name);
+    found.find(|roots| !roots.is_empty()).unwrap_or_else(|| model.roots.iter().map(|root| &root.element).collect())
+}
+
+fn members_of<'a>(json: &JsonIndex<'a>, value: usize) -> Result<Vec<json_index::Member<'a>>, BodyEncodeError> {
+    if json.value(value) == Value::Object { json.members(value) } else { Ok(Vec::new()) }
+}
+
+struct Writer<'m, 'a> {
+    model: &'m Model,
+    json: &'m JsonIndex<'a>,
+    selector: Selector<'m, 'a>,
+    xml: String,
+    limit: usize,
+    default_namespace: Namespace,
+    /// The other namespaces in use. The root declares their prefixes.
+    prefixed: BTreeSet<usize>,
+}
+
+impl<'m, 'a> Writer<'m, 'a> {
+    fn finish(mut self) -> String {
+        let mut declarations = String::new();
+        if self.default_namespace != Namespace::NONE {
+            push_attribute(&mut declarations, "xmlns", &self.model.namespaces[self.default_namespace.0]);
+        }
+        push_attribute(&mut declarations, "xmlns:xsi", Namespace::KNOWN[Namespace::INSTANCE.0]);
+        for index in self.prefixed {
+            push_attribute(&mut declarations, &format!("xmlns:n{index}"), &self.model.namespaces[index]);
+        }
+        let root = &self.xml[DECLARATION.len()..];
+        self.xml.insert_str(DECLARATION.len() + root.find([' ', '>']).unwrap_or_default(), &declarations);
+        self.xml
+    }
+
+    /// Appends a qualified name. The default namespace does not apply to an attribute.
+    fn push_name(&mut self, name: &Name, is_attribute: bool) {
+        match name.namespace {
+            Namespace::NONE => {}
+            Namespace::XML => self.xml.push_str("xml:"),
+            namespace if namespace == self.default_namespace && !is_attribute => {}
+            Namespace(index) => {
+                self.prefixed.insert(index);
+                // Writing to a string can't fail.
+                let _ = write!(self.xml, "n{index}:");
+            }
+        }
+        self.xml.push_str(&name.local);
+    }
+
+    /// Begins a start tag, and leaves it open for attributes.
+    fn start(&mut self, name: &Name) -> Result<(), Failure> {
+        if self.xml.len() > self.limit {
+            return Err(
+                BodyEncodeError::about_form(format!("its XML would be larger than {} bytes", self.limit)).into()
+            );
+        }
+        self.xml.push('<');
+        self.push_name(name, false);
+        Ok(())
+    }
+
+    fn end(&mut self, name: &Name) {
+        self.xml.push_str("</");
+        self.push_name(name, false);
+        self.xml.push('>');
+    }
+
+    fn start_typed(&mut self, element: &Element, type_id: TypeId) -> Result<(), Failure> {
+        self.start(&element.name)?;
+        if let Some(name) = self.model.types[type_id].name.as_ref().filter(|_| type_id != element.type_id) {
+            self.xml.push_str(" xsi:type=\"");
+            self.push_name(name, false);
+            self.xml.push('"');
+        }
+        Ok(())
+    }
+
+    fn text_element(&mut self, element: &Element, type_id: TypeId, text: &str) -> Result<(), Failure> {
+        self.start_typed(element, type_id)?;
+        self.xml.push('>');
+        push_content(&mut self.xml, text);
+        self.end(&element.name);
+        Ok(())
+    }
+
+    fn nil(&mut self, element: &Element) -> Result<(), Failure> {
+        self.start(&element.name)?;
+        self.xml.push_str(" xsi:nil=\"true\"/>");
+        Ok(())
+    }
+
+    /// Writes a value as one of `elements`.
+    fn element(&mut self, elements: &[&'m Element], value: usize) -> Result<(), Failure> {
+        if self.json.value(value) == Value::NULL {
+            return self.nil(elements.iter().find(|element| element.is_nillable).ok_or_else(not_nullable)?);
+        }
+        let members = members_of(self.json, value)?;
+        let (element, type_id) = self.selector.select(elements, value, &members)?;
+        self.typed_element(element, type_id, value, &members)
+    }
+
+    /// Like [`Self::element`]. `name` is the value in JSON, if any, that names the element.
+    fn chosen(&mut self, choice: &'m Choice, value: usize, name: Option<usize>) -> Result<(), Failure> {
+        if let [only] = choice.elements.as_slice() {
+            return self.element(&[only], value);
+        }
+        self.selector.effort.charge(choice.elements.len())?;
+        let name = name.map(|name| self.scalar(name)).transpose()?.flatten();
+        let is_named = |element: &&Element| name.as_ref().is_none_or(|it| it.eq_ignore_ascii_case(&element.name.local));
+        match choice.elements.iter().filter(is_named).collect::<Vec<_>>().as_slice() {
+            [] => Err(Failure::new("has an ElementName that is not the name of one of its elements")),
+            elements => self.element(elements, value),
+        }
+    }
+
+    fn typed_element(
+        &mut self,
+        element: &Element,
+        type_id: TypeId,
+        value: usize,
+        members: &[json_index::Member<'a>],
+    ) -> Result<(), Failure> {
+        let content = self.model.content(type_id);
+        if let Content::Simple(simple) = content {
+            let text = self.simple(simple, value)?;
+            return self.text_element(element, type_id, &text);
+        }
+        self.start_typed(element, type_id)?;
+        if !matches!(content, Content::Class(_)) {
+            self.xml.push('>');
+        }
+        match (content, self.json.value(value)) {
+            (Content::Class(class), Value::Object) => self.object(class, members)?,
+            (Content::List(items), _) => self.items(items, value, None)?,
+            (Content::Dictionary { entry, key, value }, Value::Object) => self.entries(entry, key, value, members)?,
+            (Content::DateTimeOffset(elements), _) => {
+                let texts = self.scalar(value)?.and_then(|text| temporal::split_offset(&text));
+                let texts = texts.ok_or_else(|| Failure::new("is not a date and time with an offset"))?;
+                elements.iter().zip(texts).try_for_each(|(part, text)| self.text_element(part, part.type_id, &text))?;
+            }
+            (Content::Any, _) => {}
+            _ => return Err(Failure::new("is not an object")),
+        }
+        self.end(&element.name);
+        Ok(())
+    }
+
+    /// Returns the text of a string, number or boolean.
+    fn scalar(&self, value: usize) -> Result<Option<Cow<'a, str>>, Failure> {
+        Ok(match self.json.value(value) {
+            Value::String(text) => Some(unescaped(text).map_err(|_| Failure::new("has an unpaired surrogate"))?),
+            Value::Word("null") | Value::Object | Value::Array => None,
+            Value::Word(word) => Some(word.into()),
+        })
+    }
+
+    fn simple(&mut self, simple: &Simple, value: usize) -> Result<Cow<'a, str>, Failure> {
+        if let (Simple::List(item), Value::Array) = (simple, self.json.value(value)) {
+            let texts = self.json.children(value).map(|value| self.simple(item, value));
+            let texts = texts.collect::<Result<Vec<_>, _>>()?;
+            let is_one_word = |text: &Cow<str>| !text.is_empty() && !text.contains([' ', '\t', '\r', '\n']);
+            return if texts.iter().all(is_one_word) { Ok(texts.join(" ").into()) } else { Err(simple.mismatch()) };
+        }
+        let text = self.scalar(value)?.ok_or_else(|| simple.mismatch())?;
+        self.selector.effort.charge(simple.effort(&text))?;
+        match text {
+            Cow::Borrowed(text) => simple.to_xml(text),
+            Cow::Owned(text) if *simple == Simple::Text => Ok(text.into()),
+            Cow::Owned(text) => Ok(simple.to_xml(&text)?.into_owned().into()),
+        }
+    }
+
+    /// `names` is the array, if any, that names the element of each item.
+    fn items(&mut self, items: &'m Choice, array: usize, names: Option<usize>) -> Result<(), Failure> {
+        if self.json.value(array) != Value::Array {
+            return Err(Failure::new("is not an array"));
+        }
+        let json = self.json;
+        let mut names = names.into_iter().flat_map(|names| json.children(names));
+        for (index, item) in json.children(array).enumerate() {
+            self.chosen(items, item, names.next()).map_err(|failure| failure.in_item(index))?;
+        }
+        Ok(())
+    }
+
+    fn entries(
+        &mut self,
+        entry: &Name,
+        key: &Element,
+        value: &'m Element,
+        members: &[json_index::Member],
+    ) -> Result<(), Failure> {
+        // The keys of a `Hashtable` may have any type.
+        let string = self.model.named(Namespace::XSD, "string");
+        let key_type = string.filter(|_| *self.model.content(key.type_id) == Content::Any).unwrap_or(key.type_id);
+        let mut keys = HashSet::new();
+        for (index, (name, json)) in members.iter().enumerate() {
+            let mut write = || {
+                let unusable = || Failure::new("has a key that is not a simple value, which JSON cannot express");
+                let simple = self.model.simple(key_type).ok_or_else(unusable)?;
+                self.selector.effort.charge(simple.effort(name))?;
+                let text = simple.to_xml(name).map_err(|failure| failure.in_member(&key.name.local))?;
+                self.start(entry)?;
+                self.xml.push('>');
+                self.text_element(key, key_type, &text)?;
+                if !keys.insert(text) {
+                    return Err(Failure::new("repeats the key of an earlier entry"));
+                }
+                self.element(&[value], *json)?;
+                self.end(entry);
+                Ok(())
+            };
+            write().map_err(|failure: Failure| failure.in_item(index))?;
+        }
+        Ok(())
+    }
+
+    /// Writes the attributes and the content of an object, in the order of its class.
+    fn object(&mut self, class: &'m Class, members: &[json_index::Member]) -> Result<(), Failure> {
+        let values = self.values_by_member(class, members)?;
+        for is_attribute in [true, false] {
+            for (member, value) in class.members.iter().zip(&values) {
+                if matches!(member.place, Place::Attribute(_)) == is_attribute {
+                    let companion = member.companion.and_then(|index| values[index]);
+                    self.member(class, member, *value, companion).map_err(|it| it.in_member(&member.name))?;
+                }
+            }
+            if is_attribute {
+                self.xml.push('>');
+            }
+        }
+        Ok(())
+    }
+
+    fn values_by_member(
+        &mut self,
+        class: &Class,
+        members: &[json_index::Member],
+    ) -> Result<Vec<Option<usize>>, Failure> {
+        self.selector.effort.charge(class.members.len())?;
+        let mut values = vec![None; class.members.len()];
+        for (name, value) in members.iter().filter(|(name, _)| name != TYPE_MEMBER) {
+            match class.member_named(name, &mut self.selector.buffer) {
+                Some(index) if values[index].replace(*value).is_none() => {}
+                Some(index) => return Err(Failure::new("occurs twice").in_member(&class.members[index].name)),
+                // Nothing is lost with it.
+                None if self.json.value(*value) == Value::NULL => {}
+                None => return Err(Failure::quoting("has a member that the schema does not name", name)),
+            }
+        }
+        Ok(values)
+    }
+
+    fn member(
+        &mut self,
+        class: &Class,
+        member: &'m Member,
+        value: Option<usize>,
+        companion: Option<usize>,
+    ) -> Result<(), Failure> {
+        let is_unspecified = class.companion(member, &Place::Specified).is_some()
+            && companion.is_some_and(|flag| self.json.value(flag) == Value::Word("false"));
+        let Some(value) = value.filter(|value| self.json.value(*value) != Value::NULL && !is_unspecified) else {
+            return self.without_value(class, member, value.is_some());
+        };
+        let model = self.model;
+        let simple = |type_id| model.simple(type_id).unwrap_or(&Simple::Text);
+        match &member.place {
+            Place::Element(items) if member.occurs == Occurs::Repeated => self.items(items, value, companion)?,
+            Place::Element(choice) => self.chosen(choice, value, companion)?,
+            Place::Attribute(attribute) => {
+                let text = self.simple(simple(attribute.type_id), value)?;
+                let start = self.xml.len();
+                self.push_name(&attribute.name, true);
+                let name = self.xml.split_off(start);
+                push_attribute(&mut self.xml, &name, &text);
+            }
+            Place::Text(type_id) => {
+                let text = self.simple(simple(*type_id), value)?;
+                push_content(&mut self.xml, &text);
+            }
+            Place::Specified | Place::ElementName => {}
+        }
+        Ok(())
+    }
+
+    /// Handles a member that is null or missing. Leaving it out must not give the reader another value in its place.
+    fn without_value(&mut self, class: &Class, member: &Member, is_null: bool) -> Result<(), Failure> {
+        let nillable = match &member.place {
+            Place::Element(choice) => choice.elements.first().filter(|element| element.is_nillable),
+            _ => None,
+        };
+        match (&member.occurs, nillable) {
+            (Occurs::Null, Some(element)) => self.nil(element),
+            (Occurs::Default(_), Some(element)) if is_null => self.nil(element),
+            (Occurs::Required | Occurs::Default(_), _) if is_null => Err(not_nullable()),
+            (Occurs::Optional, _) if is_null && class.is_data_contract => Err(not_nullable()),
+            (Occurs::Required, _) => Err(Failure::new("is missing")),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn not_nullable() -> Failure {
+    Failure::new("is null, which the schema does not allow")
+}

@@ -1,0 +1,249 @@
+//! What a schema refuses, and its limits. `tests/e2e/schemas.rs` of the bridge lets .NET judge what it accepts.
+
+use msmq_bodies::Schema;
+use test_support::body_encoders::utf16;
+use test_support::oracles::bodies::SHOP_SCHEMA;
+
+const XSI: &str = r#"xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance""#;
+
+fn parse(files: &[&str]) -> Result<Schema, String> {
+    let files: Vec<_> =
+        files.iter().zip('a'..).map(|(text, name)| (format!("{name}.xsd"), text.as_bytes().into())).collect();
+    Schema::parse(&files).map_err(|invalid| invalid.to_string())
+}
+
+/// Returns a schema whose content begins in line 2.
+fn xsd(attributes: &str, content: &str) -> String {
+    format!("<xs:schema xmlns:xs='http://www.w3.org/2001/XMLSchema' {attributes}>\n{content}</xs:schema>")
+}
+
+/// Returns a schema for an element `a` with this content.
+fn class(content: &str) -> String {
+    xsd("", &format!("<xs:element name='a'><xs:complexType>{content}</xs:complexType></xs:element>"))
+}
+
+fn shop() -> Schema {
+    parse(&[SHOP_SCHEMA]).unwrap()
+}
+
+fn json(schema: &Schema, xml: &str) -> Result<String, String> {
+    let converted = schema.to_json(xml.as_bytes(), 0, None).map_err(|mismatch| mismatch.to_string())?;
+    Ok(String::from_utf8(converted.body).unwrap())
+}
+
+fn xml(schema: &Schema, json: &str) -> Result<String, String> {
+    let converted = schema.to_xml(json.as_bytes(), None, &[]).map_err(|mismatch| mismatch.to_string())?;
+    let xml = String::from_utf8(converted.body).unwrap();
+    Ok(xml.replace("<?xml version=\"1.0\"?>\n", "").replace(&format!(" {XSI}"), ""))
+}
+
+#[test]
+fn simple_values_are_converted_exactly_or_not_at_all() {
+    for (kind, published, expected) in [
+        ("int", "7.0", Some("7")),
+        ("int", "\"7\"", Some("7")),
+        ("int", "7.5", None),
+        ("int", "2147483648", None),
+        ("unsignedByte", "-0", Some("0")),
+        ("unsignedByte", "-1", None),
+        ("int", "true", None),
+        ("decimal", "1e-5", Some("0.00001")),
+        ("decimal", "\"70.00\"", Some("70.00")),
+        ("decimal", "79228162514264337593543950336", None),
+        ("decimal", "0.12345678901234567890123456789", None),
+        ("decimal", "1e999999", None),
+        ("double", "\"-Infinity\"", Some("-INF")),
+        ("double", "1e999", None),
+        ("float", "1e39", None),
+        ("boolean", "\"yes\"", None),
+        ("string", "12345", Some("12345")),
+        ("string", "[]", None),
+        ("dateTime", "\"2030-01-02T03:04+01:00\"", Some("2030-01-02T03:04:00+01:00")),
+        ("dateTime", "\"2030-01-02\"", Some("2030-01-02T00:00:00")),
+        ("dateTime", "\"2030-02-30T00:00:00\"", None),
+        ("dateTime", "\"2030-01-02 03:04:05\"", None),
+        ("dateTime", "\"2030-12-31T23:59:60Z\"", None),
+        ("dateTime", "1700000000", None),
+        ("date", "\"2030-01-02T00:00:00Z\"", Some("2030-01-02")),
+        ("date", "\"2030-01-02T09:00:00\"", None),
+        ("time", "\"0001-01-01T09:30:00.5\"", Some("09:30:00.5")),
+        ("time", "\"2030-01-02T09:30:00\"", None),
+        ("base64Binary", "\"AQ\"", None),
+        ("w:guid", "\"0F8FAD5BD9CB469FA16570867728950E\"", Some("0f8fad5b-d9cb-469f-a165-70867728950e")),
+        ("w:guid", "\"order-17\"", None),
+        ("w:char", "\"ab\"", None),
+        ("w:char", "\"🍵\"", None),
+        ("w:TimeSpan", "\"PT90M\"", Some("PT1H30M")),
+        ("w:TimeSpan", "\"P1M\"", None),
+        ("w:TimeSpan", "\"00:00:00.00000001\"", None),
+    ] {
+        let kind = if kind.contains(':') { kind.to_owned() } else { format!("xs:{kind}") };
+        let member = format!("<xs:element name='v' xmlns:w='http://microsoft.com/wsdl/types/' type='{kind}'/>");
+        let schema = parse(&[&class(&format!("<xs:sequence>{member}</xs:sequence>"))]).unwrap();
+        match (xml(&schema, &format!("{{\"v\":{published}}}")), expected) {
+            (Ok(xml), Some(expected)) => assert_eq!(xml, format!("<a><v>{expected}</v></a>")),
+            (Err(why), None) => assert!(why.starts_with("a.v is not "), "{kind} {published}: {why}"),
+            (result, _) => panic!("{kind} {published}: {result:?}"),
+        }
+    }
+}
+
+#[test]
+fn json_that_would_lose_a_value_fails_and_names_the_member() {
+    for (published, expected) in [
+        (r#"{"Id":7,"State":1}"#, "Order.State is a number, but the schema knows its enumeration only by name"),
+        (r#"{"Id":7,"State":"Lost"}"#, "Order.State is not a value that the schema lists"),
+        (r#"{"Customer":"a"}"#, "Order.Id is missing"),
+        (r#"{"Id":null,"Customer":"a"}"#, "Order.Id is null"),
+        (r#"{"Id":7,"Retries":null}"#, "Order.Retries is null"),
+        (r#"{"Id":7,"id":8}"#, "Order.Id occurs twice"),
+        (r#"{"Id":7,"Custmer":"a"}"#, "Order has a member that the schema does not name: \"Custmer\""),
+        (r#"{"Id":7,"Lines":{"Count":1}}"#, "Order.Lines is not an array"),
+        (r#"{"Id":7,"Lines":[{"Count":1},5]}"#, "Order.Lines[1] is not an object"),
+        (r#"{"Id":7,"Lines":[{"Count":1},{"Count":"x"}]}"#, "Order.Lines[1].Count is not a whole number"),
+        (r#"{"Id":7,"Lines":[{"$type":"Order"}]}"#, "Order.Lines[0] has a \"$type\" that is not one class"),
+        (r#"{"Id":7,"Note":["a",null]}"#, "Order.Note[1] is null"),
+        (r#"{"Order":{"Id":7}}"#, "has a member that the schema does not name: \"Order\""),
+        ("[1]", "Order is not an object"),
+        ("null", "it is null"),
+        ("", "it is not JSON"),
+    ] {
+        let why = xml(&shop(), published).unwrap_err();
+        assert!(why.contains(expected), "{published}: {why}");
+    }
+}
+
+#[test]
+fn xml_that_would_lose_a_value_fails_and_names_the_member() {
+    for (content, expected) in [
+        ("", "Order.Id is missing"),
+        ("<Id/>", "Order.Id is not a whole number"),
+        ("<Id xsi:nil='true'/>", "Order.Id is nil"),
+        ("<Id>7</Id><Id>8</Id>", "Order.Id occurs again"),
+        ("<Id unit='x'>7</Id>", "Order.Id has an attribute that the schema does not name: \"unit\""),
+        ("<Id xmlns='urn:other'>7</Id>", "Order has an element that the schema does not name in that place"),
+        ("<Id>7</Id><New>1</New>", "in that place and namespace: \"New\""),
+        ("<Id>7</Id>stray", "Order has text"),
+        ("<Id>7</Id><Customer><b>a</b></Customer>", "Order.Customer has an element"),
+        ("<Id>7</Id><State>1</State>", "Order.State is not a value"),
+        ("<Id>7</Id><Lines><Line xsi:type='Order'/></Lines>", "Order.Lines[0] has an xsi:type"),
+        ("<Id>7</Id><Note/><State>Open</State><Note/>", "Order.Note occurs again"),
+        (
+            "<Id>7</Id><Lines xmlns:z='http://schemas.microsoft.com/2003/10/Serialization/' z:Id='1'><Line z:Ref='1'/></Lines>",
+            "Order.Lines[0] refers to an object that contains it",
+        ),
+    ] {
+        let why = json(&shop(), &format!("<Order {XSI}>{content}</Order>")).unwrap_err();
+        assert!(why.contains(expected), "{content}: {why}");
+    }
+    for (body, expected) in
+        [("<Invoice/>", "root element"), ("", "not XML"), ("{}", "not XML"), ("<Order>", "one complete")]
+    {
+        assert!(json(&shop(), body).unwrap_err().contains(expected), "{body}");
+    }
+}
+
+#[test]
+fn the_redacted_reason_names_the_member_and_quotes_nothing() {
+    let mismatch = shop().to_xml(br#"{"Id":7,"Lines":[{"Count":1,"secret":1}]}"#, None, &[]).unwrap_err();
+    assert_eq!(mismatch.redacted(), "Order.Lines[0] has a member that the schema does not name");
+}
+
+#[test]
+fn other_languages_need_no_type_names_and_no_letter_case() {
+    let published = r#"{"lines":[{"card":"Hi","COUNT":1}],"state":"paid","id":7,"unknown":null}"#;
+    let lines = r#"<Lines><Line xsi:type="Gift"><Count>1</Count><Card>Hi</Card></Line></Lines>"#;
+    assert_eq!(xml(&shop(), published).unwrap(), format!("<Order><Id>7</Id><State>Paid</State>{lines}</Order>"));
+}
+
+#[test]
+fn xml_in_a_string_is_converted_too() {
+    let order = "<?xml version=\"1.0\" encoding=\"utf-16\"?><Order><Id>7</Id><Customer>Zoë</Customer></Order>";
+    let quoted = format!("<?xml version=\"1.0\"?><string>{}</string>", order.replace('<', "&lt;"));
+    let binary = msmq_bodies::WriteOptions::new(msmq_bodies::WriteFormat::BinaryString);
+    let binary = msmq_bodies::write_with(order.as_bytes(), "", &binary).unwrap().body;
+    let expected = json(&shop(), order).unwrap();
+    for (body, body_type) in [(quoted.into(), 0), (utf16(order), 8), (utf16(order), 0), (binary, 768)] {
+        assert_eq!(String::from_utf8(shop().to_json(&body, body_type, None).unwrap().body).unwrap(), expected);
+    }
+}
+
+#[test]
+fn content_without_a_form_in_json_fails_only_the_bodies_that_have_it() {
+    let data_set = "<xs:complexType><xs:sequence><xs:element ref='xs:schema'/><xs:any/></xs:sequence></xs:complexType>";
+    let members = format!("<xs:element name='d' minOccurs='0'>{data_set}</xs:element><xs:any minOccurs='0'/>");
+    let schema = parse(&[&class(&format!("<xs:sequence>{members}</xs:sequence><xs:anyAttribute/>"))]).unwrap();
+    assert_eq!(json(&schema, "<a/>").unwrap(), r#"{"d":null}"#);
+    assert!(json(&schema, "<a><d><Table/></d></a>").unwrap_err().starts_with("a.d has an element"));
+}
+
+#[test]
+fn what_the_tools_do_not_write_is_refused_with_its_line() {
+    let cyclic =
+        "<xs:complexType name='t'><xs:complexContent><xs:extension base='t'/></xs:complexContent></xs:complexType>";
+    for (schema, expected) in [
+        (class("\n<xs:all/>"), "a.xsd, line 3: xs:all at this place is not supported"),
+        (class("<xs:sequence>\n\n<xs:group ref='g'/></xs:sequence>"), "line 4: xs:group"),
+        (class("<xs:sequence maxOccurs='2'><xs:element name='b'/></xs:sequence>"), "repeated xs:sequence"),
+        (class("<xs:complexContent><xs:restriction base='b'/></xs:complexContent>"), "xs:restriction"),
+        (class("<xs:attribute name='b' type='xs:int' default='x'/>"), "the default \"x\""),
+        (xsd("", "<xs:include schemaLocation='b.xsd'/>"), "line 2: xs:include"),
+        (xsd("", "<xs:element name='a' substitutionGroup='b'/>"), "substitutionGroup"),
+        (xsd("", "<xs:element name='a'><xs:key name='k'/></xs:element>"), "xs:key"),
+        (xsd("", "<xs:simpleType name='t'><xs:union/></xs:simpleType>"), "xs:union"),
+        (xsd("", "<xs:element name='a' type='Missing'/>"), "line 2: \"Missing\" of the namespace \"\" is not defined"),
+        (xsd("", "<xs:element name='a b'/>"), "not a valid XML name"),
+        (xsd("", "<xs:element name='a'/>\n<xs:element name='a'/>"), "line 3: \"a\" is declared twice"),
+        (xsd("", cyclic), "derives from itself"),
+        (xsd("", ""), "no global xs:element"),
+        (
+            xsd("", "<xs:import namespace='urn:x' schemaLocation='http://127.0.0.1:1/x.xsd'/>"),
+            "no .xsd file in the same",
+        ),
+        (xsd("", &"<a>".repeat(100_000)), "nested more than 100 deep"),
+        (xsd("", "<a>"), "its XML is invalid"),
+        (format!("<!DOCTYPE a [<!ENTITY e 'e'>]>{}", class("")), "DTD"),
+        ("<Order/>".to_owned(), "not xs:schema"),
+        ("class Order {}".to_owned(), "it is not XML"),
+    ] {
+        let why = parse(&[&schema]).unwrap_err();
+        assert!(why.contains(expected), "{expected}: {why}");
+    }
+}
+
+#[test]
+fn an_import_is_found_by_its_namespace_and_among_several_by_its_file_name() {
+    let main = |location| xsd("", &format!("<xs:import namespace='urn:x' {location}/>"));
+    let [one, other] = ["b", "c"].map(|name| xsd("targetNamespace='urn:x'", &format!("<xs:element name='{name}'/>")));
+    let classes = |files: &[&str]| parse(files).map(|schema| schema.classes().collect::<String>());
+    assert_eq!(classes(&[&main(""), &class(""), &one, &one]).unwrap(), "b");
+    assert!(classes(&[&main(""), &one, &other]).unwrap_err().contains("both b.xsd and c.xsd have the namespace"));
+    assert_eq!(parse(&[&main(r"schemaLocation='..\old\C.xsd'"), &one, &other]).unwrap().files(), ["a.xsd", "c.xsd"]);
+}
+
+#[test]
+fn small_objects_of_a_wide_class_stay_within_the_limits() {
+    let schema = |member: &str| {
+        let members: String =
+            (0..5000).map(|index| format!("<xs:element name='m{index}' minOccurs='0' {member}/>")).collect();
+        let item = format!("<xs:complexType><xs:sequence>{members}</xs:sequence></xs:complexType>");
+        let list = format!("<xs:sequence><xs:element name='b' maxOccurs='unbounded'>{item}</xs:element></xs:sequence>");
+        parse(&[&class(&list)]).unwrap()
+    };
+    let objects = format!("{{\"b\":[{}{{}}]}}", "{},".repeat(10_000));
+    assert!(
+        json(&schema("type='xs:string'"), &format!("<a>{}</a>", "<b/>".repeat(1000)))
+            .unwrap_err()
+            .contains("larger than")
+    );
+    assert!(xml(&schema("nillable='true'"), &objects).unwrap_err().contains("larger than"));
+    assert!(xml(&schema("type='xs:string'"), &objects).unwrap_err().contains("too many objects"));
+}
+
+#[test]
+fn a_body_of_4_mib_is_converted_in_both_directions() {
+    let line = "<Line><Count>2</Count><Price>3.50</Price></Line>";
+    let order =
+        format!("<Order><Id>7</Id><Retries>3</Retries><Lines>{}</Lines></Order>", line.repeat((4 << 20) / line.len()));
+    assert!(xml(&shop(), &json(&shop(), &order).unwrap()).unwrap() == order);
+}
