@@ -4,8 +4,8 @@
 //! description and the nearest valid name. A [`Config`] needs no further validation, and has no placeholder values for
 //! "not given".
 //!
-//! This module depends only on MSMQ names and cipher names. It opens no socket and resolves no name. Referenced files
-//! are read only by [`NamedFile::inspect`], and by [`FileFingerprints::read`] to detect changes.
+//! This module depends only on MSMQ names and cipher names. It opens no socket and resolves no name. Apart from
+//! schemas, referenced files are read only by [`NamedFile::inspect`], and by [`FileFingerprints::read`] to detect changes.
 
 mod access;
 mod address;
@@ -30,6 +30,7 @@ pub(crate) mod machine_address;
 pub(crate) mod machines;
 mod misplaced;
 pub(crate) mod own_names;
+mod pasted_address;
 mod priority;
 pub(crate) mod problem;
 mod process;
@@ -81,7 +82,7 @@ pub use process::{
     AdminConfig, HttpConfig, KeyCacheConfig, KeysConfig, LogConfig, LogFormat, LogLevel, ParseLogLevelError,
     QueueManagerConfig, StoreConfig,
 };
-pub(crate) use properties::FixedProperties;
+pub(crate) use properties::{AmqpProperties, fill};
 pub use queue_name::check_sub_queue;
 pub(crate) use replies::{ReplyOptions, ResponseQueue};
 pub(crate) use resolved::UnroutablePolicy;
@@ -92,6 +93,7 @@ pub use route::{
     Accepts, Acknowledge, AmqpTarget, Authenticate, ExtensionPolicy, FailureDestination, MsmqSource, OnQuota, Privacy,
     Reseal, ResealForm, Route, SecurityMode, Unroutable,
 };
+pub(crate) use routing_key::BODY_CLASS;
 pub use routing_key::{BadRoutingKey, Placeholder, RoutingKeyTemplate};
 pub(crate) use secrets::Secret;
 pub use senders::Senders;

@@ -1,22 +1,30 @@
-//! The values that a route gives every message: `to.headers` and `to.type` for a broker, and `to.label` for MSMQ.
+//! The properties that a route gives its messages: `to.headers`, `to.type`, `to.message_id` and `to.correlation_id` for a
+//! broker, and `to.label` for MSMQ.
 
 use super::problem::Quoted;
 use super::raw::Section;
+use super::routing_key::{BODY_CLASS, Placeholder};
 use crate::mqqb::wire::MessageProperties;
 
 /// Names and types are short strings (AMQP 0-9-1, 4.2.5.3).
 const SHORT_STRING: usize = 255;
 /// All headers of a message must fit into one frame, of 128 KiB by default.
 const MAX_HEADER_BYTES: usize = 16 << 10;
+/// The placeholders of `to.label`.
+const OF_DELIVERY: [&str; 5] = ["type", "label", "routing_key", "queue", BODY_CLASS];
 
-/// `to.headers` and `to.type`.
+/// The properties that a route to a broker sets. The texts may have [placeholders](fill).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct FixedProperties {
+pub(crate) struct AmqpProperties {
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) kind: Option<String>,
+    /// `to.message_id = "guid"`.
+    pub(crate) has_guid_ids: bool,
+    /// `to.correlation_id = "msmq-id"`.
+    pub(crate) correlates_by_id: bool,
 }
 
-impl FixedProperties {
+impl AmqpProperties {
     pub(super) fn read(to: &Section<'_>) -> Self {
         let section = to.inline_section("headers");
         let mut headers = Vec::new();
@@ -31,26 +39,43 @@ impl FixedProperties {
             to.key_error("headers", "the headers have more than 16 KiB together".to_owned());
         }
         let kind = to.text("type");
+        let placeholders: Vec<_> = Placeholder::names().chain([BODY_CLASS]).collect();
         for (key, text) in
             headers.iter().map(|(_, text)| ("headers", text)).chain(kind.iter().map(|it| ("type", &it.value)))
         {
-            warn_of_placeholder(to, key, text);
+            check_placeholders(to, key, text, &placeholders);
         }
         if let Some(text) = kind.as_ref().filter(|text| !(1..=SHORT_STRING).contains(&text.value.len())) {
             to.error("type", text.line, format!("a type has 1 to {SHORT_STRING} bytes"));
         }
-        Self { headers, kind: kind.map(|text| text.value) }
+        let is_chosen = |key, word| to.choice(key, &[("keep", false), (word, true)]).is_some_and(|choice| choice.value);
+        Self {
+            headers,
+            kind: kind.map(|text| text.value),
+            has_guid_ids: is_chosen("message_id", "guid"),
+            correlates_by_id: is_chosen("correlation_id", "msmq-id"),
+        }
     }
 
     /// Returns each key, and whether it is set.
-    pub(super) const fn changed_keys(&self) -> [(&'static str, bool); 2] {
-        [("to.headers", !self.headers.is_empty()), ("to.type", self.kind.is_some())]
+    pub(super) const fn changed_keys(&self) -> [(&'static str, bool); 4] {
+        [
+            ("to.headers", !self.headers.is_empty()),
+            ("to.type", self.kind.is_some()),
+            ("to.message_id", self.has_guid_ids),
+            ("to.correlation_id", self.correlates_by_id),
+        ]
     }
 
     /// Returns the lines for `mqbridge check`. Values of headers are left out, because one may be a secret.
     pub(super) fn describe(&self) -> impl Iterator<Item = String> {
         let headers = self.headers.iter().map(|(name, _)| format!("sets the header {}", Quoted(name)));
-        headers.chain(self.kind.iter().map(|kind| format!("sets the type {}", Quoted(kind))))
+        let kind = self.kind.iter().map(|kind| format!("sets the type {}", Quoted(kind)));
+        let ids = [
+            self.has_guid_ids.then_some("publishes a GUID as message-id"),
+            self.correlates_by_id.then_some("publishes each message's MSMQ id as its correlation-id"),
+        ];
+        headers.chain(kind).chain(ids.into_iter().flatten().map(str::to_owned))
     }
 }
 
@@ -67,13 +92,36 @@ fn why_reserved(name: &str) -> Option<&'static str> {
     }
 }
 
-fn warn_of_placeholder(to: &Section<'_>, key: &'static str, text: &str) {
-    let name = text.split_once('{').and_then(|(_, rest)| rest.split_once('}')).map(|(name, _)| name);
-    if name.is_some_and(|name| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')) {
-        to.key_warning(
-            key,
-            format!("{} is used as it is; only routing keys and addresses have placeholders", Quoted(text)),
-        );
+/// Replaces each `{name}` for which `value` has one. Other braces are text, because a header may hold JSON.
+pub(crate) fn fill(text: &str, mut value: impl FnMut(&str) -> Option<String>) -> String {
+    let mut pieces = text.split('{');
+    let mut filled = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        match piece.split_once('}').and_then(|(name, rest)| Some((value(name)?, rest))) {
+            Some((value, rest)) => filled.extend([&value, rest]),
+            None => filled.extend(["{", piece]),
+        }
+    }
+    filled
+}
+
+fn check_placeholders(to: &Section<'_>, key: &'static str, text: &str, known: &[&str]) {
+    fill(text, |name| {
+        let is_word = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_');
+        if name == BODY_CLASS {
+            require_schema(to, key);
+        } else if is_word && !known.contains(&name) {
+            let known = known.join("}, {");
+            to.key_warning(key, format!("{{{name}}} is used as it is, because the placeholders here are {{{known}}}"));
+        }
+        None
+    });
+}
+
+/// Reports `key`, which has the placeholder `{body_class}`, unless the route has a schema.
+pub(super) fn require_schema(to: &Section<'_>, key: &'static str) {
+    if !to.has("schema") {
+        to.key_error(key, format!("{{{BODY_CLASS}}} needs to.schema, which names the classes"));
     }
 }
 
@@ -83,6 +131,6 @@ pub(super) fn read_label(to: &Section<'_>) -> Option<String> {
     if label.value.encode_utf16().count() > most || label.value.contains('\0') {
         to.error("label", label.line, format!("a label has at most {most} characters, and no NUL"));
     }
-    warn_of_placeholder(to, "label", &label.value);
+    check_placeholders(to, "label", &label.value, &OF_DELIVERY);
     Some(label.value)
 }

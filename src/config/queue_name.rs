@@ -146,6 +146,9 @@ pub(crate) fn check_spelling(text: &str) -> Result<(), Misspelling> {
     if let Some((framework, meant)) = framework_meant(text) {
         return Err(Misspelling::Framework { text: text.to_owned(), framework, meant });
     }
+    if ["rabbitmq://", "rabbitmqs://", "queue:", "exchange:"].iter().any(|start| after(text, start).is_some()) {
+        return Err(Misspelling::InBroker(text.to_owned()));
+    }
     match private_queue_meant(text) {
         Some(meant) => Err(Misspelling::NotPrivate { text: text.to_owned(), meant }),
         None => Ok(()),
@@ -163,6 +166,10 @@ fn framework_meant(text: &str) -> Option<(&'static str, String)> {
         let (machine, queue) = path.split_once('/')?;
         let queue = after(queue, "private/").map_or_else(|| queue.to_owned(), |name| format!("private$\\{name}"));
         return (!queue.is_empty()).then(|| ("WCF", format!("DIRECT=OS:{machine}\\{queue}")));
+    }
+    if let Some(path) = after(text, "msmq://") {
+        let (machine, queue) = path.split('?').next()?.split_once('/')?;
+        return (!queue.is_empty()).then(|| ("MassTransit", format!("DIRECT=OS:{machine}\\private$\\{queue}")));
     }
     Some(("NServiceBus or Rebus", endpoint_meant(text)?))
 }

@@ -47,6 +47,8 @@ pub(crate) enum Misspelling {
     Escape(String),
     #[error("{} is how {framework} writes the name of a queue; write '{}'", Quoted(.text), Escaped(.meant))]
     Framework { text: String, framework: &'static str, meant: String },
+    #[error("{} is MassTransit's address in RabbitMQ; write a queue of MSMQ, such as 'private$\\orders'", Quoted(.0))]
+    InBroker(String),
     #[error("{} is not a private queue; did you mean '{}'?", Quoted(.text), Escaped(.meant))]
     NotPrivate { text: String, meant: String },
     #[error("{} has {what}; did you mean '{}'?", Quoted(.text), Escaped(.meant))]

@@ -5,7 +5,7 @@
 //! can get out of step with the code.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -24,6 +24,9 @@ use super::values::{self, Size, Time};
 /// Maximum number of syntax errors shown for one file; later ones usually follow from the first.
 const SYNTAX_ERRORS_SHOWN: usize = 5;
 
+/// The results of reading schemas, by their paths, because many routes can name the same one.
+type LoadedSchemas = RefCell<HashMap<PathBuf, Result<msmq_bodies::Schema, String>>>;
+
 /// State shared by all files of a configuration while they are read.
 pub(crate) struct Context<'a> {
     /// Looks up an environment variable by name.
@@ -34,6 +37,7 @@ pub(crate) struct Context<'a> {
     pub(crate) problems: RefCell<Vec<Problem>>,
     /// The files that the configuration refers to.
     pub(crate) named_files: RefCell<Vec<NamedFile>>,
+    pub(super) schemas: LoadedSchemas,
     /// Every key that the code has tried to read.
     pub(crate) known: RefCell<BTreeSet<String>>,
     /// The secrets that the command uses. The variables of the others need not be set.
@@ -81,6 +85,7 @@ impl<'a> Context<'a> {
             directory,
             problems: RefCell::default(),
             named_files: RefCell::default(),
+            schemas: RefCell::default(),
             known: RefCell::default(),
             secrets: Secret::ALL,
             unset: RefCell::default(),
@@ -531,6 +536,10 @@ impl<'a> Section<'a> {
             });
         }
         text.with(path)
+    }
+
+    pub(super) const fn schemas(&self) -> &LoadedSchemas {
+        &self.document.context.schemas
     }
 
     /// Resolves a path relative to the directory of the main file.

@@ -5,6 +5,7 @@ use crate::mqqb::wire::{FormatName, Protocol, QueuePath, QueueSuffix};
 use super::body::{BodyConversion, BodyWriting};
 use super::connector::Connectors;
 use super::framework::Framework;
+use super::pasted_address::{self, BrokerName};
 use super::process::QueueManagerConfig;
 use super::queue_name::{check_destination, check_name, check_single, check_spelling, parse_with_hint};
 use super::raw::Section;
@@ -297,7 +298,8 @@ fn read_from_amqp(from: &Section<'_>, connectors: Option<&Connectors>, default_p
         None if !from.has("queue") => {
             from.missing("queue", "write the name of the AMQP queue, such as queue = \"replies\"");
         }
-        _ => {}
+        Some(queue) => pasted_address::warn(from, "queue", queue, BrokerName::QueueOrExchange),
+        None => {}
     }
     let prefetch = from.integer("prefetch", 1..=65_535);
     let settle_after = from.time("settle_after", Duration::from_secs(1)..=Duration::from_mins(25));

@@ -15,7 +15,7 @@ use super::priority::PriorityRule;
 use super::problem::{Escaped, Quoted, Severity, suggestion};
 use super::process::LogLevel;
 use super::process::QueueManagerConfig;
-use super::properties::FixedProperties;
+use super::properties::AmqpProperties;
 use super::queue_name;
 use super::raw::{Context, Document, Located, Section};
 use super::replies::ResponseQueue;
@@ -385,13 +385,16 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
             let is_known = states_kind && from.accepts != Accepts::Both;
             pull.is_transactional = is_known.then_some(from.accepts == Accepts::Transactional);
         }
-        let properties = FixedProperties::read(&to);
+        let properties = AmqpProperties::read(&to);
         let priority = PriorityRule::read(&to, u8::MAX);
         let transactional_order = to.flag("transactional_order").is_none_or(|flag| flag.value);
         let translate_addresses = super::framework::read_translation(&to, "unpack");
         let (conversion, body) = BodyReading::read(&to, mode);
         // Pulling promises the order of the queue, and is too slow to gain much from a window.
         let to = read_to_amqp(&to, connectors, conversion, pull.as_ref().is_some_and(|pull| pull.exclusive));
+        if let Some((from, to)) = from.as_ref().zip(to.as_ref()) {
+            check_combinations(root, from, to, &properties);
+        }
         let is_confirmed = from.as_ref().is_some_and(|from| from.acknowledge == Acknowledge::Confirmed);
         let is_for_replies = to.as_ref().is_some_and(|to| to.routing_key.is_reply_to());
         let (refused, unroutable, drop_unroutable) =
@@ -429,6 +432,18 @@ pub(super) fn read(document: &Document<'_>, root: &Section<'_>, surroundings: Ro
     security.finish();
     root.finish();
     draft
+}
+
+/// Reports keys of a route from MSMQ that are valid alone, but not together.
+fn check_combinations(root: &Section<'_>, from: &MsmqSource, to: &AmqpTarget, properties: &AmqpProperties) {
+    if properties.correlates_by_id && to.routing_key.is_reply_to() {
+        let text = "a route with {reply_to} publishes replies, which get the id of their request; remove this key";
+        root.section("to").key_error("correlation_id", text.to_owned());
+    }
+    if let (QueuePath::Public { name, .. }, Some(Unpack::Only(_))) = (&from.queue, to.unpack) {
+        let text = format!("is a public queue, but the framework sends to 'private$\\{}'", Escaped(name));
+        root.section("from").key_warning("queue", text);
+    }
 }
 
 fn read_declare(root: &Section<'_>, route: Option<&mut AnyRoute>, connectors: Option<&Connectors>) {

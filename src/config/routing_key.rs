@@ -3,6 +3,9 @@ use std::str::FromStr;
 
 use super::problem::{Quoted, suggestion};
 
+/// The name of the placeholder that [`Placeholder`] has no variant for.
+pub(crate) const BODY_CLASS: &str = "body_class";
+
 /// A template for routing keys: fixed text and placeholders, such as `orders.{label}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutingKeyTemplate(Vec<TemplatePart>);
@@ -12,6 +15,8 @@ pub struct RoutingKeyTemplate(Vec<TemplatePart>);
 enum TemplatePart {
     Text(String),
     Value(Placeholder),
+    /// `{body_class}`: the class that `to.schema` has found in the body.
+    BodyClass,
     /// `{reply_to}`: the address of the request that a message replies to. Always the only part.
     ReplyTo,
 }
@@ -39,6 +44,14 @@ impl Placeholder {
         ("app_specific", Self::AppSpecific),
         ("sender_machine", Self::SenderMachine),
     ];
+
+    pub(super) fn names() -> impl Iterator<Item = &'static str> {
+        Self::ALL.into_iter().map(|(name, _)| name)
+    }
+
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|(known, _)| *known == name).map(|(_, placeholder)| placeholder)
+    }
 
     /// Returns the name that is written between the braces.
     pub fn name(self) -> &'static str {
@@ -78,16 +91,26 @@ impl RoutingKeyTemplate {
 
     /// Returns a key with harmless values, if the template has placeholders for values of the message.
     pub(crate) fn example(&self) -> Option<String> {
-        self.0.iter().any(|part| matches!(part, TemplatePart::Value(_))).then(|| self.render(|_| "x".to_owned()))
+        (self.fixed().is_none() && !self.is_reply_to()).then(|| self.render_with_class("x", |_| "x".to_owned()))
+    }
+
+    pub(crate) fn has_body_class(&self) -> bool {
+        self.0.contains(&TemplatePart::BodyClass)
     }
 
     /// Builds the key for one message. A long label can make it exceed [`RoutingKeyTemplate::MAX_LENGTH`].
-    pub fn render(&self, mut value: impl FnMut(Placeholder) -> String) -> String {
+    pub fn render(&self, value: impl FnMut(Placeholder) -> String) -> String {
+        self.render_with_class("", value)
+    }
+
+    /// Like [`Self::render`], with the value for `{body_class}`.
+    pub(crate) fn render_with_class(&self, class: &str, mut value: impl FnMut(Placeholder) -> String) -> String {
         let mut key = String::new();
         for part in &self.0 {
             match part {
                 TemplatePart::Text(text) => key.push_str(text),
                 TemplatePart::Value(placeholder) => key.push_str(&value(*placeholder)),
+                TemplatePart::BodyClass => key.push_str(class),
                 TemplatePart::ReplyTo => key.push_str(Self::REPLY_TO),
             }
         }
@@ -116,7 +139,11 @@ impl FromStr for RoutingKeyTemplate {
                 if !literal.is_empty() {
                     parts.push(TemplatePart::Text(std::mem::take(&mut literal)));
                 }
-                parts.push(TemplatePart::Value(placeholder(name)?));
+                parts.push(if name == BODY_CLASS {
+                    TemplatePart::BodyClass
+                } else {
+                    TemplatePart::Value(placeholder(name)?)
+                });
                 rest = after;
             } else {
                 let why = format!("{} has a single brace; write {{{{ or }}}} for a literal brace", Quoted(text));
@@ -142,9 +169,8 @@ fn placeholder(name: &str) -> Result<Placeholder, BadRoutingKey> {
             "{reply_to} must be the whole routing key or address, or the key in /exchanges/NAME/{reply_to}".to_owned(),
         ));
     }
-    let known = Placeholder::ALL.iter().find(|(known, _)| *known == name);
-    known.map(|(_, placeholder)| *placeholder).ok_or_else(|| {
-        let names = Placeholder::ALL.iter().map(|(name, _)| *name).chain(["reply_to"]);
+    Placeholder::named(name).ok_or_else(|| {
+        let names = Placeholder::names().chain([BODY_CLASS, "reply_to"]);
         let hint = suggestion(name, names, "there are");
         BadRoutingKey(format!("{} is not a placeholder{hint}", Quoted(name)))
     })
@@ -157,6 +183,7 @@ impl fmt::Display for RoutingKeyTemplate {
             match part {
                 TemplatePart::Text(text) => f.write_str(&text.replace('{', "{{").replace('}', "}}"))?,
                 TemplatePart::Value(placeholder) => write!(f, "{{{}}}", placeholder.name())?,
+                TemplatePart::BodyClass => write!(f, "{{{BODY_CLASS}}}")?,
                 TemplatePart::ReplyTo => f.write_str(Self::REPLY_TO)?,
             }
         }

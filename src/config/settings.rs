@@ -10,7 +10,7 @@ use super::log_options::LogOptions;
 use super::machines::PullSource;
 use super::replies::ReplyOptions;
 use super::{
-    Acknowledge, BodyReading, BodyWriting, Config, FixedProperties, ForeignComputers, ManagementConfig, PriorityRule,
+    Acknowledge, AmqpProperties, BodyReading, BodyWriting, Config, ForeignComputers, ManagementConfig, PriorityRule,
     Problem, Problems, Route, Severity, SigningOptions,
 };
 use crate::security::KnownKeyForms;
@@ -57,7 +57,7 @@ pub(crate) struct RouteOptions {
     pub(crate) key_forms: KnownKeyForms,
     /// `from.machine`: the route pulls from a queue on Windows.
     pub(crate) pull: Option<PullSource>,
-    pub(crate) properties: FixedProperties,
+    pub(crate) properties: AmqpProperties,
     pub(crate) priority: Option<PriorityRule>,
 }
 
@@ -243,7 +243,7 @@ impl Default for RouteOptions {
             body: BodyReading::default(),
             key_forms: KnownKeyForms::default(),
             pull: None,
-            properties: FixedProperties::default(),
+            properties: AmqpProperties::default(),
             priority: None,
         }
     }

@@ -4,6 +4,8 @@ use std::fmt;
 
 use super::address;
 use super::connector::BrokerKind;
+use super::pasted_address::{self, BrokerName};
+use super::properties::require_schema;
 use super::raw::Section;
 use super::reply_to;
 use super::route::AmqpTarget;
@@ -38,6 +40,17 @@ impl TargetForm {
 
     /// Returns `None` after an error.
     pub(super) fn read(self, to: &Section<'_>) -> Option<Place> {
+        let place = self.read_keys(to)?;
+        let key = if self == Self::Address { "address" } else { "routing_key" };
+        for (key, template) in [(key, Some(&place.routing_key)), ("group_id", place.group_id.as_ref())] {
+            if template.is_some_and(RoutingKeyTemplate::has_body_class) {
+                require_schema(to, key);
+            }
+        }
+        Some(place)
+    }
+
+    fn read_keys(self, to: &Section<'_>) -> Option<Place> {
         match self {
             Self::RoutingKey => {
                 let place = read_exchange(to);
@@ -77,9 +90,10 @@ impl AmqpTarget {
 
     /// Takes the `key` that the template gives with these values, and escapes them if the broker would read them as
     /// syntax. That also prevents a label from choosing an exchange.
-    pub(crate) fn escaped(&self, key: String, value: impl Fn(Placeholder) -> String) -> String {
+    pub(crate) fn escaped(&self, key: String, class: &str, value: impl Fn(Placeholder) -> String) -> String {
         if self.is_path(&key) {
-            self.routing_key.render(|placeholder| address::escape(&value(placeholder)))
+            self.routing_key
+                .render_with_class(&address::escape(class), |placeholder| address::escape(&value(placeholder)))
         } else {
             key
         }
@@ -140,10 +154,20 @@ fn read_exchange(to: &Section<'_>) -> Option<(String, RoutingKeyTemplate)> {
                 "write exchange = \"\" for the default exchange, which treats the routing key as a queue name",
             );
         }
-        _ => {}
+        Some(exchange) => pasted_address::warn(to, "exchange", exchange, BrokerName::QueueOrExchange),
+        None => {}
     }
     let routing_key = match to.text("routing_key") {
-        Some(text) => to.parsed("routing_key", &text, RoutingKeyTemplate::of_route).map(|template| template.value),
+        Some(text) => {
+            let names_queue = exchange.as_ref().is_some_and(|exchange| exchange.value.is_empty());
+            pasted_address::warn(
+                to,
+                "routing_key",
+                &text,
+                if names_queue { BrokerName::QueueOrExchange } else { BrokerName::Other },
+            );
+            to.parsed("routing_key", &text, RoutingKeyTemplate::of_route).map(|template| template.value)
+        }
         None => "{queue}".parse().ok(),
     };
     Some((exchange?.value, routing_key?))
@@ -153,7 +177,9 @@ fn read_address(to: &Section<'_>) -> Option<(String, RoutingKeyTemplate)> {
     if !to.has("address") {
         to.missing("address", "write a queue's name, or for RabbitMQ \"/exchanges/NAME/KEY\"");
     }
-    Some(to.parsed("address", &to.text("address")?, address::parse)?.value)
+    let text = to.text("address")?;
+    pasted_address::warn(to, "address", &text, BrokerName::Other);
+    Some(to.parsed("address", &text, address::parse)?.value)
 }
 
 #[cfg(test)]
@@ -187,7 +213,7 @@ mod tests {
             (TargetForm::RoutingKey, "{label}", "/exchanges/a/b", "/exchanges/a/b"),
         ] {
             let (to, value) = (target(form, template), |_| label.to_owned());
-            assert_eq!(to.escaped(to.routing_key.render(value), value), key);
+            assert_eq!(to.escaped(to.routing_key.render(value), "", value), key);
         }
     }
 

@@ -101,7 +101,7 @@ impl Route {
     }
 
     fn pattern_with(&self, spell_queue: fn(&str) -> String) -> String {
-        self.to.routing_key.render(|placeholder| match placeholder {
+        self.to.routing_key.render_with_class(&VARIABLE.to_string(), |placeholder| match placeholder {
             Placeholder::Queue => spell_queue(super::queue_name::short_name(&self.from.queue)),
             _ => VARIABLE.to_string(),
         })

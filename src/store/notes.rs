@@ -10,6 +10,9 @@ use super::engine_errors::{DatabaseFailure, catch_engine_panic};
 use super::request_queue::Request;
 use super::{Store, StoreError, answer, schema};
 
+/// The prefix of the notes for [`Store::guid_senders`].
+const GUID_SENDER: u8 = b'g';
+
 /// Category of a note. Each category has its own key space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoteCategory {
@@ -83,9 +86,25 @@ impl Store {
         })
     }
 
+    /// Records a machine whose messages get a GUID as their id, and deletes the one that it displaces.
+    pub(crate) fn note_guid_sender(
+        &self,
+        machine: [u8; 16],
+        displaced: Option<[u8; 16]>,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
+        let note = |machine: [u8; 16], value| Note { key: [&[GUID_SENDER], &machine[..]].concat(), value };
+        let deletion = displaced.map(|machine| note(machine, None));
+        self.note(deletion.into_iter().chain([note(machine, Some(Vec::new()))]).collect())
+    }
+
+    pub(crate) fn guid_senders(&self) -> Result<Vec<[u8; 16]>, StoreError> {
+        let notes = self.writer.shared.read(|transaction| read(transaction, GUID_SENDER))?;
+        Ok(notes.into_iter().filter_map(|(key, _)| key.try_into().ok()).collect())
+    }
+
     /// Returns all committed notes of a category.
     pub fn notes(&self, subject: NoteCategory) -> Result<Vec<NoteEntry>, StoreError> {
-        self.writer.shared.read(|transaction| read(transaction, subject))
+        self.writer.shared.read(|transaction| read(transaction, subject.prefix()))
     }
 }
 
@@ -106,16 +125,15 @@ pub(crate) fn notes_in(path: &Path, subject: NoteCategory) -> Result<Vec<NoteEnt
         if let Err(redb::TableError::TableDoesNotExist(_)) = reading.open_table(schema::NOTES) {
             return Ok(Vec::new());
         }
-        read(&reading, subject)
+        read(&reading, subject.prefix())
     });
     rows.map_err(|fault| StoreError::Disk(format!("{}: {}", path.display(), fault.why)))
 }
 
-fn read(reading: &redb::ReadTransaction, subject: NoteCategory) -> Result<Vec<NoteEntry>, DatabaseFailure> {
+fn read(reading: &redb::ReadTransaction, prefix: u8) -> Result<Vec<NoteEntry>, DatabaseFailure> {
     let table = reading.open_table(schema::NOTES)?;
     let mut rows = Vec::new();
-    let (first, end) = ([subject.prefix()], [subject.prefix() + 1]);
-    for entry in table.range::<&[u8]>(&first[..]..&end[..])? {
+    for entry in table.range::<&[u8]>(&[prefix][..]..&[prefix + 1][..])? {
         let (key, value) = entry?;
         rows.push((key.value().get(1..).unwrap_or_default().to_vec(), value.value().to_vec()));
     }

@@ -7,7 +7,7 @@ use lapin::BasicProperties;
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
 use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, declare_durable, unique};
 use test_support::process::{RETURNING, mqbridge, return_route, route};
 use test_support::sender::{deliver, encoded, message, runtime};
 use test_support::setup::Setup;
@@ -21,15 +21,16 @@ const BINARY: &[u8] = b"\0\x01\0\0\0\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\x06\x01\0
 /// An array with the integer 7, which has no text form.
 const ARRAY: &[u8] = b"\0\x01\0\0\0\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\x0f\x01\0\0\0\x01\0\0\0\x08\x07\0\0\0\x0b";
 
-fn with_body(queue: &str, ordinal: u32, body: &[u8], body_type: u32) -> UserMessage {
+pub(crate) fn with_body(queue: &str, ordinal: u32, body: &[u8], body_type: u32) -> UserMessage {
     let mut message = message(queue, ordinal);
     message.properties.set_body(body.to_vec().into(), body_type);
     message
 }
 
-fn stdout(command: &mut Command) -> Vec<u8> {
+pub(crate) fn stdout(command: &mut Command) -> Vec<u8> {
     let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    let printed = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success(), "{command:?}: {}", printed.concat());
     output.stdout
 }
 
@@ -159,15 +160,27 @@ impl Drop for ConsumerProcess {
     }
 }
 
-fn csharp_and(consumer: &mut Command, language: &str) {
+fn csharp_and(consumer: &Command, language: &str) {
+    exchange_messages(consumer, language, false);
+    exchange_messages(consumer, language, true);
+}
+
+/// The queues are created by the routes if `is_bridge_first`, and otherwise by the consumer.
+fn exchange_messages(consumer: &Command, language: &str, is_bridge_first: bool) {
     let Some(mono) = testkit::require("mono", Mono::installed()) else { return };
     let (uri, name) = (SharedBroker::uri().unwrap(), unique("shop"));
-    consumer.args([&uri, &format!("{name}-orders"), &format!("{name}-receipts")]);
-    let _consumer = ConsumerProcess(consumer.stdout(Stdio::null()).spawn().unwrap());
+    let queues = [format!("{name}-orders"), format!("{name}-receipts")];
+    let start = || {
+        let mut command = Command::new(consumer.get_program());
+        command.envs(consumer.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        ConsumerProcess(
+            command.args(consumer.get_args()).arg(&uri).args(&queues).stdout(Stdio::null()).spawn().unwrap(),
+        )
+    };
+    let declare = if is_bridge_first { "declare = true\n" } else { "" };
     let [shop, receipts] = ["shop", "receipts"].map(|route| {
-        fs::read_to_string(format!("examples/bodies/routes/{route}.toml"))
-            .unwrap()
-            .replace("shop-", &format!("{name}-"))
+        let text = fs::read_to_string(format!("examples/bodies/routes/{route}.toml")).unwrap();
+        declare.to_owned() + &text.replace("shop-", &format!("{name}-"))
     });
     let setup = Setup::with_broker(&uri, RETURNING, &[("shop", &shop), ("receipts", &receipts)]);
     let (program, receipt) = (setup.path().join("Shop.exe"), setup.path().join("receipt"));
@@ -176,6 +189,11 @@ fn csharp_and(consumer: &mut Command, language: &str) {
     let machine = BlockingMachine::known_to(&setup, "win01");
     let bridge = setup.spawn();
     deliver(bridge.address, &[with_body("shop", 1, &xml, 0), with_body("shop", 2, &binary, 768)]);
+    if is_bridge_first {
+        bridge
+            .wait_for_count(2, |event| event["event"] == "declared" && queues.iter().any(|it| event["queue"] == **it));
+    }
+    let _consumer = start();
     for answer in machine.wait_for(2) {
         fs::write(&receipt, &answer.properties.body).unwrap();
         let read = stdout(mono.command(&program).arg("receipt").stdin(File::open(&receipt).unwrap()));
@@ -192,4 +210,36 @@ fn csharp_and_python_understand_each_other() {
 fn csharp_and_node_understand_each_other() {
     let Some(mut node) = testkit::require("node", testkit::node_with_amqplib()) else { return };
     csharp_and(node.arg("examples/bodies/consumer.js"), "Node");
+}
+
+/// Each client declares a queue with its own arguments, and RabbitMQ refuses any that differ from the first.
+#[test]
+fn the_new_reader_of_the_migration_guide_declares_its_queue_before_or_after_the_bridge_starts() {
+    let page = fs::read_to_string("docs/migrating.md").unwrap();
+    let routes: Vec<_> =
+        page.split("```").filter_map(|it| it.strip_prefix("toml")).filter(|it| it.contains("json")).collect();
+    assert_eq!(routes.len(), 2);
+    let uri = SharedBroker::uri().unwrap();
+    let runtime = runtime();
+    let connection =
+        runtime.block_on(lapin::Connection::connect(&uri, lapin::ConnectionProperties::default())).unwrap();
+    for (route, is_reader_first) in routes.into_iter().flat_map(|route| [(route, false), (route, true)]) {
+        let queue = unique("reader");
+        let route = route.replace("orders-copy", "orders").replace("\"orders\"", &format!("\"{queue}\""));
+        let setup = Setup::with_broker(&uri, "", &[("orders", &route.replace("transactional = true", ""))]);
+        let declare = || {
+            runtime.block_on(async { declare_durable(&connection.create_channel().await.unwrap(), &queue, &[]).await })
+        };
+        if is_reader_first {
+            declare();
+        }
+        let bridge = setup.spawn();
+        deliver(bridge.address, &[with_body("orders", 1, b"<order/>", 0)]);
+        if !is_reader_first {
+            bridge.wait_for(|event| event["route"] == "orders" && event["level"] != "info");
+            declare();
+        }
+        let arrived = runtime.block_on(async { Publisher::connect(&uri).await.take(&queue, 1).await });
+        assert_eq!(arrived[0].body(), br#"{"order":null}"#);
+    }
 }

@@ -70,6 +70,8 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("body_unread", "tests/e2e/bodies.rs"),
     ("body_not_restored", "tests/bridge/to_msmq/bodies.rs"),
     ("charset_undeclared", "tests/bridge/to_msmq/bodies.rs"),
+    ("text_not_ascii", "tests/bridge/to_msmq/bodies.rs"),
+    ("reply_unmatched", "tests/bridge/to_msmq/guid_ids.rs"),
     ("body_unwritten", "tests/e2e/bodies.rs"),
     ("signature_invalidated", "tests/e2e/signatures.rs"),
     ("config_not_reloaded", "tests/bridge/reload/commands.rs"),

@@ -70,6 +70,7 @@ fn placeholders(key: &RoutingKeyTemplate) -> Vec<ExplanationRow> {
         }
         String::new()
     });
+    lines.extend(key.has_body_class().then(|| line("{body_class}", "the class that to.schema finds in the body")));
     lines
 }
 
@@ -321,7 +322,7 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
     let correlation = if to.routing_key.is_reply_to() {
         "the request's correlation-id, else its message-id"
     } else {
-        "the message's correlation id"
+        "the message's correlation id, or its id with to.correlation_id"
     };
     property("correlation-id", message.correlation_id.clone(), correlation);
     let reply_to = "from.queue of the route whose to.queue is the response queue, else {reply_to}";
@@ -334,7 +335,7 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
     let priority = message.headers.get(NO_PRIORITY).is_none().then(|| message.priority.to_string());
     let is_mapped = message.headers.get("msmq-priority").is_some();
     property("priority", priority, if is_mapped { "to.priority" } else { "the message's priority" });
-    property("type", message.headers.get(MESSAGE_TYPE).map(shown), "to.type");
+    property("type", message.headers.get(MESSAGE_TYPE).map(shown), "to.type, else the class that to.schema finds");
     match form {
         TargetForm::Address => {
             property("durable", Some(message.durable.to_string()), "false for express messages");
@@ -378,11 +379,13 @@ fn origin(header: &str) -> &'static str {
     match header {
         "msmq-body-type" => "the type of the body",
         "msmq-body-form" => "the body format before to.body; here the usual one for the body type",
+        "msmq-body-original" => "the encoding of the text before to.body",
         "msmq-body-unread" => "why to.body can't convert such a body",
         "msmq-label" => "the label",
         "msmq-app-specific" => "the application-specific number",
         "msmq-class" => "the class",
-        "msmq-correlation-id" => "the correlation id that the reply had in MSMQ",
+        "msmq-correlation-id" => "the correlation id that the message had in MSMQ",
+        "msmq-message-id" => "the id that the message had in MSMQ",
         "msmq-destination" => "the destination queue, as the sender names it",
         "msmq-response-queue" => "the response queue, as the sender names it",
         "msmq-response-address" => "the reply-to that belongs to the response queue",

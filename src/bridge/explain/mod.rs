@@ -42,7 +42,7 @@ use crate::bridge::services::cpu_pool::CpuPool;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::stored_packet::PulledMessage;
-use crate::bridge::translate::{ForwardedBody, ProcessedBody, add_pulled_headers, address_reply, to_amqp};
+use crate::bridge::translate::{ForwardedBody, ProcessedBody, add_pulled_headers, address_reply, example_to_amqp};
 use crate::config::{
     Accepts, BodyPolicy, Config, Destination, Options, Problem, ReturnRoute, Settings, TargetForm, check_sendable,
     unrestored_bodies,
@@ -590,6 +590,7 @@ impl Explainer {
         if let Some(body) = route.config.to.body {
             let (sample, body_type) = sample_body(message.properties.body_type);
             if body.policy == BodyPolicy::SetAside
+                && route.body_reading().schema.is_none()
                 && let Err(why) = msmq_bodies::read(sample, body_type, body.form)
             {
                 return ExampleOutcome::SetAside { why: format!("its body can't be converted: {why}") };
@@ -600,7 +601,7 @@ impl Explainer {
             (BodyHandling::NonTransparent { .. }, Some(body)) => ForwardedBody::Clear(body),
             _ => ForwardedBody::AsItCame,
         };
-        match to_amqp(&message, route, self.clock.unix_now(), false, ProcessedBody { contents, marks }) {
+        match example_to_amqp(&message, route, self.clock.unix_now(), ProcessedBody { contents, marks }) {
             Ok(mut published) => {
                 if let Some(pulled) = pulled {
                     add_pulled_headers(pulled, &mut published.headers);

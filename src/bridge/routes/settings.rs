@@ -4,7 +4,7 @@ use connector_api::QueueDeclaration;
 
 use super::RouteEntry;
 use crate::config::machines::PullSource;
-use crate::config::{BodyReading, FixedProperties, PriorityRule, UnroutablePolicy};
+use crate::config::{AmqpProperties, BodyReading, PriorityRule, UnroutablePolicy};
 use crate::security::KnownKeyForms;
 
 impl RouteEntry {
@@ -38,13 +38,13 @@ impl RouteEntry {
         self.options.translate_addresses
     }
 
-    /// `to.shape`, `to.lists` and `to.code_page`.
+    /// `to.schema`, `to.shape`, `to.lists` and `to.code_page`.
     pub(crate) const fn body_reading(&self) -> &BodyReading {
         &self.options.body
     }
 
-    /// `to.headers` and `to.type`.
-    pub(crate) const fn fixed_properties(&self) -> &FixedProperties {
+    /// `to.headers`, `to.type`, `to.message_id` and `to.correlation_id`.
+    pub(crate) const fn amqp_properties(&self) -> &AmqpProperties {
         &self.options.properties
     }
 

@@ -46,6 +46,7 @@ use crate::bridge::security_checks::SecurityChecker;
 use crate::bridge::services::Services;
 use crate::bridge::services::balance::Balances;
 use crate::bridge::services::disk_watch::DiskWatch;
+use crate::bridge::services::guid_ids::GuidSenders;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::bridge::services::replay_command::ReplayCommand;
@@ -82,7 +83,7 @@ impl Bridge {
         check_connectors(&config, &connectors)?;
         options.check_pull_sources(&config).map_err(|lost| RouteTableError::Lost(lost.to_string()))?;
         let decryptor = BodyDecryptor::from_config(&config, options, keyring, clock);
-        let services = Arc::new(services(store, &config, clock, chance, &decryptor));
+        let services = Arc::new(services(store, &config, clock, chance, &decryptor)?);
         let routing =
             RoutingLayer::build(&services, &mut config, options, guid, directory.clone(), decryptor, credentials)
                 .await?;
@@ -384,9 +385,16 @@ impl StopSignals {
     }
 }
 
-fn services(store: Store, config: &Config, clock: Clock, chance: fn() -> f64, decryptor: &BodyDecryptor) -> Services {
+fn services(
+    store: Store,
+    config: &Config,
+    clock: Clock,
+    chance: fn() -> f64,
+    decryptor: &BodyDecryptor,
+) -> Result<Services, StartError> {
     store.reserve_for_short_queues();
-    Services {
+    Ok(Services {
+        guid_senders: GuidSenders::load(&store)?,
         disk: DiskWatch::new(store.clone()),
         balances: Balances::new(store.clone(), clock),
         replay: ReplayCommand::new(config.source_files.first().map(PathBuf::as_path)),
@@ -396,7 +404,7 @@ fn services(store: Store, config: &Config, clock: Clock, chance: fn() -> f64, de
         store,
         clock,
         chance,
-    }
+    })
 }
 
 fn security_checker(services: &Services, directory: Option<Arc<dyn Directory>>) -> SecurityChecker {

@@ -7,6 +7,7 @@ pub(super) mod destination_cache;
 pub(super) mod discard;
 pub(super) mod disk_watch;
 pub(super) mod fairness;
+pub(super) mod guid_ids;
 pub(super) mod kept_delivery;
 pub(super) mod live;
 pub(crate) mod pulled;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 use self::balance::Balances;
 use self::cpu_pool::CpuPool;
 use self::disk_watch::DiskWatch;
+use self::guid_ids::GuidSenders;
 use self::replay_command::ReplayCommand;
 use self::route_state::RouteStates;
 use crate::net::Clock;
@@ -41,5 +43,6 @@ pub(crate) struct Services {
     pub(crate) states: RouteStates,
     pub(crate) cpu_pool: CpuPool,
     pub(crate) balances: Balances,
+    pub(crate) guid_senders: GuidSenders,
     pub(crate) replay: ReplayCommand,
 }

@@ -99,7 +99,7 @@ pub(in crate::bridge) fn without_copied_response_queue(
     let is_named = |name: &str| queue_name(name) == queue_name(reply_to);
     // Version 0.2.0 wrote no such header. Only a forwarded message still has the id that its sender gave it.
     let is_forwarded = || {
-        let id = incoming.message_id.as_deref().and_then(message_id);
+        let id = message_id(incoming);
         own_queues.is_source(reply_to) || id.is_some_and(|id| id.source.to_text().eq_ignore_ascii_case(source))
     };
     let is_from_bridge = text(headers, RESPONSE_ADDRESS).map_or_else(is_forwarded, is_named);

@@ -9,6 +9,8 @@ pub(super) const SOAP_ACTION: &str = "msmq-soap-action";
 pub(super) const BODY_TYPE: &str = "msmq-body-type";
 /// The header with the original format of a converted body.
 pub(super) const BODY_FORM: &str = "msmq-body-form";
+/// The header with the encoding that a converted text had.
+pub(super) const BODY_ORIGINAL: &str = "msmq-body-original";
 
 pub(super) const BSTR: u32 = 8;
 pub(super) const LPSTR: u32 = 30;
@@ -24,8 +26,13 @@ pub(super) fn body_headers(body_type: u32, conversion: &ConversionResult, header
         ConversionResult::Done { form, .. } => headers.set(BODY_FORM, Value::Text(form.to_string())),
         _ => headers.set(BODY_TYPE, Value::Int(i64::from(body_type))),
     }
-    if let ConversionResult::Done { soap_action: Some(action), .. } = conversion {
-        headers.set(SOAP_ACTION, Value::Text(action.clone()));
+    if let ConversionResult::Done { source, .. } = conversion {
+        if let Some(action) = &source.soap_action {
+            headers.set(SOAP_ACTION, Value::Text(action.clone()));
+        }
+        if let Some(text) = source.text {
+            headers.set(BODY_ORIGINAL, Value::Text(text.to_string()));
+        }
     }
     if let ConversionResult::Unread { reason } = conversion {
         headers.set(BODY_UNREAD, Value::Text(reason.clone()));

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use msmq_bodies::{
-    BodyDecodeError, BodyEncodeError, BodyFormat, DecodedBody, DecodedMessage, OutputFormat, ReadOptions,
+    BodyDecodeError, BodyEncodeError, BodyFormat, DecodedBody, OriginalText, OutputFormat, SchemaMismatch,
 };
 
 use crate::bridge::services::cpu_pool::CpuPool;
@@ -13,6 +13,11 @@ use crate::mqqb::wire::MAX_PACKET_SIZE;
 
 /// Up to this size a conversion takes about as long as handing it to another thread.
 const INLINE_BYTES: usize = 8 * 1024;
+
+/// What to do about text that the reader may not get through the code page of body type 30.
+pub(super) const CODE_PAGE_REMEDY: &str = "if the reader uses COM or ActiveXMessageFormatter, set to.body = \
+    \"activex-string\", without to.body_type and to.code_page; if it decodes the bytes itself, set to.code_page to its \
+    encoding, such as \"windows-1252\" or \"utf-8\"";
 
 /// Why a body could not be converted.
 #[derive(Debug, thiserror::Error)]
@@ -23,6 +28,10 @@ pub(in crate::bridge) enum ConversionError {
     Encode(#[from] BodyEncodeError),
     #[error(transparent)]
     Decode(#[from] BodyDecodeError),
+    #[error(transparent)]
+    Schema(#[from] SchemaMismatch),
+    #[error("{0}; {CODE_PAGE_REMEDY}")]
+    CodePage(BodyEncodeError),
     #[error("the conversion was aborted")]
     Aborted,
 }
@@ -34,6 +43,8 @@ impl ConversionError {
         let general = match self {
             _ if !is_secret => None,
             Self::TooLarge(_) | Self::Aborted => None,
+            Self::Schema(mismatch) => return mismatch.redacted().to_owned(),
+            Self::CodePage(_) => return format!("it has a character that the code page lacks; {CODE_PAGE_REMEDY}"),
             Self::Encode(error) => {
                 error.may_quote_body().then_some("it has a name or a value that the format does not allow")
             }
@@ -61,14 +72,37 @@ pub(in crate::bridge) enum ConversionResult {
         body: Bytes,
         content_type: &'static str,
         form: BodyFormat,
-        soap_action: Option<String>,
+        source: BodySource,
     },
     Unread {
         reason: String,
     },
 }
 
+/// What a converted body no longer shows of the original.
+#[derive(Debug, Default)]
+pub(in crate::bridge) struct BodySource {
+    pub(super) soap_action: Option<String>,
+    pub(super) text: Option<OriginalText>,
+    /// The class that `to.schema` has found.
+    pub(super) class: Option<String>,
+}
+
 impl ConversionResult {
+    /// Returns the result for a body of `class`.
+    pub(super) fn of_class(body: Bytes, class: String) -> Self {
+        let source = BodySource { class: Some(class), ..BodySource::default() };
+        Self::Done { body, content_type: "application/json", form: BodyFormat::Xml, source }
+    }
+
+    /// Returns the value of `{body_class}`, which is empty unless a schema has converted the body.
+    pub(super) fn class(&self) -> &str {
+        match self {
+            Self::Done { source: BodySource { class: Some(class), .. }, .. } => class,
+            _ => "",
+        }
+    }
+
     /// Returns the converted body, if there is one.
     pub(crate) const fn body(&self) -> Option<&Bytes> {
         match self {
@@ -81,16 +115,31 @@ impl ConversionResult {
         body: &[u8],
         body_type: u32,
         wanted: OutputFormat,
-        options: &ReadOptions,
+        reading: &BodyReading,
         is_secret: bool,
     ) -> Self {
-        match msmq_bodies::read_with(body, body_type, wanted, options) {
-            Ok(DecodedMessage {
-                decoded: DecodedBody { body, content_type, form: Some(form) }, soap_action, ..
-            }) => Self::Done { body: body.into_owned().into(), content_type, form, soap_action },
-            Ok(read) => Self::Needless { content_type: read.decoded.content_type },
-            Err(why) => Self::Unread { reason: ConversionError::from(why).reason(is_secret) },
+        Self::convert(body, body_type, wanted, reading)
+            .unwrap_or_else(|why| Self::Unread { reason: why.reason(is_secret) })
+    }
+
+    fn convert(
+        body: &[u8],
+        body_type: u32,
+        wanted: OutputFormat,
+        reading: &BodyReading,
+    ) -> Result<Self, ConversionError> {
+        if let Some(schema) = &reading.schema {
+            let converted = schema.to_json(body, body_type, reading.options.code_page)?;
+            return Ok(Self::of_class(converted.body.into(), converted.class));
         }
+        let message = msmq_bodies::read_with(body, body_type, wanted, &reading.options)?;
+        let source = BodySource { soap_action: message.soap_action, text: message.original, class: None };
+        Ok(match message.decoded {
+            DecodedBody { body, content_type, form: Some(form) } => {
+                Self::Done { body: body.into_owned().into(), content_type, form, source }
+            }
+            DecodedBody { content_type, .. } => Self::Needless { content_type },
+        })
     }
 
     /// Like [`Self::of`], but converts large bodies on the CPU pool.
@@ -102,7 +151,7 @@ impl ConversionResult {
         is_secret: bool,
         cpu_pool: &CpuPool,
     ) -> Self {
-        let convert = by_size(body.len(), cpu_pool, move || Self::of(&body, body_type, wanted, &reading.0, is_secret));
+        let convert = by_size(body.len(), cpu_pool, move || Self::of(&body, body_type, wanted, &reading, is_secret));
         convert.await.unwrap_or_else(|why| Self::Unread { reason: why.reason(is_secret) })
     }
 }

@@ -1,14 +1,37 @@
-//! Reads MSMQ message IDs and correlation IDs from the properties of a delivery.
+//! Translates message IDs and correlation IDs.
 
-use connector_api::{IncomingMessage, Value};
+use connector_api::{IncomingMessage, Message, Value};
 
 use super::signed_headers::text;
 use super::to_msmq::header_values::is_lost;
-use crate::mqqb::wire::MessageId;
+use crate::bridge::services::guid_ids::guid_of;
+use crate::mqqb::wire::{MessageId, UserMessage};
 
-/// Parses an MSMQ message ID. It is reused, so that the receiver can detect duplicates.
-pub(super) fn message_id(text: &str) -> Option<MessageId> {
-    text.parse().ok().filter(|id: &MessageId| !id.source.is_null())
+/// The header with the MSMQ message ID, if the property has its GUID.
+const MESSAGE_ID: &str = "msmq-message-id";
+
+/// Applies `to.message_id = "guid"`.
+pub(super) fn use_guid(message: &UserMessage, amqp: &mut Message) {
+    let native = std::mem::replace(&mut amqp.message_id, guid_of(message.id()).to_text());
+    amqp.headers.set(MESSAGE_ID, Value::Text(native));
+}
+
+/// Applies `to.correlation_id = "msmq-id"`.
+pub(super) fn correlate_by_own_id(message: &UserMessage, amqp: &mut Message) {
+    // A signature also covers a correlation ID of zeros.
+    if amqp.correlation_id.replace(message.id().to_text()).is_some() || message.is_signed() {
+        let native = MessageId::from_wire(message.properties.correlation_id);
+        amqp.headers.set(CORRELATION_ID, Value::Text(native.to_text()));
+    }
+}
+
+/// Returns the ID of a delivery that came from MSMQ. It is reused, so that the receiver can detect duplicates.
+pub(super) fn message_id(incoming: &IncomingMessage) -> Option<MessageId> {
+    let property = incoming.message_id.as_deref()?;
+    let parse = |text: &str| text.parse().ok().filter(|id: &MessageId| !id.source.is_null());
+    // A service may have copied the header to a message of its own.
+    let is_behind_guid = |id: &MessageId| property.parse() == Ok(guid_of(*id));
+    parse(property).or_else(|| parse(text(&incoming.headers, MESSAGE_ID)?).filter(is_behind_guid))
 }
 
 /// The header with the MSMQ correlation ID, if the property has another value.
@@ -20,11 +43,13 @@ pub(in crate::bridge) fn is_signed(incoming: &IncomingMessage) -> bool {
 }
 
 /// Returns the correlation ID from the property or the header; all zeros unless one is an MSMQ ID or a bare GUID.
-pub(super) fn correlation_id(incoming: &IncomingMessage) -> [u8; MessageId::SIZE] {
-    let (property, header) = (incoming.correlation_id.as_deref(), text(&incoming.headers, CORRELATION_ID));
-    // The signature of a reply covers the MSMQ value, not the requester's.
-    let given = if header.is_some() && is_signed(incoming) { [header, property] } else { [property, header] };
-    given.into_iter().flatten().map(correlation).find(|id| *id != NONE).unwrap_or(NONE)
+/// `is_reply` says that the delivery goes to the response queue that it names.
+pub(super) fn correlation_id(incoming: &IncomingMessage, is_reply: bool) -> [u8; MessageId::SIZE] {
+    let property = incoming.correlation_id.as_deref().map_or(NONE, correlation);
+    let Some(header) = text(&incoming.headers, CORRELATION_ID).map(correlation) else { return property };
+    let is_own_id = || !is_reply && message_id(incoming).is_some_and(|id| id.to_wire() == property);
+    // A signature covers the MSMQ value, and a forwarded message must get back what `correlate_by_own_id` has replaced.
+    if property == NONE || is_signed(incoming) || is_own_id() { header } else { property }
 }
 
 const NONE: [u8; MessageId::SIZE] = [0; MessageId::SIZE];

@@ -43,7 +43,8 @@ pub(in crate::bridge) fn address_reply(
         }
         reply.address.routing_key = target.key_for_reply(&reply_to);
     }
-    if let Some(native) = std::mem::replace(&mut reply.correlation_id, correlation_id) {
+    let replaced = std::mem::replace(&mut reply.correlation_id, correlation_id);
+    if let Some(native) = replaced.filter(|_| reply.headers.get(CORRELATION_ID).is_none()) {
         reply.headers.set(CORRELATION_ID, Value::Text(native));
     }
     if let Some(id_type) = id_type.filter(|_| target.has_typed_ids()) {

@@ -5,13 +5,13 @@ use connector_api::{Address, Body, GROUP_ID, Headers, MESSAGE_TYPE, Message, NO_
 use super::addressing::RESPONSE_ADDRESS;
 use super::body_type::body_headers;
 use super::frameworks::{self, BodyState};
-use super::{ConversionResult, signed_headers};
+use super::{ConversionResult, ids, signed_headers};
 use crate::bridge::encryption::reencryptor::Resealed;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::services::destination_cache::DestinationCache;
 use crate::config::queue_name::short_name;
-use crate::config::{ExtensionPolicy, FixedProperties, Placeholder};
+use crate::config::{AmqpProperties, BODY_CLASS, ExtensionPolicy, Placeholder, fill};
 use crate::mqqb::wire::{BaseHeader, MessageId, SecurityHeader, SenderId, TransactionHeader, UserMessage, WideText};
 use crate::security::{BadSignature, CarriedSignature, ClearBody, Provider};
 
@@ -93,20 +93,28 @@ pub fn to_amqp(
 ) -> Result<Message, Untranslatable> {
     let conversion = match (&found.contents, route.config.to.body) {
         (ForwardedBody::Clear(clear), Some(body)) => {
-            let (body_type, reading) = (message.properties.body_type, &route.body_reading().0);
-            ConversionResult::of(clear.plaintext(), body_type, body.form, reading, message.is_encrypted())
+            let body_type = message.properties.body_type;
+            ConversionResult::of(clear.plaintext(), body_type, body.form, route.body_reading(), message.is_encrypted())
         }
         _ => ConversionResult::AsIs,
     };
-    forwarded(
-        message,
-        route,
-        QueueTime { since: now, waited: Duration::ZERO },
-        redelivered,
-        found,
-        &conversion,
-        &mut DestinationText::default(),
-    )
+    let stay = QueueTime { since: now, waited: Duration::ZERO };
+    forwarded(message, route, stay, redelivered, found, &conversion, &mut DestinationText::default())
+}
+
+/// Like [`to_amqp`], for an invented message. On a route with a schema, its body counts as one of the first class.
+pub(in crate::bridge) fn example_to_amqp(
+    message: &UserMessage,
+    route: &RouteEntry,
+    now: u64,
+    found: ProcessedBody,
+) -> Result<Message, Untranslatable> {
+    let Some(class) = route.body_reading().schema.as_ref().and_then(|schema| schema.classes().next()) else {
+        return to_amqp(message, route, now, false, found);
+    };
+    let conversion = ConversionResult::of_class("{}".into(), class.to_owned());
+    let stay = QueueTime { since: now, waited: Duration::ZERO };
+    forwarded(message, route, stay, false, found, &conversion, &mut DestinationText::default())
 }
 
 /// Translates a queued message to AMQP, taking its waiting time and body conversion into account.
@@ -122,15 +130,16 @@ pub(in crate::bridge) fn forwarded(
     let properties = &message.properties;
     let expiration = expiration(message, route, stay)?;
     let label = properties.label.as_ref().map(WideText::to_text);
-    let routing_key = routing_key(message, route, label.as_deref())?;
+    let values = PlaceholderValues { message, route, label: label.as_deref(), class: conversion.class() };
+    let routing_key = routing_key(&values)?;
     let mut headers = Headers::with_capacity(USUAL_HEADERS);
     if let Some(template) = &route.config.to.group_id {
-        let group = template.render(|placeholder| value_of(placeholder, message, route, label.as_deref()));
+        let group = template.render_with_class(values.class, |placeholder| values.of(placeholder));
         headers.set(GROUP_ID, Value::Text(group));
     }
     body_headers(properties.body_type, conversion, &mut headers);
-    if let Some(label) = label {
-        headers.set("msmq-label", Value::Text(label));
+    if let Some(label) = &label {
+        headers.set("msmq-label", Value::Text(label.clone()));
     }
     if properties.app_specific != 0 {
         headers.set("msmq-app-specific", Value::Int(i64::from(properties.app_specific)));
@@ -202,18 +211,27 @@ pub(in crate::bridge) fn forwarded(
     if let Some((how, body)) = unpacking {
         frameworks::unpack(message, route, how, body, redelivered, &mut amqp);
     }
-    apply_settings(route, &mut amqp);
+    apply_settings(&values, &mut amqp);
     Ok(amqp)
 }
 
-/// Applies `to.headers`, `to.type` and `to.priority`.
-fn apply_settings(route: &RouteEntry, amqp: &mut Message) {
-    let FixedProperties { headers, kind } = route.fixed_properties();
+/// Applies [`AmqpProperties`] and `to.priority`.
+fn apply_settings(values: &PlaceholderValues<'_>, amqp: &mut Message) {
+    let PlaceholderValues { message, route, class, .. } = *values;
+    let AmqpProperties { headers, kind, has_guid_ids, correlates_by_id } = route.amqp_properties();
     for (name, value) in headers {
-        amqp.headers.set(name.clone(), Value::Text(value.clone()));
+        amqp.headers.set(name.clone(), Value::Text(values.fill(value)));
     }
-    if let Some(kind) = kind {
-        amqp.headers.set(MESSAGE_TYPE, Value::Text(kind.clone()));
+    // Without its root element, the JSON does not show the class.
+    let kind = kind.as_ref().map_or_else(|| class.to_owned(), |kind| values.fill(kind));
+    if !kind.is_empty() {
+        amqp.headers.set(MESSAGE_TYPE, Value::Text(kind));
+    }
+    if *correlates_by_id {
+        ids::correlate_by_own_id(message, amqp);
+    }
+    if *has_guid_ids {
+        ids::use_guid(message, amqp);
     }
     let Some(rule) = route.priority() else { return };
     amqp.headers.set(PRIORITY, Value::Int(amqp.priority.into()));
@@ -298,23 +316,40 @@ fn left(limit: u32, used: Duration) -> Option<u64> {
     Some(u64::try_from(left.as_millis()).unwrap_or(u64::MAX).max(1))
 }
 
-fn routing_key(message: &UserMessage, route: &RouteEntry, label: Option<&str>) -> Result<String, Untranslatable> {
-    let (to, value) = (&route.config.to, |placeholder| value_of(placeholder, message, route, label));
-    let key = to.routing_key.render(value);
+fn routing_key(values: &PlaceholderValues<'_>) -> Result<String, Untranslatable> {
+    let to = &values.route.config.to;
+    let value = |placeholder| values.of(placeholder);
+    let key = to.routing_key.render_with_class(values.class, value);
     if key.len() > SHORT_STRING {
         return Err(Untranslatable::RoutingKey(key.len()));
     }
-    Ok(to.escaped(key, value))
+    Ok(to.escaped(key, values.class, value))
 }
 
-fn value_of(placeholder: Placeholder, message: &UserMessage, route: &RouteEntry, label: Option<&str>) -> String {
-    match placeholder {
-        // A label may contain NUL, but AMQP names may not.
-        Placeholder::Label => label.and_then(|label| label.split('\0').next()).unwrap_or_default().to_owned(),
-        Placeholder::Queue => short_name(&route.config.from.queue).to_owned(),
-        Placeholder::Class => message.properties.class.0.to_string(),
-        Placeholder::AppSpecific => message.properties.app_specific.to_string(),
-        Placeholder::SenderMachine => message.id().source.to_string(),
+struct PlaceholderValues<'a> {
+    message: &'a UserMessage,
+    route: &'a RouteEntry,
+    label: Option<&'a str>,
+    class: &'a str,
+}
+
+impl PlaceholderValues<'_> {
+    fn of(&self, placeholder: Placeholder) -> String {
+        match placeholder {
+            // A label may contain NUL, but AMQP names may not.
+            Placeholder::Label => self.label.and_then(|label| label.split('\0').next()).unwrap_or_default().to_owned(),
+            Placeholder::Queue => short_name(&self.route.config.from.queue).to_owned(),
+            Placeholder::Class => self.message.properties.class.0.to_string(),
+            Placeholder::AppSpecific => self.message.properties.app_specific.to_string(),
+            Placeholder::SenderMachine => self.message.id().source.to_string(),
+        }
+    }
+
+    fn fill(&self, text: &str) -> String {
+        fill(text, |name| match name {
+            BODY_CLASS => Some(self.class.to_owned()),
+            name => Placeholder::named(name).map(|placeholder| self.of(placeholder)),
+        })
     }
 }
 

@@ -12,10 +12,11 @@ use super::frameworks::Packer;
 use super::ids::{correlation_id, is_signed, message_id};
 use super::signed_headers::{Malformed, SignedHeaders, text};
 use super::to_amqp::PRIORITY;
+use super::windows_body::FOUND_CLASS;
 use crate::bridge::routes::replies::endpoints::Endpoints;
 use crate::bridge::routes::replies::{OwnQueues, QueuesOfConnector};
 use crate::bridge::routes::return_entry::ReturnEntry;
-use crate::config::{AckWanted, Delivery, Destination, Protection, ReturnRoute};
+use crate::config::{AckWanted, BODY_CLASS, Delivery, Destination, Protection, ReturnRoute, fill};
 use crate::mqqb::wire::{
     AckRequest, BaseHeader, DeliveryMode, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId,
     MessageProperties, QueueField, TransactionHeader, TxSequenceId, UserHeader, UserMessage, WideText,
@@ -138,7 +139,7 @@ pub(in crate::bridge) fn returned(
     if may_override {
         let message = &mut translated.message;
         if let Some(label) = route.label() {
-            message.properties.label = Some(WideText::from_text(label));
+            message.properties.label = Some(checked_label(&filled_label(label, incoming, &route.config))?);
         }
         if let Some(rule) = route.priority() {
             let priority = rule.apply(incoming.priority).unwrap_or(BaseHeader::DEFAULT_PRIORITY);
@@ -202,7 +203,7 @@ fn translate(
     let is_transactional = route.to.delivery == Some(Delivery::Transactional);
     // A transactional message always gets an ID of the bridge: sequences belong to the sending queue manager, and
     // acknowledgments are matched by an ordinal that must be unique.
-    let own = incoming.message_id.as_deref().and_then(message_id).filter(|_| !is_transactional);
+    let own = message_id(incoming).filter(|_| !is_transactional);
     let id = own.unwrap_or(world.fresh);
     // Seconds fit until 2106.
     let mut message = UserMessage::new(id, u32::try_from(world.now).unwrap_or(u32::MAX), machine, field);
@@ -227,9 +228,9 @@ fn translate(
     // A reply address equal to the destination usually just selects the destination, but in a signed message it may be
     // intended.
     let may_be_destination = signed.is_some() && route.to.queue != Destination::ReplyTo;
-    if let Some(queue) =
-        response_queue(incoming, world.leads_to).filter(|queue| may_be_destination || *queue != destination)
-    {
+    let response = response_queue(incoming, world.leads_to);
+    let is_reply = response.as_ref() == Some(&destination);
+    if let Some(queue) = response.filter(|_| may_be_destination || !is_reply) {
         message.user.response = QueueField::naming(&queue, machine).unwrap_or_default();
     }
     let properties = &mut message.properties;
@@ -247,7 +248,7 @@ fn translate(
     if properties.class.is_negative() && super::pulled::is_pulled_dead_letter(incoming) {
         properties.class = MessageClass::NORMAL;
     }
-    properties.correlation_id = correlation_id(incoming);
+    properties.correlation_id = correlation_id(incoming, is_reply);
     properties.extension = extension(incoming, route)?;
     properties.app_specific = integer(headers, "msmq-app-specific")?.unwrap_or(0);
     properties.label = match signed.and_then(|signed| signed.label(headers)) {
@@ -346,18 +347,38 @@ const fn ack_request(wanted: AckWanted) -> AckRequest {
 }
 
 fn label(headers: &Headers) -> Result<Option<WideText>, Unsendable> {
-    let label = match headers.get("msmq-label") {
-        None | Some(Value::Null) => return Ok(None),
-        Some(_) if let Some(label) = text(headers, "msmq-label") => WideText::from_text(label),
-        Some(_) => return Err(Unsendable::Header { name: "msmq-label", what: "not text" }),
-    };
+    match headers.get("msmq-label") {
+        None | Some(Value::Null) => Ok(None),
+        Some(_) if let Some(label) = text(headers, "msmq-label") => checked_label(label).map(Some),
+        Some(_) => Err(Unsendable::Header { name: "msmq-label", what: "not text" }),
+    }
+}
+
+/// Fills the placeholders of `to.label`.
+fn filled_label(label: &str, incoming: &IncomingMessage, route: &ReturnRoute) -> String {
+    fill(label, |name| {
+        let value = match name {
+            "type" => incoming.kind.as_deref(),
+            "label" => text(&incoming.headers, "msmq-label"),
+            "routing_key" => Some(incoming.address.routing_key.as_str()),
+            "queue" => Some(route.from.queue.as_str()),
+            BODY_CLASS => text(&incoming.headers, FOUND_CLASS),
+            _ => return None,
+        };
+        // A NUL would end the label.
+        Some(value.and_then(|value| value.split('\0').next()).unwrap_or_default().to_owned())
+    })
+}
+
+fn checked_label(text: &str) -> Result<WideText, Unsendable> {
+    let label = WideText::from_text(text);
     if label.units() > MessageProperties::MAX_LABEL_UNITS {
         return Err(Unsendable::Label(label.units()));
     }
     if label.as_wire().chunks_exact(2).any(|unit| unit == [0, 0]) {
         return Err(Unsendable::Header { name: "msmq-label", what: "invalid: an MSMQ label cannot contain a NUL" });
     }
-    Ok(Some(label))
+    Ok(label)
 }
 
 /// Returns `msmq-extension` byte for byte, or else the extension of `to.carry_headers`.

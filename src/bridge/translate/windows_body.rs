@@ -5,12 +5,15 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use connector_api::{IncomingMessage, Value};
-use msmq_bodies::{BodyEncodeError, BodyFormat, Charset, CharsetError, CodePage, WriteFormat, WriteOptions, transcode};
+use msmq_bodies::{
+    BodyEncodeError, BodyFormat, Charset, CharsetError, CodePage, OriginalText, Schema, WriteFormat, WriteOptions,
+    transcode,
+};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::addressing::destination;
-use super::body_type::{BODY_FORM, BODY_TYPE, BSTR, LPSTR, LPWSTR, SOAP_ACTION, body_type};
-use super::conversion::{ConversionError, by_size};
+use super::body_type::{BODY_FORM, BODY_ORIGINAL, BODY_TYPE, BSTR, LPSTR, LPWSTR, SOAP_ACTION, body_type};
+use super::conversion::{CODE_PAGE_REMEDY, ConversionError, by_size};
 use super::ids::message_id;
 use super::signed_headers::text;
 use super::to_msmq::header_values::integer;
@@ -22,59 +25,133 @@ use crate::mqqb::wire::{FormatName, MAX_PACKET_SIZE, QueuePath};
 const RESERVED_IN_PATH: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b'$').remove(b'@');
 
+/// The header in which a converted delivery has the value of `{body_class}`. It is not sent.
+pub(super) const FOUND_CLASS: &str = "msmq-body-class";
+
+/// The headers in which frameworks name the class of a body: MassTransit, NServiceBus, Rebus and Spring.
+const CLASS_HEADERS: [&str; 4] = ["MT-MessageType", "NServiceBus.EnclosedMessageTypes", "rbs2-msg-type", "__TypeId__"];
+
 /// Returns the delivery with its body converted for Windows, or `None` if it needs no change.
 pub(in crate::bridge) async fn for_windows(
     incoming: &IncomingMessage,
     route: &ReturnEntry,
     cpu_pool: &CpuPool,
 ) -> Result<Option<IncomingMessage>, ConversionError> {
-    let (config, settings) = (&route.config, route.body_writing());
+    let config = &route.config;
+    let settings = route.body_writing();
+    if let Some(schema) = &settings.schema {
+        return write_by_schema(incoming, schema.clone(), cpu_pool).await.map(Some);
+    }
     if let Some(options) = settings.options(&config.to) {
         return write(incoming, config, options, cpu_pool).await.map(Some);
     }
-    match Transcoding::of(incoming, config, settings.code_page)? {
-        Some(transcoding) => transcoding.apply(incoming, cpu_pool).await,
-        None => Ok(None),
+    if let Some(original) = original_text(incoming, route)
+        && let Some(restored) = restore(incoming, original, cpu_pool).await?
+    {
+        if original.is_trimmed() {
+            warn_if_converted(incoming, route);
+        }
+        return Ok(Some(restored));
     }
+    warn_if_converted(incoming, route);
+    let converted = match Transcoding::of(incoming, config, settings.code_page)? {
+        Some(transcoding) => transcoding.apply(incoming, cpu_pool).await?,
+        None => None,
+    };
+    warn_of_misreading(incoming, converted.as_ref(), route);
+    Ok(converted)
 }
 
-/// Warns, once for each cause, if a route without `to.body` sends a body that its reader may not understand.
-pub(in crate::bridge) fn warn_of_misreading(incoming: &IncomingMessage, route: &ReturnEntry) {
-    let config = &route.config;
-    if route.body_writing().converts(&config.to) {
-        return;
-    }
-    let foreign_id = incoming.message_id.as_deref();
-    if let Some(form) = text(&incoming.headers, BODY_FORM) {
-        if !route.has_sent_converted_body.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                event = "body_not_restored", route = %config.name, foreign_id, form,
-                "a body that a route from MSMQ has converted is not converted back, so a reader of the original format \
-                 may fail; {CONVERTED_BODY_REMEDY}"
-            );
-        }
-    } else if !route.has_sent_undeclared_utf8.load(Ordering::Relaxed)
-        && is_utf8_sent_as_8_bit(incoming, route)
-        && !route.has_sent_undeclared_utf8.swap(true, Ordering::Relaxed)
+/// Warns once if a route sends a body that a route from MSMQ has converted.
+fn warn_if_converted(incoming: &IncomingMessage, route: &ReturnEntry) {
+    if let Some(form) = text(&incoming.headers, BODY_FORM)
+        && !route.has_sent_converted_body.swap(true, Ordering::Relaxed)
     {
         tracing::warn!(
-            event = "charset_undeclared", route = %config.name, foreign_id,
-            "UTF-8 without a charset is sent as 8-bit text, so Windows may read the wrong characters; set to.code_page \
-             to the reader's code page, such as \"windows-1252\", or to \"utf-8\" if the reader expects that"
+            event = "body_not_restored", route = %route.config.name, foreign_id = incoming.message_id.as_deref(), form,
+            "a body that a route from MSMQ has converted is not converted back, so a reader of the original format \
+             may fail; {CONVERTED_BODY_REMEDY}"
         );
     }
 }
 
-/// Returns whether a text stays UTF-8 under body type 30 only because the route has no `to.code_page`.
-fn is_utf8_sent_as_8_bit(incoming: &IncomingMessage, route: &ReturnEntry) -> bool {
-    let content_type = incoming.content_type.as_deref();
-    route.body_writing().code_page.is_none()
-        && !is_opaque(&route.config)
-        && chosen_type(incoming, &route.config).map_or_else(|| is_bare_text(incoming), |chosen| chosen == LPSTR)
-        && !incoming.body.is_ascii()
-        && !is_returned(incoming)
-        && Charset::declared(content_type, incoming.content_encoding.as_deref()) == Ok(None)
-        && str::from_utf8(&incoming.body).is_ok()
+/// Warns once if the reader of a text may decode it wrongly, and the route does not say what that reader expects.
+fn warn_of_misreading(incoming: &IncomingMessage, converted: Option<&IncomingMessage>, route: &ReturnEntry) {
+    let config = &route.config;
+    let is_decided = route.body_writing().code_page.is_some() || is_opaque(config);
+    if is_decided || route.has_risked_misreading.load(Ordering::Relaxed) {
+        return;
+    }
+    let sent = converted.unwrap_or(incoming);
+    // UTF-16 can be valid UTF-8, but then has NULs or other control characters.
+    let is_undeclared_utf8 = || {
+        let is_plain = |text: &str| !text.contains(|letter: char| letter.is_control() && !letter.is_whitespace());
+        converted.is_none() && charset_of(incoming) == Ok(None) && str::from_utf8(&incoming.body).is_ok_and(is_plain)
+    };
+    let is_at_risk = match chosen_type(sent, config).or_else(|| is_bare_text(sent).then_some(LPSTR)) {
+        Some(LPSTR) => !sent.body.is_ascii() && !is_returned(incoming),
+        Some(BSTR | LPWSTR) => !sent.body.is_empty() && !is_returned(incoming) && is_undeclared_utf8(),
+        _ => false,
+    };
+    if !is_at_risk || route.has_risked_misreading.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    let foreign_id = incoming.message_id.as_deref();
+    if is_undeclared_utf8() {
+        tracing::warn!(
+            event = "charset_undeclared", route = %config.name, foreign_id,
+            "UTF-8 without a charset is sent under a body type that means another encoding, so Windows may read the \
+             wrong characters; {CODE_PAGE_REMEDY}"
+        );
+    } else {
+        tracing::warn!(
+            event = "text_not_ascii", route = %config.name, foreign_id,
+            "a text with characters beyond ASCII is sent as 8-bit text, in which ActiveXMessageFormatter reads them as \
+             question marks; {CODE_PAGE_REMEDY}"
+        );
+    }
+}
+
+fn charset_of(incoming: &IncomingMessage) -> Result<Option<Charset>, CharsetError> {
+    Charset::declared(incoming.content_type.as_deref(), incoming.content_encoding.as_deref())
+}
+
+async fn write_by_schema(
+    incoming: &IncomingMessage,
+    schema: Schema,
+    cpu_pool: &CpuPool,
+) -> Result<IncomingMessage, ConversionError> {
+    let body = limited(incoming)?;
+    let charset = charset_of(incoming).map_err(BodyEncodeError::from)?;
+    let in_headers = CLASS_HEADERS.iter().filter_map(|name| text(&incoming.headers, name));
+    let names: Vec<_> = in_headers.chain(incoming.kind.as_deref()).map(str::to_owned).collect();
+    let written = by_size(body.len(), cpu_pool, move || schema.to_xml(&body, charset, &names)).await??;
+    let mut converted = with_body(incoming, written.body, 0, "application/xml".to_owned(), None);
+    converted.headers.set(FOUND_CLASS, Value::Text(written.class));
+    Ok(converted)
+}
+
+/// Returns how a text was encoded before a route from MSMQ converted it, unless something has chosen another encoding.
+fn original_text(incoming: &IncomingMessage, route: &ReturnEntry) -> Option<OriginalText> {
+    let original = OriginalText::parse(text(&incoming.headers, BODY_ORIGINAL)?)?;
+    let is_chosen = route.body_writing().code_page.is_some() || chosen_type(incoming, &route.config).is_some();
+    // A service may have copied the header to a body of another kind.
+    let is_same_text = own_text_form(incoming).is_some()
+        || message_id(incoming).is_some()
+            && incoming.content_encoding.is_none()
+            && charset_of(incoming).is_ok_and(|charset| charset.is_none_or(|charset| charset == Charset::UTF_8));
+    (is_same_text && !is_chosen && !is_opaque(&route.config)).then_some(original)
+}
+
+/// Returns `None` if a program has changed the text, so that its original encoding cannot hold it.
+async fn restore(
+    incoming: &IncomingMessage,
+    original: OriginalText,
+    cpu_pool: &CpuPool,
+) -> Result<Option<IncomingMessage>, ConversionError> {
+    let body = limited(incoming)?;
+    let restored = by_size(body.len(), cpu_pool, move || original.restore(str::from_utf8(&body).ok()?)).await?;
+    Ok(restored.map(|(body, body_type, charset)| with_text(incoming, body, body_type, charset)))
 }
 
 async fn write(
@@ -170,20 +247,20 @@ impl Transcoding {
         if body == incoming.body && body_type == self.body_type && self.may_widen {
             return Ok(None);
         }
-        // `to.carry_headers` passes both properties on, so they must describe the new body.
         let charset = if body_type == LPSTR { self.code_page.name() } else { "utf-16le" };
-        let content_type =
-            format!("{}; charset={charset}", media_type(incoming.content_type.as_deref().unwrap_or("text/plain")));
-        let encoding = incoming.content_encoding.as_ref().map(|_| charset.to_owned());
-        Ok(Some(with_body(incoming, body, body_type, content_type, encoding)))
+        Ok(Some(with_text(incoming, body, body_type, charset)))
     }
 
-    fn encode(self, body: &Bytes) -> Result<(Bytes, u32), BodyEncodeError> {
+    fn encode(self, body: &Bytes) -> Result<(Bytes, u32), ConversionError> {
         let encode = |body_type| match transcode(body, self.charset, body_type, self.code_page)? {
-            Cow::Borrowed(_) => Ok((body.clone(), body_type)),
+            Cow::Borrowed(_) => Ok::<_, BodyEncodeError>((body.clone(), body_type)),
             Cow::Owned(encoded) => Ok((encoded.into(), body_type)),
         };
-        encode(self.body_type).or_else(|error| if self.may_widen { encode(BSTR) } else { Err(error) })
+        // UTF-16 has every character, so only an invalid text fails twice.
+        encode(self.body_type).or_else(|error| match encode(BSTR)? {
+            wide if self.may_widen => Ok(wide),
+            _ => Err(ConversionError::CodePage(error)),
+        })
     }
 }
 
@@ -213,9 +290,7 @@ fn own_text_form(incoming: &IncomingMessage) -> Option<&str> {
 
 /// Returns whether a delivery is a message from MSMQ that was published again with its body as it arrived.
 fn is_returned(incoming: &IncomingMessage) -> bool {
-    incoming.content_encoding.is_none()
-        && incoming.headers.get(BODY_TYPE).is_some()
-        && incoming.message_id.as_deref().and_then(message_id).is_some()
+    incoming.content_encoding.is_none() && incoming.headers.get(BODY_TYPE).is_some() && message_id(incoming).is_some()
 }
 
 fn media_type(content_type: &str) -> &str {
@@ -227,6 +302,13 @@ fn limited(incoming: &IncomingMessage) -> Result<Bytes, ConversionError> {
         size if size > MAX_PACKET_SIZE as usize => Err(ConversionError::TooLarge(size)),
         _ => Ok(incoming.body.clone()),
     }
+}
+
+/// `to.carry_headers` passes the content type and the content encoding on, so they must describe the new body.
+fn with_text(incoming: &IncomingMessage, body: impl Into<Bytes>, body_type: u32, charset: &str) -> IncomingMessage {
+    let media_type = media_type(incoming.content_type.as_deref().unwrap_or("text/plain"));
+    let encoding = incoming.content_encoding.as_ref().map(|_| charset.to_owned());
+    with_body(incoming, body, body_type, format!("{media_type}; charset={charset}"), encoding)
 }
 
 fn with_body(

@@ -1,6 +1,7 @@
 //! `to.body`, `to.body_policy` and the keys that refine a conversion.
 
 mod reading;
+mod schema;
 mod writing;
 
 use msmq_bodies::{CodePage, Lists};

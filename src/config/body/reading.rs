@@ -2,18 +2,21 @@
 
 use std::sync::Arc;
 
-use msmq_bodies::{JsonShape, OutputFormat, ReadOptions};
+use msmq_bodies::{JsonShape, OutputFormat, ReadOptions, Schema};
 
-use super::{BodyConversion, BodyPolicy, read, read_code_page, read_lists, require_form};
+use super::{BodyConversion, BodyPolicy, read, read_code_page, read_lists, require_form, schema};
 use crate::config::raw::Section;
 use crate::config::route::SecurityMode;
 
 const FORMS: [(&str, Option<OutputFormat>); 3] =
     [("as-is", None), ("text", Some(OutputFormat::Text)), ("json", Some(OutputFormat::Json))];
 
-/// `to.shape`, `to.lists` and `to.code_page`.
+/// `to.schema`, `to.shape`, `to.lists` and `to.code_page`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct BodyReading(pub(crate) Arc<ReadOptions>);
+pub(crate) struct BodyReading {
+    pub(crate) options: Arc<ReadOptions>,
+    pub(crate) schema: Option<Schema>,
+}
 
 impl BodyReading {
     /// Reads all keys for bodies. The conversion is `None` if bodies are not converted.
@@ -30,15 +33,17 @@ impl BodyReading {
         require_form(to, "shape", is_json || options.shape == JsonShape::Literal, "\"json\"");
         require_form(to, "lists", is_json || options.lists.is_empty(), "\"json\"");
         require_form(to, "code_page", form.is_some(), "\"text\" or \"json\"");
-        (form.map(|form| BodyConversion { form, policy }), Self(Arc::new(options)))
+        let schema = schema::read(to, is_json, "\"json\"", &["shape", "lists"]);
+        (form.map(|form| BodyConversion { form, policy }), Self { options: Arc::new(options), schema })
     }
 
     /// Returns each key, and whether it differs from the default.
-    pub(in crate::config) fn changed_keys(&self) -> [(&'static str, bool); 3] {
+    pub(in crate::config) fn changed_keys(&self) -> [(&'static str, bool); 4] {
         [
-            ("to.shape", self.0.shape != JsonShape::Literal),
-            ("to.lists", !self.0.lists.is_empty()),
-            ("to.code_page", self.0.code_page.is_some()),
+            ("to.schema", self.schema.is_some()),
+            ("to.shape", self.options.shape != JsonShape::Literal),
+            ("to.lists", !self.options.lists.is_empty()),
+            ("to.code_page", self.options.code_page.is_some()),
         ]
     }
 
@@ -46,11 +51,13 @@ impl BodyReading {
     pub(crate) fn describe(&self, conversion: BodyConversion<OutputFormat>) -> String {
         let form = match conversion.form {
             OutputFormat::Text => "text in UTF-8",
-            OutputFormat::Json if self.0.shape == JsonShape::Stable => "JSON of a stable shape",
+            OutputFormat::Json if let Some(schema) = &self.schema => &format!("JSON by {}", schema::describe(schema)),
+            OutputFormat::Json if self.options.shape == JsonShape::Stable => "JSON of a stable shape",
             OutputFormat::Json => "JSON",
         };
-        let lists = if self.0.lists.is_empty() { "" } else { ", with arrays for to.lists" };
-        let code_page = self.0.code_page.map(|page| format!("; 8-bit text is read as {page}")).unwrap_or_default();
+        let lists = if self.options.lists.is_empty() { "" } else { ", with arrays for to.lists" };
+        let code_page =
+            self.options.code_page.map(|page| format!("; 8-bit text is read as {page}")).unwrap_or_default();
         let others = match conversion.policy {
             BodyPolicy::Pass => "pass unchanged, with the header msmq-body-unread",
             BodyPolicy::SetAside => "fail, and go to on_failure.refused",

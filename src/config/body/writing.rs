@@ -1,8 +1,8 @@
 //! How a route to MSMQ converts bodies.
 
-use msmq_bodies::{CodePage, Lists, TargetFormat, WcfOptions, WriteFormat, WriteOptions};
+use msmq_bodies::{CodePage, Lists, Schema, TargetFormat, WcfOptions, WriteFormat, WriteOptions};
 
-use super::{BodyConversion, BodyPolicy, UNCHANGED, read, read_code_page, read_lists, require_form};
+use super::{BodyConversion, BodyPolicy, UNCHANGED, read, read_code_page, read_lists, require_form, schema};
 use crate::config::raw::Section;
 use crate::config::route::SecurityMode;
 use crate::config::{Destination, MsmqTarget};
@@ -32,11 +32,12 @@ pub(crate) struct BodyWriting {
     policy: BodyPolicy,
     lists: Lists,
     pub(crate) code_page: Option<CodePage>,
+    pub(crate) schema: Option<Schema>,
 }
 
 impl Default for BodyWriting {
     fn default() -> Self {
-        Self { format: None, policy: BodyPolicy::Pass, lists: Lists::default(), code_page: None }
+        Self { format: None, policy: BodyPolicy::Pass, lists: Lists::default(), code_page: None, schema: None }
     }
 }
 
@@ -55,13 +56,14 @@ impl BodyWriting {
         if code_page.is_some() && mode == SecurityMode::Transparent {
             to.key_error("code_page", UNCHANGED.to_owned());
         }
+        let schema = schema::read(to, form == Some(Form::Released(TargetFormat::Xml)), "\"xml\"", &["lists"]);
         let (released, format) = match form {
             None => (None, None),
             Some(Form::Released(form)) => (Some(BodyConversion { form, policy }), None),
             Some(Form::BinaryString) => (None, Some(WriteFormat::BinaryString)),
             Some(Form::Wcf) => (None, Some(WriteFormat::Wcf(wcf))),
         };
-        (released, Self { format, policy, lists, code_page })
+        (released, Self { format, policy, lists, code_page, schema })
     }
 
     /// Reports settings that do not fit the rest of the target.
@@ -97,8 +99,9 @@ impl BodyWriting {
     }
 
     /// Returns each key, and whether it differs from the default.
-    pub(in crate::config) fn changed_keys(&self) -> [(&'static str, bool); 3] {
+    pub(in crate::config) fn changed_keys(&self) -> [(&'static str, bool); 4] {
         [
+            ("to.schema", self.schema.is_some()),
             ("to.body", self.format.is_some()),
             ("to.lists", !self.lists.is_empty()),
             ("to.code_page", self.code_page.is_some()),
@@ -108,14 +111,20 @@ impl BodyWriting {
     /// Describes the conversion of a route with this target, if it has one.
     pub(crate) fn describe(&self, target: &MsmqTarget) -> Option<String> {
         let form = match self.options(target).map(|options| options.format) {
-            None => format!("text is encoded in {} (to.code_page)", self.code_page?),
+            None => format!(
+                "text is encoded in {} (to.code_page), of which ActiveXMessageFormatter reads only ASCII",
+                self.code_page?
+            ),
+            Some(_) if let Some(schema) = &self.schema => {
+                format!("JSON becomes XML by {} (to.body)", schema::describe(schema))
+            }
             Some(format) => format!("{} (to.body)", describe(&format)),
         };
         let others = match self.policy(target) {
             BodyPolicy::Pass => "pass unchanged",
             BodyPolicy::SetAside => "fail, and are rejected",
         };
-        let is_xml = target.body.is_some_and(|body| body.form == TargetFormat::Xml);
+        let is_xml = self.schema.is_none() && target.body.is_some_and(|body| body.form == TargetFormat::Xml);
         let lists = if is_xml { "; arrays become repeated elements unless to.lists names them" } else { "" };
         Some(format!("{form}{lists}; other bodies {others}"))
     }

@@ -16,7 +16,7 @@ fn published(body: &[u8], content_type: &str, encoding: Option<&str>) -> Incomin
 }
 
 /// Returns what a machine receives through a route with the keys `to`.
-async fn sent(to: &str, deliveries: Vec<IncomingMessage>) -> Vec<UserMessage> {
+pub(super) async fn sent(to: &str, deliveries: Vec<IncomingMessage>) -> Vec<UserMessage> {
     let (machine, setup, bridge) = bridge_to_online_machine("win01", "", to).await;
     let count = deliveries.len();
     for delivery in deliveries {
@@ -39,7 +39,7 @@ async fn assert_sent(to: &str, cases: Vec<(IncomingMessage, &[u8], u32)>) {
 }
 
 /// Returns what the broker receives through a route with the keys `to`.
-async fn received(to: &str, body: &[u8], body_type: u32) -> connector_api::Message {
+pub(super) async fn received(to: &str, body: &[u8], body_type: u32) -> connector_api::Message {
     let setup = Setup::new("", &[("in", inward("in", "x", "") + to)]);
     let bridge = setup.start().await;
     let sender = test_support::sender::source();
@@ -152,28 +152,39 @@ async fn converted(to: &str, body: &[u8], body_type: u32) -> IncomingMessage {
 }
 
 #[tokio::test]
-async fn our_own_text_returns_with_the_same_characters() {
+async fn our_own_text_returns_in_the_encoding_that_it_had() {
     const BINARY: &[u8] = b"\0\x01\0\0\0\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\x06\x01\0\0\0\x05K\xc3\xa4se\x0b";
     const WIDE_CHEESE: &[u8] = b"K\0\xe4\0s\0e\0";
     const WIDE_TEA: &[u8] = b"\x27\x04\x30\x04\x39\x04";
-    for (key, body, body_type, expected, expected_type) in [
-        ("", WIDE_CHEESE, 8, WIDE_CHEESE, 8),
-        ("", WIDE_TEA, 31, WIDE_TEA, 8),
-        ("", b"\x3d\xd8\x00\xde", 8, b"\x3d\xd8\x00\xde", 8),
-        ("", b"K\xe4se", 30, WIDE_CHEESE, 8),
-        ("", b"h\0i\0", 8, b"hi", 30),
-        ("", "<?xml version=\"1.0\"?>\r\n<string>Käse</string>".as_bytes(), 0, WIDE_CHEESE, 8),
-        ("", BINARY, 768, WIDE_CHEESE, 8),
-        ("", CHEESE, 0, CHEESE, 0),
-        ("", TEA, 0x2011, TEA, 0x2011),
-        ("code_page = 1251", b"\xd7\xe0\xe9", 30, WIDE_TEA, 8),
-        ("code_page = 1251", b"\xd7\xe0\xe9", 0, WIDE_TEA, 8),
-        ("code_page = 1252", b"K\xe4se", 0, b"K\xe4se", 30),
+    for (key, body, body_type) in [
+        ("", WIDE_CHEESE, 8),
+        ("", WIDE_TEA, 31),
+        ("", b"\x3d\xd8\x00\xde", 8),
+        ("", b"h\0i\0", 8),
+        ("", b"K\xe4se", 30),
+        ("", CHEESE, 0),
+        ("", TEA, 0x2011),
+        ("", "\u{feff}Käse".as_bytes(), 0),
+        ("", "\u{feff}{\"a\":\"Чай\"}".as_bytes(), 0x2011),
+        ("", b"\xff\xfeK\0\xe4\0", 0),
+        ("", b"\xfe\xff\0K\0\xe4", 0),
+        ("", &utf16("<?xml version=\"1.0\" encoding=\"utf-16\"?><a>Чай</a>"), 0),
+        ("content_type = 'text/csv'", WIDE_CHEESE, 8),
+        ("code_page = 1251", b"\xd7\xe0\xe9", 30),
+        ("code_page = 1251", b"\xd7\xe0\xe9", 0),
     ] {
         let delivery = converted(&format!("body = 'text'\n{key}"), body, body_type).await;
-        assert_eq!(delivery.content_type.as_deref(), Some("text/plain"));
-        assert_sent("", vec![(delivery, expected, expected_type)]).await;
+        assert_sent("", vec![(delivery, body, body_type)]).await;
     }
+    // The formats of the other formatters are not restored.
+    for (body, body_type) in [("<?xml version=\"1.0\"?>\r\n<string>Käse</string>".as_bytes(), 0), (BINARY, 768)] {
+        assert_sent("", vec![(converted("body = 'text'", body, body_type).await, WIDE_CHEESE, 8)]).await;
+    }
+    let ansi = converted("body = 'text'", b"K\xe4se", 30).await;
+    let edited = IncomingMessage { body: TEA.into(), ..ansi.clone() };
+    let reply = IncomingMessage { message_id: None, content_type: Some("application/json".into()), ..ansi.clone() };
+    assert_sent("", vec![(edited, WIDE_TEA, 8), (reply, CHEESE, 0)]).await;
+    assert_sent("code_page = 'utf-8'", vec![(ansi, CHEESE, 30)]).await;
     let json = converted("body = 'json'", WIDE_CHEESE, 8).await;
     assert_sent("", vec![(json, "\"Käse\"".as_bytes(), 0)]).await;
 
@@ -221,6 +232,30 @@ async fn a_body_that_is_not_converted_back_draws_one_warning() {
         assert!(warning.contains(part), "{warning}");
     }
     sent("body = 'xml'", vec![first]).await;
-    sent("", vec![converted("", XML, 0).await]).await;
+    sent("", vec![converted("", XML, 0).await, converted("body = 'text'", b"h\0i\0", 8).await]).await;
     assert_eq!(thread_log::take_lines("body_not_restored"), [""; 0]);
+    assert_sent("", vec![(converted("body = 'text'", b"hi\0", 30).await, b"hi", 30)]).await;
+    assert_eq!(thread_log::take_lines("body_not_restored").len(), 1);
+}
+
+#[tokio::test]
+async fn declared_text_in_8_bits_draws_one_warning_that_names_the_setting_for_each_reader() {
+    thread_log::install();
+    let declared = |body| published(body, "text/plain", Some("utf-8"));
+    sent("", vec![declared(CHEESE), declared(CHEESE)]).await;
+    let [warning] = &thread_log::take_lines("text_not_ascii")[..] else { panic!("not one warning") };
+    assert!(warning.contains("to.body = \"activex-string\"") && warning.contains("to.code_page"), "{warning}");
+    sent("", vec![declared(b"cheese"), declared(TEA), converted("body = 'text'", b"K\xe4se", 30).await]).await;
+    sent("body = 'activex-string'", vec![declared(CHEESE)]).await;
+    sent("code_page = 1252", vec![declared(CHEESE)]).await;
+    assert_eq!(thread_log::take_lines("text_not_ascii"), [""; 0]);
+}
+
+#[tokio::test]
+async fn xml_in_a_string_declares_the_encoding_that_it_gets() {
+    for (mark, declared) in [("", "utf-16"), ("", "iso-8859-1"), ("\u{feff}", "utf-16")] {
+        let body = format!("<string>{mark}&lt;?xml version='1.0' encoding='{declared}'?>&lt;a>Zoë&lt;/a></string>");
+        let text = received("body = 'text'", body.as_bytes(), 0).await;
+        assert_eq!(text.body.bytes(), &format!("{mark}<?xml version='1.0' encoding='utf-8'?><a>Zoë</a>"));
+    }
 }

@@ -2,58 +2,31 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 
 use lapin::types::AMQPValue;
 use serde_json::{Map, Value, json};
-use tempfile::TempDir;
 use test_support::hex;
 
 use super::cases::{AmqpMessage, Case, consumer_files};
 use super::output_of;
+use crate::dotnet::DotnetProgram;
 
-pub(super) struct Driver {
-    dotnet: PathBuf,
-    folder: TempDir,
-}
+pub(super) struct Driver(DotnetProgram);
 
 impl Driver {
     pub(super) fn build(dotnet: PathBuf) -> Self {
-        let driver = Self { dotnet, folder: TempDir::new().unwrap() };
-        let mut build = driver.dotnet();
-        build.args(["build", "tests/e2e/transparent_examples", "--disable-build-servers"]);
-        // An empty package source keeps the build off the network.
-        output_of(build.arg("--source").arg(driver.folder.path()).arg("--artifacts-path").arg(driver.folder.path()));
-        driver
+        Self(DotnetProgram::build(dotnet, "tests/e2e/transparent_examples", "Driver"))
     }
 
     pub(super) fn consume(&self, cases: &[Case]) -> String {
-        let file = self.folder.path().join("deliveries");
+        let file = self.0.folder().join("deliveries");
         let lines: Vec<_> = cases.iter().map(|case| to_json(&case.message).to_string()).collect();
         fs::write(&file, lines.join("\n")).unwrap();
-        output_of(self.command("consume").arg(file).args(consumer_files()))
+        output_of(self.0.command().arg("consume").arg(file).args(consumer_files()))
     }
 
     pub(super) fn seal(&self, arguments: &[&str]) -> AmqpMessage {
-        from_json(&output_of(self.command("publish").args(arguments)).parse().unwrap())
-    }
-
-    fn command(&self, name: &str) -> Command {
-        let mut command = self.dotnet();
-        command.arg(self.folder.path().join("bin/Driver/debug/Driver.dll")).arg(name);
-        command
-    }
-
-    fn dotnet(&self) -> Command {
-        let settings = [
-            "DOTNET_CLI_TELEMETRY_OPTOUT",
-            "DOTNET_CLI_WORKLOAD_UPDATE_NOTIFY_DISABLE",
-            "DOTNET_NOLOGO",
-            "DOTNET_SYSTEM_GLOBALIZATION_INVARIANT",
-        ];
-        let mut command = Command::new(&self.dotnet);
-        command.envs(settings.map(|name| (name, "true")));
-        command
+        from_json(&output_of(self.0.command().arg("publish").args(arguments)).parse().unwrap())
     }
 }
 

@@ -187,13 +187,19 @@ fn fixed_properties_and_priorities_are_checked_and_shown() {
 }
 
 #[test]
-fn a_placeholder_in_a_fixed_value_gets_a_warning() {
-    for route in
-        [from_msmq("", "type = '{label}'"), from_msmq("", "headers.a = '{label}'"), to_msmq("", "label = '{type}'")]
-    {
+fn only_an_unknown_placeholder_gets_a_warning() {
+    for (route, is_unknown) in [
+        (from_msmq("", "type = '{label}'"), false),
+        (from_msmq("", r#"headers.a = '{"from": "{queue}"}'"#), false),
+        (to_msmq("", "label = '{type}'"), false),
+        (from_msmq("", "type = '{Label}'"), true),
+        (from_msmq("", "headers.a = '{label}.{type}'"), true),
+        (to_msmq("", "label = '{app_specific}'"), true),
+    ] {
         let files = ConfigFiles::new(MAIN).with("routes/r.toml", &route);
         let settings = Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).unwrap();
-        assert!(settings.warnings.iter().any(|warning| warning.text.contains("is used as it is")), "{route}");
+        let has_warning = settings.warnings.iter().any(|warning| warning.text.contains("is used as it is"));
+        assert_eq!(has_warning, is_unknown, "{route}");
     }
 }
 

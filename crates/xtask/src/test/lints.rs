@@ -21,8 +21,13 @@ const PYTHON_SCRIPTS: [&str; 6] =
     ["tests/e2e/replies", JUDGE, PROTON_BROKER, SCAPY_SERVER, TRANSPARENT_EXAMPLES, TRANSPARENT_DRIVERS];
 
 /// The name and folder of each project that `dotnet format` checks.
-const CSHARP_PROJECTS: [(&str, &str); 3] =
-    [("orders", "examples/dotnet"), ("transparent", TRANSPARENT_EXAMPLES), ("driver", TRANSPARENT_DRIVERS)];
+const CSHARP_PROJECTS: [(&str, &str); 5] = [
+    ("orders", "examples/dotnet"),
+    ("schemas", "tests/e2e/schemas"),
+    ("readers", "tests/e2e/text_readers"),
+    ("transparent", TRANSPARENT_EXAMPLES),
+    ("driver", TRANSPARENT_DRIVERS),
+];
 
 pub(super) fn run(scope: Scope) -> Report {
     let mut report = Report::default();

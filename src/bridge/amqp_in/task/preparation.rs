@@ -15,13 +15,14 @@ use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::queues::outgoing::queue::OutgoingQueueGuard;
 use crate::bridge::queues::outgoing::{OutgoingQueueError, QueuePurpose};
 use crate::bridge::requests::PendingRequest;
+use crate::bridge::services::guid_ids::GuidId;
 use crate::bridge::services::renumbering::renumber;
 use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
 use crate::bridge::translate::{
     Invalidation, Translated, TranslationContext, Unsendable, check_mode, encode, for_windows, is_signed, pulled_from,
-    returned, warn_of_misreading, why_invalidated, without_copied_response_queue,
+    returned, why_invalidated, without_copied_response_queue,
 };
 use crate::config::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
@@ -195,6 +196,10 @@ impl ConsumerTask {
         if message.id().source == world.fresh.source || !self.keep_id(number, incoming, &message, &destination).await {
             renumber(&mut message, world.fresh);
         }
+        if let Some(id) = GuidId::in_correlation(message.properties.correlation_id) {
+            // Boxed, so that its size does not add to the future of every other message.
+            Box::pin(self.correlate_by_guid(id, incoming, &destination, &mut message)).await?;
+        }
         let request = self.track_request(incoming, &destination, &mut message, world.fresh);
         let (message, signature) =
             self.protector.seal(Box::new(message), &destination, config.protection, self.route.signing()).await?;
@@ -264,14 +269,14 @@ impl ConsumerTask {
         let is_secret =
             was_encrypted || matches!(self.route.config.protection, Protection::Own { encrypt: Some(_), .. });
         let policy = self.route.body_writing().policy(&self.route.config.to);
-        warn_of_misreading(incoming, &self.route);
         match (for_windows(incoming, &self.route, &self.services.cpu_pool).await, policy) {
             (Ok(converted), _) => Ok((converted, None)),
             (Err(error), BodyPolicy::Pass) => Ok((None, Some(error.reason(is_secret)))),
             (Err(error), BodyPolicy::SetAside) => {
                 self.route.counters.unread_body();
                 let cause = format!("its body can't be converted: {}", error.reason(true));
-                let fault = Fault::new(FaultKind::Other, cause, "correct the publisher's bodies, or to.body");
+                let fault =
+                    Fault::new(FaultKind::Other, cause, "correct the publisher's bodies, or to.body or to.schema");
                 let with_details = |why: &str| fault.clone().because(format!("its body can't be converted: {why}"));
                 Err(ProtectError::Refused(Fault::quoting(&error.reason(is_secret), with_details)))
             }
@@ -344,7 +349,7 @@ pub(super) fn unsendable(why: &Unsendable) -> ProtectError {
     ProtectError::refused(why.to_string(), remedy)
 }
 
-fn no_queue(why: OutgoingQueueError) -> ProtectError {
+pub(super) fn no_queue(why: OutgoingQueueError) -> ProtectError {
     match why {
         OutgoingQueueError::Never(reason) => no_destination(&reason),
         OutgoingQueueError::NotNow(reason) => ProtectError::later(reason),

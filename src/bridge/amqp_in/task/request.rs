@@ -1,16 +1,20 @@
-//! Makes a delivery that expects a reply into an MSMQ request: chooses its response queue, and records its requester.
+//! Prepares requests and replies for MSMQ: chooses a request's response queue and records its requester, and gives a reply
+//! the id of its request.
 
 use std::sync::atomic::Ordering;
 
-use connector_api::{IncomingMessage, Value};
+use connector_api::{Fault, FaultKind, IncomingMessage, Value};
 
 use super::ConsumerTask;
-use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
+use super::preparation::no_queue;
+use crate::bridge::encryption::protector::ProtectError;
+use crate::bridge::queues::outgoing::{NO_CALLED_ADDRESS, QueuePurpose};
 use crate::bridge::requests::PendingRequest;
+use crate::bridge::services::guid_ids::GuidId;
 use crate::bridge::translate::{ReplyAddress, frameworks, is_signed};
 use crate::config::reply_to::names_exchange_or_topic;
 use crate::config::{Destination, Protection, ResponseQueue};
-use crate::mqqb::wire::{FormatName, MessageId, QueueField, UserMessage};
+use crate::mqqb::wire::{FormatName, Guid, MessageId, QueueField, UserMessage};
 use crate::store::Requester;
 
 /// Why the reply to a request will not reach its requester.
@@ -171,6 +175,48 @@ impl ConsumerTask {
         let is_reply = self.route.config.to.queue == Destination::ReplyTo
             || request.ordinal != 0 && request.source != unique.source;
         Ok(Some(self.requests.add(message, requester, unique, (is_by_reply_to, is_reply), expires)))
+    }
+
+    /// Gives a reply the MSMQ id of its request, whose GUID it has as its correlation id. If another bridge has published
+    /// the request, this one knows its sender only if the reply goes back to that machine.
+    pub(super) async fn correlate_by_guid(
+        &self,
+        id: GuidId,
+        incoming: &IncomingMessage,
+        destination: &FormatName,
+        message: &mut UserMessage,
+    ) -> Result<(), ProtectError> {
+        if self.route.config.protection == Protection::Transparent && is_signed(incoming) {
+            return Ok(());
+        }
+        let request = match self.services.guid_senders.resolve(id) {
+            Some(request) => Some(request),
+            None => id.sent_by(self.machine_of(destination).await?),
+        };
+        if let Some(request) = request {
+            message.properties.correlation_id = request.to_wire();
+        } else {
+            tracing::warn!(
+                event = "reply_unmatched", route = %self.route.config.name, message_id = %message.id(),
+                foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
+                "a message has the GUID of a request as its correlation-id, but this bridge does not know the request's \
+                 sender, so Windows gets the GUID in place of the request's id; let the service copy the request's \
+                 header msmq-message-id instead"
+            );
+        }
+        Ok(())
+    }
+
+    async fn machine_of(&self, destination: &FormatName) -> Result<Guid, ProtectError> {
+        if let Some(machine) = self.outgoing.machine_of(destination) {
+            return Ok(machine);
+        }
+        self.outgoing.check_destination(destination, QueuePurpose::Messages).map_err(no_queue)?;
+        self.connections.identify(destination).await.ok_or_else(|| {
+            let cause = "a reply needs the GUID of its destination to find the id of its request, and that machine is \
+                         unreachable";
+            ProtectError::Lacking(Fault::new(FaultKind::Other, cause, "let the bridge reach that machine on TCP 1801"))
+        })
     }
 
     /// Warns of the reply address or correlation id of a delivery that `message` does not carry.

@@ -132,6 +132,9 @@ impl<'a> ForwarderDriver<'a> {
             };
             match prepared {
                 Ok((message, ticket)) => {
+                    if route.amqp_properties().has_guid_ids {
+                        services.guid_senders.remember(ticket.id.source).await;
+                    }
                     tracing::debug!(
                         event = "message_published", route = %route.config.name, queue = %route.queue_name,
                         source_machine = %ticket.id.source, message_id = %ticket.id, redelivered = is_repeat,

@@ -1,0 +1,72 @@
+//! `to.schema`, and the files that it names.
+
+use std::fs;
+
+use mqbridge::config::Settings;
+
+use super::{ConfigFiles, MAIN, ROUTE};
+
+const BACK: &str = "[from]\nconnector = 'rabbit'\nqueue = 'q'\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\q'\n";
+const JSON: &str = "body = 'json'\nschema = 'order.xsd'";
+const ORDER: &str = r#"<xs:schema xmlns:xs="http://www.w3.org/2001/XMLSchema" xmlns:p="urn:people">
+  <xs:import namespace="urn:people"/>
+  <xs:element name="Order" type="p:Address"/>
+</xs:schema>"#;
+const PEOPLE: &str = r#"<schema xmlns="http://www.w3.org/2001/XMLSchema" targetNamespace="urn:people">
+  <complexType name="Address"/>
+</schema>"#;
+
+fn files(route: &str, keys: &str) -> ConfigFiles {
+    let files = ConfigFiles::new(MAIN).with("routes/r.toml", &format!("{route}{keys}\n"));
+    files.with("order.xsd", ORDER).with("People.XSD", PEOPLE).with("unrelated.xsd", "no schema")
+}
+
+fn load(files: &ConfigFiles) -> Result<Settings, String> {
+    Settings::load(&files.dir.path().join("mqbridge.toml"), |_| None).map_err(|problems| problems.to_string())
+}
+
+#[test]
+fn the_summary_names_the_classes_and_a_backup_gets_the_imported_files() {
+    for files in [files(ROUTE, JSON), files(BACK, "body = 'xml'\nschema = 'order.xsd'")] {
+        let settings = load(&files).unwrap();
+        assert!(settings.summary().to_string().contains("by the schema order.xsd (Address)"), "{}", settings.summary());
+        let named: Vec<_> = settings.named_files.iter().map(|file| file.path.clone()).collect();
+        assert_eq!(named, ["order.xsd", "People.XSD"].map(|name| files.dir.path().join(name)));
+    }
+}
+
+/// A reload restarts the routes whose options differ.
+#[test]
+fn a_change_in_an_imported_file_changes_the_options() {
+    let files = files(ROUTE, JSON);
+    let before = load(&files).unwrap();
+    assert_eq!(load(&files).unwrap(), before);
+    let attribute = r#""Address"><attribute name="Town" type="string"/></complexType>"#;
+    assert_ne!(load(&files.with("People.XSD", &PEOPLE.replace(r#""Address"/>"#, attribute))).unwrap(), before);
+}
+
+#[test]
+fn each_mistake_is_named() {
+    let without = |name: &str| {
+        let files = files(ROUTE, JSON);
+        fs::remove_file(files.dir.path().join(name)).unwrap();
+        files
+    };
+    for (files, expected) in [
+        (files(ROUTE, "schema = 'order.xsd'"), "to.schema: needs to.body = \"json\""),
+        (files(BACK, "body = 'wcf'\nschema = 'order.xsd'"), "to.schema: needs to.body = \"xml\""),
+        (files(ROUTE, &format!("{JSON}\nlists = ['a/b']")), "to.lists: to.schema decides"),
+        (files(ROUTE, "type = '{body_class}'"), "to.type: {body_class} needs to.schema"),
+        (files(ROUTE, "routing_key = '{body_class}'"), "to.routing_key: {body_class} needs to.schema"),
+        (without("order.xsd"), "order.xsd does not exist"),
+        (without("People.XSD"), "order.xsd, line 2: no .xsd file in the same folder has the imported namespace"),
+        (
+            files(ROUTE, JSON).with("People.XSD", &PEOPLE.replace("complexType", "group")),
+            "People.XSD, line 2: xs:group",
+        ),
+        (files(ROUTE, JSON).with("order.xsd", &" ".repeat(5 << 20)), "is larger than the limit of 4 MiB"),
+    ] {
+        let problems = load(&files).unwrap_err();
+        assert!(problems.contains(expected), "{expected}: {problems}");
+    }
+}
