@@ -3,12 +3,12 @@
 //! Declares the exchange, the queue and the binding first, so the route needs no `declare = true`.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program for a terminal")]
 
+mod common;
+
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use lapin::options::{
-    BasicAckOptions, BasicConsumeOptions, ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions,
-};
+use lapin::options::{BasicAckOptions, BasicConsumeOptions, ExchangeDeclareOptions, QueueBindOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Connection, ConnectionProperties, ExchangeKind};
 
@@ -61,8 +61,7 @@ async fn consume(arguments: Arguments) -> Result<(), Box<dyn std::error::Error>>
     channel
         .exchange_declare(arguments.exchange.as_str().into(), ExchangeKind::Topic, durable, FieldTable::default())
         .await?;
-    let durable = QueueDeclareOptions { durable: true, ..Default::default() };
-    channel.queue_declare(arguments.queue.as_str().into(), durable, FieldTable::default()).await?;
+    common::declare_if_missing(&connection, &arguments.queue).await?;
     channel
         .queue_bind(
             arguments.queue.as_str().into(),

@@ -4,15 +4,17 @@
 //! message-id of its own, as every responder should.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program for a terminal")]
 
+mod common;
+
 use futures_util::StreamExt;
-use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, QueueDeclareOptions};
+use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicPublishOptions};
 use lapin::types::FieldTable;
 use lapin::{BasicProperties, Connection, ConnectionProperties};
 
 const USAGE: &str = "\
 usage: responder URI REQUESTS ANSWERS
 
-Declares the durable queues REQUESTS and ANSWERS, then answers what comes into REQUESTS.
+Declares the durable queues REQUESTS and ANSWERS if they are missing, then answers what comes into REQUESTS.
 
 example: responder amqp://guest:guest@127.0.0.1:5672/%2f requests answers";
 
@@ -36,8 +38,7 @@ async fn respond(uri: &str, requests: &str, answers: &str) -> Result<(), Box<dyn
     let connection = Connection::connect(uri, ConnectionProperties::default()).await?;
     let channel = connection.create_channel().await?;
     for queue in [requests, answers] {
-        let durable = QueueDeclareOptions { durable: true, ..Default::default() };
-        channel.queue_declare(queue.into(), durable, FieldTable::default()).await?;
+        common::declare_if_missing(&connection, queue).await?;
     }
     let (options, table) = (BasicConsumeOptions::default(), FieldTable::default());
     let mut consumer = channel.basic_consume(requests.into(), "responder".into(), options, table).await?;

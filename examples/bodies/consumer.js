@@ -11,8 +11,14 @@ function readOrder({ content, properties }) {
 
 async function main(uri, orders, receipts) {
   if (!receipts) throw new Error('usage: consumer.js URI ORDERS_QUEUE RECEIPTS_QUEUE');
-  const channel = await (await amqp.connect(uri)).createConfirmChannel();
-  for (const queue of [orders, receipts]) await channel.assertQueue(queue, { durable: true });
+  const connection = await amqp.connect(uri);
+  const channel = await connection.createConfirmChannel();
+  for (const queue of [orders, receipts]) {
+    // A route with `declare = true` may have created it with other arguments, which only checkQueue accepts.
+    // A missing queue closes the channel that has asked.
+    const probe = (await connection.createChannel()).on('error', () => {});
+    await probe.checkQueue(queue).catch(() => channel.assertQueue(queue, { durable: true }));
+  }
 
   await channel.consume(orders, (message) => {
     let order;

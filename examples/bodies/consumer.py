@@ -11,7 +11,12 @@ uri, orders, receipts = sys.argv[1:]
 channel = pika.BlockingConnection(pika.URLParameters(uri)).channel()
 channel.confirm_delivery()
 for queue in (orders, receipts):
-    channel.queue_declare(queue, durable=True)
+    # A route with `declare = true` may have created it with other arguments, which only a passive declaration accepts.
+    try:
+        with pika.BlockingConnection(pika.URLParameters(uri)) as probe:
+            probe.channel().queue_declare(queue, passive=True)
+    except pika.exceptions.ChannelClosedByBroker:
+        channel.queue_declare(queue, durable=True)
 
 for delivery, properties, body in channel.consume(orders):
     try:
