@@ -1,7 +1,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::problem::{Quoted, suggestion};
+use super::problem::{Quoted, nearest, suggestion};
 
 /// The name of the placeholder that [`Placeholder`] has no variant for.
 pub(crate) const BODY_CLASS: &str = "body_class";
@@ -170,7 +170,9 @@ fn placeholder(name: &str) -> Result<Placeholder, BadRoutingKey> {
         ));
     }
     Placeholder::named(name).ok_or_else(|| {
-        let names = Placeholder::names().chain([BODY_CLASS, "reply_to"]);
+        // Most routes have no schema, and could not use this one.
+        let with_schema = nearest(name, [BODY_CLASS]);
+        let names = Placeholder::names().chain(with_schema).chain(["reply_to"]);
         let hint = suggestion(name, names, "there are");
         BadRoutingKey(format!("{} is not a placeholder{hint}", Quoted(name)))
     })

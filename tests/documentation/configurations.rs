@@ -118,6 +118,7 @@ fn is_read(text: &str) -> Result<(), String> {
     write("mqbridge.toml", &PROCESS.parse().unwrap());
     write("routes/it.toml", &ROUTE.parse().unwrap());
     write("directory.toml", &Table::new());
+    fs::write(scratch.path().join("order.xsd"), test_support::oracles::bodies::SHOP_SCHEMA).unwrap();
     match kind {
         ConfigFileKind::Process => write("mqbridge.toml", &piece_of(PROCESS)),
         ConfigFileKind::Route if block.get("to").is_some_and(|to| to.get("address").is_some()) => {

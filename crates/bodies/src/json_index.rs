@@ -91,6 +91,11 @@ impl<'a> JsonIndex<'a> {
         }
     }
 
+    /// Unlike [`Self::value`], this does not read a long string to its end.
+    pub(crate) fn is_null(&self, value: usize) -> bool {
+        self.json.as_bytes().get(self.values[value].start as usize) == Some(&b'n')
+    }
+
     /// Returns the elements of an array, or the alternating names and values of an object.
     pub(crate) fn children(&self, parent: usize) -> impl Iterator<Item = usize> + '_ {
         let end = self.values[parent].next as usize;

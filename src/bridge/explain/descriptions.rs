@@ -335,7 +335,7 @@ pub(super) fn published(message: &Message, to: &AmqpTarget) -> ExampleOutcome {
     let priority = message.headers.get(NO_PRIORITY).is_none().then(|| message.priority.to_string());
     let is_mapped = message.headers.get("msmq-priority").is_some();
     property("priority", priority, if is_mapped { "to.priority" } else { "the message's priority" });
-    property("type", message.headers.get(MESSAGE_TYPE).map(shown), "to.type, else the class that to.schema finds");
+    property("type", message.headers.get(MESSAGE_TYPE).map(shown), "to.type, else the class of each body by to.schema");
     match form {
         TargetForm::Address => {
             property("durable", Some(message.durable.to_string()), "false for express messages");

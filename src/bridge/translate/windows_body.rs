@@ -28,7 +28,7 @@ const RESERVED_IN_PATH: &AsciiSet =
 /// The header in which a converted delivery has the value of `{body_class}`. It is not sent.
 pub(super) const FOUND_CLASS: &str = "msmq-body-class";
 
-/// The headers in which frameworks name the class of a body: MassTransit, NServiceBus, Rebus and Spring.
+/// The headers in which frameworks name the class of a body: `MassTransit`, `NServiceBus`, Rebus and Spring.
 const CLASS_HEADERS: [&str; 4] = ["MT-MessageType", "NServiceBus.EnclosedMessageTypes", "rbs2-msg-type", "__TypeId__"];
 
 /// Returns the delivery with its body converted for Windows, or `None` if it needs no change.

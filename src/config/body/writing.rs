@@ -111,10 +111,7 @@ impl BodyWriting {
     /// Describes the conversion of a route with this target, if it has one.
     pub(crate) fn describe(&self, target: &MsmqTarget) -> Option<String> {
         let form = match self.options(target).map(|options| options.format) {
-            None => format!(
-                "text is encoded in {} (to.code_page), of which ActiveXMessageFormatter reads only ASCII",
-                self.code_page?
-            ),
+            None => format!("text is encoded in {} (to.code_page)", self.code_page?),
             Some(_) if let Some(schema) = &self.schema => {
                 format!("JSON becomes XML by {} (to.body)", schema::describe(schema))
             }
@@ -126,7 +123,9 @@ impl BodyWriting {
         };
         let is_xml = self.schema.is_none() && target.body.is_some_and(|body| body.form == TargetFormat::Xml);
         let lists = if is_xml { "; arrays become repeated elements unless to.lists names them" } else { "" };
-        Some(format!("{form}{lists}; other bodies {others}"))
+        let reader =
+            if self.code_page.is_some() { "; ActiveXMessageFormatter reads only ASCII in such text" } else { "" };
+        Some(format!("{form}{lists}; other bodies {others}{reader}"))
     }
 }
 

@@ -80,7 +80,9 @@ async fn another_bridge_waits_for_the_requester_to_match_a_reply_and_warns_if_it
     let guids = published(&setup(&machine, GUID), &requests).await;
     let other = setup(&machine, GUID);
     let bridge = other.start().await;
-    guids.iter().for_each(|guid| other.system.put("out", reply(&guid.message_id)));
+    for guid in &guids {
+        other.system.put("out", reply(&guid.message_id));
+    }
     until("the reply waits", || format!("{:?}", bridge.report()).contains("needs the GUID of its destination")).await;
     machine.switch_on().await;
     let replies = machine.wait_for(2).await;

@@ -56,6 +56,7 @@ static class Samples
             new Lists { Matrix = [], Notes = ["a", "", "c"], Words = [null, ""] },
             new Lists()),
         new("only-a-list", new Batch { Entry = [Tea] }, new Batch()),
+        new("only-strings", new Memo { Line = ["a"] }),
         new("list-as-root", new List<Line> { Tea, Present }, new List<Line>()),
         new("inheritance",
             new Drawing { Main = new Circle { Name = "c", Radius = 1.5 }, Others = [new Square { Side = 2 }, new Circle()] }),
@@ -218,6 +219,12 @@ public class Lists
 public class Batch
 {
     [XmlElement] public List<Line> Entry { get; set; } = [];
+}
+
+// Its schema looks like that of a data contract's collection.
+public class Memo
+{
+    [XmlElement] public string[] Line { get; set; }
 }
 
 [XmlInclude(typeof(Circle)), XmlInclude(typeof(Square))]

@@ -4,7 +4,7 @@ use mqbridge::config::Settings;
 
 use super::{ConfigFiles, MAIN};
 
-/// As System.Messaging, WCF, NServiceBus, Rebus and MassTransit write them. Only the first two work as they are.
+/// As System.Messaging, WCF, `NServiceBus`, Rebus and `MassTransit` write them. Only the first two work as they are.
 const IN_MSMQ: [&str; 8] = [
     r"FormatName:DIRECT=OS:HOST\private$\orders",
     r"msmq.formatname:DIRECT=OS:HOST\private$\orders",

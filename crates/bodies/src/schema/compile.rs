@@ -35,10 +35,12 @@ pub(super) fn compile(files: &[&File]) -> Result<Model, InvalidSchema> {
     let mut compiler = Compiler::default();
     compiler.add_built_in_types();
     let mut roots = Vec::new();
+    let has_data_contracts = files.iter().any(|file| file.is_data_contract());
     for file in files {
+        let is_data_contract = has_data_contracts && file.may_be_data_contract();
         compiler.model.files.push(file.name.to_owned());
         let namespace = compiler.namespace(file.namespace());
-        let schema = Source { file, node: file.root(), namespace, is_data_contract: file.is_data_contract() };
+        let schema = Source { file, node: file.root(), namespace, is_data_contract };
         compiler.declare_globals(schema, &mut roots)?;
     }
     compiler.add_roots(&roots)?;
@@ -185,7 +187,9 @@ impl<'f> Compiler<'f> {
     fn add_roots(&mut self, globals: &[Source<'f>]) -> Result<(), InvalidSchema> {
         let elements = globals.iter().map(|global| self.element(*global)).collect::<Result<Vec<_>, _>>()?;
         let mut uses = vec![0; self.model.types.len()];
-        elements.iter().for_each(|element| uses[element.type_id] += 1);
+        for element in &elements {
+            uses[element.type_id] += 1;
+        }
         for element in elements {
             // `XmlRoot` can rename the element, so the type's name is closer to the class, unless others share it.
             let is_own = uses[element.type_id] == 1 && element.type_id >= self.built_in_count;

@@ -3,13 +3,14 @@
 //! Microsoft's tools write one file for each namespace, and their imports name no file. So a file is found by its target
 //! namespace. The file of a base class does not import those of its derived classes at all.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 
 use roxmltree::{Document, Node};
 
 use super::InvalidSchema;
 use super::model::{Namespace, XSD};
-use crate::{text, xml};
+use crate::xml;
 
 pub(super) struct File<'a> {
     pub(super) name: &'a str,
@@ -19,9 +20,6 @@ pub(super) struct File<'a> {
 impl<'a> File<'a> {
     fn parse(name: &'a str, text: &'a str) -> Result<Self, InvalidSchema> {
         let invalid = |line, problem| InvalidSchema { file: name.to_owned(), line, problem };
-        if !xml::is_xml(text.as_bytes()) {
-            return Err(invalid(None, "it is not XML; export the schema with xsd.exe or svcutil".to_owned()));
-        }
         // The parser is recursive, so a reader that is not must limit the depth first.
         if let Err(limit @ crate::BodyDecodeError::Excessive(_)) = xml::Document::read(text) {
             return Err(invalid(None, limit.to_string()));
@@ -52,16 +50,30 @@ impl<'a> File<'a> {
         self.root().children().filter(move |node| node.has_tag_name((XSD, kind)))
     }
 
-    /// Returns whether the file is as `svcutil` writes it. It gives each type a nillable element of the same name, and
+    /// Returns whether `svcutil` could have written the file. It gives each type a nillable element of the same name, and
     /// unlike `xsd.exe` it never spells out `maxOccurs="1"`.
-    pub(super) fn is_data_contract(&self) -> bool {
+    pub(super) fn may_be_data_contract(&self) -> bool {
         let nillable = self.globals("element").filter(|element| element.attribute("nillable") == Some("true"));
         let elements: HashSet<_> = nillable.map(|element| element.attribute("name")).collect();
         let mut types = self.globals("complexType").chain(self.globals("simpleType")).peekable();
-        let has_plain_attribute = |node: Node| node.has_tag_name((XSD, "attribute")) && node.has_attribute("name");
+        let is_plain_attribute = |node: Node| node.has_tag_name((XSD, "attribute")) && node.has_attribute("name");
         types.peek().is_some()
             && types.all(|node| elements.contains(&node.attribute("name")))
-            && !self.root().descendants().any(|it| it.attribute("maxOccurs") == Some("1") || has_plain_attribute(it))
+            && !self.root().descendants().any(|it| it.attribute("maxOccurs") == Some("1") || is_plain_attribute(it))
+    }
+
+    /// Returns whether only `svcutil` could have written the file. One with nothing but lists looks the same from both
+    /// tools.
+    pub(super) fn is_data_contract(&self) -> bool {
+        let is_single_member = |node: Node| {
+            node.has_tag_name((XSD, "element"))
+                && node.parent() != Some(self.root())
+                && !node.has_attribute("maxOccurs")
+        };
+        self.may_be_data_contract()
+            && (self.namespace().starts_with("http://schemas.datacontract.org/")
+                || self.globals("simpleType").next().is_some()
+                || self.root().descendants().any(is_single_member))
     }
 
     fn bases(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -85,14 +97,25 @@ pub(super) fn with_selected<T>(
     then: impl FnOnce(&[&File]) -> Result<T, InvalidSchema>,
 ) -> Result<T, InvalidSchema> {
     let invalid = |name: &str, problem: String| InvalidSchema { file: name.to_owned(), line: None, problem };
-    let texts: Vec<_> = files.iter().map(|(name, bytes)| (name, text::decode_untyped(bytes, None))).collect();
+    let texts: Vec<_> = files.iter().map(|(name, bytes)| (name, decode(bytes))).collect();
     let mut parsed = texts.iter().map(|(name, text)| match text {
-        Ok(decoded) => File::parse(name, &decoded.text),
-        Err(error) => Err(invalid(name, error.to_string())),
+        Ok(text) => File::parse(name, text),
+        Err(problem) => Err(invalid(name, problem.clone())),
     });
     let main = parsed.next().ok_or_else(|| invalid("the schema", "it has no file".to_owned()))??;
+    if Namespace::KNOWN[1..].contains(&main.namespace()) {
+        let problem = "it has only .NET's own simple types; name the file that has the message's class";
+        return Err(invalid(main.name, problem.to_owned()));
+    }
     let others: Vec<_> = parsed.collect();
     then(&Folder { files: &others }.select(&main)?)
+}
+
+fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
+    if !xml::is_xml(bytes) {
+        return Err("it is not XML; export the schema with xsd.exe or svcutil".to_owned());
+    }
+    xml::decode(bytes).map_err(|error| error.to_string())
 }
 
 /// The files beside the main one. An invalid one matters only if an import is not found.
@@ -110,6 +133,10 @@ impl<'f, 'a> Folder<'f, 'a> {
             next += 1;
             for import in file.globals("import") {
                 let namespace = import.attribute("namespace").unwrap_or_default();
+                if namespace == file.namespace() {
+                    let problem = "a file cannot import its own namespace; give it a targetNamespace of its own";
+                    return Err(file.invalid(import, problem));
+                }
                 if namespaces.insert(namespace) {
                     let found = self.find(namespace, import.attribute("schemaLocation"));
                     selected.push(found.map_err(|problem| file.invalid(import, problem))?);

@@ -94,7 +94,7 @@ impl Schema {
     }
 
     /// Converts JSON to XML. `type_names` are what the publisher has called the class, in the notation of any .NET
-    /// framework. If none of them is a class of the schema, the members of the JSON decide.
+    /// framework. Without one, the members of the JSON decide.
     pub fn to_xml(
         &self,
         body: &[u8],

@@ -44,6 +44,8 @@ pub(super) struct Model {
     pub(super) type_ids: HashMap<String, Vec<TypeId>>,
     /// The global elements, any of which can be the root of a body.
     pub(super) roots: Vec<Root>,
+    /// Whether several roots are messages in their own right, and not just parts of another.
+    pub(super) has_several_messages: bool,
     /// Whether an element or a type has no namespace. XML can name those only where there is no default namespace.
     pub(super) has_unqualified_names: bool,
 }
@@ -186,6 +188,15 @@ impl Model {
 }
 
 impl Member {
+    /// Returns its attribute, or the elements that it can be.
+    pub(super) fn elements(&self) -> &[Element] {
+        match &self.place {
+            Place::Element(choice) => &choice.elements,
+            Place::Attribute(attribute) => std::slice::from_ref(attribute),
+            Place::Text(_) | Place::Specified | Place::ElementName => &[],
+        }
+    }
+
     /// Returns the type, unless the member can be one of several elements.
     pub(super) const fn type_id(&self) -> Option<TypeId> {
         match &self.place {

@@ -11,6 +11,9 @@ use crate::xml::write::plain_number;
 
 pub(super) const TYPE_MEMBER: &str = "$type";
 
+/// The digits that show every `double` exactly.
+const DOUBLE_DIGITS: usize = 17;
+
 pub(super) struct Selector<'m, 'a> {
     pub(super) model: &'m Model,
     pub(super) json: &'m JsonIndex<'a>,
@@ -42,7 +45,8 @@ impl<'m, 'a> Selector<'m, 'a> {
         if let [element] = *elements {
             match model.content(element.type_id) {
                 Content::Any => return Ok((element, self.type_of_any(value, stated)?.unwrap_or(element.type_id))),
-                Content::Class(class) if stated.is_some() || !class.derived.is_empty() || class.is_abstract => {}
+                Content::Class(class) if stated.is_some() || class.is_abstract => {}
+                Content::Class(class) if !class.derived.is_empty() && !self.has_all_names(class, members) => {}
                 _ => return Ok((element, element.type_id)),
             }
         }
@@ -66,7 +70,7 @@ impl<'m, 'a> Selector<'m, 'a> {
     }
 
     /// Returns the type for a member of the type `object`. JSON shows it only roughly, as it does for a simple body.
-    fn type_of_any(&self, value: usize, stated: Option<usize>) -> Result<Option<TypeId>, Failure> {
+    fn type_of_any(&mut self, value: usize, stated: Option<usize>) -> Result<Option<TypeId>, Failure> {
         let is_double =
             |number: &str| number.parse::<f64>().is_ok_and(|double| double.to_string() == plain_number(number));
         let name = match self.json.value(value) {
@@ -82,19 +86,26 @@ impl<'m, 'a> Selector<'m, 'a> {
             Value::Word(number) if number.parse::<i32>().is_ok() => "int",
             Value::Word(number) if number.parse::<i64>().is_ok() => "long",
             Value::Word(number) if is_decimal(number) && !is_double(number) => "decimal",
-            Value::Word(_) => "double",
+            Value::Word(number) if significant_digits(number) <= DOUBLE_DIGITS => "double",
+            Value::Word(_) => return Err(Failure::new("is a number with more digits than any .NET type has")),
         };
         Ok(self.model.named(Namespace::XSD, name))
     }
 
-    fn named_class(&self, classes: impl Iterator<Item = TypeId>, stated: usize) -> Result<TypeId, Failure> {
+    fn named_class(
+        &mut self,
+        classes: impl ExactSizeIterator<Item = TypeId>,
+        stated: usize,
+    ) -> Result<TypeId, Failure> {
+        self.effort.charge(classes.len())?;
         let name = match self.json.value(stated) {
             Value::String(name) => unescaped(name)?,
             _ => return Err(Failure::new("has a \"$type\" that is not the name of a class")),
         };
+        let bare = bare_name(&name);
         let is_named = |id: &TypeId| {
             self.model.class(*id).is_some_and(|class| !class.is_abstract)
-                && self.model.type_name(*id).is_some_and(|own| bare_name(own).eq_ignore_ascii_case(bare_name(&name)))
+                && self.model.type_name(*id).is_some_and(|own| bare_name(own).eq_ignore_ascii_case(bare))
         };
         let mut found = classes.filter(is_named);
         let only = found.next().filter(|_| found.next().is_none());
@@ -132,9 +143,12 @@ impl<'m, 'a> Selector<'m, 'a> {
             .iter()
             .max_by_key(|(fit, id)| (*fit, std::cmp::Reverse(*id)))
             .ok_or_else(|| Failure::new("has an abstract class, from which the schema derives none"))?;
-        // Converting it fails, and names the member.
         if !best.has_all_values {
-            return Ok(closest);
+            return match members.first().filter(|_| best.known_names == 0 && fits.len() > 1) {
+                Some((name, _)) => Err(Failure::quoting("has a member that no class of the schema has there", name)),
+                // Converting it fails, and names the member.
+                None => Ok(closest),
+            };
         }
         let tied: Vec<_> = fits.into_iter().filter(|(fit, _)| *fit == best).map(|(_, id)| id).collect();
         // An object with only the members of a base class has that class.
@@ -144,6 +158,10 @@ impl<'m, 'a> Selector<'m, 'a> {
         }
         let element_name = |id| elements.iter().find(|it| it.type_id == id).map(|it| it.name.local.as_str());
         Err(ambiguous(tied.iter().filter_map(|id| model.type_name(*id).or_else(|| element_name(*id)))))
+    }
+
+    fn has_all_names(&mut self, class: &Class, members: &[Member]) -> bool {
+        members.iter().all(|(name, _)| class.member_named(name, &mut self.buffer).is_some())
     }
 
     fn fit(&mut self, class: &Class, members: &[Member]) -> Result<Fit, Failure> {
@@ -163,7 +181,7 @@ impl<'m, 'a> Selector<'m, 'a> {
                     fit.known_names += 1;
                     needed += usize::from(is_needed(index));
                 }
-                None => fit.has_all_values &= self.json.value(*value) == Value::NULL,
+                None => fit.has_all_values &= self.json.is_null(*value),
             }
         }
         fit.is_complete = needed >= (0..class.members.len()).filter(|index| is_needed(*index)).count();
@@ -185,21 +203,22 @@ impl<'m, 'a> Selector<'m, 'a> {
 
     /// Returns whether a value looks like one of a type. A list is judged by its first item.
     fn has_form_of(&mut self, type_id: TypeId, value: usize) -> Result<bool, Failure> {
-        self.effort.charge(1)?;
+        let json = self.json.value(value);
+        self.effort.charge(if let Value::String(text) | Value::Word(text) = json { 1 + text.len() / 8 } else { 1 })?;
         let is_valid = |simple: &Simple, text: &str| simple.to_xml(text).is_ok();
-        Ok(match (self.model.content(type_id), self.json.value(value)) {
+        Ok(match (self.model.content(type_id), json) {
             (Content::Simple(simple), Value::Word(word)) => simple.is_word() && is_valid(simple, word),
             (Content::Simple(simple), Value::String(text)) => {
-                self.effort.charge(simple.effort(text) + text.len() / 8)?;
+                self.effort.charge(simple.effort(text))?;
                 !simple.is_word() && is_valid(simple, &unescaped(text)?)
             }
             (Content::Class(class), Value::Object) => {
                 let members = self.json.members(value)?;
-                members.iter().any(|(name, _)| name == TYPE_MEMBER) || self.fit(class, &members)?.has_all_values
+                self.fit(class, &members)?.has_all_values || members.iter().any(|(name, _)| name == TYPE_MEMBER)
             }
             (Content::List(items), Value::Array) => {
                 let mut values = self.json.children(value).take(16);
-                let Some(first) = values.find(|item| self.json.value(*item) != Value::NULL) else { return Ok(true) };
+                let Some(first) = values.find(|item| !self.json.is_null(*item)) else { return Ok(true) };
                 let mut fits = items.elements.iter().map(|item| self.has_form_of(item.type_id, first));
                 fits.find(|fits| !matches!(fits, Ok(false))).transpose()?.is_some()
             }
@@ -209,10 +228,15 @@ impl<'m, 'a> Selector<'m, 'a> {
     }
 }
 
-/// Returns `Order` for `Shop.Order, Shop` of .NET, and for `urn:message:Shop:Order` of MassTransit.
+/// Returns `Order` for `Shop.Order, Shop` of .NET, and for `urn:message:Shop:Order` of `MassTransit`.
 pub(super) fn bare_name(name: &str) -> &str {
     let without_assembly = name.split(',').next().unwrap_or(name);
     without_assembly.rsplit(['.', ':', '+']).next().unwrap_or(name).trim()
+}
+
+fn significant_digits(number: &str) -> usize {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or(number);
+    mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit).count()
 }
 
 fn ambiguous<'n>(names: impl Iterator<Item = &'n str>) -> Failure {

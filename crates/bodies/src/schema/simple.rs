@@ -141,7 +141,7 @@ impl Simple {
         scalar.ok_or_else(|| self.mismatch())
     }
 
-    /// Converts the text of a JSON string, number or boolean. A number may be quoted, as MassTransit writes decimals.
+    /// Converts the text of a JSON string, number or boolean. A number may be quoted, as `MassTransit` writes decimals.
     pub(super) fn to_xml<'a>(&self, json: &'a str) -> Result<Cow<'a, str>, Failure> {
         let xml = match self {
             Self::Text => Some(json.into()),
@@ -210,6 +210,11 @@ fn string(text: impl Into<String>) -> Scalar<'static> {
 /// Returns the spellings of NaN or an infinity in XML and in JSON.
 fn not_finite(text: &str) -> Option<[&'static str; 2]> {
     [["NaN", "NaN"], ["INF", "Infinity"], ["-INF", "-Infinity"]].into_iter().find(|spellings| spellings.contains(&text))
+}
+
+/// Returns whether XML spells the default value of a value type that is no enumeration.
+pub(super) fn is_zero(xml: &str) -> bool {
+    xml == "false" || xml.trim_start_matches("0001-01-01").bytes().all(|byte| b"0.:+-PTSZ".contains(&byte))
 }
 
 /// A .NET `decimal` is an integer of 96 bits with up to 28 of its digits after the point.

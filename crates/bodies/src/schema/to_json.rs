@@ -27,7 +27,14 @@ pub(super) fn convert(model: &Model, document: &Document, size: usize) -> Result
         effort: Effort::new(),
     };
     let tag = converter.open(Document::ROOT)?;
-    let unknown = || Failure::quoting("has a root element that the schema does not name in that namespace", tag.local);
+    let unknown = || match model.roots.iter().find(|root| root.element.name.local == tag.local) {
+        Some(root) => {
+            let namespace = &model.namespaces[root.element.name.namespace.0];
+            Failure::new(format!("has another namespace than the schema, which has {namespace:?}"))
+                .in_member(&root.class)
+        }
+        None => Failure::quoting("has a root element that the schema does not name", tag.local),
+    };
     let root = model.roots.iter().find(|root| tag.is(&root.element.name));
     let Root { element: root, class } = root.ok_or_else(unknown)?;
     converter.value(&tag, root, Some(root.type_id)).map_err(|failure| failure.in_member(class))?;
@@ -134,6 +141,9 @@ impl<'m, 'a> Converter<'m, 'a> {
             no_attributes(tag)?;
         }
         if tag.is_nil {
+            if !is_blank(&self.text(tag)?) {
+                return Err(Failure::new("is nil, and yet has text"));
+            }
             if !element.is_nillable && self.model.simple(type_id).is_some_and(Simple::is_value_type) {
                 return Err(Failure::new("is nil, which its type does not allow"));
             }
@@ -379,9 +389,18 @@ impl<'m, 'a> Converter<'m, 'a> {
         run.elements.extend((choice.elements.len() > 1).then_some(element));
         let position = run.count;
         run.count += 1;
-        let written = self.value(tag, element, choice.declared);
+        let written = match &member.occurs {
+            Occurs::Default(default) if self.is_empty_value(tag, element) => self.simple_of(element.type_id, default),
+            _ => self.value(tag, element, choice.declared),
+        };
         let written = written.map_err(|it| if member.occurs == Occurs::Repeated { it.in_item(position) } else { it });
         written.map_err(|failure| failure.in_member(&member.name))
+    }
+
+    /// Returns whether an element has no text, although its type needs some. It then stands for its default.
+    fn is_empty_value(&self, tag: &Tag, element: &Element) -> bool {
+        let needs_text = self.model.simple(element.type_id).is_some_and(|simple| simple.to_json("").is_err());
+        needs_text && !tag.is_nil && tag.attributes.is_empty() && self.text(tag).is_ok_and(|text| text.is_empty())
     }
 
     /// Finds the first member that an element can still belong to. `current` is that of the element before it.

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use super::error::{Effort, Failure};
 use super::model::{Choice, Class, Content, Element, Member, Model, Name, Namespace, Occurs, Place, TypeId};
 use super::selection::{Selector, TYPE_MEMBER, bare_name};
-use super::simple::Simple;
+use super::simple::{Simple, is_zero};
 use super::{SchemaBody, temporal};
 use crate::json_index::{self, JsonIndex, Value, unescaped};
 use crate::xml::write::{DECLARATION, push_attribute, push_content};
@@ -16,13 +16,13 @@ use crate::{BodyEncodeError, limits};
 pub(super) fn convert(model: &Model, text: &str, type_names: &[String]) -> Result<SchemaBody, Failure> {
     let json = JsonIndex::read(text)?;
     let (value, in_envelope) = unwrapped(&json)?;
-    if json.value(value) == Value::NULL {
+    if json.is_null(value) {
         return Err(Failure::new("is null"));
     }
     let names = in_envelope.iter().map(AsRef::as_ref).chain(type_names.iter().flat_map(|names| names.split(';')));
     let mut selector = Selector { model, json: &json, effort: Effort::new(), buffer: String::new() };
     let members = members_of(&json, value)?;
-    let (root, type_id) = selector.select(&roots_named(model, names), value, &members)?;
+    let (root, type_id) = selector.select(&roots_named(model, names)?, value, &members)?;
     let mut writer = Writer {
         model,
         json: &json,
@@ -37,7 +37,7 @@ pub(super) fn convert(model: &Model, text: &str, type_names: &[String]) -> Resul
     Ok(SchemaBody { body: writer.finish().into(), class: class.clone() })
 }
 
-/// Returns the message in the envelope that MassTransit publishes by default, and the names of its types. For any
+/// Returns the message in the envelope that `MassTransit` publishes by default, and the names of its types. For any
 /// other JSON, it returns the whole.
 fn unwrapped<'a>(json: &JsonIndex<'a>) -> Result<(usize, Vec<Cow<'a, str>>), Failure> {
     let members = members_of(json, 0)?;
@@ -51,8 +51,9 @@ fn unwrapped<'a>(json: &JsonIndex<'a>) -> Result<(usize, Vec<Cow<'a, str>>), Fai
     Ok((if names.is_empty() { 0 } else { message }, names))
 }
 
-/// Returns the roots with the first of `names` that the schema has, or else all.
-fn roots_named<'m, 'n>(model: &'m Model, names: impl Iterator<Item = &'n str>) -> Vec<&'m Element> {
+/// Returns the roots with the first of `names` that the schema has. If it has none of them, the publisher may only have
+/// its own name for the one message of the schema. Among several, the members could fit the wrong one.
+fn roots_named<'m, 'n>(model: &'m Model, names: impl Iterator<Item = &'n str>) -> Result<Vec<&'m Element>, Failure> {
     /// A class names itself, and then its base classes and interfaces.
     const MOST_NAMES: usize = 32;
     let with_name = |name: &str| -> Vec<_> {
@@ -60,8 +61,14 @@ fn roots_named<'m, 'n>(model: &'m Model, names: impl Iterator<Item = &'n str>) -
         let roots = model.roots.iter().filter(|root| is_named(&root.class) || is_named(&root.element.name.local));
         roots.map(|root| &root.element).collect()
     };
-    let mut found = names.take(MOST_NAMES).map(bare_name).map(with_name);
-    found.find(|roots| !roots.is_empty()).unwrap_or_else(|| model.roots.iter().map(|root| &root.element).collect())
+    let names: Vec<_> = names.take(MOST_NAMES).filter(|name| !name.is_empty()).collect();
+    match (names.iter().map(|name| with_name(bare_name(name))).find(|roots| !roots.is_empty()), names.first()) {
+        (Some(roots), _) => Ok(roots),
+        (None, Some(name)) if model.has_several_messages => {
+            Err(Failure::quoting("is published with a type that is no class of the schema", name))
+        }
+        (None, _) => Ok(model.roots.iter().map(|root| &root.element).collect()),
+    }
 }
 
 fn members_of<'a>(json: &JsonIndex<'a>, value: usize) -> Result<Vec<json_index::Member<'a>>, BodyEncodeError> {
@@ -153,7 +160,7 @@ impl<'m, 'a> Writer<'m, 'a> {
 
     /// Writes a value as one of `elements`.
     fn element(&mut self, elements: &[&'m Element], value: usize) -> Result<(), Failure> {
-        if self.json.value(value) == Value::NULL {
+        if self.json.is_null(value) {
             return self.nil(elements.iter().find(|element| element.is_nillable).ok_or_else(not_nullable)?);
         }
         let members = members_of(self.json, value)?;
@@ -306,7 +313,7 @@ impl<'m, 'a> Writer<'m, 'a> {
                 Some(index) if values[index].replace(*value).is_none() => {}
                 Some(index) => return Err(Failure::new("occurs twice").in_member(&class.members[index].name)),
                 // Nothing is lost with it.
-                None if self.json.value(*value) == Value::NULL => {}
+                None if self.json.is_null(*value) => {}
                 None => return Err(Failure::quoting("has a member that the schema does not name", name)),
             }
         }
@@ -320,10 +327,16 @@ impl<'m, 'a> Writer<'m, 'a> {
         value: Option<usize>,
         companion: Option<usize>,
     ) -> Result<(), Failure> {
-        let is_unspecified = class.companion(member, &Place::Specified).is_some()
-            && companion.is_some_and(|flag| self.json.value(flag) == Value::Word("false"));
-        let Some(value) = value.filter(|value| self.json.value(*value) != Value::NULL && !is_unspecified) else {
-            return self.without_value(class, member, value.is_some());
+        let is_null = value.is_some_and(|value| self.json.is_null(value));
+        let value = value.filter(|_| !is_null);
+        let flag = companion.filter(|_| class.companion(member, &Place::Specified).is_some());
+        let value = match (value, flag.map(|flag| self.json.value(flag))) {
+            (None, Some(Value::Word("true"))) => {
+                return Err(Failure::new("is missing, although it is marked Specified"));
+            }
+            (None, _) => return self.without_value(class, member, is_null),
+            (Some(value), Some(Value::Word("false"))) => return self.unspecified(member, value),
+            (Some(value), _) => value,
         };
         let model = self.model;
         let simple = |type_id| model.simple(type_id).unwrap_or(&Simple::Text);
@@ -344,6 +357,18 @@ impl<'m, 'a> Writer<'m, 'a> {
             Place::Specified | Place::ElementName => {}
         }
         Ok(())
+    }
+
+    /// Handles a member whose `…Specified` is false. `XmlSerializer` would drop its value, and a service easily forgets
+    /// to set the flag.
+    fn unspecified(&mut self, member: &Member, value: usize) -> Result<(), Failure> {
+        let model = self.model;
+        match member.type_id().and_then(|type_id| model.simple(type_id)) {
+            Some(simple) if !matches!(simple, Simple::Enumeration(_)) && !is_zero(&self.simple(simple, value)?) => {
+                Err(Failure::new("has a value, although it is not marked Specified"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Handles a member that is null or missing. Leaving it out must not give the reader another value in its place.

@@ -104,6 +104,8 @@ fn json_that_would_lose_a_value_fails_and_names_the_member() {
         (r#"{"Id":7,"Lines":[{"$type":"Order"}]}"#, "Order.Lines[0] has a \"$type\" that is not one class"),
         (r#"{"Id":7,"Note":["a",null]}"#, "Order.Note[1] is null"),
         (r#"{"Order":{"Id":7}}"#, "has a member that the schema does not name: \"Order\""),
+        (r#"{"Id":7,"Sent":"2030-01-01","SentSpecified":false}"#, "Order.Sent has a value, although it is not marked"),
+        (r#"{"Id":7,"SentSpecified":true}"#, "Order.Sent is missing"),
         ("[1]", "Order is not an object"),
         ("null", "it is null"),
         ("", "it is not JSON"),
@@ -123,6 +125,7 @@ fn xml_that_would_lose_a_value_fails_and_names_the_member() {
         ("<Id unit='x'>7</Id>", "Order.Id has an attribute that the schema does not name: \"unit\""),
         ("<Id xmlns='urn:other'>7</Id>", "Order has an element that the schema does not name in that place"),
         ("<Id>7</Id><New>1</New>", "in that place and namespace: \"New\""),
+        ("<Id>7</Id><Customer xsi:nil='true'>a</Customer>", "Order.Customer is nil, and yet has text"),
         ("<Id>7</Id>stray", "Order has text"),
         ("<Id>7</Id><Customer><b>a</b></Customer>", "Order.Customer has an element"),
         ("<Id>7</Id><State>1</State>", "Order.State is not a value"),
@@ -136,9 +139,13 @@ fn xml_that_would_lose_a_value_fails_and_names_the_member() {
         let why = json(&shop(), &format!("<Order {XSI}>{content}</Order>")).unwrap_err();
         assert!(why.contains(expected), "{content}: {why}");
     }
-    for (body, expected) in
-        [("<Invoice/>", "root element"), ("", "not XML"), ("{}", "not XML"), ("<Order>", "one complete")]
-    {
+    for (body, expected) in [
+        ("<Invoice/>", "root element"),
+        ("<Order xmlns='urn:x'/>", "another namespace"),
+        ("", "not XML"),
+        ("{}", "not XML"),
+        ("<Order>", "one complete"),
+    ] {
         assert!(json(&shop(), body).unwrap_err().contains(expected), "{body}");
     }
 }
@@ -154,6 +161,26 @@ fn other_languages_need_no_type_names_and_no_letter_case() {
     let published = r#"{"lines":[{"card":"Hi","COUNT":1}],"state":"paid","id":7,"unknown":null}"#;
     let lines = r#"<Lines><Line xsi:type="Gift"><Count>1</Count><Card>Hi</Card></Line></Lines>"#;
     assert_eq!(xml(&shop(), published).unwrap(), format!("<Order><Id>7</Id><State>Paid</State>{lines}</Order>"));
+}
+
+#[test]
+fn an_empty_element_has_its_default_and_an_unspecified_zero_is_left_out() {
+    assert!(json(&shop(), "<Order><Id>7</Id><Retries/></Order>").unwrap().contains(r#""Retries":3"#));
+    let published =
+        r#"{"Id":7,"Sent":"0001-01-01T00:00:00","SentSpecified":false,"Wait":"00:00:00","WaitSpecified":false}"#;
+    assert_eq!(xml(&shop(), published).unwrap(), "<Order><Id>7</Id></Order>");
+}
+
+#[test]
+fn an_unknown_type_name_is_ignored_only_if_the_schema_has_one_message() {
+    let convert = |roots: &str| {
+        let schema = SHOP_SCHEMA.replace("</xs:schema>", &format!("{roots}</xs:schema>"));
+        let converted = parse(&[&schema]).unwrap().to_xml(br#"{"Id":7}"#, None, &["Shop.Refund, Shop".to_owned()]);
+        converted.map(|converted| converted.class).map_err(|mismatch| mismatch.to_string())
+    };
+    assert_eq!(convert("<xs:element name='Line' type='Line'/><xs:element name='Gift' type='Gift'/>").unwrap(), "Order");
+    let why = convert("<xs:element name='Ping'><xs:complexType/></xs:element>").unwrap_err();
+    assert_eq!(why, "it is published with a type that is no class of the schema: \"Shop.Refund, Shop\"");
 }
 
 #[test]
@@ -195,6 +222,8 @@ fn what_the_tools_do_not_write_is_refused_with_its_line() {
         (xsd("", "<xs:element name='a b'/>"), "not a valid XML name"),
         (xsd("", "<xs:element name='a'/>\n<xs:element name='a'/>"), "line 3: \"a\" is declared twice"),
         (xsd("", cyclic), "derives from itself"),
+        (xsd("", "<xs:import/>"), "line 2: a file cannot import its own namespace"),
+        (xsd("targetNamespace='http://microsoft.com/wsdl/types/'", ""), "name the file that has the message's class"),
         (xsd("", ""), "no global xs:element"),
         (
             xsd("", "<xs:import namespace='urn:x' schemaLocation='http://127.0.0.1:1/x.xsd'/>"),
@@ -224,8 +253,10 @@ fn an_import_is_found_by_its_namespace_and_among_several_by_its_file_name() {
 #[test]
 fn small_objects_of_a_wide_class_stay_within_the_limits() {
     let schema = |member: &str| {
-        let members: String =
-            (0..5000).map(|index| format!("<xs:element name='m{index}' minOccurs='0' {member}/>")).collect();
+        let members = (0..5000)
+            .map(|index| format!("<xs:element name='m{index}' minOccurs='0' {member}/>"))
+            .collect::<Vec<_>>()
+            .concat();
         let item = format!("<xs:complexType><xs:sequence>{members}</xs:sequence></xs:complexType>");
         let list = format!("<xs:sequence><xs:element name='b' maxOccurs='unbounded'>{item}</xs:element></xs:sequence>");
         parse(&[&class(&list)]).unwrap()

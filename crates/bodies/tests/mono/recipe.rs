@@ -15,15 +15,19 @@ fn the_recipe_for_json_is_true() {
     let folder = tempfile::tempdir().unwrap();
     let [source, program] = ["Shop.cs", "Shop.exe"].map(|name| folder.path().join(name));
     let classes = PAGE.split("```").find_map(|block| block.strip_prefix("csharp")).unwrap();
-    fs::write(&source, format!("using System.Collections.Generic; {classes} class P {{ static void Main() {{}} }}"))
-        .unwrap();
+    fs::write(
+        &source,
+        format!(
+            "using System.Collections.Generic; namespace Shop {{ {classes} }} class P {{ static void Main() {{}} }}"
+        ),
+    )
+    .unwrap();
     mono.compile(&source, &[], &program).unwrap();
     let mut xsd = Command::new(Path::new(mono.command(&program).get_program()).with_file_name("xsd"));
-    let output = xsd.args(["Shop.exe", "/type:Order"]).current_dir(folder.path()).output().unwrap();
+    let output = xsd.args(["Shop.exe", "/type:Shop.Order"]).current_dir(folder.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 
-    let name = "schema0.xsd";
-    assert!(PAGE.contains(&format!("schema = \"{name}\"")));
+    let name = "schema.xsd";
     let schema = Schema::parse(&[(name.to_owned(), fs::read(folder.path().join(name)).unwrap())]).unwrap();
     let mut examples = PAGE.lines().filter_map(|line| line.strip_prefix("    "));
     let xml = examples.next().unwrap();

@@ -266,8 +266,25 @@ impl<'f> Compiler<'f> {
                 _ => {}
             }
         }
+        model.has_several_messages = count_messages(&model) > 1;
         model
     }
+}
+
+/// Counts the roots that no other type contains. The tools also export an element for each part of a class.
+fn count_messages(model: &Model) -> usize {
+    let mut parts = HashSet::new();
+    for (id, content) in model.types.iter().map(|it| &it.content).enumerate() {
+        let elements: Vec<_> = match content {
+            Content::Class(class) => class.members.iter().flat_map(Member::elements).collect(),
+            Content::List(items) => items.elements.iter().collect(),
+            Content::Dictionary { key, value, .. } => vec![key, value],
+            _ => continue,
+        };
+        parts.extend(elements.into_iter().map(|element| element.type_id).filter(|part| *part != id));
+    }
+    let is_message = |id: &TypeId| model.simple(*id).is_none() && !model.ancestors(*id).any(|it| parts.contains(&it));
+    model.roots.iter().map(|root| root.element.type_id).filter(is_message).count()
 }
 
 fn is_optional(particle: Source) -> bool {
@@ -318,12 +335,7 @@ fn index(class: &mut Class) {
         }
         *count += 1;
         class.by_json_name.entry(fold(&member.name, &mut buffer).to_owned()).or_default().push(index);
-        let elements = match &member.place {
-            Place::Element(choice) => choice.elements.as_slice(),
-            Place::Attribute(attribute) => std::slice::from_ref(attribute),
-            Place::Text(_) | Place::Specified | Place::ElementName => &[],
-        };
-        for element in elements {
+        for element in member.elements() {
             class.by_xml_name.entry(element.name.local.clone()).or_default().push(index);
         }
     }
