@@ -69,9 +69,9 @@ async fn a_publisher_names_the_class_and_the_status_names_a_wrong_member() {
 
     let refused =
         [(easynetq(r#"{"Id":null}"#), "Order.Id is null"), (incoming(r#"{"Id":7}"#), "could be Order or Refund")];
-    for ((delivery, cause), count) in refused.into_iter().zip(1..) {
+    for (delivery, cause) in refused {
         setup.system.put("out", delivery);
-        until("it is rejected", || setup.system.refused("out").len() == count).await;
+        until("it is rejected", || setup.system.refused("out").len() == 1).await;
         let mut status = mqbridge(&["status", "--config"]);
         status.arg(setup.config());
         let output = tokio::task::spawn_blocking(move || status.output().unwrap()).await.unwrap();

@@ -57,7 +57,8 @@ fn the_files_of_the_first_version_are_still_valid() {
 #[test]
 fn the_defaults_in_the_shipped_files_are_the_defaults() {
     /// Keys that have no default, so their values are examples, and keys that need one of those.
-    const EXAMPLES: [&str; 29] = [
+    const EXAMPLES: [&str; 30] = [
+        "schema",
         "management.",
         "type =",
         "headers =",
