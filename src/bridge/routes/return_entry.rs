@@ -25,8 +25,10 @@ pub(crate) struct ReturnEntry {
     pub(crate) has_risked_signature: AtomicBool,
     /// The same for `body_not_restored`.
     pub(crate) has_sent_converted_body: AtomicBool,
-    /// The same for `charset_undeclared` and `text_not_ascii`, which have one remedy.
-    pub(crate) has_risked_misreading: AtomicBool,
+    /// The same for `charset_undeclared`.
+    pub(crate) has_sent_undeclared_utf8: AtomicBool,
+    /// The same for `text_not_ascii`.
+    pub(crate) has_sent_8_bit_text: AtomicBool,
     /// Whether the management API has shown that the queue has no delivery limit.
     pub(crate) has_unlimited_returns: AtomicBool,
     /// Whether the route holds deliveries that are near a usual delivery limit.
@@ -47,7 +49,8 @@ impl ReturnEntry {
             sharing,
             has_risked_signature: false.into(),
             has_sent_converted_body: false.into(),
-            has_risked_misreading: false.into(),
+            has_sent_undeclared_utf8: false.into(),
+            has_sent_8_bit_text: false.into(),
             has_unlimited_returns: false.into(),
             is_near_delivery_limit: false.into(),
         }

@@ -75,29 +75,32 @@ fn warn_if_converted(incoming: &IncomingMessage, route: &ReturnEntry) {
     }
 }
 
-/// Warns once if the reader of a text may decode it wrongly, and the route does not say what that reader expects.
+/// Warns, once for each cause, if the reader of a text may decode it wrongly, and the route does not say what that
+/// reader expects.
 fn warn_of_misreading(incoming: &IncomingMessage, converted: Option<&IncomingMessage>, route: &ReturnEntry) {
     let config = &route.config;
-    let is_decided = route.body_writing().code_page.is_some() || is_opaque(config);
-    if is_decided || route.has_risked_misreading.load(Ordering::Relaxed) {
+    if route.body_writing().code_page.is_some() || is_opaque(config) {
         return;
     }
     let sent = converted.unwrap_or(incoming);
+    let undeclared_utf8 = || {
+        let is_undeclared = converted.is_none() && charset_of(incoming) == Ok(None);
+        is_undeclared.then(|| str::from_utf8(&incoming.body).ok()).flatten()
+    };
     // UTF-16 can be valid UTF-8, but then has NULs or other control characters.
-    let is_undeclared_utf8 = || {
-        let is_plain = |text: &str| !text.contains(|letter: char| letter.is_control() && !letter.is_whitespace());
-        converted.is_none() && charset_of(incoming) == Ok(None) && str::from_utf8(&incoming.body).is_ok_and(is_plain)
+    let is_plain = |text: &str| !text.contains(|letter: char| letter.is_control() && !letter.is_whitespace());
+    let is_undeclared = match chosen_type(sent, config).or_else(|| is_bare_text(sent).then_some(LPSTR)) {
+        Some(LPSTR | BSTR | LPWSTR) if sent.body.is_empty() || is_returned(incoming) => return,
+        Some(LPSTR) if !sent.body.is_ascii() => undeclared_utf8().is_some(),
+        Some(BSTR | LPWSTR) if undeclared_utf8().is_some_and(is_plain) => true,
+        _ => return,
     };
-    let is_at_risk = match chosen_type(sent, config).or_else(|| is_bare_text(sent).then_some(LPSTR)) {
-        Some(LPSTR) => !sent.body.is_ascii() && !is_returned(incoming),
-        Some(BSTR | LPWSTR) => !sent.body.is_empty() && !is_returned(incoming) && is_undeclared_utf8(),
-        _ => false,
-    };
-    if !is_at_risk || route.has_risked_misreading.swap(true, Ordering::Relaxed) {
+    let has_warned = if is_undeclared { &route.has_sent_undeclared_utf8 } else { &route.has_sent_8_bit_text };
+    if has_warned.swap(true, Ordering::Relaxed) {
         return;
     }
     let foreign_id = incoming.message_id.as_deref();
-    if is_undeclared_utf8() {
+    if is_undeclared {
         tracing::warn!(
             event = "charset_undeclared", route = %config.name, foreign_id,
             "UTF-8 without a charset is sent under a body type that means another encoding, so Windows may read the \

@@ -205,6 +205,10 @@ async fn undeclared_utf8_draws_one_warning_whose_remedy_works() {
     let [warning] = &thread_log::take_lines("charset_undeclared")[..] else { panic!("not one warning") };
     assert!(warning.contains("route=back") && warning.contains("to.code_page"), "{warning}");
 
+    // Neither another warning nor the control characters of an MLLP frame hide it.
+    sent("", vec![plain(b"K\xe4se"), plain("\x0bKäse\x1c\r".as_bytes())]).await;
+    assert_eq!(thread_log::take_lines("charset_undeclared").len(), 1);
+
     assert_sent("code_page = 'windows-1252'", vec![(plain(CHEESE), b"K\xe4se", 30)]).await;
     assert_sent("code_page = 'utf-8'", vec![(plain(CHEESE), CHEESE, 30)]).await;
     sent("body = 'activex-string'", vec![plain(CHEESE)]).await;
