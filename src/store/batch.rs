@@ -331,8 +331,8 @@ pub(super) fn apply(
                 }
                 RequestOutcome::Done
             }
-            Request::Refuse { refusal, has_queue, letter, .. } => {
-                RequestOutcome::Refused(batch.refuse(refusal, *has_queue, letter.as_ref()))
+            Request::Refuse { refusal, kind, letter, .. } => {
+                RequestOutcome::Refused(batch.refuse(refusal, *kind, letter.as_ref()))
             }
             Request::Replace { instead, stream, .. } => {
                 RequestOutcome::Store(in_stream(stream.as_ref(), || batch.replace_within_quotas(instead)))
@@ -482,7 +482,7 @@ impl<'r> Batch<'_, 'r> {
             return Err(StoreError::NoSuchQueue(message.queue));
         }
         if let Some(sequence) = &message.sequence
-            && let (turn, last) = sequences.turn(sequence, message.stream.as_ref())
+            && let (turn, last) = sequences.turn_or_drop(message.stream.as_ref(), sequence, message.received_at)
             && turn != OrderCheck::Now
         {
             return Ok(Enqueued::OutOfTurn(turn, last));
@@ -666,9 +666,10 @@ impl<'r> Batch<'_, 'r> {
         }
         self.write_deliveries(transaction)?;
         let reservations = self.writer_state.reservations.changed();
-        if !self.notes.is_empty() || !reservations.is_empty() {
+        let gaps = &self.writer_state.sequences.gaps.changed;
+        if !self.notes.is_empty() || !reservations.is_empty() || !gaps.is_empty() {
             let mut table = transaction.open_table(schema::NOTES)?;
-            for Note { key, value } in self.notes.iter().copied().chain(reservations) {
+            for Note { key, value } in self.notes.iter().copied().chain(reservations).chain(gaps) {
                 match value {
                     Some(value) => table.insert(key.as_slice(), value.as_slice())?,
                     None => table.remove(key.as_slice())?,

@@ -29,6 +29,7 @@ mod deferred;
 mod deliveries;
 mod depth;
 mod engine_errors;
+mod gaps;
 mod health;
 mod history;
 mod latest;
@@ -237,6 +238,17 @@ pub struct Refusal {
     pub stream: Option<Stream>,
     /// Acknowledgments for the sender, stored if the message is next in its sequence.
     pub companions: Vec<NewMessage>,
+}
+
+/// What a [`Refusal`] does to its sequence.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RefusalKind {
+    /// The sequence advances.
+    InSequence,
+    /// No sequence state is kept for unknown queues, because a peer can invent any number of names.
+    WithoutQueue,
+    /// The sender keeps the message, so later ones must wait for it.
+    LeftWithSender,
 }
 
 /// The copy of a refused message that is to be kept, with the reason.
@@ -478,7 +490,9 @@ impl Store {
     /// Advances the sequence past a refused transactional message. `done` receives [`Enqueued::Refused`] or
     /// [`Enqueued::OutOfTurn`]. Otherwise like [`Store::submit`], and ordered with submitted messages.
     pub fn refuse(&self, refusal: Refusal, done: impl FnOnce(Result<Enqueued, StoreError>) + Send + 'static) {
-        self.refuse_keeping(refusal, true, None, |outcome| done(outcome.map(|(outcome, _)| outcome)));
+        self.refuse_keeping(refusal, RefusalKind::InSequence, None, |outcome| {
+            done(outcome.map(|(outcome, _)| outcome));
+        });
     }
 
     /// Like `refuse`, for a message to an unknown queue. Its sequence order is not checked. It still waits until
@@ -488,19 +502,21 @@ impl Store {
         refusal: Refusal,
         done: impl FnOnce(Result<Enqueued, StoreError>) + Send + 'static,
     ) {
-        self.refuse_keeping(refusal, false, None, |outcome| done(outcome.map(|(outcome, _)| outcome)));
+        self.refuse_keeping(refusal, RefusalKind::WithoutQueue, None, |outcome| {
+            done(outcome.map(|(outcome, _)| outcome));
+        });
     }
 
-    /// Like `refuse` or, unless `has_queue`, `refuse_without_queue`. Stores `letter` in the same transaction, unless the
-    /// sender will send the message again or has sent it before.
+    /// Like `refuse`, for any kind of refusal. Stores `letter` in the same transaction, unless the sender will send the
+    /// message again or has sent it before.
     pub(crate) fn refuse_keeping(
         &self,
         refusal: Refusal,
-        has_queue: bool,
+        kind: RefusalKind,
         letter: Option<Letter>,
         done: impl FnOnce(Result<(Enqueued, LetterOutcome), StoreError>) + Send + 'static,
     ) {
-        self.writer.shared.push(Request::Refuse { refusal, has_queue, letter, done: Box::new(done) });
+        self.writer.shared.push(Request::Refuse { refusal, kind, letter, done: Box::new(done) });
     }
 
     /// Stores the acknowledgments and dead letter for a refused message; `done` receives [`Enqueued::Refused`].

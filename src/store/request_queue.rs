@@ -10,7 +10,8 @@ use tokio::sync::Notify;
 use super::deferred::reservations::IdBlock;
 use super::{
     DeliveryUpdate, Enqueued, Letter, LetterOutcome, NewDelivery, NewMessage, Note, Offer, OverflowAction, Position,
-    QueueId, Reason, Refusal, Requeue, Requeued, RetentionQueue, SetAside, StoreError, Stream, Transfer, Transferred,
+    QueueId, Reason, Refusal, RefusalKind, Requeue, Requeued, RetentionQueue, SetAside, StoreError, Stream, Transfer,
+    Transferred,
 };
 use crate::mqqb::wire::MessageId;
 
@@ -65,8 +66,7 @@ pub(super) enum Request {
     },
     Refuse {
         refusal: Refusal,
-        /// No sequence state is kept for unknown queues, because a peer can invent any number of names.
-        has_queue: bool,
+        kind: RefusalKind,
         letter: Option<Letter>,
         done: CompletionCallback<(Enqueued, LetterOutcome)>,
     },

@@ -60,6 +60,10 @@
 //!            1   16   source GUID, as on the wire
 //!            17  u32  message ordinal / 4096
 //!
+//!            0   u8   'l', a gap in a sequence     -> 0   u32  the first number that was left with the sender
+//!            1   32   the key in `sequences`          4   u64  when, seconds since 1970 (UTC)
+//!            33  u64  sequence
+//!
 //!            0   u8   'd', a delivery record       -> 0   u8   flags: 1 has an id, 2 owned, 4 not unique, 8 undelivered
 //!            1   u64  serial number                   1   13   the key of its message in `messages`
 //!                                                     14  u64  source

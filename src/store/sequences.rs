@@ -11,6 +11,7 @@ use crate::mqqb::sequence::{IncomingSequence, OrderCheck, SequencePosition};
 use crate::mqqb::wire::{Guid, TxSequenceId};
 
 use super::Stream;
+use super::gaps::Gaps;
 use super::schema::{SequenceRow, SequenceRowKey};
 
 /// Identifies an incoming transactional sequence by sender and destination.
@@ -73,6 +74,7 @@ pub(super) struct Sequences {
     states: HashMap<SequenceKey, SequenceState>,
     by_age: BTreeSet<(u64, SequenceKey)>,
     changed: BTreeMap<SequenceKey, bool>,
+    pub(super) gaps: Gaps,
 }
 
 impl Sequences {
@@ -84,10 +86,39 @@ impl Sequences {
     }
 
     /// Returns whether the message is next in order, and the state of its sequence before it.
-    pub(super) fn turn(&self, message: &InSequence, stream: Option<&Stream>) -> (OrderCheck, IncomingSequence) {
+    pub(super) fn turn(&self, message: &InSequence) -> (OrderCheck, IncomingSequence) {
         let last = self.states.get(&message.key).map(|state| state.last).unwrap_or_default();
-        let turn = last.turn(message.place);
-        (stream.map_or(turn, |stream| stream.turn(message, turn, last)), last)
+        (last.turn(message.place), last)
+    }
+
+    /// Like `turn`, but a stream may begin later in the sequence, unless it would skip messages that were dropped here.
+    pub(super) fn turn_in(
+        &mut self,
+        stream: Option<&Stream>,
+        message: &InSequence,
+        now: u64,
+    ) -> (OrderCheck, IncomingSequence) {
+        let (turn, last) = self.turn(message);
+        let Some(stream) = stream else { return (turn, last) };
+        let begins_late = turn == OrderCheck::NotYet && stream.reached(message).is_none();
+        if begins_late && self.gaps.holds_back(message, stream, now) {
+            return (turn, last);
+        }
+        (stream.turn(message, turn, last), last)
+    }
+
+    /// Like `turn_in`, within a transaction. Records the gap if the message is dropped.
+    pub(super) fn turn_or_drop(
+        &mut self,
+        stream: Option<&Stream>,
+        message: &InSequence,
+        now: u64,
+    ) -> (OrderCheck, IncomingSequence) {
+        let (turn, last) = self.turn_in(stream, message, now);
+        if let (OrderCheck::NotYet, Some(stream)) = (turn, stream) {
+            self.gaps.open(message, stream, now);
+        }
+        (turn, last)
     }
 
     /// Returns whether the message starts a new sequence from a different IP address than the sender's current
@@ -101,6 +132,7 @@ impl Sequences {
 
     /// Advances the sequence past an accepted message.
     pub(super) fn advance(&mut self, message: &InSequence, now: u64) {
+        self.gaps.close(message);
         let InSequence { key, place, from } = *message;
         let state = SequenceState { last: IncomingSequence::after(place), seen: now, from };
         if let Some(before) = self.states.insert(key, state) {
@@ -121,12 +153,13 @@ impl Sequences {
     }
 
     pub(super) fn is_changed(&self) -> bool {
-        !self.changed.is_empty()
+        !self.changed.is_empty() || !self.gaps.changed.is_empty()
     }
 
     /// Marks all changes as committed.
     pub(super) fn saved(&mut self) {
         self.changed.clear();
+        self.gaps.changed.clear();
     }
 
     /// Returns the number of rows.
@@ -195,9 +228,9 @@ mod tests {
         for number in 1..=3 {
             for source in 1..=4 {
                 let message = message(source, number);
-                assert_eq!(sequences.turn(&message, None).0, OrderCheck::Now);
+                assert_eq!(sequences.turn(&message).0, OrderCheck::Now);
                 sequences.advance(&message, u64::from(number) * 100);
-                assert_eq!(sequences.turn(&message, None).0, OrderCheck::Past);
+                assert_eq!(sequences.turn(&message).0, OrderCheck::Past);
             }
             table.extend(sequences.changed().filter_map(|(key, row)| Some((key, row?))));
             sequences.saved();
@@ -224,8 +257,8 @@ mod tests {
             sequences.advance(&of(n), n as u64);
         }
         assert_eq!(sequences.rows(), MOST);
-        assert_eq!(sequences.turn(&of(0), None).1, IncomingSequence::default());
-        assert_eq!(sequences.turn(&of(1), None).0, OrderCheck::Past);
+        assert_eq!(sequences.turn(&of(0)).1, IncomingSequence::default());
+        assert_eq!(sequences.turn(&of(1)).0, OrderCheck::Past);
         assert_eq!(sequences.changed().filter(|(_, row)| row.is_none()).count(), 1);
     }
 }

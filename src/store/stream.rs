@@ -27,6 +27,14 @@ struct SequenceProgress {
     last: LruCache<SequenceKey, IncomingSequence>,
     /// Sequences that started in this stream after a gap. Kept until `began_late` reports them.
     late: Vec<(SequenceKey, IncomingSequence, IncomingSequence)>,
+    /// The latest message of each sequence that was left with its sender.
+    dropped: LruCache<SequenceKey, IncomingSequence>,
+}
+
+impl Default for SequenceProgress {
+    fn default() -> Self {
+        Self { last: LruCache::new(SEQUENCES), late: Vec::new(), dropped: LruCache::sparse(SEQUENCES) }
+    }
 }
 
 /// Maximum number of sequences tracked per stream. An evicted one is treated as new.
@@ -76,21 +84,30 @@ impl Stream {
 
     /// Returns whether this stream has reached the message's sequence position, whether or not the message was stored.
     pub(crate) fn has_seen(&self, message: &InSequence) -> bool {
-        let InSequence { key, place, .. } = message;
-        let course = self.course();
-        let last = course.as_ref().and_then(|course| course.last.peek(key));
-        last.is_some_and(|last| last.id == place.id && last.number >= place.number)
+        self.reached(message).is_some_and(|number| number >= message.place.number)
+    }
+
+    /// Returns the number that this stream has reached in the message's sequence; `None` if it has not begun it.
+    pub(crate) fn reached(&self, message: &InSequence) -> Option<u32> {
+        let last = *self.course().as_ref()?.last.peek(&message.key)?;
+        (last.id == message.place.id).then_some(last.number)
+    }
+
+    /// Records a message that is left with its sender. Returns the number of the previous one of its sequence.
+    pub(super) fn note_dropped(&self, message: &InSequence) -> Option<u32> {
+        let dropped = IncomingSequence::after(message.place);
+        let before = self.course().get_or_insert_default().dropped.put(message.key, dropped)?;
+        (before.id == dropped.id).then_some(before.number)
     }
 
     /// Adjusts the order check `turn`, made against the stored state `last`, for what this stream has seen.
     ///
-    /// A sender has nothing older than its first message in a session, so that message is accepted whatever predecessor
-    /// it names. A message refused in this stream counts as seen even if it did not advance the stored sequence.
+    /// The first message of a session is accepted whatever predecessor it names; the caller has checked `gaps`. A message
+    /// refused in this stream counts as seen even if it did not advance the stored sequence.
     pub(super) fn turn(&self, message: &InSequence, turn: OrderCheck, last: IncomingSequence) -> OrderCheck {
         let InSequence { key, place, .. } = message;
         let mut course = self.course();
-        let course =
-            course.get_or_insert_with(|| SequenceProgress { last: LruCache::new(SEQUENCES), late: Vec::new() });
+        let course = course.get_or_insert_default();
         let before = course.last.get(key).copied().filter(|before| before.id == place.id);
         let turn = match (turn, before) {
             (OrderCheck::NotYet, None) if place.number > 0 => {

@@ -25,6 +25,7 @@ use super::deferred::pending::PendingMessages;
 use super::deferred::reservations::{self, IdReservations};
 use super::depth::{Queue, QueueLedger};
 use super::engine_errors::{DatabaseFailure, catch_engine_panic};
+use super::gaps;
 use super::history::DuplicateHistory;
 use super::queue_names::QueueNames;
 use super::quota::StoreQuota;
@@ -112,7 +113,8 @@ fn prepare_or_refuse(
     }
     let history = read_history(&transaction.open_table(schema::HISTORY)?, options)?;
     let foreign = read_foreign(&transaction.open_table(schema::FOREIGN)?)?;
-    let sequences = read_sequences(&transaction.open_table(schema::SEQUENCES)?)?;
+    let sequences =
+        read_sequences(&transaction.open_table(schema::SEQUENCES)?, &transaction.open_table(schema::NOTES)?)?;
     let reservations = read_reservations(&transaction.open_table(schema::NOTES)?)?;
     let notes = redb::ReadableTableMetadata::len(&transaction.open_table(schema::NOTES)?)?;
     transaction.commit()?;
@@ -197,11 +199,19 @@ fn read_foreign(
 
 fn read_sequences(
     table: &impl ReadableTable<&'static schema::SequenceRowKey, &'static schema::SequenceRow>,
+    notes: &impl ReadableTable<&'static [u8], &'static [u8]>,
 ) -> Result<Sequences, DatabaseFailure> {
     let mut sequences = Sequences::default();
     for entry in table.iter()? {
         let (key, row) = entry?;
         sequences.load(key.value(), row.value());
+    }
+    for entry in notes.range::<&[u8]>(gaps::KEYS)? {
+        let (key, value) = entry?;
+        sequences
+            .gaps
+            .load(key.value(), value.value())
+            .ok_or_else(|| DatabaseFailure::damage("a gap in a sequence can't be read"))?;
     }
     Ok(sequences)
 }
@@ -459,7 +469,8 @@ impl Writer<'_> {
             ledger.carry_counters_from(&writer_state.ledger);
             writer_state.history = read_history(&transaction.open_table(schema::HISTORY)?, &self.options)?;
             writer_state.foreign = read_foreign(&transaction.open_table(schema::FOREIGN)?)?;
-            writer_state.sequences = read_sequences(&transaction.open_table(schema::SEQUENCES)?)?;
+            writer_state.sequences =
+                read_sequences(&transaction.open_table(schema::SEQUENCES)?, &transaction.open_table(schema::NOTES)?)?;
             // A failed commit's ordinals were never returned to a caller; committed ones must not be reused.
             let next = read_ordinals(&transaction.open_table(schema::META)?)?.next.max(writer_state.ordinals.next);
             writer_state.lives = read_epochs(&transaction.open_table(schema::EPOCHS)?)?;

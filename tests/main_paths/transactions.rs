@@ -57,3 +57,35 @@ fn messages_reach_windows_once_although_the_bridge_is_killed_before_their_acknow
     until("Windows has the last message", || windows.state().accepted.contains(&20));
     assert_eq!(windows.state().accepted, (1..=20).collect::<Vec<_>>());
 }
+
+/// The specification lets Windows resend at the start of a session, or only when its timer expires.
+#[test]
+fn messages_for_a_name_that_is_added_later_all_arrive() {
+    let broker = crate::broker();
+    for waits_for_timer in [false, true] {
+        let exchange = unique("payments");
+        let payments = route("payments", &exchange, "x", "transactional = true", "");
+        let setup = Setup::with_broker(&broker.uri(), "accept_as = []", &[("payments", &payments)]);
+        let mut windows = TransactionalSender::new("win01", r"OS:shop\private$\payments");
+        runtime().block_on(async {
+            let application = QueueConsumer::declare(&broker.uri(), &exchange).await;
+            let bridge = setup.spawn();
+            windows.connect(bridge.address).await;
+            windows.send_numbers(1..=3).await;
+            bridge.kill();
+            setup.edit("accept_as = []", "accept_as = ['shop']");
+            let bridge = setup.spawn();
+            windows.connect(bridge.address).await;
+            if waits_for_timer {
+                windows.send_numbers(4..=4).await;
+            }
+            windows.send_numbers(1..=5).await;
+            windows.wait_for_order(5).await;
+
+            let mut received = Vec::new();
+            application.receive_until(|all| all.last().is_some_and(|last| last.ordinal() == 1005), &mut received).await;
+            let ordinals: Vec<_> = received.iter().map(ReceivedDelivery::ordinal).collect();
+            assert_eq!(ordinals, [1001, 1002, 1003, 1004, 1005], "waits for its timer: {waits_for_timer}");
+        });
+    }
+}

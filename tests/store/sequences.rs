@@ -227,7 +227,7 @@ fn a_refusal_from_another_address_does_not_start_a_new_sequence() {
     assert_eq!(refuse(later), Ok(refused), "the machine itself may");
 }
 
-/// A sender has nothing older than its first message in a session, so only later gaps are real.
+/// A session may begin after a gap, unless a message in that gap was dropped here.
 #[test]
 fn the_first_message_of_a_sequence_in_a_stream_is_accepted_despite_a_gap() {
     let bench = SequenceFixture::new(1);
@@ -250,7 +250,9 @@ fn the_first_message_of_a_sequence_in_a_stream_is_accepted_despite_a_gap() {
     assert_eq!(stored(&second, 101, 102), (Enqueued::OutOfTurn(OrderCheck::Past, last(102)), None), "a repeat is one");
     assert_eq!(stored(&second, 109, 110), (Enqueued::OutOfTurn(OrderCheck::NotYet, last(102)), None));
     let third = Stream::new();
-    assert!(matches!(stored(&third, 109, 110), (Enqueued::Stored(_), Some(late)) if late == last(102)));
+    assert_eq!(stored(&third, 109, 110), (Enqueued::OutOfTurn(OrderCheck::NotYet, last(102)), None), "103 was dropped");
+    assert!(matches!(stored(&third, 109, 110), (Enqueued::Stored(_), Some(late)) if late == last(102)), "the oldest");
+    assert!(matches!(stored(&Stream::new(), 119, 120), (Enqueued::Stored(_), Some(late)) if late == last(110)));
 }
 
 /// A refused message from a new address does not advance its sequence, but still counts as seen in its stream.

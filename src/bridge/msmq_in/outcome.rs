@@ -68,7 +68,8 @@ impl PendingAck {
             last.number = last.number.min(own.place.number);
         }
         hold.then(move || {
-            if let Some(sequence) = &sequence {
+            // The sender has finished an earlier sequence, and might apply its number to this one (MS-MQQB 3.1.5.6).
+            if let Some(sequence) = sequence.as_ref().filter(|own| own.place.id <= last.id) {
                 order_acks.note(sequence, computer, last);
             }
             say(verdict);
@@ -112,12 +113,14 @@ impl OfferCallback for OfferedMessage {
         if let Some(details) = &details {
             details.not_taken(&outcome, reply.sequence.as_ref());
         }
+        let has_begun =
+            || details.as_ref().zip(reply.sequence).is_some_and(|(it, own)| it.stream.reached(&own).is_some());
         match outcome {
             Ok(Enqueued::Stored(_) | Enqueued::Duplicate) => reply.done(SettlementHandle::stored),
             Ok(Enqueued::Refused { .. }) => reply.done(SettlementHandle::rejected),
-            // Another bridge may have accepted the missing messages. In a new session the sender restarts from its
-            // oldest message.
-            Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, last)) if reply.is_confirmed => {
+            // Another bridge may have accepted the missing messages. A new session may begin after them. One that was not
+            // allowed to must stay open, so that the sender's resend can be recognised.
+            Ok(Enqueued::OutOfTurn(OrderCheck::NotYet, last)) if reply.is_confirmed && has_begun() => {
                 reply.up_to(last, |verdict| verdict.hold("a transactional message arrived out of order".to_owned()));
             }
             Ok(Enqueued::OutOfTurn(_, last)) => reply.up_to(last, SettlementHandle::rejected),

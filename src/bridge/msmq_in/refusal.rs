@@ -16,7 +16,8 @@ use crate::mqqb::sequence::OrderCheck;
 use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
 use crate::net::{ReceivedMessage, SettlementHandle};
 use crate::store::{
-    Enqueued, InSequence, Letter, LetterOutcome, NewMessage, OverflowAction, Refusal, SetAside, StoreError, Stream,
+    Enqueued, InSequence, Letter, LetterOutcome, NewMessage, OverflowAction, Refusal, RefusalKind, SetAside,
+    StoreError, Stream,
 };
 use crate::telemetry::refusal_causes::Fate;
 
@@ -29,8 +30,8 @@ impl Ingress {
             stream.break_off();
             return Self::hold(checked, &reason);
         }
-        if checked.sequence.is_some() && rejection.is_for_others() {
-            return self.leave_with_sender(&checked.arrival, &rejection, checked.verdict);
+        if let Some(sequence) = checked.sequence.filter(|_| rejection.is_for_others()) {
+            return self.leave_with_sender(checked, sequence, &rejection, stream);
         }
         let (ReceivedMessage { message, peer, .. }, route) = (&checked.arrival, self.route_of(&checked));
         let report = RefusalReport::new(message, *peer, route, rejection);
@@ -57,13 +58,13 @@ impl Ingress {
         outcome.as_ref().ok().cloned().or_else(found)
     }
 
-    /// Sends only the session acknowledgment. A negative acknowledgment would make the sender delete the message,
-    /// although the name may just be missing from the configuration.
-    fn leave_with_sender(&self, arrival: &ReceivedMessage, rejection: &Rejection, verdict: SettlementHandle) {
-        let ReceivedMessage { message, peer, .. } = arrival;
-        let MessageLogFields { peer, id, destination, .. } = MessageLogFields::of(message, *peer);
+    /// Sends only the session acknowledgment, once the gap is on disk. A negative acknowledgment would make the sender
+    /// delete the message, although the name may just be missing from the configuration.
+    fn leave_with_sender(&self, checked: CheckedMessage, sequence: InSequence, rejection: &Rejection, stream: &Stream) {
+        let CheckedMessage { arrival: ReceivedMessage { message, peer, .. }, verdict, now, .. } = checked;
+        let MessageLogFields { peer, id, destination, .. } = MessageLogFields::of(&message, peer);
         let terms = rejection.terms();
-        let cause = RefusalDiagnosis::of(rejection, message, None).cause;
+        let cause = RefusalDiagnosis::of(rejection, &message, None).cause;
         self.services.counters.refusal_causes.note("", &cause, Some(peer), Fate::LeftWithSender);
         self.services.counters.rejected("", terms.reason, terms.class);
         if self.admission.left_behind.note(peer, &destination, || verdict.session_end()) {
@@ -79,7 +80,11 @@ impl Ingress {
                 "a further transactional message addressed to another machine stays with its sender"
             );
         }
-        verdict.rejected();
+        let refusal = Refusal { sequence, received_at: now, stream: Some(stream.clone()), companions: Vec::new() };
+        self.services.store.refuse_keeping(refusal, RefusalKind::LeftWithSender, None, move |outcome| match outcome {
+            Ok(_) => verdict.rejected(),
+            Err(error) => verdict.hold(error.to_string()),
+        });
     }
 
     /// Builds the copy of a refused message: a dead letter if its sender requested that, or else a row of the queue for
@@ -180,8 +185,8 @@ impl Ingress {
         let (services, stream) = (Arc::clone(&self.services), stream.clone());
         let refusal = Refusal { sequence, received_at: checked.now, stream: Some(stream.clone()), companions };
         let reply = self.reply(report.route.as_ref(), message, *peer, Some(sequence), checked.verdict);
-        let has_queue = !report.rejection.has_no_queue();
-        self.services.store.refuse_keeping(refusal, has_queue, letter, move |outcome| match outcome {
+        let kind = if report.rejection.has_no_queue() { RefusalKind::WithoutQueue } else { RefusalKind::InSequence };
+        self.services.store.refuse_keeping(refusal, kind, letter, move |outcome| match outcome {
             // A refused message cannot advance another sender's sequence. Log the refusal rather than a gap.
             Ok((Enqueued::OutOfTurn(OrderCheck::NotYet, last), letter)) if stream.has_seen(&sequence) => {
                 report.refused(&services, keeping, letter);

@@ -38,8 +38,7 @@ impl MisaddressedSessions {
         is_news
     }
 
-    /// Closes the recorded sessions, so that their senders restart from their oldest message. Returns how many were
-    /// closed.
+    /// Closes the recorded sessions, because a sender may resend sooner in a new one. Returns how many were closed.
     pub(crate) fn close_sessions(&self, why: &str) -> usize {
         let sessions = std::mem::take(&mut *self.locked());
         let open = sessions.into_values().filter(|session| !session.end.is_over());

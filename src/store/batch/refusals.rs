@@ -5,7 +5,7 @@
 
 use super::{Batch, MessageHistory, QuotaMode, in_stream};
 use crate::mqqb::sequence::OrderCheck;
-use crate::store::{Enqueued, Letter, LetterOutcome, NewMessage, OverflowAction, Refusal, StoreError};
+use crate::store::{Enqueued, Letter, LetterOutcome, NewMessage, OverflowAction, Refusal, RefusalKind, StoreError};
 
 const fn refused(letter: LetterOutcome) -> Enqueued {
     Enqueued::Refused { used: 0, quota: 0, kept: matches!(letter, LetterOutcome::Stored) }
@@ -16,16 +16,24 @@ impl<'r> Batch<'_, 'r> {
     pub(super) fn refuse(
         &mut self,
         refusal: &'r Refusal,
-        has_queue: bool,
+        kind: RefusalKind,
         letter: Option<&'r Letter>,
     ) -> Result<(Enqueued, LetterOutcome), StoreError> {
-        in_stream(refusal.stream.as_ref(), || {
-            if has_queue {
-                self.refuse_in_sequence(refusal, letter)
-            } else {
-                self.refuse_without_queue(refusal, letter)
-            }
+        in_stream(refusal.stream.as_ref(), || match kind {
+            RefusalKind::InSequence => self.refuse_in_sequence(refusal, letter),
+            RefusalKind::WithoutQueue => self.refuse_without_queue(refusal, letter),
+            RefusalKind::LeftWithSender => Ok((self.leave_with_sender(refusal), LetterOutcome::NotStored)),
         })
+    }
+
+    /// Records the gap, unless the message was accepted before.
+    fn leave_with_sender(&mut self, Refusal { sequence, stream, received_at, .. }: &Refusal) -> Enqueued {
+        let sequences = &mut self.writer_state.sequences;
+        let (turn, last) = sequences.turn(sequence);
+        if let (OrderCheck::Now | OrderCheck::NotYet, Some(stream)) = (turn, stream) {
+            sequences.gaps.open(sequence, stream, *received_at);
+        }
+        Enqueued::OutOfTurn(turn, last)
     }
 
     /// Advances the sequence past the message.
@@ -34,7 +42,8 @@ impl<'r> Batch<'_, 'r> {
         refusal: &'r Refusal,
         letter: Option<&'r Letter>,
     ) -> Result<(Enqueued, LetterOutcome), StoreError> {
-        let (turn, last) = self.writer_state.sequences.turn(&refusal.sequence, refusal.stream.as_ref());
+        let sequences = &mut self.writer_state.sequences;
+        let (turn, last) = sequences.turn_or_drop(refusal.stream.as_ref(), &refusal.sequence, refusal.received_at);
         if turn != OrderCheck::Now {
             return Ok((Enqueued::OutOfTurn(turn, last), LetterOutcome::NotStored));
         }
@@ -61,10 +70,18 @@ impl<'r> Batch<'_, 'r> {
         refusal: &'r Refusal,
         letter: Option<&'r Letter>,
     ) -> Result<(Enqueued, LetterOutcome), StoreError> {
+        let sequences = &mut self.writer_state.sequences;
+        let (turn, last) = sequences.turn(&refusal.sequence);
+        // Its order acknowledgment would delete the dropped messages, without a copy or a negative acknowledgment.
+        if let Some(stream) = &refusal.stream
+            && sequences.gaps.holds_back(&refusal.sequence, stream, refusal.received_at)
+        {
+            return Ok((Enqueued::OutOfTurn(OrderCheck::NotYet, last), LetterOutcome::NotStored));
+        }
         refusal.companions.last().map_or(Ok(()), |last| self.has_room(last))?;
         // A route that has since been removed may have accepted the message.
-        let was_accepted = self.writer_state.sequences.turn(&refusal.sequence, None).0 == OrderCheck::Past;
-        let letter = if was_accepted { LetterOutcome::Duplicate } else { self.keep(letter)? };
+        let letter = if turn == OrderCheck::Past { LetterOutcome::Duplicate } else { self.keep(letter)? };
+        self.writer_state.sequences.gaps.close(&refusal.sequence);
         self.store_companions(&refusal.companions, QuotaMode::Unlimited);
         Ok((refused(letter), letter))
     }

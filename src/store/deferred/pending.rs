@@ -171,7 +171,9 @@ impl WriterState {
         let has_memory = memory(head) < share || memory(self.pending.depth) < MEMORY && memory(head) < most;
         if is_behind_the_disk || !has_memory || self.depends_on_pending(message) {
             otherwise
-        } else if offer.writing == WritePolicy::Late && !self.is_within_quotas(message, head) {
+        } else if offer.writing == WritePolicy::Late
+            && (!self.is_within_quotas(message, head) || self.follows_gap(message))
+        {
             ExecutionPath::Disk
         } else if self.reservations.has(offer.id) {
             ExecutionPath::Memory
@@ -187,11 +189,18 @@ impl WriterState {
             self.pending.sequences.get(&part.key).is_some_and(|open| {
                 let last = open.steps.back().map(|last| IncomingSequence::after(last.part.place)).unwrap_or_default();
                 let is_next = open.queue == message.queue && last.turn(part.place) == OrderCheck::Now;
-                !is_next && self.sequences.turn(part, None).0 != OrderCheck::Past
+                !is_next && self.sequences.turn(part).0 != OrderCheck::Past
             })
         };
         message.sequence.as_ref().is_some_and(is_out_of_turn)
             || message.duplicate_key.is_some_and(|key| self.pending.known.contains(&key))
+    }
+
+    /// Returns whether the message may be dropped as out of order, which takes a note on disk.
+    fn follows_gap(&self, message: &NewMessage) -> bool {
+        message.sequence.as_ref().is_some_and(|part| {
+            self.pending.queue_of(part).is_none() && self.sequences.turn(part).0 == OrderCheck::NotYet
+        })
     }
 
     /// Returns the bytes that count towards the store's quota.
@@ -235,11 +244,14 @@ impl WriterState {
             return Some(Err(StoreError::NoSuchQueue(message.queue)));
         }
         if let Some(part) = &message.sequence {
-            let (turn, last) = self.sequences.turn(part, None);
-            // With pending messages in the sequence, only the next message and duplicates of safe ones get here.
-            let turn =
-                if turn != OrderCheck::Past && self.pending.queue_of(part).is_some() { OrderCheck::Now } else { turn };
-            let turn = stream.map_or(turn, |stream| stream.turn(part, turn, last));
+            let (turn, last) = if self.pending.queue_of(part).is_some() {
+                // With pending messages in the sequence, only the next message and duplicates of safe ones get here.
+                let (turn, last) = self.sequences.turn(part);
+                let turn = if turn == OrderCheck::Past { turn } else { OrderCheck::Now };
+                (stream.map_or(turn, |stream| stream.turn(part, turn, last)), last)
+            } else {
+                self.sequences.turn_in(stream, part, message.received_at)
+            };
             if turn != OrderCheck::Now {
                 return Some(Ok(Enqueued::OutOfTurn(turn, last)));
             }

@@ -6,6 +6,7 @@ mod ack_requests;
 mod classes;
 mod clock;
 mod counter_wraparound;
+mod gaps;
 mod names;
 mod recovery;
 mod refused;
