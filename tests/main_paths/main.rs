@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod crash_recovery;
+mod expiry;
 mod key_change;
 mod many_routes;
 mod readability;

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use crate::mqqb::Moment;
+use crate::store::Depth;
 
 /// Schedules the scans for expired messages in a queue that cannot send. A scan runs only once a message has expired,
-/// and scans take at most a twentieth of the time. Expiry uses the wall clock, which can jump; the pause between scans
-/// uses the monotonic clock.
+/// and a long queue is scanned less often. Expiry uses the wall clock, which can jump; the pause between scans uses the
+/// monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct ExpiryScanSchedule {
     /// The earliest deadline among the messages scanned.
@@ -16,8 +17,10 @@ pub(super) struct ExpiryScanSchedule {
 }
 
 impl ExpiryScanSchedule {
-    /// The pause after a scan, as a multiple of the scan's duration.
-    const PAUSE_FACTOR: u32 = 20;
+    /// The pause for each message and each mebibyte that the next scan has to read. A scan's own duration is no measure,
+    /// because it includes waits for the disk and for operators.
+    const PAUSE_PER_MESSAGE: Duration = Duration::from_micros(100);
+    const PAUSE_PER_MIB: Duration = Duration::from_millis(40);
     const MIN_PAUSE: Duration = Duration::from_secs(2);
 
     /// Whether a full scan is due: a message has expired by `unix_now`, and the pause is over.
@@ -37,9 +40,11 @@ impl ExpiryScanSchedule {
         }
     }
 
-    /// Records the end of a scan, and starts the pause.
-    pub(super) fn ended(&mut self, began: Moment, now: Moment) {
-        self.not_before = now + (now - began).saturating_mul(Self::PAUSE_FACTOR).max(Self::MIN_PAUSE);
+    /// Records the end of a scan, and starts the pause. `left` is what remains in the queue.
+    pub(super) fn ended(&mut self, left: Depth, now: Moment) {
+        let times = |pause: Duration, count: u64| pause * u32::try_from(count).unwrap_or(u32::MAX);
+        let pause = times(Self::PAUSE_PER_MESSAGE, left.messages) + times(Self::PAUSE_PER_MIB, left.bytes >> 20);
+        self.not_before = now + pause.max(Self::MIN_PAUSE);
     }
 }
 
@@ -59,11 +64,11 @@ mod tests {
         assert!(sweeps.is_due(151, at(51)));
         sweeps.begin();
         sweeps.saw(Some(170));
-        sweeps.ended(at(51), at(61));
-        assert!(!sweeps.is_due(360, at(260)), "ten seconds of looking are followed by two hundred of rest");
+        sweeps.ended(Depth { messages: 1_000_000, bytes: 2500 << 20 }, at(61));
+        assert!(!sweeps.is_due(360, at(260)), "a long queue rests for long");
         assert!(sweeps.is_due(361, at(261)));
         sweeps.begin();
-        sweeps.ended(at(261), at(261));
+        sweeps.ended(Depth { messages: 300, bytes: 1 << 20 }, at(261));
         assert!(!sweeps.is_due(10_000, at(10_000)));
         sweeps.saw(Some(170));
         assert!(sweeps.is_due(171, at(263)), "the wall clock was set back");

@@ -253,7 +253,7 @@ impl Transmitter {
             match self.decide(&stored, &message, context) {
                 SendDecision::Skip => {}
                 SendDecision::Send(place) => return Some(self.send(stored, message, place, context)),
-                SendDecision::GiveUp(undeliverable) => return Some(Action::GiveUp(vec![undeliverable])),
+                SendDecision::GiveUp(expired) => return Some(self.give_up_expired(expired, &message, context)),
                 SendDecision::InDoubt => return Some(self.give_up_in_doubt(&stored, message, context)),
                 decision @ (SendDecision::Wait | SendDecision::Connect) => {
                     self.pending.push_front(stored);
@@ -449,6 +449,24 @@ impl Transmitter {
             context.sequence.abandon_unacknowledged();
         }
         self.resume_at = Some(since + RESTORED_TIMEOUT);
+    }
+
+    /// Adds the pending rows that have expired too, so that they share a commit.
+    fn give_up_expired(&mut self, first: Undeliverable, like: &UserMessage, context: &mut PollContext<'_>) -> Action {
+        let mut rows = vec![first];
+        while let Some(next) = self.pending.front()
+            && !self.skip.contains(&next.position)
+            && let Ok(message) = read_packet(&next.frame)
+            // Only a transactional row shows that later ones are neither acknowledged nor in doubt.
+            && (like.transaction().is_some() || message.transaction().is_none())
+            && let Some(expired) = Undeliverable::if_expired(next, &message, context.unix_now)
+            && let SendPermission::Send | SendPermission::ListFirst(_) =
+                context.tracker.clearance((self.queue, next.position), message.id())
+        {
+            rows.push(expired);
+            self.pending.pop_front();
+        }
+        Action::GiveUp(rows)
     }
 
     /// Adds the pending rows that are in doubt too, so that they share a commit.

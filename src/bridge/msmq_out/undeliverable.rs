@@ -107,8 +107,7 @@ impl OutgoingSender {
     /// Scans newly arrived messages for expiry, or the whole queue if a known deadline has passed.
     pub(super) async fn sweep(&mut self) {
         let context = Arc::clone(&self.context);
-        let began = context.clock.now();
-        let at_everything = self.sweeps.is_due(context.clock.unix_now(), began);
+        let at_everything = self.sweeps.is_due(context.clock.unix_now(), context.clock.now());
         if at_everything {
             self.watcher.rewind();
             self.sweeps.begin();
@@ -128,6 +127,7 @@ impl OutgoingSender {
                 Err(_) => return,
             };
             let now = context.clock.unix_now();
+            let mut expired = Vec::new();
             for stored in messages {
                 let Ok(message) = read_packet(&stored.frame) else { continue };
                 let row = (self.queue.id, stored.position);
@@ -138,13 +138,16 @@ impl OutgoingSender {
                         && !self.queue.is_settling()
                 };
                 match Undeliverable::if_expired(&stored, &message, now).filter(|_| is_sendable()) {
-                    Some(expired) => self.give_up(vec![expired]).await,
+                    Some(row) => expired.push(row),
                     None => self.sweeps.saw(deadline(&message)),
                 }
             }
+            if !expired.is_empty() {
+                self.give_up(expired).await;
+            }
         }
         if at_everything {
-            self.sweeps.ended(began, context.clock.now());
+            self.sweeps.ended(context.store.depth(self.queue.id), context.clock.now());
         }
     }
 }

@@ -7,6 +7,7 @@ mod back_to_back;
 mod bodies;
 mod clock;
 mod confirmed;
+mod expiry;
 mod fairness;
 mod faults;
 mod frameworks;
