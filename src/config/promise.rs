@@ -93,7 +93,7 @@ impl Risk {
             Self::Resend => "you run mqbridge route resend",
             Self::SourceChanged => "the route's section [from] changes while it is in transit",
             Self::RouteChanged => "the route changes while it is in transit",
-            Self::QuotaFull => "something fails after to.quota was full",
+            Self::QuotaFull => "something fails after a quota or the disk was full",
             Self::Express if direction == Direction::FromMsmq => "it is express and the broker restarts",
             Self::Express => "it is express and Windows restarts",
             Self::Refusal => "Windows refuses it",
@@ -193,6 +193,7 @@ impl ReturnRoute {
                 (Risk::LedgerLost, has_ledger),
                 (Risk::Resend, has_ledger),
                 (Risk::LateRedelivery, has_ledger && (broker.has_max_priority || !broker.never_delays_returns)),
+                (Risk::OtherConsumer, has_ledger),
                 (Risk::SourceChanged, true),
             ]),
             reordering: selected(&[

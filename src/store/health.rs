@@ -42,10 +42,17 @@ pub(super) struct WriteCounters {
     commits: AtomicU64,
     failures: AtomicU64,
     is_failing: AtomicBool,
+    /// See [`StoredTotals`](super::batch::StoredTotals).
+    history_rows: AtomicU64,
 }
 
 impl WriteCounters {
-    pub(super) fn committed(&self) {
+    pub(super) fn history_rows(&self) -> u64 {
+        self.history_rows.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn committed(&self, history_rows: u64) {
+        self.history_rows.store(history_rows, Ordering::Relaxed);
         self.commits.fetch_add(1, Ordering::Relaxed);
         self.is_failing.store(false, Ordering::Relaxed);
     }

@@ -70,19 +70,23 @@ impl Store {
         })
     }
 
-    /// Records the raised prefetch for a queue of a broker, or deletes it.
-    pub(crate) fn note_prefetch(
+    /// Records what a route knows of the messages that it takes from a queue of a broker, and its raised prefetch.
+    pub(crate) fn note_history(
         &self,
         source: &str,
+        history: Vec<u8>,
         prefetch: Option<u16>,
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        self.note(vec![Note { key: prefetch_key(source), value: prefetch.map(|count| count.to_be_bytes().into()) }])
+        let prefetch = Note { key: prefetch_key(source), value: prefetch.map(|count| count.to_be_bytes().into()) };
+        self.note(vec![Note { key: history_key(source), value: Some(history) }, prefetch])
     }
 
-    pub(crate) fn prefetch_of(&self, source: &str) -> Result<Option<u16>, StoreError> {
+    pub(crate) fn history_of(&self, source: &str) -> Result<(Option<Vec<u8>>, Option<u16>), StoreError> {
         self.writer.shared.read(|transaction| {
-            let value = transaction.open_table(schema::NOTES)?.get(prefetch_key(source).as_slice())?;
-            Ok(value.and_then(|value| value.value().first_chunk().copied()).map(u16::from_be_bytes))
+            let notes = transaction.open_table(schema::NOTES)?;
+            let history = notes.get(history_key(source).as_slice())?.map(|value| value.value().to_vec());
+            let prefetch = notes.get(prefetch_key(source).as_slice())?;
+            Ok((history, prefetch.and_then(|value| value.value().first_chunk().copied()).map(u16::from_be_bytes)))
         })
     }
 
@@ -106,6 +110,10 @@ impl Store {
     pub fn notes(&self, subject: NoteCategory) -> Result<Vec<NoteEntry>, StoreError> {
         self.writer.shared.read(|transaction| read(transaction, subject.prefix()))
     }
+}
+
+fn history_key(source: &str) -> Vec<u8> {
+    [b"t", source.as_bytes()].concat()
 }
 
 fn prefetch_key(source: &str) -> Vec<u8> {

@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{QueueId, Store, StoreError};
+use super::batch::{FreeSpace, StoredTotals};
+use super::{Depth, QueueId, Store, StoreError};
 
 /// The limit on the bytes in all queues.
 #[derive(Debug)]
@@ -26,9 +27,13 @@ impl StoreQuota {
         if self.has_reserve.load(Ordering::Relaxed) { quota.min(self.unreserved()) } else { quota }
     }
 
+    fn for_queue(&self, in_queue: u64) -> u64 {
+        if in_queue < self.total / 100 { self.total } else { self.unreserved() }
+    }
+
     /// Checks that `bytes` fit into a store that holds `in_store`, for a queue that holds `in_queue`.
     pub(super) fn check(&self, in_store: u64, in_queue: u64, bytes: u64) -> Result<(), StoreError> {
-        let quota = if in_queue < self.total / 100 { self.total } else { self.unreserved() };
+        let quota = self.for_queue(in_queue);
         if in_store.saturating_add(bytes) > quota { Err(StoreError::Full { used: in_store, quota }) } else { Ok(()) }
     }
 }
@@ -47,6 +52,19 @@ impl Store {
     /// Returns the most bytes that a single queue can reach.
     pub(crate) fn max_queue_bytes(&self) -> u64 {
         self.writer.shared.quota.unreserved()
+    }
+
+    /// Returns the bytes that the store's quota and its volume leave for a queue, and the error that more would cause.
+    pub(crate) fn room(&self, queue: QueueId) -> (u64, StoreError) {
+        let shared = &self.writer.shared;
+        let Depth { messages, bytes } = self.total_depth();
+        let quota = shared.quota.for_queue(self.depth(queue).bytes + self.sub_queue_depth(queue).bytes);
+        let in_store = (quota.saturating_sub(bytes), StoreError::Full { used: bytes, quota });
+        let Some(volume) = shared.place.volume() else { return in_store };
+        let content = StoredTotals { bytes, messages, history_rows: shared.record.history_rows() };
+        let FreeSpace { free, reserve } = volume.with_free_pages(shared.place.allocated(), &content);
+        let on_volume = (free.saturating_sub(reserve) / 2, StoreError::VolumeFull { free, reserve });
+        std::cmp::min_by_key(in_store, on_volume, |(room, _)| *room)
     }
 
     /// Checks that the store's quota has room for `bytes` more in this queue.

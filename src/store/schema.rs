@@ -56,6 +56,9 @@
 //!            0   u8   'w', a broker's queue        -> u16 the prefetch that its route has raised
 //!            1   …    connector, a zero byte, queue
 //!
+//!            0   u8   't', a broker's queue        -> JSON: how often its route has returned messages, and why
+//!            1   …    as for 'w'
+//!
 //!            0   u8   'r', a reservation           -> u64 when it was made, seconds since 1970 (UTC)
 //!            1   16   source GUID, as on the wire
 //!            17  u32  message ordinal / 4096

@@ -377,7 +377,7 @@ impl Writer<'_> {
         let (outcomes, changed) = result.map_err(|fault| self.failed(&fault))?;
         self.writer_state.is_stale = false;
         if changed {
-            self.shared.record.committed();
+            self.shared.record.committed(self.writer_state.content().history_rows);
             self.writer_state.history.saved();
             self.writer_state.foreign.saved();
             self.writer_state.sequences.saved();

@@ -40,6 +40,7 @@ const RULES: &[Rule] = &[
     ban("src/bridge/pulling/machine", IO, &[]),
     ban("src/bridge/amqp_out/machine", IO, &[]),
     ban("src/bridge/amqp_in/consumer", IO, &[]),
+    ban("src/bridge/amqp_in/consumer", &["crate::net", "crate::store::Store"], &[]),
     ban("src/bridge/msmq_out/transmitter", IO, &[]),
     ban("src/bridge/deliveries/tracker", IO, &[]),
     // Only through `crate::mqqb` and `crate::net`, so that the rules below see every use.

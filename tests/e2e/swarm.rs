@@ -23,6 +23,7 @@ mod preload;
 mod promise;
 mod rabbit;
 mod relay;
+mod returns;
 mod route;
 mod run;
 mod scenario;

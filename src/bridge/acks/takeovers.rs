@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 
 use super::settlement::warn_if_negative;
+use crate::bridge::peers::reachability::Machines;
 use crate::bridge::queues::outgoing::inbox::Acknowledgment;
 use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId};
 use crate::net::{Peer, SettlementHandle};
@@ -30,7 +31,7 @@ pub(crate) struct Takeovers(Arc<Mutex<BTreeMap<u64, Subscriber>>>);
 
 #[derive(Debug)]
 struct Subscriber {
-    machine: Guid,
+    machines: Machines,
     interest: Interest,
     acknowledgments: mpsc::Sender<TakenAck>,
 }
@@ -61,17 +62,17 @@ impl Drop for SharedVerdict {
 }
 
 impl Takeovers {
-    pub(crate) fn subscribe(&self, machine: Guid, interest: Interest, to: mpsc::Sender<TakenAck>) -> Subscription {
+    pub(crate) fn subscribe(&self, machines: Machines, interest: Interest, to: mpsc::Sender<TakenAck>) -> Subscription {
         let mut subscribers = self.locked();
         let number = subscribers.last_key_value().map_or(0, |(last, _)| last + 1);
-        subscribers.insert(number, Subscriber { machine, interest, acknowledgments: to });
+        subscribers.insert(number, Subscriber { machines, interest, acknowledgments: to });
         Subscription(self.clone(), number)
     }
 
     /// Returns the handle, unless the acknowledgment is for another bridge and a route has taken it.
     pub(super) fn offer(&self, ack: Acknowledgment, peer: Peer, verdict: SettlementHandle) -> Option<SettlementHandle> {
         let (subscribers, mut is_foreign, mut relays) = (self.locked(), false, Vec::new());
-        for subscriber in subscribers.values().filter(|it| it.machine == peer.queue_manager) {
+        for subscriber in subscribers.values().filter(|it| it.machines.contains(peer.queue_manager)) {
             // A route that lags this far repeats its last message, and so gets another order acknowledgment.
             let pass_on = || drop(subscriber.acknowledgments.try_send((ack, None)));
             match (subscriber.interest, ack) {

@@ -1,11 +1,13 @@
 //! Decides what a route from a broker does during the life of one channel. A state machine without I/O.
-//!
-//! A route never lowers its prefetch while deliveries are open. A quorum queue puts returned messages behind those that
-//! were returned earlier, so taking only a part of them and returning it would change their order.
 
 mod admission;
+mod gate;
+mod history;
 mod lookahead;
 mod progress;
+mod queue_watch;
+mod retransmission;
+mod rivals;
 mod roster;
 mod sharing;
 mod takeover;
@@ -14,14 +16,21 @@ mod tests;
 mod window;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use connector_api::{Delivery, Fault, FaultKind, IncomingMessage, Receipt};
 
 use self::admission::{BacklogWait, Inflow};
+pub(crate) use self::gate::{
+    Changes, Conditions, Gate, GateOptions, Hold, Inspection, Prefetch, QueueState, no_acknowledgment,
+};
+pub(crate) use self::history::History;
 use self::lookahead::Lookahead;
-pub(crate) use self::progress::Returned;
 use self::progress::Tally;
+pub(crate) use self::queue_watch::QueueWatch;
+pub(crate) use self::retransmission::{REPEAT_INTERVAL, Retransmission};
+pub(crate) use self::rivals::Rivals;
 pub(crate) use self::sharing::{LEDGER_TIMEOUT, Sharing, SharingAction, SharingEvent};
 use self::window::Window;
 pub(crate) use self::window::WindowLimits;
@@ -36,7 +45,7 @@ use crate::store::QueueId;
 /// The most bytes that may be waiting for a store commit.
 const MAX_STORING_BYTES: usize = 8 << 20;
 /// Bytes of deliveries that a blocked route holds. Beyond this it stops receiving, which stalls its connection.
-pub(super) const MAX_BACKLOG_BYTES: usize = 32 << 20;
+const MAX_BACKLOG_BYTES: usize = 32 << 20;
 /// After being blocked this long, a route drops the buffered bodies and receives again. The broker must redeliver
 /// those.
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(5);
@@ -138,10 +147,11 @@ pub(crate) enum CloseReason {
     Unreachable(Fault),
     /// The destination accepts sessions but acknowledges nothing.
     Stalled,
-    /// The route is blocked. Consume again only once the cause is gone: each requeue counts against a quorum queue's
-    /// delivery limit.
-    Blocked(BlockReason),
-    /// Deliveries did not fit into memory. Consume again once there is space for many of them.
+    /// This message has waited too long to be translated.
+    Deferred(Arc<TranslationJob>),
+    /// Messages have waited too long for space.
+    NoSpace,
+    /// Deliveries did not fit into memory.
     Overflow(DroppedDeliveries),
     /// Consume again at once, with this prefetch.
     Resized(u16),
@@ -150,26 +160,16 @@ pub(crate) enum CloseReason {
 }
 
 impl CloseReason {
-    pub(crate) const fn is_lack_of_space(&self) -> bool {
-        matches!(
-            self,
-            Self::Blocked(BlockReason::NoSpace(..)) | Self::Overflow(DroppedDeliveries { queue: Some(_), .. })
-        )
+    const fn is_lack_of_space(&self) -> bool {
+        matches!(self, Self::NoSpace | Self::Overflow(DroppedDeliveries { queue: Some(_), .. }))
     }
-}
-
-#[derive(Debug)]
-pub(crate) enum BlockReason {
-    Deferred(Box<TranslationJob>),
-    /// The queue of the first message that could not be stored, and the total size of all such messages.
-    NoSpace(QueueId, u64),
 }
 
 /// The deliveries whose bodies were dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DroppedDeliveries {
     /// The queue that was full; `None` if the route was blocked for another reason.
-    pub(crate) queue: Option<QueueId>,
+    queue: Option<QueueId>,
     pub(crate) count: usize,
     pub(crate) bytes: u64,
 }
@@ -216,6 +216,7 @@ impl<P> Blockage<P> {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Consumer<P> {
     options: ConsumerOptions,
     channel: ChannelId,
@@ -235,6 +236,7 @@ pub(crate) struct Consumer<P> {
     end: Option<(CloseReason, Moment)>,
     /// Whether the unsent rows of the draining channel were discarded at least once.
     has_discarded: bool,
+    is_closed: bool,
     tally: Tally,
 }
 
@@ -278,6 +280,7 @@ impl<P> Consumer<P> {
             was_full: false,
             end: None,
             has_discarded: false,
+            is_closed: false,
             tally: Tally::new(tracker.finished(options.channel.source)),
         }
     }
@@ -291,7 +294,7 @@ impl<P> Consumer<P> {
     }
 
     pub(crate) const fn is_draining(&self) -> bool {
-        self.end.is_some()
+        self.end.is_some() || self.is_closed
     }
 
     /// Whether the channel can't be used any more.
@@ -301,7 +304,10 @@ impl<P> Consumer<P> {
 
     /// Whether it waits for the tracker's `Wake`.
     pub(crate) fn waits_for_tracker(&self) -> bool {
-        self.end.is_some() || self.overflow.is_some() || self.window.as_ref().is_some_and(Window::waits_for_tracker)
+        self.end.is_some()
+            || self.overflow.is_some()
+            || self.backlog.waits_for == Some(BacklogWait::Takeover)
+            || self.window.as_ref().is_some_and(Window::waits_for_tracker)
     }
 
     /// Whether to receive another delivery. A blocked or draining consumer keeps receiving, to notice a lost channel
@@ -327,7 +333,7 @@ impl<P> Consumer<P> {
         let window = self.window.as_ref().filter(|_| is_flowing).and_then(Window::deadline);
         [
             self.blockage.retry_at,
-            self.pause_begins(),
+            self.pause_begins(tracker),
             self.overflows_at(tracker),
             healthy_at,
             sharing,
@@ -347,7 +353,8 @@ impl<P> Consumer<P> {
                 {
                     self.backlog.inflow = Inflow::Since(now);
                 }
-                self.tally.on_delivery(size(&delivery.message), identity.attempt.returns, now);
+                let is_idle = self.is_idle(tracker);
+                self.tally.on_delivery(size(&delivery.message), identity.attempt, is_idle, now);
                 if let Some(window) = &mut self.window {
                     window.on_delivery(size(&delivery.message), tracker.open_deliveries(self.channel), now);
                 }
@@ -376,6 +383,7 @@ impl<P> Consumer<P> {
             }
             Event::StoreFailed(prepared_message) => {
                 self.end_storing(1, prepared_message.bytes);
+                self.tally.on_store_failed(prepared_message.queue, prepared_message.bytes);
                 self.blockage.failed.insert(prepared_message.number, prepared_message);
                 (self.was_full, self.healthy_at) = (true, Some(now + PROBATION_AFTER_FULL));
             }
@@ -403,9 +411,18 @@ impl<P> Consumer<P> {
                     self.drain(CloseReason::Lost(Fault::plain(FaultKind::Other, reason)), tracker, now);
                 }
             }
-            Event::ResendDeferred(job) => self.drain(CloseReason::Blocked(BlockReason::Deferred(job)), tracker, now),
+            Event::ResendDeferred(job) => self.drain(CloseReason::Deferred(job.into()), tracker, now),
             Event::Reopen => self.drain(CloseReason::Reopened, tracker, now),
             Event::Stop => self.drain(CloseReason::Stopped, tracker, now),
+        }
+    }
+
+    /// `quota` is the size of the largest message that the route can store.
+    fn on_subscribed(&mut self, quota: u64, now: Moment) {
+        self.backlog.inflow = Inflow::Since(now);
+        self.tally.on_subscribed(quota);
+        if let Some(sharing) = &mut self.sharing {
+            sharing.roster.on_subscribed();
         }
     }
 
@@ -454,7 +471,7 @@ impl<P> Consumer<P> {
         if is_retrying || self.storing_bytes >= MAX_STORING_BYTES {
             return None;
         }
-        self.admit_next(tracker, now)
+        self.admit_next(tracker, now).or_else(|| self.check_for_pause(tracker, now))
     }
 
     /// Returns what has to be asked of the broker or told to it, also while the channel drains.
@@ -468,6 +485,10 @@ impl<P> Consumer<P> {
         {
             self.is_in_round_trip = true;
             return Some(Action::RoundTrip);
+        }
+        let source = self.options.channel.source;
+        if tracker.is_restoring(source) && self.has_resent_own(tracker) {
+            tracker.on_restored(source);
         }
         let has_delivery = self.end.is_none() && !self.backlog.deliveries.is_empty();
         match self.sharing.as_mut()?.poll(has_delivery, tracker, now) {
@@ -508,9 +529,8 @@ impl<P> Consumer<P> {
         }
         // Settle the stored messages, which are due by now. Discarding them would only free space to fetch them again.
         tracker.on_tick(now);
-        let bytes = self.blockage.failed.values().map(|prepared_message| prepared_message.bytes as u64).sum();
-        let no_space = queue.map(|queue| BlockReason::NoSpace(queue, bytes));
-        no_space.or_else(|| self.blockage.deferred.take().map(BlockReason::Deferred)).map(CloseReason::Blocked)
+        let no_space = queue.map(|_| CloseReason::NoSpace);
+        no_space.or_else(|| self.blockage.deferred.take().map(|job| CloseReason::Deferred(job.into())))
     }
 
     fn begin_overflow(&mut self, queue: Option<QueueId>) {
@@ -540,10 +560,9 @@ impl<P> Consumer<P> {
     }
 
     fn drain(&mut self, end: CloseReason, tracker: &mut DeliveryTracker, now: Moment) {
-        self.tally.returns_at_end = self.tally.returns_at_end.max(self.returns(tracker));
-        let can_complete = matches!(
+        let can_complete = !matches!(
             end,
-            CloseReason::Stopped | CloseReason::Blocked(_) | CloseReason::Resized(_) | CloseReason::Reopened
+            CloseReason::Lost(_) | CloseReason::Unreachable(_) | CloseReason::Stalled | CloseReason::Overflow(_)
         );
         self.end = Some((end, if can_complete { now + self.options.drain_timeout } else { now }));
         tracker.drain_channel(self.channel);
@@ -556,7 +575,7 @@ impl<P> Consumer<P> {
         if self.storing > 0 {
             return None;
         }
-        if !self.has_discarded && self.tally.returns_at_end >= Attempt::MANY_RETURNS {
+        if !self.has_discarded && self.tally.highest_returns >= Attempt::MANY_RETURNS {
             // Keeps the stored messages that are due, also if no channel lasts until the next tick.
             tracker.on_tick(now);
         }
@@ -566,6 +585,7 @@ impl<P> Consumer<P> {
         }
         let (end, _) = self.end.take_if(|(_, deadline)| *deadline <= now || tracker.is_drained(self.channel))?;
         tracker.close_channel(self.channel, now);
+        self.is_closed = true;
         Some(Action::Close(end))
     }
 
@@ -588,6 +608,12 @@ impl<P> Consumer<P> {
 
     fn is_taking_over(&self) -> bool {
         self.sharing.as_ref().is_some_and(Sharing::is_taking_over)
+    }
+
+    /// Whether no message that the bridge has recorded before its restore waits for a takeover.
+    fn has_resent_own(&self, tracker: &DeliveryTracker) -> bool {
+        let is_missing = |id| !tracker.is_sent_from_here(id);
+        self.has_had_all(tracker) || !self.sharing.iter().flat_map(Sharing::open_own_records).any(is_missing)
     }
 
     const fn begin_storing(&mut self, prepared_message: &PreparedMessage<P>) {

@@ -3,39 +3,32 @@
 mod burst;
 mod channel;
 mod factory;
+mod inspection;
 mod jose;
 mod journal;
-mod prefetch;
 mod preparation;
-mod queue_watch;
 mod request;
 mod resending;
-mod returns;
-mod rivals;
 mod shared_ledger;
 mod signing;
-mod suspension;
-mod unblocking;
 mod unsendable;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use connector_api::{Connector, Fault, FaultKind, Inlet, InletOptions};
-use futures_util::future::BoxFuture;
-use tokio::sync::{OnceCell, mpsc};
+use connector_api::{Connector, Fault, FaultKind, Inlet, Status};
+use tokio::sync::{OnceCell, mpsc, watch};
 use tokio::task::JoinSet;
 
 use self::burst::StoreCompletion;
 pub(crate) use self::factory::ConsumerFactory;
-use self::prefetch::Prefetch;
 use self::preparation::Packet;
-use self::returns::Returns;
-use self::rivals::Rivals;
+use self::resending::TakeoverSession;
 use self::shared_ledger::LedgerLink;
-use self::suspension::{Suspension, no_acknowledgment};
-use super::consumer::{CloseReason, ConsumerOptions, Event, Sharing};
+use super::consumer::{
+    CloseReason, ConsumerOptions, Event, Gate, Hold, Rivals, Sharing, WindowLimits, no_acknowledgment,
+};
 use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::deliveries::tracker::ChannelOptions;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
@@ -43,6 +36,7 @@ use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
 use crate::bridge::ids::rollback::RollbackGuard;
 use crate::bridge::peers::connections::Connections;
+use crate::bridge::peers::reachability::Machines;
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::queues::outgoing::stall::MAX_ACK_DELAY;
 use crate::bridge::queues::refused::RefusedQueue;
@@ -53,9 +47,7 @@ use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::routes::sharing::SharingView;
 use crate::bridge::services::Services;
-use crate::bridge::services::backoff::Backoff;
 use crate::bridge::services::live::Reloadable;
-use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::route_state::RouteState;
 use crate::bridge::services::store_fault::store_fault;
 use crate::config::{Acknowledge, Destination};
@@ -94,110 +86,121 @@ pub(crate) struct ConsumerTask {
     unsendable: RefusedQueue,
     /// The number of the outgoing queue that the last message went to; 0 before the first.
     last_queue: AtomicU32,
+    machines: Machines,
 }
 
 /// What a channel begins with. A route with a shared ledger opens its inlet when it is its turn.
 enum OpenChannel {
-    Alone(Box<dyn Inlet>),
+    Alone(Box<dyn Inlet>, Option<WindowLimits>),
     Shared(Box<(Sharing, LedgerLink)>),
 }
 
 /// What a route carries from one channel to the next.
-struct History {
-    backoff: Backoff,
-    prefetch: Option<u16>,
-    returns: Returns,
-    suspension: Option<Suspension>,
+struct RouteRun {
+    gate: Gate,
     rivals: Rivals,
+    /// The session of the gate's unfinished takeover.
+    takeover: Option<TakeoverSession>,
+    /// These are as the gate has last seen them.
+    connection: watch::Receiver<Status>,
+    reloads: u64,
+    prefetch: u16,
 }
 
 impl ConsumerTask {
     /// Runs until `stop`, and then until the messages that were sent are settled.
     pub(crate) async fn run(self, mut stop: Stop) {
-        let (config, source) = (&self.route.config, self.fingerprinter.source());
+        let name = &self.route.config.name;
+        let source = self.fingerprinter.source();
         self.deliveries.with(|tracker, now| tracker.on_route_started(source, now));
-        if let Destination::Fixed(name) = &config.to.queue
-            && let Some(queue) = self.services.store.find(&format!("{PREFIX}{name}"))
-        {
-            self.note_queue(queue);
-        }
-        // After a power failure, the broker still has the consumer of the last run.
-        let doubt = if self.services.store.follows_crash() { self.dead_consumer_timeout() } else { CLEANUP_TIME };
-        let rivals = Rivals::new(self.services.clock.now() + doubt);
-        let mut history =
-            History { backoff: Backoff::new(), prefetch: None, returns: Returns::default(), suspension: None, rivals };
-        let mut last_end = None;
-        loop {
-            let channel = tokio::select! {
-                biased;
-                () = stop.requested() => break,
-                channel = self.open(last_end, &mut history) => channel,
+        self.fixed_queue().into_iter().for_each(|queue| self.note_queue(queue));
+        self.services.states.set(name, RouteState::Waiting);
+        self.route.counters.wait.begin(Some(Awaited::Answer), self.services.clock.now());
+        if let Some(gate) = unless_stopped(&mut stop, self.load_gate()).await {
+            // After a power failure, the broker still has the consumer of the last run.
+            let doubt = if self.services.store.follows_crash() { self.dead_consumer_timeout() } else { CLEANUP_TIME };
+            let mut run = RouteRun {
+                rivals: Rivals::new(self.services.clock.now() + doubt),
+                takeover: None,
+                connection: self.connector.inlet_status(),
+                reloads: self.services.counters.reloads().0,
+                prefetch: gate.full_prefetch(),
+                gate,
             };
-            last_end = Some(self.consume(channel, &mut history, &mut stop).await);
+            let mut has_broker_failed = false;
+            while let Some(channel) = unless_stopped(&mut stop, Box::pin(self.open(&mut run, has_broker_failed))).await
+            {
+                has_broker_failed = self.consume(channel, &mut run, stop.clone()).await;
+            }
         }
         self.deliveries.with(|tracker, now| tracker.on_route_stopped(source, now));
         *self.route.sharing.view() = SharingView::default();
-        self.services.states.set(&config.name, RouteState::Stopped);
+        self.services.states.set(name, RouteState::Stopped);
     }
 
-    /// Opens a channel, once the reason why the last one ended is gone.
-    async fn open(&self, last_end: Option<CloseReason>, history: &mut History) -> (OpenChannel, Prefetch) {
-        let History { backoff, prefetch: last_prefetch, returns, suspension, .. } = history;
+    /// Opens a channel once the gate permits it. A route with a ledger opens one to stand by.
+    async fn open(&self, run: &mut RouteRun, has_broker_failed: bool) -> OpenChannel {
+        let Services { clock, disk, .. } = &*self.services;
         let config = &self.route.config;
-        if !matches!(last_end, Some(CloseReason::Reopened)) {
-            self.route.counters.wait.begin(Some(Awaited::Answer), self.services.clock.now());
-        }
-        match &last_end {
-            None => self.services.states.set(&config.name, RouteState::Waiting),
-            Some(CloseReason::Lost(fault) | CloseReason::Unreachable(fault)) => self.fail(fault.clone()),
-            Some(CloseReason::Stalled) => self.fail(no_acknowledgment()),
-            Some(CloseReason::Blocked(obstacle)) => self.wait_until_cleared(obstacle).await,
-            Some(CloseReason::Overflow(shortfall)) => self.wait_for_space(*shortfall).await,
-            Some(_) => {}
-        }
-        self.services.disk.until(false).await;
-        let wanted = match last_end {
-            Some(CloseReason::Resized(wanted)) => Some(wanted),
-            _ => None,
-        };
-        if !matches!(last_end, None | Some(CloseReason::Resized(_) | CloseReason::Reopened)) {
-            self.services.clock.sleep(backoff.step((self.services.chance)())).await;
-        }
-        let prefetch = self.ask_broker(last_end.as_ref(), Box::pin(self.next_prefetch(*last_prefetch, wanted))).await;
-        *last_prefetch = Some(prefetch.count);
-        let prefetch = self.limit_prefetch(prefetch, returns.prefetch_limit(config.to.quota));
         loop {
+            clock.sleep_until(run.gate.deadline().unwrap_or_default()).await;
             if let Some(destination) = self.required_destination() {
                 self.connections.wait_until_reachable(destination, |fault| self.fail(fault)).await;
-            }
-            // A route with a ledger waits as a standby, and so learns when another bridge completes its messages.
-            if self.route.ledger().is_some() || self.try_resume(suspension, None) {
-                break;
-            }
-            self.services.clock.sleep(suspension::POLL_INTERVAL).await;
-        }
-        let opening = async {
-            match self.route.ledger().zip(self.required_destination()) {
-                Some((name, destination)) => {
-                    OpenChannel::Shared(Box::new(Box::pin(self.open_ledger(name, destination, backoff)).await))
+                if let Some(name) = self.route.ledger() {
+                    disk.until(false).await;
+                    let shared = self.ask_broker(has_broker_failed, self.open_ledger(name, destination)).await;
+                    return OpenChannel::Shared(Box::new(shared));
                 }
-                None => OpenChannel::Alone(self.inlet(prefetch).await),
             }
-        };
-        (self.ask_broker(last_end.as_ref(), Box::pin(opening)).await, prefetch)
+            let Some(inspection) = run.gate.poll(clock.now()) else { continue };
+            let conditions = self.inspect(inspection).await;
+            self.on_inspected(conditions, run, None);
+            if let Some(hold) = run.gate.hold() {
+                let awaited = if matches!(hold, Hold::OtherRoute) { Awaited::Ledger } else { Awaited::Answer };
+                self.route.counters.wait.note(Some(awaited), self.route.counters.wait.read().progress, clock.now());
+                if !run.connection.borrow().is_connected() {
+                    // A connector connects only for a request.
+                    self.connector.queue_counts(&config.name, &config.from.queue).await;
+                }
+                continue;
+            }
+            let queue = self.ask_broker(has_broker_failed, self.queue_state(&run.gate)).await;
+            let (history, prefetch) = self.take(run, queue, None);
+            match self.ask_broker(has_broker_failed, self.subscribe((history, prefetch))).await {
+                Ok(inlet) => return OpenChannel::Alone(inlet, prefetch.window),
+                Err(fault) => {
+                    self.fail(fault.clone());
+                    run.gate.on_not_saved(fault, clock.now());
+                }
+            }
+        }
     }
 
-    fn inlet(&self, prefetch: Prefetch) -> BoxFuture<'_, Box<dyn Inlet>> {
-        let (route, address) = (self.route.config.name.clone(), self.route.config.from.queue.clone());
-        self.connector.inlet(InletOptions { route, address, prefetch: prefetch.count })
+    /// Reports why a channel has ended. Returns whether the broker is the cause.
+    fn report_end(&self, end: &CloseReason) -> bool {
+        if !matches!(end, CloseReason::Reopened) {
+            self.route.counters.wait.begin(Some(Awaited::Answer), self.services.clock.now());
+        }
+        match end {
+            CloseReason::Lost(fault) | CloseReason::Unreachable(fault) => self.fail(fault.clone()),
+            CloseReason::Stalled => self.fail(no_acknowledgment()),
+            CloseReason::Overflow(dropped) => tracing::warn!(
+                event = "deliveries_returned", route = %self.route.config.name, count = dropped.count, bytes = dropped.bytes,
+                "deliveries did not fit into memory while the route was blocked, and went back to the broker"
+            ),
+            _ => {}
+        }
+        matches!(end, CloseReason::Lost(fault) if fault.kind() != FaultKind::Disk)
     }
 
     /// Waits for the broker. After a minute of that, a failure of the destination or the disk no longer explains the wait,
     /// and would hide the stall.
-    async fn ask_broker<T>(&self, last_end: Option<&CloseReason>, mut request: impl Future<Output = T> + Unpin) -> T {
-        let (Services { states, clock, .. }, name) = (&*self.services, &self.route.config.name);
-        let (state, asked) = (states.of(name), clock.now());
-        let has_broker_failed = matches!(last_end, Some(CloseReason::Lost(fault)) if fault.kind() != FaultKind::Disk);
+    async fn ask_broker<T>(&self, has_broker_failed: bool, request: impl Future<Output = T>) -> T {
+        let Services { states, clock, .. } = &*self.services;
+        let name = &self.route.config.name;
+        let state = states.of(name);
+        let asked = clock.now();
+        let mut request = Box::pin(request);
         tokio::select! {
             biased;
             answer = &mut request => return answer,
@@ -210,20 +213,20 @@ impl ConsumerTask {
         request.await
     }
 
-    fn options(&self, prefetch: Prefetch, has_round_trips: bool) -> ConsumerOptions {
+    fn options(&self, prefetch: u16, window: Option<WindowLimits>, has_round_trips: bool) -> ConsumerOptions {
         let from = &self.route.config.from;
         ConsumerOptions {
             channel: ChannelOptions {
                 source: self.fingerprinter.source(),
                 former_source: self.fingerprinter.former_source(),
                 settle_after: self.route.settle_after(),
-                prefetch: prefetch.count,
+                prefetch,
                 has_round_trips,
                 is_shared: self.route.ledger().is_some(),
             },
             blocked_timeout: from.settle_after,
             drain_timeout: self.shutdown_timeout.min(MAX_ACK_DELAY),
-            window: self.window_limits(prefetch),
+            window,
             jitter: (self.services.chance)(),
         }
     }
@@ -242,7 +245,11 @@ impl ConsumerTask {
         let (report, outages) = mpsc::channel(1);
         let mut probe = JoinSet::new();
         if let Some(destination) = self.required_destination() {
-            probe.spawn(Arc::clone(&self.connections).report_outages(destination.clone(), report));
+            probe.spawn(Arc::clone(&self.connections).report_outages(
+                destination.clone(),
+                self.machines.clone(),
+                report,
+            ));
         }
         (outages, probe)
     }
@@ -293,10 +300,10 @@ fn broker_fault(connector: &dyn Connector, error: &dyn std::error::Error) -> Fau
     connector.fault(&error.to_string()).without_content()
 }
 
-/// Waits for a future, and then removes it. Never resolves without one. Cancel safe.
-async fn completion<T>(future: &mut Option<BoxFuture<'_, T>>) -> T {
-    let Some(pending) = future else { return std::future::pending().await };
-    let output = pending.await;
-    *future = None;
-    output
+async fn unless_stopped<T>(stop: &mut Stop, work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        () = stop.requested() => None,
+        output = work => Some(output),
+    }
 }

@@ -12,6 +12,7 @@
 //! With a [shared ledger](super::ledger), a row is also sent only while that lists it.
 
 mod matching;
+mod restoring;
 mod retention;
 mod sending;
 mod settling;
@@ -26,6 +27,7 @@ use std::time::Duration;
 use connector_api::Receipt;
 
 pub(crate) use self::matching::{Admission, Evidence};
+use self::restoring::Restoring;
 pub(crate) use self::sending::{SendOutcome, SendPermission};
 use self::settling::RoundTrip;
 pub(crate) use self::sharing::LedgerQueue;
@@ -104,6 +106,7 @@ pub(crate) struct DeliveryTracker {
     sources: BTreeMap<Source, RouteRecord>,
     /// The configured routes that have a shared ledger, once they are known.
     shared_routes: Option<Vec<Source>>,
+    restoring: Restoring,
     next_number: EntryNumber,
     next_channel: u64,
     last_order: u64,
@@ -240,6 +243,11 @@ impl TrackerEntry {
         !self.record.has(DeliveryRecord::NOT_UNIQUE)
     }
 
+    /// A dead letter can stay in its outgoing queue, but no acknowledgment is due for it.
+    fn is_on_its_way(&self, source: Source) -> bool {
+        self.source() == source && self.row.key().is_some() && self.outcome == SendOutcome::Delivered
+    }
+
     const fn is_discardable(&self) -> bool {
         matches!(self.row, RowState::Unsent(_)) && !self.is_owned()
     }
@@ -301,6 +309,16 @@ impl DeliveryTracker {
     /// Returns how a channel's oldest open delivery has come.
     pub(crate) fn first_open(&self, id: ChannelId) -> Option<Attempt> {
         Some(self.entry(*self.channels.get(&id)?.open.values().next()?)?.attempt)
+    }
+
+    /// Whether a route has returned a delivery whose message is still on its way to the destination.
+    pub(crate) fn has_unacknowledged(&self, source: Source) -> bool {
+        self.returned.iter().filter_map(|(_, number)| self.entry(*number)).any(|entry| entry.is_on_its_way(source))
+    }
+
+    /// The same for one message of a shared ledger.
+    pub(crate) fn is_unacknowledged(&self, source: Source, id: MessageId) -> bool {
+        self.by_listed_id.get(&id).and_then(|number| self.entry(*number)).is_some_and(|it| it.is_on_its_way(source))
     }
 
     pub(crate) fn has_records_of(&self, source: Source) -> bool {

@@ -1,6 +1,6 @@
 //! Reachability checks that a route makes on its destination before it consumes a message.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use connector_api::Fault;
@@ -14,6 +14,36 @@ use crate::net::Peer;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a route's first message waits to learn the GUID of its destination.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The most machines that a route remembers. A peer can claim another GUID in each session.
+const MAX_MACHINES: usize = 8;
+
+/// The machines that have answered for a route's destination, the latest last. Its name can move. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Machines(Arc<Mutex<Vec<Peer>>>);
+
+impl Machines {
+    pub(crate) fn add(&self, peer: Peer) {
+        let mut peers = self.peers();
+        peers.retain(|other| other.queue_manager != peer.queue_manager);
+        if peers.len() == MAX_MACHINES {
+            peers.remove(0);
+        }
+        peers.push(peer);
+    }
+
+    pub(crate) fn contains(&self, machine: Guid) -> bool {
+        self.peers().iter().any(|peer| peer.queue_manager == machine)
+    }
+
+    pub(crate) fn latest(&self) -> Option<Peer> {
+        self.peers().last().copied()
+    }
+
+    fn peers(&self) -> MutexGuard<'_, Vec<Peer>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 impl Connections {
     /// Resolves to the destination's machine, once a session with it is open.
@@ -34,13 +64,19 @@ impl Connections {
     }
 
     /// Keeps a session with the destination open. While that fails, it keeps reporting why and for how long.
-    pub(crate) async fn report_outages(self: Arc<Self>, name: FormatName, reports: mpsc::Sender<(Fault, Duration)>) {
+    pub(crate) async fn report_outages(
+        self: Arc<Self>,
+        name: FormatName,
+        machines: Machines,
+        reports: mpsc::Sender<(Fault, Duration)>,
+    ) {
         let mut since = None;
         let mut addresses = self.locator.changes();
         loop {
             match self.open(&self.locator.session_key(&name), &name).await {
                 Ok(session_handle) => {
                     since = None;
+                    machines.add(session_handle.peer());
                     tokio::select! {
                         () = session_handle.closed() => {}
                         _ = addresses.changed() => {}

@@ -33,6 +33,8 @@ pub(crate) struct ReturnEntry {
     pub(crate) has_unlimited_returns: AtomicBool,
     /// Whether the route holds deliveries that are near a usual delivery limit.
     pub(crate) is_near_delivery_limit: AtomicBool,
+    /// Whether it has returned deliveries at that limit, and they have not come again.
+    pub(crate) has_reached_delivery_limit: AtomicBool,
 }
 
 impl ReturnEntry {
@@ -53,6 +55,7 @@ impl ReturnEntry {
             has_sent_8_bit_text: false.into(),
             has_unlimited_returns: false.into(),
             is_near_delivery_limit: false.into(),
+            has_reached_delivery_limit: false.into(),
         }
     }
 

@@ -34,6 +34,7 @@ pub(crate) enum Conflict {
     },
     MissingIds,
     NearDeliveryLimit,
+    AtDeliveryLimit,
 }
 
 #[derive(Debug, Default)]

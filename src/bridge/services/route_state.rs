@@ -85,7 +85,7 @@ impl RouteStates {
         }
         match &state {
             RouteState::Waiting => {
-                tracing::info!(event = "route_waiting", route = %route, "the route is waiting for its connector");
+                tracing::info!(event = "route_waiting", route = %route, "the route is waiting for its connector or its destination");
             }
             RouteState::Forwarding => {
                 tracing::info!(event = "route_forwarding", route = %route, "the route is ready to forward");

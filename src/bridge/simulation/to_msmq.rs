@@ -1,9 +1,10 @@
-//! From a broker to Windows: the real consumer, tracker, transmitter and sequence between models of broker, disk and receiver.
+//! From a broker to Windows: the real gate, consumer, tracker, transmitter and sequence between models of broker, disk and receiver.
 
 mod audit;
 mod bridge;
 mod broker;
 mod disk;
+mod persistent;
 mod stream;
 mod windows;
 
@@ -80,6 +81,17 @@ enum Duplicates {
     Reported,
     /// Also those that were sent and unsettled when their channel ended.
     InDoubt,
+    /// Those that the route's printed promise permits. It also judges their order.
+    AsPromised,
+}
+
+/// Ways to break the gate's rule, which the simulation must notice.
+#[derive(Clone, Copy, Debug, Default)]
+struct Flaws {
+    /// A route takes a full window when it starts, and whenever one message fits.
+    overlooks_room: bool,
+    forgets_history: bool,
+    never_pauses: bool,
 }
 
 /// What publishers put into `message-id`.
@@ -114,9 +126,22 @@ struct Scenario {
     /// Without one, the broker drops what is rejected.
     has_dead_letter_exchange: bool,
     adapts_prefetch: bool,
+    prefetch: u16,
+    /// The most messages in one outgoing queue.
+    quota: u64,
+    /// The chance that a further delivery arrives in a step.
+    link_speed: f64,
+    has_priorities: bool,
+    /// Whether a bridge with a ledger consumes only when it is its turn. Otherwise it waits as a consumer of the queue.
+    takes_turns: bool,
+    flaws: Flaws,
 }
 
 impl Scenario {
+    const fn is_urgent(&self, body: u32) -> bool {
+        self.has_priorities && body % 5 == 3
+    }
+
     fn is_unsendable(&self, body: u32) -> bool {
         // Some are adjacent, so that a rejection is in transit while the next copy is written.
         self.unsendable != Unsendable::Absent && matches!(body % 13, 4 | 5 | 9)
@@ -131,10 +156,33 @@ struct World {
     broker: Broker,
     streams: [LedgerStream; QUEUES],
     windows: Windows,
+    is_key_missing: bool,
     audit: audit::Audit,
 }
 
 impl World {
+    fn new(scenario: Scenario, rng: StdRng) -> Self {
+        Self {
+            scenario,
+            rng,
+            now: Moment::default(),
+            broker: Broker::new(scenario),
+            streams: Default::default(),
+            windows: Windows::new(scenario.answers_obsolete),
+            is_key_missing: false,
+            audit: audit::Audit::default(),
+        }
+    }
+
+    fn step(&mut self, time: Duration, bridges: &mut [Bridge]) {
+        self.now = self.now + time;
+        self.broker.step(self.now, &mut self.audit);
+        self.streams.iter_mut().for_each(|stream| stream.step(|| self.rng.random_bool(0.6)));
+        for bridge in bridges {
+            bridge.step(self);
+        }
+    }
+
     /// Randomly decides whether a possibly slow component runs in this step.
     fn turn(&mut self) -> bool {
         self.rng.random_bool(0.6)
@@ -148,8 +196,10 @@ impl World {
             Ids::Msmq => Some(format!(r"c778ca24-7c5a-4060-80c0-aeee428d53ae\{}", number / 3)),
         };
         let address = Address { exchange: "events".to_owned(), routing_key: String::new() };
-        self.broker
-            .publish(number, IncomingMessage { message_id, ..IncomingMessage::new(address, body.to_string().into()) });
+        let priority = self.scenario.is_urgent(body).then_some(7);
+        let message =
+            IncomingMessage { message_id, priority, ..IncomingMessage::new(address, body.to_string().into()) };
+        self.broker.publish(number, message);
         self.audit.published.push(body);
     }
 }
@@ -163,15 +213,7 @@ fn simulate(scenario: Scenario) -> usize {
     let (routes, mut taken_over, mut prefetch_changes) = (bridge::routes(scenario), 0, 0);
     for seed in test_support::seeds::range(SEEDS) {
         println!("seed {seed}: {scenario:?}");
-        let mut world = World {
-            scenario,
-            rng: StdRng::seed_from_u64(seed),
-            now: Moment::default(),
-            broker: Broker::new(scenario),
-            streams: Default::default(),
-            windows: Windows::new(scenario.answers_obsolete),
-            audit: audit::Audit::default(),
-        };
+        let mut world = World::new(scenario, StdRng::seed_from_u64(seed));
         let ids = *scenario.ids.choose(&mut world.rng).unwrap();
         // Frequent faults also strike during the recovery from the previous fault.
         let steps_per_fault = *[35, 6].choose(&mut world.rng).unwrap();
@@ -179,7 +221,6 @@ fn simulate(scenario: Scenario) -> usize {
             (0..scenario.bridges).map(|address| Bridge::new(address, routes.clone(), &mut world)).collect();
         let mut unpublished = 0..MESSAGES;
         for step in 0.. {
-            world.now = world.now + STEP;
             if world.rng.random_ratio(1, 70) {
                 let burst = world.rng.random_range(6..30);
                 unpublished.by_ref().take(burst).for_each(|number| world.publish(number, ids));
@@ -193,11 +234,7 @@ fn simulate(scenario: Scenario) -> usize {
                 let fault = *scenario.faults.choose(&mut world.rng).unwrap();
                 bridges[world.rng.random_range(0..scenario.bridges)].inject(fault, &mut world);
             }
-            world.broker.step(world.now, &mut world.audit);
-            world.streams.iter_mut().for_each(|stream| stream.step(|| world.rng.random_bool(0.6)));
-            for bridge in &mut bridges {
-                bridge.step(&mut world);
-            }
+            world.step(STEP, &mut bridges);
             if step % 50 == 0 {
                 audit::check_accounts(&world, &bridges);
             }
@@ -231,6 +268,12 @@ const ONE_BRIDGE: Scenario = Scenario {
     unsendable: Unsendable::Absent,
     has_dead_letter_exchange: true,
     adapts_prefetch: false,
+    prefetch: 12,
+    quota: 30,
+    link_speed: 0.6,
+    has_priorities: false,
+    takes_turns: false,
+    flaws: Flaws { overlooks_room: false, forgets_history: false, never_pauses: false },
 };
 const REJECTING: Scenario = Scenario {
     faults: &[Fault::Crash, Fault::Restart, Fault::Reload, Fault::BrokerCut, Fault::WindowsOff, Fault::StoreFull],

@@ -94,19 +94,19 @@ fn replies_move_after_three_resets_while_one_client_is_off() {
 
 /// A delivery that waits for a key can't be taken onto the disk.
 #[test]
-fn messages_that_keep_going_back_are_a_problem_before_the_limit() {
-    check(&case(1, Settings { security: Security::Encrypted, ..SAFE }, (0, 0), 20), |world| {
+fn a_route_that_lacks_a_key_leaves_returned_messages_with_the_broker() {
+    check(&case(1, Settings { security: Security::Encrypted, ..SAFE }, (0, 0), 3), |world| {
         world.recover()?;
         let directory = world.hosts[0].read("directory.toml");
         world.hosts[0].write("directory.toml", &directory.replace("key_files", "# key_files"));
         world.act(Action::Stop);
         world.send_small(10);
-        world.make_the_route_return_its_messages(7);
-        world.tick_until("it pauses", |world| world.has_problem("keep going back"));
-        world.tick_until("it resumes, and warns", |world| world.has_problem("many times"));
+        world.make_the_route_return_its_messages(3);
+        world.act(Action::Kill);
+        world.pass(12);
+        assert!(world.ready() == 10 && world.has_problem("key"), "{:#?}", world.problems());
         world.hosts[0].write("directory.toml", &directory);
         world.command(0, &["reload"]).unwrap();
-        world.tick_until("the warning ends", |world| !world.has_problem("many times"));
         Ok(())
     });
 }

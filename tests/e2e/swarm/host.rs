@@ -124,6 +124,15 @@ impl Host {
         self.reap();
     }
 
+    /// Replaces a folder of a stopped bridge with a copy of another.
+    pub(super) fn copy_folder(&self, from: &str, to: &str) {
+        let [from, to] = [from, to].map(|name| self.setup.path().join(name));
+        if to.exists() {
+            fs::remove_dir_all(&to).unwrap();
+        }
+        assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+    }
+
     pub(super) fn lose_disk(&mut self) {
         fs::remove_dir_all(self.setup.path().join("state")).unwrap();
         self.lost_disks += 1;

@@ -15,7 +15,8 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { DISK_HUNG = 1, DISK_FULL = 2 };
+enum { DISK_HUNG = 1, DISK_FULL = 2, DISK_NEARLY_FULL = 3 };
+enum { NEARLY_FULL_BYTES = 3 << 20 };
 /* A waiting event loop notices a skip after at most this long. */
 enum { POLL_MS = 15 };
 
@@ -75,10 +76,14 @@ long syscall(long number, ...) {
     return original(number, argument[0], argument[1], argument[2], argument[3], argument[4], argument[5]);
 }
 
+/* The bytes that were written since the last sync or failure. */
+static _Atomic size_t unsynced;
+
 /* Syncs nothing: the tests kill processes, not the machine, and a slow disk would look like a hung one. */
 int fdatasync(int file) {
     (void)file;
     while (control->disk == DISK_HUNG) usleep(POLL_MS * 1000);
+    unsynced = 0;
     return 0;
 }
 
@@ -89,7 +94,10 @@ int fsync(int file) {
 
 ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t offset) {
     ORIGINAL(pwrite64);
-    if (control->disk != DISK_FULL) return original(file, bytes, count, offset);
+    unsynced += count;
+    int is_full = control->disk == DISK_FULL || (control->disk == DISK_NEARLY_FULL && unsynced > NEARLY_FULL_BYTES);
+    if (!is_full) return original(file, bytes, count, offset);
+    unsynced = 0;
     errno = ENOSPC;
     return -1;
 }

@@ -25,6 +25,8 @@ pub(super) enum Disk {
     Hung = 1,
     /// Every write fails with `ENOSPC`, as on a full copy-on-write file system.
     Full = 2,
+    /// A commit of more than 3 MiB fails, although the volume shows free space, as at a user's disk quota.
+    NearlyFull = 3,
 }
 
 /// The file with `struct control`.

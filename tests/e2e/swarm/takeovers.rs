@@ -1,9 +1,11 @@
 //! A bridge takes over the messages that another one has left in doubt.
 
-use test_support::receiver::OrderAckMode;
+use mqbridge::security::{Authenticity, ClearBody, SignaturePolicy};
+use test_support::receiver::{OrderAckMode, ReferenceReceiver};
 
-use super::case::{Fault, Settings};
-use super::scenario::{case, check};
+use super::case::{Fault, RouteCase, Security, Settings};
+use super::message::Kind;
+use super::scenario::{SAFE, case, check};
 use super::sharing::{ROUTE, ROUTE_FILE, two_bridges};
 use super::world::World;
 use crate::shared_ledger::resent;
@@ -18,6 +20,33 @@ impl World<'_> {
         let active = self.busy_host();
         self.kill(active);
         active
+    }
+
+    /// Kills a bridge after it has recorded messages, of which Windows has read none. Returns that bridge.
+    fn crash_with_unread_messages(&mut self, count: usize) -> usize {
+        self.windows.state().allowance = Some(0);
+        self.send_small(count);
+        self.pass(3);
+        let active = self.busy_host();
+        self.kill(active);
+        active
+    }
+
+    /// Lets the destination's name lead to a new machine.
+    fn move_name(&mut self) {
+        let new = ReferenceReceiver::start_machine(2, OrderAckMode::AtOnce);
+        // The audit sees both machines as one.
+        new.state().accepted.clone_from(&self.windows.state().accepted);
+        new.state().messages.clone_from(&self.windows.state().messages);
+        for host in 0..self.hosts.len() {
+            let moved = new.directory().replace("win03", "win01");
+            let directory = self.hosts[host].read("directory.toml").replace(&self.windows.directory(), &moved);
+            self.hosts[host].write("directory.toml", &directory);
+            if self.hosts[host].process.is_some() {
+                self.command(host, &["reload"]).unwrap();
+            }
+        }
+        self.windows = new;
     }
 }
 
@@ -105,6 +134,69 @@ fn with_a_private_format_name_a_takeover_waits_for_the_former_bridge_or_an_opera
             Ok(())
         });
     }
+}
+
+#[test]
+fn a_standby_follows_a_name_to_another_machine() {
+    check(&two_bridges(), |world| {
+        world.recover()?;
+        world.move_name();
+        world.recover()?;
+        let former = world.crash_with_messages_in_doubt(50);
+        world.windows.state().order_acks = OrderAckMode::AtOnce;
+        world.recover()?;
+        assert_eq!(world.events("takeover_finished").len(), 1);
+        world.hosts[former].start();
+        Ok(())
+    });
+}
+
+#[test]
+fn a_restored_bridge_completes_its_ledger_before_another_route_sends_to_the_same_queue() {
+    for other in [SAFE, Settings::SHARED] {
+        let mut case = case(1, Settings::SHARED, (0, 0), 20);
+        case.routes.push(RouteCase { settings: other, ..case.routes[0].clone() });
+        check(&case, |world| {
+            world.recover()?;
+            world.stop(0);
+            world.hosts[0].copy_folder("state", "backup");
+            world.start();
+            world.recover()?;
+            world.crash_with_messages_in_doubt(30);
+            world.hosts[0].copy_folder("backup", "state");
+            world.windows.state().order_acks = OrderAckMode::AtOnce;
+            world.send(1, vec![(4, Kind::Ordinary); 5]);
+            // Until this consumer leaves, only the other route could send.
+            let delay = world.client.consume_without_settling(&world.routes[0].queue());
+            world.start();
+            world.pass(5);
+            world.client.disconnect(&delay);
+            world.recover()?;
+            assert!(world.events("takeover_failed").is_empty() && world.events("possible_duplicate").is_empty());
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_takeover_signs_what_it_resends() {
+    check(&case(2, Settings { security: Security::Signed, ..Settings::SHARED }, (0, 0), 20), |world| {
+        world.recover()?;
+        let former = world.crash_with_unread_messages(10);
+        // The first machine could still read the former bridge's packets.
+        world.move_name();
+        world.recover()?;
+        assert_eq!(resent(&world.events("takeover_finished")), 10);
+        let messages = world.windows.state().messages.clone().unwrap();
+        assert!(messages.len() > 10);
+        for message in messages {
+            let checked =
+                Authenticity::of(&message, &mut ClearBody::of(&message).unwrap(), &SignaturePolicy::default());
+            assert!(checked.unwrap().proof().is_some());
+        }
+        world.hosts[former].start();
+        Ok(())
+    });
 }
 
 /// `cargo xtask chaos` runs this with each released version that has a ledger. Otherwise it is a rolling restart.

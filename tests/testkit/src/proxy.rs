@@ -24,6 +24,8 @@ struct Shared {
     /// `Some` while connections are accepted: cleared to stop the accepting thread.
     accepting: Mutex<Option<Arc<AtomicBool>>>,
     stalled: AtomicBool,
+    /// In bytes a second; 0 for no limit.
+    rate: AtomicUsize,
     forwarded: AtomicUsize,
     connections: Mutex<Vec<Connection>>,
 }
@@ -61,6 +63,7 @@ impl Proxy {
             target,
             accepting: Mutex::new(None),
             stalled: AtomicBool::new(false),
+            rate: AtomicUsize::new(0),
             forwarded: AtomicUsize::new(0),
             connections: Mutex::default(),
         };
@@ -130,6 +133,11 @@ impl Proxy {
         Ok(())
     }
 
+    /// Limits each direction of each connection to about this many bytes a second.
+    pub fn limit_rate(&self, rate: usize) {
+        self.shared.rate.store(rate, Ordering::SeqCst);
+    }
+
     /// Stops forwarding data until [`heal`](Self::heal). Connections stay open, and new ones are accepted.
     pub fn stall(&self) {
         self.shared.stalled.store(true, Ordering::SeqCst);
@@ -179,6 +187,9 @@ fn copy(mut from: TcpStream, mut to: TcpStream, shared: &Shared, closed: &Atomic
                     break;
                 }
                 shared.forwarded.fetch_add(read, Ordering::Relaxed);
+                if let Some(micros) = (read * 1_000_000).checked_div(shared.rate.load(Ordering::SeqCst)) {
+                    thread::sleep(Duration::from_micros(micros as u64));
+                }
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
             // Linux does not restart a read with a timeout after a signal, such as SIGCHLD.

@@ -35,8 +35,8 @@ const MANAGEMENT: [&str; 1] = ["management::"];
 const CLUSTER: [&str; 1] = ["chaos::"];
 const SWARM: [&str; 1] = ["swarm::every_promise"];
 /// Fixed cases in the swarm's world, which do not depend on the version.
-const SWARM_CASES: [&str; 5] =
-    ["swarm::stalls", "swarm::bad_network", "swarm::planted", "swarm::backlogs", "swarm::takeovers"];
+const SWARM_CASES: [&str; 6] =
+    ["swarm::stalls", "swarm::returns", "swarm::bad_network", "swarm::planted", "swarm::backlogs", "swarm::takeovers"];
 
 /// RabbitMQ 3.10 has no channel limit for a node.
 const CONNECTOR_ONLY_ON_4: &str = "limit_of_a_node";

@@ -55,7 +55,7 @@ impl<P> Consumer<P> {
         }
         let identities = self.backlog.deliveries.iter().map(|(_, identity, _)| identity);
         let Some(evidence) = self.backlog.lookahead.next(tracker, self.channel, identities, is_complete) else {
-            return self.wait_for_delivery(now);
+            return self.wait_for_delivery();
         };
         if !matches!(evidence, Evidence::Repeat(_) | Evidence::Elsewhere(..)) {
             // Rule 7 of the ledger: a new message would begin a new sequence.
@@ -63,6 +63,10 @@ impl<P> Consumer<P> {
             if !own.is_empty() {
                 self.backlog.lookahead = Lookahead::default();
                 return self.admit_earlier(&own, is_complete, tracker, now);
+            }
+            if !tracker.may_begin_sequence(self.options.channel.source) {
+                self.backlog.lookahead = Lookahead::default();
+                return self.wait_for_takeover(tracker, now);
             }
         }
         let mut resend = None;
@@ -111,20 +115,23 @@ impl<P> Consumer<P> {
         })
     }
 
-    fn wait_for_delivery(&mut self, now: Moment) -> Option<Action<P>> {
+    const fn wait_for_delivery(&mut self) -> Option<Action<P>> {
         self.backlog.waits_for = Some(BacklogWait::Delivery);
-        if self.pause_begins().is_none_or(|at| now < at) {
-            return None;
-        }
+        None
+    }
+
+    pub(super) fn check_for_pause(&mut self, tracker: &DeliveryTracker, now: Moment) -> Option<Action<P>> {
+        self.pause_begins(tracker).filter(|at| *at <= now)?;
         (self.backlog.inflow, self.is_in_round_trip) = (Inflow::Paused, true);
         Some(Action::RoundTrip)
     }
 
-    /// Returns when a consumer that waits for a delivery begins to check for a pause.
-    pub(super) fn pause_begins(&self) -> Option<Moment> {
+    /// Returns when a consumer that may still get a redelivery begins to check for a pause.
+    pub(super) fn pause_begins(&self, tracker: &DeliveryTracker) -> Option<Moment> {
         let Inflow::Since(since) = self.backlog.inflow else { return None };
-        (self.backlog.waits_for == Some(BacklogWait::Delivery) && !self.is_in_round_trip)
-            .then_some(since + REDELIVERY_PAUSE)
+        let is_waiting = self.backlog.waits_for == Some(BacklogWait::Delivery)
+            || self.tally.expects_redelivery && self.is_idle(tracker);
+        (is_waiting && !self.is_in_round_trip).then_some(since + REDELIVERY_PAUSE)
     }
 
     /// Restores the recorded order, which a queue with priorities does not keep. Messages that do not come have left the
@@ -140,7 +147,7 @@ impl<P> Consumer<P> {
             return self.admit_next(tracker, now);
         }
         if !is_complete {
-            return self.wait_for_delivery(now);
+            return self.wait_for_delivery();
         }
         let delivered: HashSet<_> =
             self.backlog.deliveries.iter().filter_map(|(_, identity, _)| self.recorded_id(identity, tracker)).collect();

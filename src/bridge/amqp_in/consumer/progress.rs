@@ -3,35 +3,28 @@
 use std::time::Duration;
 
 use super::Consumer;
+use super::admission::Inflow;
+use crate::bridge::deliveries::Attempt;
 use crate::bridge::deliveries::tracker::DeliveryTracker;
 use crate::mqqb::Moment;
+use crate::store::QueueId;
 use crate::telemetry::wait::Awaited;
-
-/// A dead connection shows within this time. So if the last delivery is older, no other was in transit behind it.
-const IN_TRANSIT: Duration = Duration::from_mins(3);
-
-/// What a channel has returned to the broker.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Returned {
-    /// How often these messages had gone back before, by the broker's count.
-    pub(crate) count: u32,
-    /// The mean size of the channel's deliveries.
-    pub(crate) mean_size: u64,
-}
 
 #[derive(Debug, Default)]
 pub(super) struct Tally {
-    deliveries: u64,
-    bytes: u64,
+    pub(super) deliveries: u64,
     /// [`DeliveryTracker::finished`] at the start of the channel.
     finished_before: u64,
-    /// When the last delivery came, and how often it had gone back.
+    /// When the last delivery came.
     pub(super) last_at: Moment,
-    last_returns: u32,
-    /// Saves looking at the deliveries while all is well.
-    has_had_returns: bool,
-    /// [`Consumer::returns`] when the channel began to close.
-    pub(super) returns_at_end: u32,
+    /// A broker delivers returned messages first, so more of them can be in transit until another message has come.
+    pub(super) expects_redelivery: bool,
+    pub(super) highest_returns: u32,
+    /// The size of the largest message since the consumer was idle, unless that exceeds `quota` and so is refused.
+    pub(super) largest: u64,
+    quota: u64,
+    /// The queue that has last had no room for a message.
+    pub(super) full_queue: Option<QueueId>,
 }
 
 impl Tally {
@@ -39,12 +32,31 @@ impl Tally {
         Self { finished_before, ..Self::default() }
     }
 
-    pub(super) const fn on_delivery(&mut self, bytes: usize, returns: u32, now: Moment) {
+    pub(super) const fn on_subscribed(&mut self, quota: u64) {
+        self.quota = quota;
+        self.expects_redelivery = true;
+    }
+
+    pub(super) fn on_delivery(&mut self, bytes: usize, attempt: Attempt, was_idle: bool, now: Moment) {
         self.deliveries += 1;
-        self.bytes += bytes as u64;
         self.last_at = now;
-        self.last_returns = returns;
-        self.has_had_returns |= returns > 0;
+        self.expects_redelivery = attempt.redelivered == Some(true);
+        self.highest_returns = self.highest_returns.max(attempt.returns);
+        if was_idle {
+            self.largest = 0;
+        }
+        self.measure(bytes as u64);
+    }
+
+    pub(super) fn on_store_failed(&mut self, queue: QueueId, bytes: usize) {
+        self.full_queue = Some(queue);
+        self.measure(bytes as u64);
+    }
+
+    fn measure(&mut self, bytes: u64) {
+        if bytes <= self.quota {
+            self.largest = self.largest.max(bytes);
+        }
     }
 }
 
@@ -78,7 +90,7 @@ impl<P> Consumer<P> {
 
     /// Returns how often the oldest deliveries that it holds have gone back.
     pub(crate) fn returns(&self, tracker: &DeliveryTracker) -> u32 {
-        if !self.tally.has_had_returns {
+        if self.tally.highest_returns == 0 {
             return 0;
         }
         let overflow = self.overflow.iter().flat_map(|overflow| &overflow.deliveries).map(|(_, identity)| identity);
@@ -92,10 +104,13 @@ impl<P> Consumer<P> {
         timeout * 2_u32.pow(self.returns(tracker).min(16))
     }
 
-    /// Returns `None` if the channel has ended without a delivery.
-    pub(crate) fn returned(&self, now: Moment) -> Option<Returned> {
-        let Tally { deliveries, bytes, last_at, last_returns, returns_at_end, .. } = self.tally;
-        let in_transit = if now < last_at + IN_TRANSIT { last_returns } else { 0 };
-        Some(Returned { count: returns_at_end.max(in_transit), mean_size: bytes.checked_div(deliveries)? })
+    /// Whether it holds returned messages, or may still get some.
+    pub(super) fn may_have_redeliveries(&self, tracker: &DeliveryTracker) -> bool {
+        self.tally.expects_redelivery && !self.has_had_all(tracker) || self.returns(tracker) > 0
+    }
+
+    /// Whether it has finished all that the broker has for it.
+    pub(super) fn has_had_all(&self, tracker: &DeliveryTracker) -> bool {
+        self.backlog.inflow == Inflow::Ended && self.is_idle(tracker)
     }
 }

@@ -47,7 +47,7 @@ pub(crate) enum SharingAction {
     Verify(Bytes),
     /// Like `Append`, for a note on which no message waits.
     Announce(Bytes),
-    /// Begin to consume, and then call [`Roster::on_subscribed`].
+    /// Begin to consume, with [`Gate::take`](super::Gate::take).
     Subscribe,
     /// Tell the destination that its final acknowledgments have been processed.
     SettleFinalAcks,
@@ -114,7 +114,7 @@ pub(crate) struct Sharing {
     /// The entry of [`SharingAction::Verify`]. It changes nothing, and has a writer of its own.
     proof: Bytes,
     /// The number of changes that other bridges have appended.
-    pub(crate) foreign_changes: u64,
+    pub(super) foreign_changes: u64,
 }
 
 impl Sharing {
@@ -172,6 +172,19 @@ impl Sharing {
 
     pub(crate) const fn ledger(&self) -> &Ledger {
         &self.ledger
+    }
+
+    /// Whether a takeover still waits for the destination to acknowledge this message.
+    pub(super) fn awaits(&self, id: MessageId) -> bool {
+        self.ledger.get(id).is_some_and(|record| record.is_open() && record.final_ack.is_none())
+    }
+
+    pub(super) fn open_own_records(&self) -> impl Iterator<Item = MessageId> {
+        self.ledger.open_after(self.hello.bridge, Default::default())
+    }
+
+    pub(super) fn has_open_foreign_records(&self) -> bool {
+        self.ledger.records().any(|record| record.is_open() && record.sent.id.source != self.hello.bridge)
     }
 
     /// Whether the bridge has to begin new sequences before it opens a channel.

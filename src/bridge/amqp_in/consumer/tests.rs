@@ -112,7 +112,7 @@ fn a_deferred_message_ages_and_is_returned_after_the_timeout() {
         assert_eq!(job.message.expiration, Some(100_000 - rig.now.since_start().as_millis() as u64));
         action = rig.after(Event::Deferred(job)).or_else(|| rig.at_deadline());
     }
-    assert!(matches!(action, Some(Action::Close(CloseReason::Blocked(BlockReason::Deferred(_))))));
+    assert!(matches!(action, Some(Action::Close(CloseReason::Deferred(_)))));
     assert!((60..=70).contains(&rig.now.since_start().as_secs()));
 }
 

@@ -1,24 +1,27 @@
-//! Does the I/O for the [`Consumer`] of one channel.
+//! Does the I/O for the [`Consumer`] of one channel, and for the route's gate while that channel lasts.
 
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use connector_api::{Delivery, Inlet, InletError, QueueCounts};
-use futures_util::FutureExt;
+use connector_api::{Delivery, Fault, Inlet, InletError, QueueCounts};
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::{Notify, mpsc, watch};
 
-use super::burst::Burst;
-use super::prefetch::Prefetch;
+use super::burst::{Burst, StoreCompletion};
 use super::preparation::Packet;
-use super::queue_watch::QueueWatch;
-use super::rivals::Rivals;
 use super::shared_ledger::LedgerLink;
 use super::signing::{Batch, SigningQueue};
-use super::suspension::{self, UnfinishedTakeover};
-use super::{ConsumerTask, History, OpenChannel, broker_fault, completion};
-use crate::bridge::amqp_in::consumer::{Action, CloseReason, Consumer, Event, PreparedMessage, SharingAction};
+use super::{ConsumerTask, OpenChannel, RouteRun, broker_fault};
+use crate::bridge::amqp_in::consumer::{
+    Action, CloseReason, Conditions, Consumer, Event, Hold, PreparedMessage, QueueState, QueueWatch, Rivals,
+    SharingAction,
+};
 use crate::bridge::deliveries::Attempt;
+use crate::bridge::deliveries::tracker::DeliveryTracker;
 use crate::bridge::routes::sharing::Conflict;
 use crate::bridge::services::fairness;
 use crate::bridge::services::route_state::RouteState;
@@ -36,272 +39,308 @@ const LEDGER_INTERVAL: u32 = 32;
 /// Deliveries that have gone back this often are a problem.
 const NEAR_LIMIT: u32 = 2 * Attempt::MANY_RETURNS;
 
+type Outages = mpsc::Receiver<(Fault, Duration)>;
+
+/// The result of something that a channel waits for beside its messages.
+enum Answer {
+    Stop,
+    DiskHung,
+    Outage(Option<(Fault, Duration)>, Outages),
+    RoundTrip,
+    Counts(Option<QueueCounts>),
+    Inspected(Conditions),
+    Subscribed(Result<Box<dyn Inlet>, Fault>),
+}
+
 struct Channel<'a> {
     task: &'a ConsumerTask,
+    run: &'a mut RouteRun,
     consumer: Consumer<Packet>,
     /// `None` while the bridge stands by, and once the deliveries have gone back because the disk hangs.
     inlet: Option<Box<dyn Inlet>>,
-    has_given_back: bool,
+    link: Option<LedgerLink>,
+    connection: watch::Receiver<connector_api::Status>,
+    has_former_records: bool,
+    answers: FuturesUnordered<BoxFuture<'a, Answer>>,
     signing: SigningQueue,
-    watch: QueueWatch<'a>,
-    history: &'a mut History,
+    stored: u32,
+    watch: QueueWatch,
+    /// Whether the watch's last answer has shown an empty queue.
+    was_empty: bool,
+    wakeups: watch::Receiver<()>,
+    own_wakeups: Arc<Notify>,
     /// The route's progress before this channel, and the channel's own when it was last noted.
     progress: (u64, u64),
 }
 
 impl ConsumerTask {
-    /// Returns why the channel has ended.
-    pub(super) async fn consume(
-        &self,
-        (opened, prefetch): (OpenChannel, Prefetch),
-        history: &mut History,
-        stop: &mut Stop,
-    ) -> CloseReason {
-        let (clock, wait, mut connection) =
-            (self.services.clock, &self.route.counters.wait, self.connector.inlet_status());
-        connection.mark_unchanged();
-        if !history.rivals.are_suspected() {
-            wait.begin(None, clock.now());
-        }
-        let (inlet, (sharing, mut link)) = match opened {
-            OpenChannel::Alone(inlet) => (Some(inlet), (None, None)),
-            OpenChannel::Shared(shared) => (None, Some(*shared).unzip()),
-        };
-        let options = self.options(prefetch, inlet.as_ref().is_none_or(|inlet| inlet.round_trip().is_some()));
-        let (consumer, has_former_records, copies) = self.deliveries.with(|tracker, now| {
-            let consumer = Consumer::new(options, sharing, tracker, now);
-            (consumer, tracker.has_records_of(options.channel.former_source), tracker.take_copies())
-        });
-        self.ack_receiver.keep_copies(copies);
-        let id = consumer.channel();
-        let (burst, mut completions) = Burst::new(self, id);
-        let (mut wakeups, own_wakeups) = (self.deliveries.wakeups(), self.deliveries.wakeups_of(id));
-        let mut channel = Channel::new(self, consumer, inlet, history);
-        let (mut outages, probe) = self.probe_destination();
-        let mut stopped = pin!(stop.requested());
-        let mut hung = pin!(self.services.disk.until(true));
-        let (mut event, mut round_trip, mut subscribing, mut stored) = (None, None, None, 0_u32);
-        let consuming = async {
-            loop {
-                match channel.poll(event.take()) {
-                    Ok(Action::Prepare(job)) => {
-                        event = Some(channel.perform(pin!(self.prepare(job)), Some(Awaited::Preparation)).await);
-                    }
-                    Ok(Action::Store(message)) => {
-                        channel.store(message, &burst).await;
-                        stored = stored.wrapping_add(1);
-                        if link.is_some() && stored.is_multiple_of(LEDGER_INTERVAL) && !channel.consumer.is_lost() {
-                            event = LedgerLink::event(link.as_mut()).now_or_never();
-                        }
-                    }
-                    Ok(Action::Retry(messages)) => {
-                        channel.perform(pin!(burst.retry(messages)), Some(Awaited::Preparation)).await;
-                    }
-                    Ok(Action::Resend(job, id, position)) => {
-                        let Some(link) = &mut link else { continue };
-                        let mut resending = Box::pin(self.resend(link, job, id, position));
-                        event = channel.perform(resending.as_mut(), Some(Awaited::Takeover)).await.err();
-                    }
-                    Ok(Action::RoundTrip) => round_trip = Some(channel.round_trip()),
-                    Ok(Action::Sharing(SharingAction::Subscribe)) => subscribing = Some(self.inlet(prefetch)),
-                    Ok(Action::Sharing(action)) => {
-                        let Some(link) = &mut link else { continue };
-                        channel.share(link, action).await;
-                    }
-                    Ok(Action::ReportRepeat(id)) => self.report_repeat(id.as_deref()),
-                    Ok(Action::ReportHealthy) => channel.report_healthy(),
-                    Ok(Action::Close(end)) => break end,
-                    Err(deadline) => {
-                        let Channel { consumer, inlet, signing, watch, has_given_back, .. } = &mut channel;
-                        // Polling a closed channel would use up the task's budget, and so shorten its bursts.
-                        let is_probing = !consumer.is_draining() && !probe.is_empty();
-                        event = tokio::select! {
-                            biased;
-                            Some(completion) = completions.recv() => Some(self.on_completion(completion)),
-                            () = &mut stopped, if !consumer.is_draining() => Some(Event::Stop),
-                            Some((why, time)) = outages.recv(), if is_probing => Some(Event::Unreachable(why, time)),
-                            event = LedgerLink::event(link.as_mut()), if !consumer.is_lost() => Some(event),
-                            () = completion(&mut round_trip) => Some(Event::RoundTrip),
-                            batch = signing.next(), if !signing.is_empty() => {
-                                channel.on_signed(batch, &burst).await;
-                                None
-                            }
-                            (received, marks_redeliveries) = receive(inlet), if consumer.wants_delivery() => {
-                                Some(self.on_received(received, marks_redeliveries, has_former_records).await)
-                            }
-                            () = own_wakeups.notified() => None,
-                            _ = wakeups.changed(), if consumer.waits_for_tracker() => None,
-                            inlet = completion(&mut subscribing), if !consumer.is_draining() => {
-                                connection.mark_unchanged();
-                                channel.on_subscribed(inlet);
-                                None
-                            }
-                            counts = watch.answer() => channel.on_counts(counts),
-                            () = &mut hung, if !*has_given_back => {
-                                Box::pin(channel.give_back()).await;
-                                None
-                            }
-                            () = clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => None,
-                        }
-                    }
-                }
-            }
-        };
-        let end = burst.around(Box::pin(consuming)).await;
-        drop((round_trip, subscribing, probe));
-        channel.note_end(&end, link.as_mut());
-        let is_closed = channel.close().await && !matches!(end, CloseReason::Lost(_));
-        Box::pin(channel.leave(link)).await;
-        if is_closed && connection.has_changed().is_ok_and(|changed| !changed) {
-            self.deliveries.with(|tracker, _| tracker.on_close_confirmed(id, options.channel.source));
-        }
-        end
-    }
-
-    /// Not cancel safe.
-    async fn on_received(
-        &self,
-        received: Result<Delivery, InletError>,
-        marks_redeliveries: bool,
-        has_former_records: bool,
-    ) -> Event<Packet> {
-        match received {
-            Ok(delivery) => {
-                // An inlet with a backlog never suspends, which would starve the sender of a new outgoing queue.
-                fairness::charge(delivery.message.body.len()).await;
-                let mut identity =
-                    self.fingerprinter.identify(&delivery.message, marks_redeliveries, has_former_records);
-                if self.route.has_unlimited_returns.load(Ordering::Relaxed) {
-                    identity.attempt.returns = 0;
-                }
-                if !identity.has_id && self.route.ledger().is_some() {
-                    self.route.sharing.view().missing_id_at = Some(self.services.clock.now());
-                }
-                Event::Delivered(delivery, identity)
-            }
-            Err(error) => Event::ChannelLost(broker_fault(&*self.connector, &error)),
-        }
+    /// Runs a channel until it ends. Returns whether the broker has caused that.
+    pub(super) async fn consume(&self, opened: OpenChannel, run: &mut RouteRun, mut stop: Stop) -> bool {
+        let mut channel = Channel::new(self, opened, run);
+        let (burst, mut completions) = Burst::new(self, channel.consumer.channel());
+        let (outages, probe) = self.probe_destination();
+        channel.answers.extend([
+            async move { stop.requested().await }.map(|()| Answer::Stop).boxed(),
+            self.services.disk.until(true).map(|()| Answer::DiskHung).boxed(),
+            next_outage(outages).boxed(),
+        ]);
+        let end = burst.around(Box::pin(channel.run(&burst, &mut completions))).await;
+        drop(probe);
+        Box::pin(channel.end(end)).await
     }
 }
 
 impl<'a> Channel<'a> {
-    fn new(
-        task: &'a ConsumerTask,
-        consumer: Consumer<Packet>,
-        inlet: Option<Box<dyn Inlet>>,
-        history: &'a mut History,
-    ) -> Self {
-        let (now, wait) = (task.services.clock.now(), task.route.counters.wait.read());
-        let mut watch = if inlet.is_some() { QueueWatch::new(now) } else { QueueWatch::of_standby(now) };
-        history.suspension.iter().for_each(|suspension| suspension.pause_takeover(false));
-        let rivals = &mut history.rivals;
-        rivals.on_open(task.route.needs_queue_alone() && inlet.as_ref().is_some_and(|it| it.found_consumer()), now);
-        if rivals.are_suspected() {
-            watch.hurry(if let Some(Awaited::Delivery(ready)) = wait.awaited { ready } else { 0 }, now);
-        }
-        let channel = Self {
-            task,
-            consumer,
-            inlet,
-            has_given_back: false,
-            signing: SigningQueue::default(),
-            watch,
-            history,
-            progress: (wait.progress, 0),
+    fn new(task: &'a ConsumerTask, opened: OpenChannel, run: &'a mut RouteRun) -> Self {
+        let now = task.services.clock.now();
+        let (inlet, window, shared) = match opened {
+            OpenChannel::Alone(inlet, window) => (Some(inlet), window, None),
+            OpenChannel::Shared(shared) => (None, None, Some(*shared)),
         };
+        let (sharing, link) = shared.unzip();
+        let has_round_trips = inlet.as_ref().is_none_or(|inlet| inlet.round_trip().is_some());
+        let options = task.options(run.gate.full_prefetch(), window, has_round_trips);
+        let (mut consumer, has_former_records, copies) = task.deliveries.with(|tracker, now| {
+            let consumer = Consumer::new(options, sharing, tracker, now);
+            (consumer, tracker.has_records_of(options.channel.former_source), tracker.take_copies())
+        });
+        task.ack_receiver.keep_copies(copies);
+        let mut watch = QueueWatch::of_standby(now);
+        if inlet.is_some() {
+            run.gate.on_subscribed(&mut consumer, now);
+            watch = QueueWatch::new(now);
+        }
+        let wait = &task.route.counters.wait;
+        if !run.rivals.are_suspected() {
+            wait.begin(None, now);
+        }
+        run.rivals.on_open(task.route.needs_queue_alone() && inlet.as_ref().is_some_and(|it| it.found_consumer()), now);
+        if run.rivals.are_suspected() {
+            watch.hurry(if let Some(Awaited::Delivery(ready)) = wait.read().awaited { ready } else { 0 }, now);
+        }
+        run.takeover.iter().for_each(|session| session.set_paused(false));
+        let mut channel = Self {
+            task,
+            run,
+            inlet,
+            link,
+            connection: task.connector.inlet_status(),
+            has_former_records,
+            answers: FuturesUnordered::new(),
+            signing: SigningQueue::default(),
+            stored: 0,
+            watch,
+            was_empty: false,
+            wakeups: task.deliveries.wakeups(),
+            own_wakeups: task.deliveries.wakeups_of(consumer.channel()),
+            progress: (wait.read().progress, 0),
+            consumer,
+        };
+        channel.connection.mark_unchanged();
         channel.show_rivals();
         channel
     }
 
-    /// Returns the next action, or else notes what the route waits for and returns when to poll again.
-    fn poll(&mut self, event: Option<Event<Packet>>) -> Result<Action<Packet>, Option<Moment>> {
-        let Self { task, consumer, inlet, watch, history, progress: (before, last), .. } = self;
-        let task = *task;
-        // A standby that does not ask for the queue's counts never claims the queue.
-        let may_ask =
-            !consumer.is_draining() && task.try_resume(&mut history.suspension, consumer.sharing().as_deref());
-        let unfinished = history.suspension.as_ref().and_then(|suspension| suspension.takeover.as_ref());
-        task.deliveries.with(|tracker, now| {
-            if let Some(event) = event {
-                consumer.handle(event, tracker, now);
+    async fn run(
+        &mut self,
+        burst: &Burst<'_>,
+        completions: &mut mpsc::UnboundedReceiver<StoreCompletion>,
+    ) -> CloseReason {
+        let task = self.task;
+        let mut event = None;
+        loop {
+            let mut deadline = None;
+            let action = task.deliveries.with(|tracker, now| {
+                if let Some(event) = event.take() {
+                    self.consumer.handle(event, tracker, now);
+                }
+                let mut action = self.consumer.poll(tracker, now);
+                if action.is_none() && self.run.gate.observe(&mut self.consumer, tracker, now) {
+                    action = self.consumer.poll(tracker, now);
+                }
+                if action.is_none() {
+                    deadline = self.prepare_to_wait(tracker, now);
+                }
+                action
+            });
+            match action {
+                None => event = self.wait(burst, completions, deadline).await,
+                Some(Action::Prepare(job)) => {
+                    event = Some(self.perform(pin!(task.prepare(job)), Some(Awaited::Preparation)).await);
+                }
+                Some(Action::Store(message)) => event = self.store(message, burst).await,
+                Some(Action::Retry(messages)) => {
+                    self.perform(pin!(burst.retry(messages)), Some(Awaited::Preparation)).await;
+                }
+                Some(Action::Resend(job, id, position)) => {
+                    let Some(mut link) = self.link.take() else { continue };
+                    let resending = task.resend(&mut link, job, id, position);
+                    event = self.perform(Box::pin(resending).as_mut(), Some(Awaited::Takeover)).await.err();
+                    self.link = Some(link);
+                }
+                Some(Action::RoundTrip) => self.begin_round_trip(),
+                Some(Action::Sharing(action)) => self.share(action).await,
+                Some(Action::ReportRepeat(id)) => task.report_repeat(id.as_deref()),
+                Some(Action::ReportHealthy) => self.report_healthy(),
+                Some(Action::Close(end)) => return end,
             }
-            consumer.poll(tracker, now).ok_or_else(|| {
-                let (progress, is_idle) = (consumer.progress(tracker), consumer.is_idle(tracker));
-                let has_moved = std::mem::replace(last, progress) != progress || !is_idle;
-                if may_ask {
-                    let config = &task.route.config;
-                    let ask = || {
-                        consumer.sharing().into_iter().for_each(|sharing| sharing.roster.on_query(now));
-                        let as_standby = || task.connector.queue_counts(&config.name, &config.from.queue);
-                        inlet.as_ref().map_or_else(as_standby, |inlet| inlet.queue_counts())
-                    };
-                    watch.ask_if_due(ask, now);
+        }
+    }
+
+    /// Starts what the gate and the watch ask for, shows the route's state, and returns when to poll again.
+    fn prepare_to_wait(&mut self, tracker: &DeliveryTracker, now: Moment) -> Option<Moment> {
+        let Self { task, run: RouteRun { gate, takeover, .. }, consumer, inlet, answers, watch, .. } = self;
+        let task = *task;
+        task.save_changes(gate);
+        if let Some(inspection) = gate.poll(now) {
+            answers.push(task.inspect(inspection).map(Answer::Inspected).boxed());
+        }
+        // A standby that does not ask for the queue's counts never claims the queue.
+        let may_ask = !consumer.is_draining() && gate.hold().is_none();
+        if may_ask && watch.begin_question(now) {
+            let config = &task.route.config;
+            consumer.sharing().into_iter().for_each(|sharing| sharing.roster.on_query(now));
+            let as_standby = || task.connector.queue_counts(&config.name, &config.from.queue);
+            answers.push(inlet.as_ref().map_or_else(as_standby, |it| it.queue_counts()).map(Answer::Counts).boxed());
+        }
+        let progress = consumer.progress(tracker);
+        let is_idle = consumer.is_idle(tracker);
+        let (progress_before, last_progress) = &mut self.progress;
+        if std::mem::replace(last_progress, progress) != progress || !is_idle {
+            watch.restart();
+        }
+        if let Some(sharing) = consumer.sharing() {
+            let mut view = task.route.sharing.view();
+            view.takeover = sharing.waiting_takeover().or_else(|| gate.takeover().cloned());
+            if let Some(changes) = sharing.roster.take_changes() {
+                (view.bridges, view.conflicts) = changes;
+            }
+        }
+        let awaited = match gate.hold() {
+            _ if gate.takeover().is_some() && takeover.is_some() => Some(Awaited::Takeover),
+            _ if gate.takeover().is_some() => Some(Awaited::Resend),
+            Some(Hold::OtherRoute) => Some(Awaited::Ledger),
+            _ if is_idle => watch.awaited(),
+            _ => consumer.awaited(tracker),
+        };
+        task.route.counters.wait.note(awaited, *progress_before + progress, now);
+        task.route.is_near_delivery_limit.store(consumer.returns(tracker) >= NEAR_LIMIT, Ordering::Relaxed);
+        [consumer.deadline(tracker), gate.deadline(), watch.deadline().filter(|_| may_ask)].into_iter().flatten().min()
+    }
+
+    async fn wait(
+        &mut self,
+        burst: &Burst<'_>,
+        completions: &mut mpsc::UnboundedReceiver<StoreCompletion>,
+        deadline: Option<Moment>,
+    ) -> Option<Event<Packet>> {
+        let Self { task, consumer, inlet, link, answers, signing, wakeups, own_wakeups, .. } = self;
+        let is_lost = consumer.is_lost();
+        let wants_delivery = consumer.wants_delivery();
+        let waits_for_tracker = consumer.waits_for_tracker();
+        let clock = task.services.clock;
+        let woken = async {
+            tokio::select! {
+                biased;
+                () = own_wakeups.notified() => {}
+                _ = wakeups.changed(), if waits_for_tracker => {}
+                () = clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
+            }
+        };
+        tokio::select! {
+            biased;
+            Some(completion) = completions.recv() => Some(self.task.on_completion(completion)),
+            Some(answer) = answers.next() => Box::pin(self.on_answer(answer)).await,
+            event = LedgerLink::event(link.as_mut()), if !is_lost => Some(event),
+            batch = signing.next(), if !signing.is_empty() => {
+                self.on_signed(batch, burst).await;
+                None
+            }
+            received = receive(inlet), if wants_delivery => Some(self.on_received(received).await),
+            () = woken => None,
+        }
+    }
+
+    async fn on_answer(&mut self, answer: Answer) -> Option<Event<Packet>> {
+        let task = self.task;
+        match answer {
+            Answer::RoundTrip => return Some(Event::RoundTrip),
+            Answer::Counts(counts) => return self.on_counts(counts),
+            Answer::DiskHung => self.give_back().await,
+            Answer::Inspected(conditions) => {
+                let is_cleared = task.on_inspected(conditions, self.run, self.consumer.sharing().as_deref());
+                if is_cleared && !self.consumer.is_draining() {
+                    task.services.states.set(&task.route.config.name, RouteState::Forwarding);
                 }
-                if has_moved {
-                    watch.restart();
-                }
-                if let Some(sharing) = consumer.sharing() {
-                    let mut view = task.route.sharing.view();
-                    view.takeover = sharing.waiting_takeover().or_else(|| Some(unfinished?.waiting.clone()));
-                    if let Some(changes) = sharing.roster.take_changes() {
-                        (view.bridges, view.conflicts) = changes;
-                    }
-                }
-                let awaited = if is_idle { watch.awaited() } else { consumer.awaited(tracker) };
-                let awaited = unfinished.map(UnfinishedTakeover::awaited).or(awaited);
-                task.route.counters.wait.note(awaited, *before + progress, now);
-                let is_near_limit = consumer.returns(tracker) >= NEAR_LIMIT;
-                task.route.is_near_delivery_limit.store(is_near_limit, Ordering::Relaxed);
-                let next_look =
-                    if may_ask && !is_near_limit { watch.deadline() } else { Some(now + suspension::POLL_INTERVAL) };
-                consumer.deadline(tracker).into_iter().chain(next_look).min()
-            })
-        })
+            }
+            Answer::Subscribed(Ok(inlet)) => {
+                let now = task.services.clock.now();
+                self.inlet = Some(inlet);
+                self.watch = QueueWatch::new(now);
+                self.connection.mark_unchanged();
+                self.run.gate.on_subscribed(&mut self.consumer, now);
+            }
+            Answer::Subscribed(Err(fault)) => {
+                self.run.gate.on_not_saved(fault.clone(), task.services.clock.now());
+                return Some(Event::ChannelLost(fault));
+            }
+            _ if self.consumer.is_draining() => {}
+            Answer::Stop => return Some(Event::Stop),
+            Answer::Outage(outage, outages) => {
+                let (fault, duration) = outage?;
+                self.answers.push(next_outage(outages).boxed());
+                return Some(Event::Unreachable(fault, duration));
+            }
+        }
+        None
+    }
+
+    /// Not cancel safe.
+    async fn on_received(&mut self, received: Result<Delivery, InletError>) -> Event<Packet> {
+        let task = self.task;
+        let delivery = match received {
+            Ok(delivery) => delivery,
+            Err(error) => return Event::ChannelLost(broker_fault(&*task.connector, &error)),
+        };
+        // An inlet with a backlog never suspends, which would starve the sender of a new outgoing queue.
+        fairness::charge(delivery.message.body.len()).await;
+        let marks_redeliveries = self.inlet.as_ref().is_some_and(|inlet| inlet.marks_redeliveries());
+        let mut identity = task.fingerprinter.identify(&delivery.message, marks_redeliveries, self.has_former_records);
+        if task.route.has_unlimited_returns.load(Ordering::Relaxed) {
+            identity.attempt.returns = 0;
+        }
+        if !identity.has_id && self.link.is_some() {
+            task.route.sharing.view().missing_id_at = Some(task.services.clock.now());
+        }
+        Event::Delivered(delivery, identity)
     }
 
     fn report_healthy(&mut self) {
-        self.history.backoff.reset();
-        if self.history.suspension.is_none() {
+        if !matches!(self.run.gate.hold(), Some(Hold::Fault(_))) {
+            self.run.gate.on_healthy();
             self.task.services.states.set(&self.task.route.config.name, RouteState::Forwarding);
         }
     }
 
-    /// Notes what the end of the channel means for the next one.
-    fn note_end(&mut self, end: &CloseReason, link: Option<&mut LedgerLink>) {
-        let Self { task, consumer, history, .. } = self;
-        let now = task.services.clock.now();
-        task.route.is_near_delivery_limit.store(false, Ordering::Relaxed);
-        if let Some(returned) = consumer.returned(now) {
-            let pause = history.returns.on_close(end, returned);
-            let session = link.and_then(|link| link.takeover.take());
-            let waiting =
-                consumer.sharing().and_then(|it| it.waiting_takeover()).filter(|_| history.returns.are_many());
-            let takeover = waiting.map(|waiting| UnfinishedTakeover { waiting, session });
-            history.suspension = Some(task.suspend(end, pause, takeover));
-        }
-        history.suspension.iter().for_each(|suspension| suspension.pause_takeover(true));
-        if matches!(end, CloseReason::Lost(_)) {
-            history.suspension.iter_mut().for_each(|suspension| suspension.failed_at = now);
-            if !history.rivals.exist() {
-                history.rivals = Rivals::new(now + task.dead_consumer_timeout());
+    fn begin_round_trip(&mut self) {
+        let answer = self.inlet.as_ref().and_then(|inlet| inlet.round_trip());
+        self.answers.push(futures_util::future::OptionFuture::from(answer).map(|_| Answer::RoundTrip).boxed());
+    }
+
+    async fn store(&mut self, message: PreparedMessage<Packet>, burst: &Burst<'_>) -> Option<Event<Packet>> {
+        if message.content.signing.is_none() && self.signing.is_empty() {
+            self.perform(pin!(burst.add(message)), Some(Awaited::Preparation)).await;
+        } else {
+            self.signing.push(message);
+            if self.signing.is_full() {
+                let batch = self.signing.next().await;
+                self.on_signed(batch, burst).await;
             }
         }
-    }
-
-    fn round_trip(&self) -> BoxFuture<'static, ()> {
-        let answer = self.inlet.as_ref().and_then(|inlet| inlet.round_trip());
-        answer.unwrap_or_else(|| std::future::ready(()).boxed())
-    }
-
-    async fn store(&mut self, message: PreparedMessage<Packet>, burst: &Burst<'_>) {
-        if message.content.signing.is_none() && self.signing.is_empty() {
-            return self.perform(pin!(burst.add(message)), Some(Awaited::Preparation)).await;
-        }
-        self.signing.push(message);
-        if self.signing.is_full() {
-            let batch = self.signing.next().await;
-            self.on_signed(batch, burst).await;
-        }
+        self.stored = self.stored.wrapping_add(1);
+        let link =
+            self.link.as_mut().filter(|_| self.stored.is_multiple_of(LEDGER_INTERVAL) && !self.consumer.is_lost())?;
+        LedgerLink::event(Some(link)).now_or_never()
     }
 
     async fn on_signed(&mut self, batch: Batch, burst: &Burst<'_>) {
@@ -320,37 +359,45 @@ impl<'a> Channel<'a> {
         }
     }
 
-    fn on_subscribed(&mut self, inlet: Box<dyn Inlet>) {
-        (self.inlet, self.watch) = (Some(inlet), QueueWatch::new(self.task.services.clock.now()));
-        self.consumer.sharing().into_iter().for_each(|sharing| sharing.roster.on_subscribed());
-    }
-
     fn on_counts(&mut self, counts: Option<QueueCounts>) -> Option<Event<Packet>> {
-        let (route, now) = (&self.task.route, self.task.services.clock.now());
+        let route = &self.task.route;
+        let now = self.task.services.clock.now();
         if let Some(sharing) = self.consumer.sharing() {
             sharing.roster.on_counts(counts, self.task.dead_consumer_timeout(), now);
         }
+        self.watch.end_question();
         let QueueCounts { ready, consumers } = counts?;
+        self.was_empty = ready == 0 && consumers == 0;
         // The length of the queue says nothing about a consumer that has deliveries.
         let is_idle = self.task.deliveries.with(|tracker, _| self.consumer.is_idle(tracker));
         self.watch.on_answer(if is_idle { ready } else { 0 }, &route.counters.wait, now);
         if !route.needs_queue_alone() || self.consumer.is_draining() {
             return None;
         }
-        let must_reopen = self.history.rivals.on_count(consumers, self.consumer.has_had_delivery(), now);
+        let must_reopen = self.run.rivals.on_count(consumers, self.consumer.has_had_delivery(), now);
         self.show_rivals();
         must_reopen.then_some(Event::Reopen)
     }
 
     fn show_rivals(&self) {
         self.task.route.sharing.view().conflicts =
-            Vec::from_iter(self.history.rivals.exist().then_some(Conflict::SecondConsumer));
+            Vec::from_iter(self.run.rivals.exist().then_some(Conflict::SecondConsumer));
     }
 
-    async fn share(&mut self, link: &mut LedgerLink, action: SharingAction) {
-        let rollback = &self.task.rollback;
-        if self.consumer.sharing().zip(rollback.committed_stamp()).is_some_and(|(it, stamp)| it.must_leave(stamp)) {
-            rollback.begin_epoch();
+    async fn share(&mut self, action: SharingAction) {
+        let task = self.task;
+        if matches!(action, SharingAction::Subscribe) {
+            if !self.consumer.is_draining() {
+                let queue = QueueState { unconsumed: None, is_empty: self.was_empty };
+                let subscribing = task.subscribe(task.take(self.run, queue, self.consumer.sharing().as_deref()));
+                self.answers.push(subscribing.map(Answer::Subscribed).boxed());
+            }
+            return;
+        }
+        let Some(mut link) = self.link.take() else { return };
+        if self.consumer.sharing().zip(task.rollback.committed_stamp()).is_some_and(|(it, stamp)| it.must_leave(stamp))
+        {
+            task.rollback.begin_epoch();
         }
         if let (SharingAction::Verify(entry), Some(inlet)) = (&action, &self.inlet) {
             inlet.append(&link.name, entry.clone());
@@ -358,7 +405,8 @@ impl<'a> Channel<'a> {
         // What a timer causes must not restart the time for which the route has been waiting.
         let is_periodic = matches!(action, SharingAction::Announce(_));
         let awaited = (!is_periodic).then_some(Awaited::Ledger);
-        self.perform(Box::pin(self.task.share(link, action)).as_mut(), awaited).await;
+        self.perform(Box::pin(task.share(&mut link, action)).as_mut(), awaited).await;
+        self.link = Some(link);
     }
 
     /// Carries out an action. It may wait for the disk, so the deliveries can go back meanwhile.
@@ -381,29 +429,52 @@ impl<'a> Channel<'a> {
     /// Ends the channel without waiting for the hung disk, so that another bridge can take over.
     async fn give_back(&mut self) {
         self.task.deliveries.with(|tracker, now| self.consumer.abandon(hung_disk(), tracker, now));
-        self.has_given_back = true;
         self.task.fail(hung_disk());
         self.close().await;
     }
 
-    /// Tells the other bridges that this one no longer takes part.
-    async fn leave(&mut self, link: Option<LedgerLink>) {
-        let Some((link, sharing)) = link.zip(self.consumer.sharing()) else { return };
-        link.close(sharing.farewell()).await;
-        let mut view = self.task.route.sharing.view();
-        (view.bridges, view.conflicts, view.takeover) = (Vec::new(), Vec::new(), sharing.waiting_takeover());
+    /// Returns whether the broker has ended the channel.
+    async fn end(mut self, end: CloseReason) -> bool {
+        let task = self.task;
+        self.answers.clear();
+        task.route.is_near_delivery_limit.store(false, Ordering::Relaxed);
+        let is_lost = matches!(end, CloseReason::Lost(_));
+        if is_lost && !self.run.rivals.exist() {
+            self.run.rivals = Rivals::new(task.services.clock.now() + task.dead_consumer_timeout());
+        }
+        let has_broker_failed = task.report_end(&end);
+        task.deliveries.with(|tracker, now| self.run.gate.on_close(&mut self.consumer, end, tracker, now));
+        task.save_changes(&mut self.run.gate);
+        let session = self.link.as_mut().and_then(|link| link.takeover.take()).or(self.run.takeover.take());
+        self.run.takeover = session.filter(|_| self.run.gate.takeover().is_some()).inspect(|it| it.set_paused(true));
+        let is_closed = self.close().await && !is_lost;
+        if let Some((link, sharing)) = self.link.zip(self.consumer.sharing()) {
+            link.close(sharing.farewell()).await;
+            let mut view = task.route.sharing.view();
+            (view.bridges, view.conflicts, view.takeover) = (Vec::new(), Vec::new(), sharing.waiting_takeover());
+        }
+        if is_closed && self.connection.has_changed().is_ok_and(|changed| !changed) {
+            let source = task.fingerprinter.source();
+            task.deliveries.with(|tracker, _| tracker.on_close_confirmed(self.consumer.channel(), source));
+        }
+        has_broker_failed
     }
 
     /// Returns whether the broker has promptly confirmed the end of the channel.
     async fn close(&mut self) -> bool {
-        let (Some(inlet), clock) = (self.inlet.take(), self.task.services.clock) else { return false };
+        let Some(inlet) = self.inlet.take() else { return false };
+        let clock = self.task.services.clock;
         let prompt_until = clock.now() + PROMPT_CLOSE;
         tokio::time::timeout(CLOSE_TIMEOUT, inlet.close()).await.is_ok() && clock.now() < prompt_until
     }
 }
 
-/// Returns the next delivery, and whether the inlet marks redeliveries. Never resolves without an inlet. Cancel safe.
-async fn receive(inlet: &mut Option<Box<dyn Inlet>>) -> (Result<Delivery, InletError>, bool) {
+async fn next_outage(mut outages: Outages) -> Answer {
+    Answer::Outage(outages.recv().await, outages)
+}
+
+/// Never resolves without an inlet. Cancel safe.
+async fn receive(inlet: &mut Option<Box<dyn Inlet>>) -> Result<Delivery, InletError> {
     let Some(inlet) = inlet else { return std::future::pending().await };
-    (inlet.receive().await, inlet.marks_redeliveries())
+    inlet.receive().await
 }

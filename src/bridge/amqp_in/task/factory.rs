@@ -13,6 +13,7 @@ use crate::bridge::encryption::decryptor::BodyDecryptor;
 use crate::bridge::encryption::protector::MessageProtector;
 use crate::bridge::ids::rollback::RollbackGuard;
 use crate::bridge::peers::connections::Connections;
+use crate::bridge::peers::reachability::Machines;
 use crate::bridge::queues::outgoing::OutgoingQueues;
 use crate::bridge::queues::refused::RefusedQueue;
 use crate::bridge::requests::Requests;
@@ -21,6 +22,7 @@ use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
+use crate::config::Destination;
 use crate::mqqb::wire::FormatName;
 
 /// What the routes to MSMQ share. Cheap to clone.
@@ -49,9 +51,19 @@ pub(crate) struct ConsumerFactory {
 impl ConsumerFactory {
     /// Tells the tracker of deliveries which routes are configured from now on.
     pub(crate) fn set_routes(&self, routes: &[Arc<ReturnEntry>]) {
-        let shared = routes.iter().filter(|route| route.ledger().is_some());
-        let sources = shared.map(|route| Fingerprinter::new(&route.config, route.ledger()).source()).collect();
-        self.deliveries.with(|tracker, _| tracker.set_shared_routes(sources));
+        let source = |route: &Arc<ReturnEntry>| Fingerprinter::new(&route.config, route.ledger()).source();
+        let destination = |route: &Arc<ReturnEntry>| match &route.config.to.queue {
+            Destination::Fixed(name) => Some((source(route), name.to_string().to_lowercase())),
+            Destination::ReplyTo => None,
+        };
+        let store = &self.services.store;
+        self.deliveries.with(|tracker, _| {
+            tracker.set_shared_routes(routes.iter().map(source).filter(|source| source.has_ledger()).collect());
+            // The bridge may crash again before it has completed a restore.
+            if store.is_restored() || store.restored_below() > 0 {
+                tracker.set_restored_routes(routes.iter().filter_map(destination).collect());
+            }
+        });
     }
 
     pub(crate) fn task(&self, route: &Arc<ReturnEntry>, connector: Arc<dyn Connector>) -> ConsumerTask {
@@ -79,6 +91,7 @@ impl ConsumerFactory {
             has_dropped_correlation_id: false.into(),
             unsendable: shared.unsendable,
             last_queue: 0.into(),
+            machines: Machines::default(),
         }
     }
 }

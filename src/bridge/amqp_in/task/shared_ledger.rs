@@ -43,7 +43,8 @@ pub(super) struct LedgerLink {
     /// Final acknowledgments stay with the destination until the ledger shows them.
     verdicts: Vec<SharedVerdict>,
     given_up: watch::Receiver<Option<MessageId>>,
-    pub(super) destination: Peer,
+    /// The machine when the channel began.
+    destination: Peer,
     connector: Arc<dyn Connector>,
     _subscription: Subscription,
 }
@@ -130,12 +131,8 @@ fn unreadable(connector: &dyn Connector, name: &str, error: &InletError) -> Faul
 
 impl ConsumerTask {
     /// Reads the tail of the ledger. While that fails, the route consumes nothing.
-    pub(super) async fn open_ledger(
-        &self,
-        name: &str,
-        destination: &FormatName,
-        backoff: &mut Backoff,
-    ) -> (Sharing, LedgerLink) {
+    pub(super) async fn open_ledger(&self, name: &str, destination: &FormatName) -> (Sharing, LedgerLink) {
+        let mut backoff = Backoff::new();
         loop {
             match self.read_ledger(name, destination).await {
                 Ok((sharing, _)) if sharing.is_stamp_taken() => self.rollback.begin_epoch(),
@@ -201,13 +198,14 @@ impl ConsumerTask {
             reader.map_err(|error| crate::config::unopened_ledger(name, broker_fault(&*self.connector, &error)))?;
         let outlet = self.connector.outlet(OutletOptions { route: route.clone(), max_in_flight: 8 }).await;
         let destination = self.connections.wait_until_reachable(destination, |fault| self.fail(fault)).await;
-        let (acknowledgments, interest) =
-            (mpsc::channel(MAX_ACKNOWLEDGMENTS), Interest::FinalAcksExcept(self.connections.own));
+        self.machines.add(destination);
+        let acknowledgments = mpsc::channel(MAX_ACKNOWLEDGMENTS);
+        let interest = Interest::FinalAcksExcept(self.connections.own);
         let mut given_up = self.route.sharing.given_up.subscribe();
         given_up.mark_changed();
         Ok(LedgerLink {
             _subscription: self.ack_receiver.takeovers.subscribe(
-                destination.queue_manager,
+                self.machines.clone(),
                 interest,
                 acknowledgments.0.clone(),
             ),
@@ -243,7 +241,9 @@ impl ConsumerTask {
             // The caller has the inlet.
             SharingAction::Verify(_) | SharingAction::Subscribe => {}
             SharingAction::SettleFinalAcks => link.verdicts.drain(..).for_each(SharedVerdict::settle),
-            SharingAction::ApplyAcks(acks) => self.ack_receiver.apply_relayed(acks, link.destination),
+            SharingAction::ApplyAcks(acks) => {
+                self.ack_receiver.apply_relayed(acks, self.machines.latest().unwrap_or(link.destination));
+            }
             SharingAction::EndTakeover(bridge, count) => {
                 link.takeover = None;
                 tracing::info!(

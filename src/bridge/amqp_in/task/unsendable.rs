@@ -47,13 +47,13 @@ impl ConsumerTask {
     }
 
     /// Returns why the store cannot take the copy of a delivery now.
-    pub(super) async fn why_not_kept(&self, incoming: &IncomingMessage) -> Option<Fault> {
+    pub(super) fn why_not_kept(&self, incoming: &IncomingMessage) -> Option<Fault> {
         let bytes = incoming.body.len();
-        let room = match self.unsendable.with_room_for(bytes) {
-            Ok(Some(queue)) => self.check_store(queue, bytes as u64).await,
-            other => other.map(drop),
+        let error = match self.unsendable.with_room_for(bytes) {
+            Ok(queue) => Some(self.services.store.room(queue?)).filter(|(free, _)| *free < bytes as u64)?.1,
+            Err(error) => error,
         };
-        room.err().map(|error| store_fault(&error).within(CANNOT_KEEP))
+        Some(store_fault(&error).within(CANNOT_KEEP))
     }
 
     async fn keep(&self, incoming: &IncomingMessage, reason: &str) -> Result<CopyOutcome, Fault> {

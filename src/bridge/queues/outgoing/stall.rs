@@ -10,7 +10,6 @@ use std::time::Duration;
 use super::OutgoingQueues;
 use super::queue::OutgoingQueue;
 use crate::mqqb::Moment;
-use crate::mqqb::wire::FormatName;
 
 /// A working destination acknowledges within ten seconds (MS-MQQB 3.1.3.2).
 pub(crate) const MAX_ACK_DELAY: Duration = Duration::from_secs(15);
@@ -75,19 +74,6 @@ impl OutgoingQueues {
     pub(crate) fn sample_stalls(&self) -> Vec<(String, Stall)> {
         let queues = self.all();
         queues.iter().filter_map(|queue| self.sample(queue).map(|stall| (queue.name.to_string(), stall))).collect()
-    }
-
-    /// Returns how many messages a destination has acknowledged.
-    pub(crate) fn acknowledged(&self, name: &FormatName) -> Option<u64> {
-        Some(self.by_name(name)?.sent.load(Ordering::Relaxed))
-    }
-
-    /// Returns whether a destination has messages, and has acknowledged none for longer than a working one does.
-    /// `stalled_at` is [`Self::acknowledged`] at a time when the caller has found that itself.
-    pub(crate) fn is_silent(&self, name: &FormatName, stalled_at: Option<u64>) -> bool {
-        let Some(queue) = self.by_name(name).filter(|queue| queue.is_awaiting_destination()) else { return false };
-        stalled_at == Some(queue.sent.load(Ordering::Relaxed))
-            || self.sample(&queue).is_some_and(|stall| stall.on_destination > MAX_ACK_DELAY)
     }
 
     fn sample(&self, queue: &OutgoingQueue) -> Option<Stall> {

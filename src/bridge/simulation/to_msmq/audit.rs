@@ -29,6 +29,10 @@ pub(super) struct Audit {
     /// The number of messages that were resent for another bridge.
     pub(super) taken_over: usize,
     pub(super) prefetch_changes: usize,
+    /// The events of the promise that have happened while a message was in transit.
+    pub(super) exposed: [BTreeSet<(u32, &'static str)>; QUEUES],
+    pub(super) was_full: bool,
+    pub(super) most_returns: u32,
 }
 
 /// Asserts the balance of each route, and that every other message is still in the broker.
@@ -75,10 +79,18 @@ pub(super) fn check_outcome(world: &World, bridges: &[Bridge], ids: Ids) {
         return;
     }
     for (queue, arrivals) in world.windows.queues.iter().enumerate() {
-        let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
+        let promise = &bridges[0].routes[queue].promise;
+        let is_excused = |body: u32, part: &str| {
+            let events = promise[part].as_array().unwrap();
+            audit.exposed[queue].iter().any(|(it, event)| *it == body && events.iter().any(|other| other == event))
+        };
+        let mut seen_by_priority = [BTreeSet::new(), BTreeSet::new()];
+        let mut repeated = BTreeSet::new();
         for body in arrivals {
+            let seen = &mut seen_by_priority[usize::from(scenario.is_urgent(*body))];
             if seen.insert(body) {
                 let is_in_order = seen.last() == Some(&body)
+                    || is_excused(*body, "reordering")
                     || scenario.has_competing_consumers
                     || audit.vanished[queue].contains(body);
                 assert!(is_in_order, "message {body} of queue {queue} was overtaken");
@@ -92,6 +104,7 @@ pub(super) fn check_outcome(world: &World, bridges: &[Bridge], ids: Ids) {
                 }
                 Duplicates::Reported => is_reported,
                 Duplicates::InDoubt => is_reported || audit.in_doubt[queue].contains(body),
+                Duplicates::AsPromised => is_excused(*body, "duplicates"),
             };
             assert!(may_repeat, "message {body} of queue {queue} arrived twice");
         }

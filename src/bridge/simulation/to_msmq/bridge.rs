@@ -1,6 +1,7 @@
 //! A simulated bridge process, which replaces the tasks that do the state machines' I/O.
 
 mod courier;
+mod gatekeeping;
 mod intake;
 mod ledger_link;
 mod refusal;
@@ -13,10 +14,11 @@ use rand::seq::IndexedRandom;
 
 use self::courier::Courier;
 use self::intake::Intake;
-use self::ledger_link::LedgerLink;
+use self::ledger_link::{LedgerLink, TakeoverSession};
 use self::refusal::Refusal;
 use super::disk::{Disk, body};
 use super::{Fault, QUEUES, Scenario, World};
+use crate::bridge::amqp_in::consumer::History;
 use crate::bridge::deliveries::tracker::{Action, DeliveryTracker, SendOutcome};
 use crate::bridge::ids::ordinals::ids_to_skip;
 use crate::config::{ReturnOptions, ReturnRoute, Settings};
@@ -25,7 +27,15 @@ use crate::mqqb::sequence::Epochs;
 use crate::mqqb::wire::Guid;
 use crate::store::{DeliveryUpdate, QueueId, RowKey};
 
-type Routes = Vec<(ReturnRoute, ReturnOptions)>;
+#[derive(Clone)]
+pub(super) struct Route {
+    config: ReturnRoute,
+    options: ReturnOptions,
+    /// As `mqbridge check --json` prints it.
+    pub(super) promise: serde_json::Value,
+}
+
+type Routes = Vec<Route>;
 
 /// Reads the routes from files, so that the real defaults apply.
 pub(super) fn routes(scenario: Scenario) -> Routes {
@@ -44,20 +54,24 @@ pub(super) fn routes(scenario: Scenario) -> Routes {
         );
         std::fs::write(folder.path().join(format!("routes/r{queue}.toml")), route).unwrap();
     }
-    let (config, options) = Settings::load(&main, |_| None).unwrap().split();
-    config.return_routes.iter().map(|route| (route.clone(), options.return_route(&route.name))).collect()
+    let settings = Settings::load(&main, |_| None).unwrap();
+    let promises: Vec<_> = settings.promises().map(|(_, promise)| serde_json::to_value(promise).unwrap()).collect();
+    let (config, options) = settings.split();
+    let route =
+        |(config, promise): (ReturnRoute, _)| Route { options: options.return_route(&config.name), config, promise };
+    config.return_routes.into_iter().zip(promises).map(route).collect()
 }
 
 pub(super) struct Bridge {
     address: usize,
-    routes: Routes,
+    pub(super) routes: Routes,
     pub(super) disk: Disk,
     backup: Disk,
     /// The bridge's wall clock at the start of the run, in Unix seconds.
     epoch: u64,
     process: Option<Process>,
     start_at: Moment,
-    full_until: Moment,
+    pub(super) full_until: Moment,
     suspended_until: Moment,
 }
 
@@ -75,6 +89,7 @@ enum Write {
     Store(intake::Submission),
     Keep(Refusal),
     Update(DeliveryUpdate),
+    History(QueueId, History),
     Remove(RowKey, SendOutcome, courier::Cause),
 }
 
@@ -106,6 +121,7 @@ impl Io<'_> {
             Write::Store(submission) => submission.commit(self.disk),
             Write::Keep(refusal) => refusal.commit(self.disk, self.world),
             Write::Update(update) => self.disk.update(update),
+            Write::History(queue, history) => _ = self.disk.histories.insert(*queue, *history),
             Write::Remove(row, outcome, _) => {
                 let dead_letter = self.disk.rows.remove(row).filter(|_| *outcome == SendOutcome::DeadLetter);
                 self.world.audit.dead_letters[row.0.0 as usize].extend(dead_letter.as_ref().map(body));
@@ -116,7 +132,7 @@ impl Io<'_> {
 
 impl Bridge {
     pub(super) fn new(address: usize, routes: Routes, world: &mut World) -> Self {
-        let (disk, now) = (Disk::new(Guid::from_random(world.rng.random())), world.now);
+        let (disk, now) = (Disk::new(Guid::from_random(world.rng.random()), world.scenario.quota), world.now);
         let (backup, epoch) = (disk.clone(), 1_800_000_000);
         Self {
             address,
@@ -133,6 +149,11 @@ impl Bridge {
 
     pub(super) fn owns_nothing(&self) -> bool {
         (0..QUEUES).all(|queue| self.disk.owned(queue).next().is_none())
+    }
+
+    pub(super) fn holds_deliveries(&self, world: &World) -> bool {
+        let mut intakes = self.process.iter().flat_map(|process| &process.consumers);
+        intakes.any(|intake| world.broker.unsettled(intake.channel()).next().is_some())
     }
 
     pub(super) fn inject(&mut self, fault: Fault, world: &mut World) {
@@ -169,7 +190,7 @@ impl Bridge {
                 world.broker.expire(|| world.rng.random_bool(share), &mut world.audit);
             }
             Fault::Rename => {
-                self.routes.iter_mut().for_each(|(route, _)| route.from.connector.push('x'));
+                self.routes.iter_mut().for_each(|route| route.config.from.connector.push('x'));
                 self.exit(world);
             }
             Fault::DiskLost => {
@@ -192,7 +213,10 @@ impl Bridge {
                 process.consumers.iter_mut().for_each(|intake| intake.stop(&mut process.tracker, world.now));
             }
             Fault::BrokerCut => process.consumers.iter_mut().for_each(|intake| intake.cut(world)),
-            Fault::SessionCut => process.couriers.iter_mut().for_each(Courier::cut),
+            Fault::SessionCut => {
+                process.couriers.iter_mut().for_each(Courier::cut);
+                process.consumers.iter_mut().filter_map(Intake::takeover).for_each(TakeoverSession::cut);
+            }
             Fault::WindowsOff => {
                 world.windows.off_until = world.now + Duration::from_secs(world.rng.random_range(1..12));
             }
@@ -211,7 +235,7 @@ impl Bridge {
             self.backup = self.disk.clone();
         }
         if self.process.is_none() && now >= self.start_at {
-            self.start(now, unix_now);
+            self.start(world, unix_now);
         }
         let Some(Process { tracker, consumers, couriers, writes, committed, is_stopping }) = &mut self.process else {
             return;
@@ -224,6 +248,7 @@ impl Bridge {
                 }
                 Write::Keep(refusal) => consumers[refusal.queue].on_kept(refusal, io),
                 Write::Update(update) => io.tracker.on_committed(&update, now),
+                Write::History(..) => {}
                 Write::Remove((queue, position), outcome, cause) => {
                     io.tracker.on_removed(queue, &[position], outcome, now);
                     couriers[queue.0 as usize].on_removed(position, cause, io);
@@ -249,7 +274,8 @@ impl Bridge {
         }
     }
 
-    fn start(&mut self, now: Moment, unix_now: u64) {
+    fn start(&mut self, world: &mut World, unix_now: u64) {
+        let now = world.now;
         self.disk.begin_epoch(unix_now);
         let (time, restored_below) = (Duration::from_secs(self.epoch) + now.since_start(), self.disk.restored_below);
         self.disk.last_ordinal = self.disk.watermark.0.wrapping_add(ids_to_skip(time - self.disk.watermark.1));
@@ -260,7 +286,7 @@ impl Bridge {
         self.process = Some(Process {
             consumers: queues()
                 .zip(&self.routes)
-                .map(|(queue, route)| Intake::new(queue, route.clone(), &mut tracker, now))
+                .map(|(queue, route)| Intake::new(queue, route.clone(), &mut tracker, &self.disk, world))
                 .collect(),
             couriers: queues().map(|queue| Courier::new(queue, epochs.clone(), restored_below)).collect(),
             tracker,

@@ -1,10 +1,13 @@
 //! A simulated broker. Deliveries and settlements take time, and are lost with their channel. The two ends of a channel
 //! can notice its failure at different times.
+//!
+//! Its queues are those of RabbitMQ 4.2: returned messages come first, in the order of their return, and each return counts
+//! towards the delivery limit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
 
-use connector_api::{Delivery, Disposition, IncomingMessage, Receipt, Value};
+use connector_api::{Delivery, Disposition, IncomingMessage, QueueCounts, Receipt, Value};
 
 use super::audit::Audit;
 use super::{NEVER_DUE, QUEUES, Scenario, number};
@@ -12,21 +15,26 @@ use crate::mqqb::Moment;
 
 /// A header that tells equal messages apart for the audit. The bridge ignores it.
 const PLACE: &str = "x-opt-place";
+const DELIVERY_LIMIT: u32 = 20;
 
 pub(super) struct Broker {
     scenario: Scenario,
-    /// Messages keep their queue position until they are settled.
+    /// By the order of publishing.
     queues: [BTreeMap<u32, Queued>; QUEUES],
     channels: BTreeMap<u64, Channel>,
     /// What the bridge still holds of channels that the broker has closed, and when it notices that.
     severed: BTreeMap<u64, (VecDeque<Delivery>, Moment)>,
     next_channel: u64,
+    /// Numbers the deliveries and returns.
+    next_turn: u64,
 }
 
 struct Queued {
     message: IncomingMessage,
     deliveries: u32,
     is_open: bool,
+    /// When it was last delivered or returned.
+    turn: u64,
 }
 
 struct Channel {
@@ -36,7 +44,8 @@ struct Channel {
     deliveries: VecDeque<Delivery>,
     settle: mpsc::Sender<InTransit>,
     in_transit: mpsc::Receiver<InTransit>,
-    is_answered: bool,
+    /// How many deliveries are ahead of the answer to a round trip.
+    answer_behind: Option<usize>,
     /// Set when nothing passes any more: the time at which the broker closes the channel.
     closes_at: Option<Moment>,
     is_abandoned: bool,
@@ -60,13 +69,14 @@ impl Broker {
             channels: BTreeMap::new(),
             severed: BTreeMap::new(),
             next_channel: 0,
+            next_turn: 0,
         }
     }
 
     pub(super) fn publish(&mut self, place: u32, mut message: IncomingMessage) {
         message.headers.set(PLACE, Value::Int(place.into()));
         for queue in &mut self.queues {
-            queue.insert(place, Queued { message: message.clone(), deliveries: 0, is_open: false });
+            queue.insert(place, Queued { message: message.clone(), deliveries: 0, is_open: false, turn: 0 });
         }
     }
 
@@ -76,6 +86,11 @@ impl Broker {
 
     pub(super) fn bodies(&self, queue: usize) -> impl Iterator<Item = u32> {
         self.queues[queue].values().map(|queued| number(&queued.message.body))
+    }
+
+    pub(super) fn counts(&self, queue: usize) -> QueueCounts {
+        let ready = self.queues[queue].values().filter(|queued| !queued.is_open).count() as u32;
+        QueueCounts { ready, consumers: self.channels.values().any(|channel| channel.queue == queue).into() }
     }
 
     pub(super) fn open(&mut self, queue: usize, prefetch: u16) -> u64 {
@@ -88,7 +103,7 @@ impl Broker {
             deliveries: VecDeque::new(),
             settle,
             in_transit,
-            is_answered: false,
+            answer_behind: None,
             closes_at: None,
             is_abandoned: false,
         };
@@ -110,10 +125,12 @@ impl Broker {
     }
 
     pub(super) fn receive(&mut self, id: u64) -> Option<Delivery> {
-        match self.severed.get_mut(&id) {
-            Some((deliveries, _)) => deliveries.pop_front(),
-            None => self.channels.get_mut(&id).filter(|channel| channel.closes_at.is_none())?.deliveries.pop_front(),
+        if let Some((deliveries, _)) = self.severed.get_mut(&id) {
+            return deliveries.pop_front();
         }
+        let channel = self.channels.get_mut(&id).filter(|channel| channel.closes_at.is_none())?;
+        channel.answer_behind = channel.answer_behind.map(|ahead| ahead.saturating_sub(1));
+        channel.deliveries.pop_front()
     }
 
     pub(super) fn begin_round_trip(&mut self, id: u64) {
@@ -121,7 +138,7 @@ impl Broker {
     }
 
     pub(super) fn take_answer(&mut self, id: u64) -> bool {
-        self.channels.get_mut(&id).is_some_and(|channel| std::mem::take(&mut channel.is_answered))
+        self.channels.get_mut(&id).is_some_and(|channel| channel.answer_behind.take_if(|ahead| *ahead == 0).is_some())
     }
 
     /// Lets up to `frames` frames of a channel arrive, and fills its prefetch window.
@@ -132,7 +149,7 @@ impl Broker {
         let Some(channel) = self.channels.get_mut(&id) else { return };
         for frame in channel.in_transit.try_iter().take(if channel.closes_at.is_some() { 0 } else { frames }) {
             match frame {
-                InTransit::RoundTrip => channel.is_answered = true,
+                InTransit::RoundTrip => channel.answer_behind = Some(channel.deliveries.len()),
                 InTransit::Settlement(_, Disposition::Requeue) => {}
                 InTransit::Settlement(place, disposition) => {
                     assert!(channel.open.remove(&place));
@@ -147,7 +164,14 @@ impl Broker {
             }
         }
         let room = if is_active { usize::from(channel.prefetch) - channel.open.len() } else { 0 };
-        for (&place, queued) in self.queues[queue].iter_mut().filter(|(_, queued)| !queued.is_open).take(room) {
+        if room == 0 {
+            return;
+        }
+        let mut ready: Vec<_> = self.queues[queue].iter_mut().filter(|(_, queued)| !queued.is_open).collect();
+        ready.sort_by_key(|(_, queued)| (queued.deliveries == 0, queued.turn, queued.message.priority.is_none()));
+        for (&place, queued) in ready.into_iter().take(room) {
+            self.next_turn += 1;
+            queued.turn = self.next_turn;
             let settle = channel.settle.clone();
             let receipt = Receipt::new(move |it| settle.send(InTransit::Settlement(place, it)).unwrap_or_default());
             // The count makes deliveries due, so the scenarios in which none may be have a queue without one.
@@ -205,8 +229,17 @@ impl Broker {
         let channel = self.channels.remove(&id)?;
         audit.in_doubt[channel.queue].extend(channel.open.intersection(&audit.sent[channel.queue]));
         audit.ended_channels[channel.queue] += 1;
-        for place in &channel.open {
-            self.queues[channel.queue].entry(*place).and_modify(|queued| queued.is_open = false);
+        let mut returned: Vec<_> =
+            self.queues[channel.queue].iter_mut().filter(|(place, _)| channel.open.contains(place)).collect();
+        returned.sort_by_key(|(_, queued)| queued.turn);
+        for (place, queued) in returned {
+            self.next_turn += 1;
+            queued.turn = self.next_turn;
+            queued.is_open = false;
+            if self.scenario.settle_after != NEVER_DUE && self.scenario.marks_redeliveries {
+                audit.most_returns = audit.most_returns.max(queued.deliveries);
+                assert!(queued.deliveries <= DELIVERY_LIMIT, "message {place} has reached the delivery limit");
+            }
         }
         Some(channel)
     }

@@ -6,12 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::number;
+use crate::bridge::amqp_in::consumer::History;
 use crate::bridge::services::stored::read_packet;
 use crate::mqqb::wire::Guid;
 use crate::store::{DeliveryRecord, DeliveryUpdate, Position, QueueId, RowKey, StoredMessage};
 
-/// The most messages in one outgoing queue.
-const QUOTA: usize = 30;
+/// What each message counts for. No delivery is larger.
+pub(super) const MESSAGE_BYTES: u64 = 64;
 
 #[derive(Clone, Default)]
 pub(super) struct Disk {
@@ -28,13 +29,15 @@ pub(super) struct Disk {
     /// The queue and body of each delivery that was kept because it could not be sent.
     pub(super) unsendable: Vec<(usize, u32)>,
     pub(super) is_full: bool,
-    /// The prefetch of the routes that have changed it, by their outgoing queue.
-    pub(super) prefetch: BTreeMap<QueueId, u16>,
+    /// By the route's outgoing queue.
+    pub(super) histories: BTreeMap<QueueId, History>,
+    /// The most messages in one outgoing queue.
+    quota: u64,
 }
 
 impl Disk {
-    pub(super) fn new(guid: Guid) -> Self {
-        Self { guid, ..Self::default() }
+    pub(super) fn new(guid: Guid, quota: u64) -> Self {
+        Self { guid, quota, ..Self::default() }
     }
 
     /// Returns the time stamp of the current sequences.
@@ -51,9 +54,17 @@ impl Disk {
         self.rows.range(key(from)..key(u64::MAX)).map(|(_, row)| row)
     }
 
+    pub(super) fn used(&self, queue: QueueId) -> u64 {
+        self.read(queue, 0).count() as u64 * MESSAGE_BYTES
+    }
+
+    pub(super) fn bodies(&self, queue: usize) -> impl Iterator<Item = u32> {
+        self.read(QueueId(queue as u32), 0).map(body)
+    }
+
     /// Returns `None` if the queue or the store is full.
     pub(super) fn store(&mut self, queue: QueueId, frame: Bytes, marks: u8, record: DeliveryRecord) -> Option<RowKey> {
-        if self.is_full || self.read(queue, 0).count() >= QUOTA {
+        if self.is_full || self.used(queue) >= self.quota * MESSAGE_BYTES {
             return None;
         }
         let position = Position::of_lowest_priority(self.next_arrival);

@@ -14,6 +14,9 @@ const ORDER_ACK_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct Windows {
     pub(super) queues: [Vec<u32>; QUEUES],
     pub(super) off_until: Moment,
+    /// When it reads the next message for each queue, and how long one takes.
+    pub(super) reads_at: [Moment; QUEUES],
+    pub(super) read_time: Duration,
     answers_obsolete: bool,
     history: HashSet<MessageId>,
     refused: HashMap<MessageId, u32>,
@@ -36,6 +39,16 @@ impl Windows {
         Self { answers_obsolete, ..Self::default() }
     }
 
+    /// Lets the name lead to a new machine. The former one has sent its refusals by then.
+    pub(super) fn replace_machine(&mut self) {
+        self.history.clear();
+        self.sequences.retain(|_, sequence| !sequence.refusals.is_empty());
+    }
+
+    pub(super) fn reads(&self, queue: usize, now: Moment) -> bool {
+        now >= self.reads_at[queue].max(self.off_until)
+    }
+
     pub(super) fn receive(
         &mut self,
         (address, queue): (usize, usize),
@@ -44,6 +57,7 @@ impl Windows {
         now: Moment,
     ) {
         let body = number(&message.properties.body);
+        self.reads_at[queue] = now + self.read_time;
         let Some(place) = place else {
             // 3.1.5.8.1: duplicates are detected by id alone, across all queues.
             if self.history.insert(message.id()) {

@@ -18,7 +18,8 @@ pub(super) fn observe(active: &ActiveRoutes, now: Moment) -> Conflicts {
         let view = route.sharing.view();
         let missing_ids = view.missing_id_at.filter(|at| now < *at + RECENT).map(|_| Conflict::MissingIds);
         let near_limit = route.is_near_delivery_limit.load(Ordering::Relaxed).then_some(Conflict::NearDeliveryLimit);
-        for conflict in view.conflicts.iter().cloned().chain(missing_ids).chain(near_limit) {
+        let at_limit = route.has_reached_delivery_limit.load(Ordering::Relaxed).then_some(Conflict::AtDeliveryLimit);
+        for conflict in view.conflicts.iter().cloned().chain(missing_ids).chain(at_limit.or(near_limit)) {
             conflicts.entry(conflict).or_default().push(route.config.name.clone());
         }
     }
@@ -59,7 +60,13 @@ pub(super) fn problem((conflict, routes): (&Conflict, &Vec<String>)) -> Problem 
             "a delivery limit would soon remove them",
             "set the queue's delivery-limit to 2147483647",
         ),
+        Conflict::AtDeliveryLimit => (
+            "messages have gone back to the broker 21 times".to_owned(),
+            "the default delivery limit of RabbitMQ 4 removes such messages",
+            "look for them in the queue's dead letters, set its delivery-limit to 2147483647, and run mqbridge reload",
+        ),
     };
-    let kind = if *conflict == Conflict::NearDeliveryLimit { "broker-setting" } else { "sharing" };
+    let is_about_limit = matches!(conflict, Conflict::NearDeliveryLimit | Conflict::AtDeliveryLimit);
+    let kind = if is_about_limit { "broker-setting" } else { "sharing" };
     Problem::new(kind, &cause, effect, remedy).of_routes(routes.clone()).identified_by(&[&cause])
 }

@@ -104,12 +104,19 @@ impl ReceiverState {
         key
     }
 
-    /// Refuses the messages that it has kept.
-    pub fn purge(&mut self) {
-        (self.keeps_messages, self.refusal) = (false, Some(MessageClass::NACK_Q_PURGED));
+    /// Sends the final acknowledgments for the messages that it has kept.
+    pub fn read_kept(&mut self) {
+        let keeps_messages = std::mem::take(&mut self.keeps_messages);
         for key in self.sequences.keys().cloned().collect::<Vec<_>>() {
             self.acknowledge(&key);
         }
+        self.keeps_messages = keeps_messages;
+    }
+
+    /// Refuses the messages that it has kept.
+    pub fn purge(&mut self) {
+        (self.keeps_messages, self.refusal) = (false, Some(MessageClass::NACK_Q_PURGED));
+        self.read_kept();
         self.refusal = None;
     }
 

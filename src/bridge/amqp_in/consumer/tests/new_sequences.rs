@@ -116,7 +116,7 @@ fn records_whose_messages_have_left_the_broker_are_void_before_a_new_sequence_be
     let mut rig = Rig::restored();
     assert_eq!(rig.deliver(NEW), []);
     // A further new message does not prolong the wait.
-    rig.now = rig.consumer.pause_begins().unwrap();
+    rig.now = rig.consumer.pause_begins(&rig.tracker).unwrap();
     assert_eq!(
         rig.deliver(NEW),
         [Step::MadeVoid(1), Step::MadeVoid(2), Step::MadeVoid(3), Step::SentAsNew, Step::SentAsNew]

@@ -133,7 +133,9 @@ impl Courier {
                 ));
             }
         }
-        while let Some(Transmission { token, message, place, .. }) = session.messages.pop_front_if(|_| io.world.turn())
+        while let Some(Transmission { token, message, place, .. }) = session
+            .messages
+            .pop_front_if(|_| io.world.windows.reads(self.queue.0 as usize, io.world.now) && io.world.turn())
         {
             io.world.windows.receive((io.address, self.queue.0 as usize), &message, place, io.world.now);
             session.acknowledgments.push_back(token);
@@ -149,7 +151,7 @@ impl Courier {
             let message = stored.map(|stored| (stored.position, read_packet(&stored.frame).unwrap()));
             let Some((position, message)) = message.filter(|(_, message)| message.id() == id) else {
                 // A takeover of the bridge's own sequence gets it too.
-                if !intake.is_taking_over() {
+                if intake.takeover().is_none() {
                     let body = io.world.windows.refused_body(id);
                     io.world.audit.refused_without_copy[queue.0 as usize].push(body);
                     io.world.windows.on_refusal_taken(io.disk.guid, queue.0 as usize, place);
@@ -161,7 +163,7 @@ impl Courier {
             self.fail(position, fate == FinalAckAction::DeadLetter, Cause::FinalAck(place), io);
         } else if let Some((id, number)) = io.world.windows.order_ack((io.address, queue.0 as usize), now) {
             let is_lost = io.world.scenario.loses_order_acks && io.world.rng.random_ratio(1, 12);
-            if is_lost || intake.offer(id, number, io.disk.guid) {
+            if is_lost || intake.takeover().is_some_and(|session| session.offer(id, number, io.disk.guid)) {
                 return;
             }
             let done = self.sequence.on_order_ack(id, number, now);

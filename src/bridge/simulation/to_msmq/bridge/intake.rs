@@ -1,27 +1,29 @@
-//! Connects a [`Consumer`] to the simulated broker and disk.
+//! Connects a route's gate and its [`Consumer`] to the simulated broker and disk.
 
 use std::time::Duration;
 
 use rand::RngExt;
 
-use super::{Io, LedgerLink, Refusal, Write};
+use super::gatekeeping::RouteGate;
+use super::ledger_link::TakeoverSession;
+use super::{Io, LedgerLink, Refusal, Route, Write};
 use crate::bridge::amqp_in::consumer::{
-    Action, CloseReason, Consumer, ConsumerOptions, Event, PreparedMessage, SharingAction, TranslationJob, WindowLimits,
+    Action, CloseReason, Consumer, ConsumerOptions, Event, GateOptions, PreparedMessage, SharingAction, TranslationJob,
+    WindowLimits,
 };
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::tracker::{ChannelOptions, DeliveryTracker};
 use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::simulation::to_msmq::broker::place;
-use crate::bridge::simulation::to_msmq::disk::Disk;
+use crate::bridge::simulation::to_msmq::disk::{Disk, MESSAGE_BYTES};
 use crate::bridge::simulation::to_msmq::{World, number};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};
 use crate::config::{ReturnOptions, ReturnRoute};
 use crate::mqqb::Moment;
-use crate::mqqb::wire::{FormatName, Guid, MessageId, TxSequenceId, UserMessage};
+use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
 use crate::store::{DeliveryRecord, QueueId, RowKey, Stream};
 
-const PREFETCH: u16 = 12;
 /// With this quota, a window holds about 24 deliveries.
 const GROWING: WindowLimits = WindowLimits { base: 4, quota: 16 * 24 * 24 };
 
@@ -30,7 +32,13 @@ pub(super) struct Intake {
     route: ReturnRoute,
     options: ReturnOptions,
     fingerprinter: Fingerprinter,
-    channel: u64,
+    gate: RouteGate,
+    /// `None` while it does not consume.
+    channel: Option<u64>,
+    /// When a standby next asks for the queue's counts.
+    asks_at: Moment,
+    /// The session of the gate's unfinished takeover.
+    unfinished: Option<TakeoverSession>,
     consumer: Option<Consumer<Box<UserMessage>>>,
     link: Option<LedgerLink>,
     stream: Stream,
@@ -66,18 +74,31 @@ impl Submission {
 impl Intake {
     pub(super) fn new(
         queue: QueueId,
-        (route, options): (ReturnRoute, ReturnOptions),
+        Route { config: route, options, .. }: Route,
         tracker: &mut DeliveryTracker,
-        now: Moment,
+        disk: &Disk,
+        world: &mut World,
     ) -> Self {
+        let World { scenario, now, .. } = *world;
         let fingerprinter = Fingerprinter::new(&route, options.ledger.as_deref());
         tracker.on_route_started(fingerprinter.source(), now);
+        let fixed = WindowLimits { base: scenario.prefetch, quota: scenario.quota * MESSAGE_BYTES };
+        let gate_options = GateOptions {
+            source: fingerprinter.source(),
+            limits: if scenario.adapts_prefetch { GROWING } else { fixed },
+            adapts_prefetch: scenario.adapts_prefetch,
+            is_confirmed: scenario.settle_after.is_none(),
+            jitter: world.rng.random(),
+        };
         Self {
             queue,
             route,
             options,
             fingerprinter,
-            channel: 0,
+            gate: RouteGate::load(queue, gate_options, disk, now),
+            channel: None,
+            asks_at: now,
+            unfinished: None,
             consumer: None,
             link: None,
             stream: Stream::new(),
@@ -90,32 +111,35 @@ impl Intake {
         self.consumer.is_none()
     }
 
+    /// Ends the connection to the broker.
     pub(super) fn cut(&mut self, world: &mut World) {
-        if self.is_keeping {
-            // The consumer notices the cut only after the write, and its stored messages may be sent until then.
-            world.audit.in_doubt[self.queue.0 as usize].extend(world.broker.unsettled(self.channel));
-        }
-        world.broker.cut(self.channel, &mut world.audit);
+        self.gate.has_connection_failed = true;
+        self.cut_channel(world);
     }
 
-    pub(super) const fn channel(&self) -> u64 {
-        self.channel
+    fn cut_channel(&self, world: &mut World) {
+        if self.is_keeping {
+            // The consumer notices the cut only after the write, and its stored messages may be sent until then.
+            world.audit.in_doubt[self.queue.0 as usize].extend(world.broker.unsettled(self.channel()));
+        }
+        world.broker.cut(self.channel(), &mut world.audit);
+    }
+
+    pub(super) fn channel(&self) -> u64 {
+        self.channel.unwrap_or(0)
     }
 
     /// Ends the channel and the connection to the shared ledger.
     pub(super) fn close(&mut self, world: &mut World) {
-        self.cut(world);
+        self.cut_channel(world);
+        self.channel = None;
         if let Some(link) = self.link.take() {
             link.close(world);
         }
     }
 
-    pub(super) fn is_taking_over(&self) -> bool {
-        self.link.as_ref().is_some_and(LedgerLink::is_taking_over)
-    }
-
-    pub(super) fn offer(&mut self, sequence: TxSequenceId, number: u32, own: Guid) -> bool {
-        self.link.as_mut().is_some_and(|link| link.offer(sequence, number, own))
+    pub(super) fn takeover(&mut self) -> Option<&mut TakeoverSession> {
+        self.link.as_mut()?.takeover.as_mut().or(self.unfinished.as_mut())
     }
 
     pub(super) fn stop(&mut self, tracker: &mut DeliveryTracker, now: Moment) {
@@ -139,6 +163,7 @@ impl Intake {
             io.tracker.on_stored(prepared_message.number, row, io.world.now);
             Event::Stored { count: 1, bytes: prepared_message.bytes }
         } else {
+            io.world.audit.was_full = true;
             Event::StoreFailed(prepared_message)
         };
         self.consumer.as_mut().unwrap().handle(event, io.tracker, io.world.now);
@@ -146,7 +171,7 @@ impl Intake {
 
     pub(super) fn step(&mut self, is_stopping: bool, io: &mut Io<'_>) {
         if self.is_keeping {
-            return io.world.broker.serve(self.channel, io.world.rng.random_range(0..4), &mut io.world.audit);
+            return io.world.broker.serve(self.channel(), io.world.rng.random_range(0..4), &mut io.world.audit);
         }
         let now = io.world.now;
         let is_unreachable = io.world.scenario.settle_after.is_none() && now < io.world.windows.off_until;
@@ -156,7 +181,7 @@ impl Intake {
             self.open(io);
         }
         let Some(mut consumer) = self.consumer.take() else { return };
-        if !io.world.broker.seems_open(self.channel) {
+        if self.channel.is_some_and(|channel| !io.world.broker.seems_open(channel)) {
             consumer.handle(Event::ChannelLost(connector_api::Fault::unclassified("cut")), io.tracker, now);
         } else if is_unreachable && !consumer.is_draining() {
             consumer.handle(
@@ -165,7 +190,8 @@ impl Intake {
                 now,
             );
         }
-        io.world.broker.serve(self.channel, io.world.rng.random_range(0..4), &mut io.world.audit);
+        io.world.broker.serve(self.channel(), io.world.rng.random_range(0..4), &mut io.world.audit);
+        self.consult_gate(&mut consumer, io);
         loop {
             let action = consumer.poll(io.tracker, now);
             io.run_tracker();
@@ -175,6 +201,9 @@ impl Intake {
                     .extend(job.may_be_duplicate.then(|| number(&job.message.body)));
             }
             match action {
+                Some(Action::Prepare(job)) if io.world.is_key_missing => {
+                    consumer.handle(Event::Deferred(job), io.tracker, now);
+                }
                 Some(Action::Prepare(job)) if io.world.scenario.is_unsendable(number(&job.message.body)) => {
                     io.writes.push_back(Write::Keep(Refusal::new(self.queue.0 as usize, job)));
                     self.is_keeping = true;
@@ -190,31 +219,29 @@ impl Intake {
                         self.store(prepared_message, io);
                     }
                 }
+                Some(Action::Resend(job, ..)) if io.world.is_key_missing => {
+                    consumer.handle(Event::ResendDeferred(job), io.tracker, now);
+                }
                 Some(Action::Resend(job, id, position)) => {
                     let message = self.message(&job, id, io);
-                    self.link.as_mut().unwrap().resend(message, position);
+                    self.link.as_mut().unwrap().resend(message, position, now);
                 }
-                Some(Action::RoundTrip) => io.world.broker.begin_round_trip(self.channel),
-                Some(Action::Sharing(SharingAction::Verify(_))) if !io.world.broker.works(self.channel) => {}
+                Some(Action::RoundTrip) => io.world.broker.begin_round_trip(self.channel()),
+                Some(Action::Sharing(SharingAction::Subscribe)) => self.subscribe(&mut consumer, io),
+                Some(Action::Sharing(SharingAction::Verify(_))) if !io.world.broker.works(self.channel()) => {}
                 Some(Action::Sharing(action)) => self.link.as_mut().unwrap().act(action, io.world),
-                Some(Action::ReportRepeat(_) | Action::ReportHealthy) => {}
-                Some(Action::Close(reason)) => {
-                    if let CloseReason::Resized(prefetch) = reason {
-                        io.disk.prefetch.insert(self.queue, prefetch);
-                        io.world.audit.prefetch_changes += 1;
-                    }
-                    if io.world.broker.works(self.channel) {
-                        io.world.broker.serve(self.channel, usize::MAX, &mut io.world.audit);
-                        io.tracker.on_close_confirmed(consumer.channel(), self.fingerprinter.source());
-                    }
-                    return self.close(io.world);
+                Some(Action::ReportRepeat(_)) => {}
+                Some(Action::ReportHealthy) => self.gate.gate.on_healthy(),
+                Some(Action::Close(reason)) => return self.end(consumer, reason, io),
+                None if self.gate.gate.observe(&mut consumer, io.tracker, now) => {}
+                None if io.world.broker.take_answer(self.channel()) => {
+                    consumer.handle(Event::RoundTrip, io.tracker, now);
                 }
-                None if io.world.broker.take_answer(self.channel) => consumer.handle(Event::RoundTrip, io.tracker, now),
                 None if let Some(event) = self.link.as_mut().and_then(|link| link.event(io)) => {
                     consumer.handle(Event::Sharing(event), io.tracker, now);
                 }
-                None if consumer.wants_delivery() && io.world.turn() => {
-                    let Some(delivery) = io.world.broker.receive(self.channel) else { break };
+                None if consumer.wants_delivery() && io.world.rng.random_bool(io.world.scenario.link_speed) => {
+                    let Some(delivery) = io.world.broker.receive(self.channel()) else { break };
                     let identity =
                         self.fingerprinter.identify(&delivery.message, io.world.scenario.marks_redeliveries, false);
                     consumer.handle(Event::Delivered(delivery, identity), io.tracker, now);
@@ -225,9 +252,62 @@ impl Intake {
         self.consumer = Some(consumer);
     }
 
+    /// Runs the gate's inspections, and lets a standby look for its turn.
+    fn consult_gate(&mut self, consumer: &mut Consumer<Box<UserMessage>>, io: &mut Io<'_>) {
+        let queue = self.queue.0 as usize;
+        let now = io.world.now;
+        self.unfinished.iter_mut().for_each(|session| session.send(queue, io));
+        let is_answered = self.unfinished.as_ref().is_some_and(|session| session.is_answered(queue, io.world));
+        let may_consume = self.gate.inspect(consumer.sharing().as_deref(), is_answered, io);
+        self.unfinished.take_if(|_| self.gate.gate.takeover().is_none());
+        if !may_consume || self.channel.is_some() || consumer.is_draining() || now < self.asks_at {
+            return;
+        }
+        self.asks_at = now + Duration::from_secs(1);
+        let Some(sharing) = consumer.sharing().filter(|_| io.world.scenario.takes_turns) else {
+            return self.subscribe(consumer, io);
+        };
+        sharing.roster.on_query(now);
+        sharing.roster.on_counts(Some(io.world.broker.counts(queue)), Duration::from_mins(1), now);
+    }
+
+    fn subscribe(&mut self, consumer: &mut Consumer<Box<UserMessage>>, io: &mut Io<'_>) {
+        if !consumer.is_draining() {
+            let prefetch = self.gate.take(consumer.sharing().as_deref(), io);
+            self.channel = Some(io.world.broker.open(self.queue.0 as usize, prefetch.count));
+            self.gate.gate.on_subscribed(consumer, io.world.now);
+        }
+    }
+
+    fn end(&mut self, mut consumer: Consumer<Box<UserMessage>>, reason: CloseReason, io: &mut Io<'_>) {
+        io.world.audit.prefetch_changes += usize::from(matches!(reason, CloseReason::Resized(_)));
+        if io.world.broker.works(self.channel()) {
+            io.world.broker.serve(self.channel(), usize::MAX, &mut io.world.audit);
+            io.tracker.on_close_confirmed(consumer.channel(), self.fingerprinter.source());
+        }
+        self.gate.gate.on_close(&mut consumer, reason, io.tracker, io.world.now);
+        self.gate.save_changes(io);
+        let session = self.link.as_mut().and_then(|link| link.takeover.take()).or(self.unfinished.take());
+        self.unfinished = session.filter(|_| self.gate.gate.takeover().is_some());
+        self.close(io.world);
+        if let Some(sharing) = consumer.sharing() {
+            io.world.streams[self.queue.0 as usize].append(0, sharing.farewell());
+        }
+    }
+
     fn open(&mut self, io: &mut Io<'_>) {
-        let (source, mut sharing) = (self.fingerprinter.source(), None);
-        if self.options.ledger.is_some() {
+        let source = self.fingerprinter.source();
+        let mut sharing = None;
+        let mut prefetch = None;
+        if self.gate.gate.deadline().is_some_and(|at| io.world.now < at) {
+            return;
+        }
+        if self.options.ledger.is_none() {
+            if !self.gate.inspect(None, false, io) {
+                return;
+            }
+            prefetch = Some(self.gate.take(None, io));
+        } else {
             let link = self.link.get_or_insert_with(|| LedgerLink::open(self.queue.0 as usize, self.fingerprinter, io));
             let Some(state) = link.catch_up(io.world) else { return };
             assert!(io.tracker.check_ledger(source, state.ledger()));
@@ -238,24 +318,25 @@ impl Intake {
             sharing = Some(state);
         }
         let settle_after = io.world.scenario.settle_after;
-        let window = io.world.scenario.adapts_prefetch.then_some(GROWING);
-        let prefetch = io.disk.prefetch.get(&self.queue).copied().unwrap_or(window.map_or(PREFETCH, |it| it.base));
         let options = ConsumerOptions {
             channel: ChannelOptions {
                 source,
                 former_source: self.fingerprinter.former_source(),
                 settle_after,
-                prefetch,
+                prefetch: self.gate.gate.full_prefetch(),
                 has_round_trips: true,
                 is_shared: sharing.is_some(),
             },
             blocked_timeout: settle_after.unwrap_or(Duration::from_mins(1)),
             drain_timeout: Duration::from_secs(5),
-            window,
+            window: prefetch.and_then(|prefetch| prefetch.window),
             jitter: io.world.rng.random(),
         };
-        self.channel = io.world.broker.open(self.queue.0 as usize, prefetch);
-        self.consumer = Some(Consumer::new(options, sharing, io.tracker, io.world.now));
+        let consumer = self.consumer.insert(Consumer::new(options, sharing, io.tracker, io.world.now));
+        if let Some(prefetch) = prefetch {
+            self.channel = Some(io.world.broker.open(self.queue.0 as usize, prefetch.count));
+            self.gate.gate.on_subscribed(consumer, io.world.now);
+        }
         let copies = io.tracker.take_copies();
         for (row, _) in &copies {
             io.disk.rows.remove(row);
@@ -276,7 +357,7 @@ impl Intake {
         PreparedMessage {
             number: job.number,
             queue: self.queue,
-            bytes: job.message.body.len(),
+            bytes: MESSAGE_BYTES as usize,
             content: Box::new(message),
         }
     }

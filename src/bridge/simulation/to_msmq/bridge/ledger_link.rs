@@ -5,10 +5,11 @@ use std::collections::VecDeque;
 use rand::RngExt;
 
 use super::Io;
-use crate::bridge::amqp_in::consumer::{Sharing, SharingAction, SharingEvent};
+use crate::bridge::amqp_in::consumer::{REPEAT_INTERVAL, Retransmission, Sharing, SharingAction, SharingEvent};
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::ledger::Presence;
 use crate::bridge::simulation::to_msmq::World;
+use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId, UserMessage};
 
@@ -18,16 +19,55 @@ pub(super) struct LedgerLink {
     offset: usize,
     /// Present until it has read its own first entry.
     greeting: Option<Sharing>,
-    takeover: Option<TakeoverSession>,
+    pub(super) takeover: Option<TakeoverSession>,
 }
 
-struct TakeoverSession {
+pub(super) struct TakeoverSession {
     bridge: Guid,
-    last: (UserMessage, SequencePosition),
-    in_transit: VecDeque<(UserMessage, SequencePosition)>,
+    sequence: TxSequenceId,
+    packets: Retransmission<UserMessage>,
+    sent_at: Moment,
     order_acks: VecDeque<(TxSequenceId, u32)>,
     /// The first negative final acknowledgment, once it has been passed on.
     refusal: Option<SequencePosition>,
+}
+
+impl TakeoverSession {
+    pub(super) fn send(&mut self, queue: usize, io: &mut Io<'_>) {
+        let now = io.world.now;
+        if now < io.world.windows.off_until {
+            self.cut();
+        }
+        while io.world.windows.reads(queue, now) && io.world.turn() {
+            if let Some((message, position)) = self.packets.poll() {
+                io.world.windows.receive((io.address, queue), &message, Some(position), now);
+            } else if now >= self.sent_at + REPEAT_INTERVAL {
+                self.packets.on_silence();
+            } else {
+                break;
+            }
+            self.sent_at = now;
+        }
+    }
+
+    pub(super) fn cut(&mut self) {
+        self.packets.on_session_opened();
+    }
+
+    /// Returns whether the acknowledgment belongs to a takeover alone. It names no bridge, only a sequence.
+    pub(super) fn offer(&mut self, sequence: TxSequenceId, number: u32, own: Guid) -> bool {
+        if self.sequence != sequence {
+            return false;
+        }
+        self.packets.on_order_ack(number);
+        self.order_acks.push_back((sequence, number));
+        self.bridge != own
+    }
+
+    /// Whether the destination has answered after the end of the session's channel.
+    pub(super) fn is_answered(&self, queue: usize, world: &World) -> bool {
+        self.packets.is_acknowledged() || world.windows.refusal(self.bridge, queue, world.now).is_some()
+    }
 }
 
 impl LedgerLink {
@@ -38,7 +78,7 @@ impl LedgerLink {
             io.disk.guid,
             writer,
             io.disk.stamp(),
-            Presence { process: writer, ..Presence::default() },
+            Presence { guid: io.disk.guid.to_string(), process: writer, ..Presence::default() },
         );
         io.world.streams[queue].append(writer, hello);
         Self { queue, writer, offset: 0, greeting: Some(sharing), takeover: None }
@@ -61,31 +101,18 @@ impl LedgerLink {
         }
     }
 
-    pub(super) const fn is_taking_over(&self) -> bool {
-        self.takeover.is_some()
-    }
-
-    pub(super) fn resend(&mut self, message: UserMessage, position: SequencePosition) {
-        let (bridge, last) = (message.id().source, (message, position));
+    pub(super) fn resend(&mut self, message: UserMessage, position: SequencePosition, now: Moment) {
+        let bridge = message.id().source;
         let session = self.takeover.get_or_insert_with(|| TakeoverSession {
             bridge,
-            last: last.clone(),
-            in_transit: VecDeque::new(),
+            sequence: position.id,
+            packets: Retransmission::new(),
+            sent_at: now,
             order_acks: VecDeque::new(),
             refusal: None,
         });
-        assert_eq!((session.bridge, session.last.1.id), (bridge, position.id), "a session has one sequence");
-        session.in_transit.push_back(last.clone());
-        session.last = last;
-    }
-
-    /// Returns whether the acknowledgment belongs to a takeover alone. It names no bridge, only a sequence.
-    pub(super) fn offer(&mut self, sequence: TxSequenceId, number: u32, own: Guid) -> bool {
-        let Some(session) = self.takeover.as_mut().filter(|session| session.last.1.id == sequence) else {
-            return false;
-        };
-        session.order_acks.push_back((sequence, number));
-        session.bridge != own
+        assert_eq!((session.bridge, session.sequence), (bridge, position.id), "a session has one sequence");
+        session.packets.push(message, position);
     }
 
     pub(super) fn act(&mut self, action: SharingAction, world: &mut World) {
@@ -108,13 +135,7 @@ impl LedgerLink {
 
     pub(super) fn event(&mut self, io: &mut Io<'_>) -> Option<SharingEvent> {
         if let Some(session) = &mut self.takeover {
-            // About every ten seconds, as the real session does.
-            if io.world.rng.random_ratio(1, 200) {
-                session.in_transit.push_back(session.last.clone());
-            }
-            while let Some((message, position)) = session.in_transit.pop_front_if(|_| io.world.turn()) {
-                io.world.windows.receive((io.address, self.queue), &message, Some(position), io.world.now);
-            }
+            session.send(self.queue, io);
             if session.refusal.is_none()
                 && let Some((position, id)) = io.world.windows.refusal(session.bridge, self.queue, io.world.now)
             {

@@ -11,7 +11,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Outlives the channels of a route.
 #[derive(Debug)]
-pub(super) struct Rivals {
+pub(crate) struct Rivals {
     sighting: Option<Sighting>,
     /// Until then, another consumer may be the route's own on a connection that it has lost.
     doubted_until: Moment,
@@ -24,24 +24,24 @@ enum Sighting {
 }
 
 impl Rivals {
-    pub(super) const fn new(doubted_until: Moment) -> Self {
+    pub(crate) const fn new(doubted_until: Moment) -> Self {
         Self { sighting: None, doubted_until }
     }
 
-    pub(super) fn on_open(&mut self, found_consumer: bool, now: Moment) {
+    pub(crate) fn on_open(&mut self, found_consumer: bool, now: Moment) {
         self.sighting = found_consumer.then_some(Sighting::AtOpening(now));
     }
 
-    pub(super) const fn are_suspected(&self) -> bool {
+    pub(crate) const fn are_suspected(&self) -> bool {
         self.sighting.is_some()
     }
 
-    pub(super) fn exist(&self) -> bool {
+    pub(crate) fn exist(&self) -> bool {
         matches!(self.sighting, Some(Sighting::AtOpening(at) | Sighting::InCount(at)) if at >= self.doubted_until)
     }
 
     /// Returns whether the channel has to be reopened.
-    pub(super) fn on_count(&mut self, consumers: u32, has_had_delivery: bool, now: Moment) -> bool {
+    pub(crate) fn on_count(&mut self, consumers: u32, has_had_delivery: bool, now: Moment) -> bool {
         if let Some(Sighting::AtOpening(at)) = self.sighting.filter(|_| consumers <= 1 && !has_had_delivery) {
             return now >= if self.exist() { at + RECHECK_INTERVAL } else { self.doubted_until };
         }

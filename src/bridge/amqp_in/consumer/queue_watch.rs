@@ -1,11 +1,7 @@
-//! Asks the broker how many consumers a queue has, and whether messages wait for one that gets none.
+//! Decides when to ask the broker for a queue's counts, and whether messages wait for a consumer that gets none.
 
 use std::time::Duration;
 
-use connector_api::QueueCounts;
-use futures_util::future::BoxFuture;
-
-use super::completion;
 use crate::mqqb::Moment;
 use crate::telemetry::wait::{Awaited, RouteWait};
 
@@ -15,56 +11,56 @@ const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);
 /// A queue also grows when its consumer is merely slower than its publishers, so only a fifth of that time counts.
 const EXCUSED_GROWTH: Duration = Duration::from_millis(800);
 
-pub(super) struct QueueWatch<'a> {
+pub(crate) struct QueueWatch {
     /// `None` while it waits for an answer, and for a broker that has none.
     next_at: Option<Moment>,
-    answer: Option<BoxFuture<'a, Option<QueueCounts>>>,
+    is_asking: bool,
     ready: u32,
     interval: Duration,
 }
 
-impl<'a> QueueWatch<'a> {
-    pub(super) fn new(now: Moment) -> Self {
-        Self { next_at: Some(now + INTERVAL), answer: None, ready: 0, interval: INTERVAL }
+impl QueueWatch {
+    pub(crate) fn new(now: Moment) -> Self {
+        Self { next_at: Some(now + INTERVAL), is_asking: false, ready: 0, interval: INTERVAL }
     }
 
     /// For a standby, which has to notice at once that the queue has lost its consumer.
-    pub(super) const fn of_standby(now: Moment) -> Self {
-        Self { next_at: Some(now), answer: None, ready: 0, interval: BACKLOG_INTERVAL }
+    pub(crate) const fn of_standby(now: Moment) -> Self {
+        Self { next_at: Some(now), is_asking: false, ready: 0, interval: BACKLOG_INTERVAL }
     }
 
     /// Lets the first question come early. `ready` is the last answer that the previous channel has had.
-    pub(super) fn hurry(&mut self, ready: u32, now: Moment) {
+    pub(crate) fn hurry(&mut self, ready: u32, now: Moment) {
         (self.next_at, self.ready) = (Some(now + BACKLOG_INTERVAL), ready);
     }
 
     /// Starts again, because messages have moved or the consumer has some.
-    pub(super) const fn restart(&mut self) {
+    pub(crate) const fn restart(&mut self) {
         self.ready = 0;
     }
 
     /// Returns when the consumer has to look again. Nothing else wakes it when its last delivery is settled.
-    pub(super) const fn deadline(&self) -> Option<Moment> {
+    pub(crate) const fn deadline(&self) -> Option<Moment> {
         self.next_at
     }
 
-    pub(super) fn ask_if_due(&mut self, ask: impl FnOnce() -> BoxFuture<'a, Option<QueueCounts>>, now: Moment) {
-        if self.next_at.take_if(|at| *at <= now).is_some() {
-            self.answer = Some(ask());
-        }
+    /// Returns whether to ask now, and then call [`Self::end_question`].
+    pub(crate) fn begin_question(&mut self, now: Moment) -> bool {
+        let is_due = self.next_at.take_if(|at| *at <= now).is_some();
+        self.is_asking |= is_due;
+        is_due
+    }
+
+    pub(crate) const fn end_question(&mut self) {
+        self.is_asking = false;
     }
 
     /// Returns what an idle consumer waits for.
-    pub(super) fn awaited(&self) -> Option<Awaited> {
-        (self.ready > 0).then_some(Awaited::Delivery(self.ready)).or(self.answer.as_ref().map(|_| Awaited::Answer))
+    pub(crate) fn awaited(&self) -> Option<Awaited> {
+        (self.ready > 0).then_some(Awaited::Delivery(self.ready)).or(self.is_asking.then_some(Awaited::Answer))
     }
 
-    /// Waits for the broker's answer. Cancel safe.
-    pub(super) async fn answer(&mut self) -> Option<QueueCounts> {
-        completion(&mut self.answer).await
-    }
-
-    pub(super) fn on_answer(&mut self, ready: u32, wait: &RouteWait, now: Moment) {
+    pub(crate) fn on_answer(&mut self, ready: u32, wait: &RouteWait, now: Moment) {
         if ready < self.ready {
             wait.begin(Some(Awaited::Delivery(ready)), now);
         } else if ready > self.ready {

@@ -1,0 +1,428 @@
+//! Decides when a route takes messages, and how many. A state machine without I/O, which outlives the route's channels.
+//!
+//! A broker counts each return towards its delivery limit, while waiting costs nothing. So **a route takes only what it can
+//! finish or keep.** Before it consumes, it must see:
+//!
+//! * room in the store, and after a lack of space, room for a whole window or for as much as the queue holds;
+//! * that the message which could not be prepared now can be.
+//!
+//! After [many returns](History::has_many_returns) it must also see:
+//!
+//! * the keys that it needs;
+//! * on a "confirmed" route, that the destination has acknowledged what was sent;
+//! * that process and connection have lasted for a [pause](History::pause).
+//!
+//! Each condition is read from the current state, so the route resumes however the cause has ended. The [`History`] is on
+//! disk before a channel opens, so a crash counts as any other return.
+//!
+//! A quorum queue puts returned messages behind those that were returned earlier, so returning only a part changes their
+//! order. The prefetch is therefore lowered only for a window that keeps exceeding the room, and such a channel holds its
+//! deliveries until they fit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use connector_api::{Fault, FaultKind};
+
+use super::history::{DELIVERY_LIMIT, History, Shortage};
+use super::{CloseReason, Consumer, Event, MAX_BACKLOG_BYTES, Sharing, TranslationJob, WindowLimits};
+use crate::bridge::deliveries::tracker::DeliveryTracker;
+use crate::bridge::deliveries::{Attempt, Source};
+use crate::bridge::queues::outgoing::stall::MAX_ACK_DELAY;
+use crate::bridge::services::backoff::Backoff;
+use crate::bridge::services::store_fault::store_fault;
+use crate::mqqb::Moment;
+use crate::mqqb::wire::MessageId;
+use crate::store::{QueueId, StoreError};
+
+/// The time between inspections while the route waits, and while it stands by or consumes.
+const WAITING_INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL: Duration = Duration::from_secs(1);
+/// A route takes what fits if the room has not grown for this long: unread messages may keep a queue half full forever.
+const MAX_ROOM_WAIT: Duration = Duration::from_mins(30);
+/// A lack of space is over when all messages have fitted for this long.
+const SHORTAGE_MEMORY: Duration = Duration::from_mins(1);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GateOptions {
+    pub(crate) source: Source,
+    /// `from.prefetch`, and the most bytes that the outgoing queue can hold.
+    pub(crate) limits: WindowLimits,
+    pub(crate) adapts_prefetch: bool,
+    pub(crate) is_confirmed: bool,
+    /// Jitter for retries, from 0 to 1.
+    pub(crate) jitter: f64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Inspection {
+    /// The queue that was full, for a route without a fixed destination.
+    pub(crate) queue: Option<QueueId>,
+    pub(crate) needs_keys: bool,
+    /// The message that could not be prepared.
+    pub(crate) job: Option<Arc<TranslationJob>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Conditions {
+    /// Why the disk or the inspection's message does not work.
+    pub(crate) obstacle: Option<Fault>,
+    /// The bytes that the outgoing queue holds, and that it can still take.
+    pub(crate) used: u64,
+    pub(crate) free: u64,
+    /// The error that more than `free` would cause.
+    pub(crate) limit: StoreError,
+}
+
+/// What has happened since the last inspection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Changes {
+    /// Whether the connection to the broker is or was down.
+    pub(crate) has_connection_failed: bool,
+    pub(crate) has_reloaded: bool,
+    /// Whether the destination has acknowledged the [unfinished takeover](Gate::takeover), or an operator has given it up.
+    pub(crate) has_takeover_ended: bool,
+}
+
+/// Why a route does not consume.
+#[derive(Clone, Debug)]
+pub(crate) enum Hold {
+    Fault(Fault),
+    /// Another route to the same queue has to complete a restore. That is a problem only if it lasts.
+    OtherRoute,
+    /// A takeover waits, another bridge is active, or an acknowledgment or the first inspection is still to come.
+    Quiet,
+}
+
+/// What the broker has said about the queue just before a channel opens.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct QueueState {
+    /// Its length, if the prefetch may grow and it has no other consumer, which would take only a part of a larger window.
+    pub(crate) unconsumed: Option<u32>,
+    /// Whether it has neither messages nor a consumer that may hold some.
+    pub(crate) is_empty: bool,
+}
+
+/// The prefetch of one channel.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Prefetch {
+    pub(crate) count: u16,
+    pub(crate) is_lowered: bool,
+    /// `None` if it is fixed.
+    pub(crate) window: Option<WindowLimits>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Gate {
+    options: GateOptions,
+    history: History,
+    saved: History,
+    hold: Option<Hold>,
+    /// The history before the current channel, and its prefetch. `None` while the route does not consume.
+    taken: Option<(History, Prefetch)>,
+    /// `None` during an inspection.
+    inspect_at: Option<Moment>,
+    backoff: Backoff,
+    /// Why the last channel with deliveries has ended. `None` after a start.
+    last_end: Option<CloseReason>,
+    takeover: Option<(MessageId, Option<String>)>,
+    /// Since when process and connection have lasted. `None` if an operator has ended the pause.
+    stable_since: Option<Moment>,
+    /// Since when it waits for the destination to acknowledge what was sent.
+    unanswered_since: Option<Moment>,
+    /// The room at the last inspection, and when it has last grown or a message has last failed to fit.
+    free: u64,
+    short_at: Moment,
+    /// How many channels in a row have ended for lack of space. A queue may count no returns.
+    overflows: u32,
+}
+
+impl Gate {
+    pub(crate) fn new(options: GateOptions, saved: History, now: Moment) -> Self {
+        let mut history = saved;
+        history.on_return();
+        // The route refuses such a message since its quota was lowered.
+        history.shortage.take_if(|shortage| shortage.largest > options.limits.quota);
+        Self {
+            options,
+            history,
+            saved,
+            hold: Some(Hold::Quiet),
+            taken: None,
+            inspect_at: Some(now),
+            backoff: Backoff::new(),
+            last_end: None,
+            takeover: None,
+            stable_since: Some(now),
+            unanswered_since: None,
+            free: 0,
+            short_at: now,
+            overflows: 0,
+        }
+    }
+
+    /// Returns `None` if the route may consume.
+    pub(crate) const fn hold(&self) -> Option<&Hold> {
+        self.hold.as_ref()
+    }
+
+    /// Returns the [takeover](Sharing::waiting_takeover) of an earlier channel. Its session goes on, and shows when the
+    /// destination answers again.
+    pub(crate) const fn takeover(&self) -> Option<&(MessageId, Option<String>)> {
+        self.takeover.as_ref()
+    }
+
+    pub(crate) const fn may_have_lost(&self) -> bool {
+        self.history.may_have_lost
+    }
+
+    /// Returns the prefetch without a lack of space.
+    pub(crate) fn full_prefetch(&self) -> u16 {
+        let raised = self.history.prefetch.filter(|_| self.options.adapts_prefetch);
+        raised.unwrap_or_default().max(self.options.limits.base)
+    }
+
+    /// Returns the latest time at which to poll again.
+    pub(crate) fn deadline(&self) -> Option<Moment> {
+        self.inspect_at.filter(|_| self.taken.is_none() || !self.history.is_clear())
+    }
+
+    /// Returns the history if it has changed. Write it without waiting.
+    pub(crate) fn take_unsaved(&mut self) -> Option<History> {
+        (std::mem::replace(&mut self.saved, self.history) != self.history).then_some(self.history)
+    }
+
+    /// Returns an inspection that is due. Answer with [`Self::on_inspected`], unless the channel ends first.
+    pub(crate) fn poll(&mut self, now: Moment) -> Option<Inspection> {
+        self.deadline().filter(|at| *at <= now)?;
+        self.inspect_at = None;
+        let job = match &self.last_end {
+            Some(CloseReason::Deferred(job)) => Some(Arc::clone(job)),
+            _ => None,
+        };
+        let needs_keys = self.taken.is_none() && (job.is_some() || self.history.has_many_returns());
+        let queue = self.history.shortage.map(|shortage| QueueId(shortage.queue));
+        Some(Inspection { queue, needs_keys, job })
+    }
+
+    /// A route with a ledger waits as a standby, and so learns when another bridge completes its records.
+    pub(crate) fn on_inspected(
+        &mut self,
+        conditions: Conditions,
+        changes: Changes,
+        sharing: Option<&Sharing>,
+        tracker: &DeliveryTracker,
+        now: Moment,
+    ) {
+        if changes.has_reloaded {
+            self.history.may_have_lost = false;
+            self.stable_since = None;
+        } else if changes.has_connection_failed {
+            self.stable_since = self.stable_since.map(|_| now);
+        }
+        self.inspect_at = Some(now + INTERVAL);
+        if self.taken.is_some() {
+            return;
+        }
+        if let Some(fault) = conditions.obstacle {
+            return self.on_obstacle(fault, now);
+        }
+        self.last_end.take_if(|end| matches!(end, CloseReason::Deferred(_)));
+        self.takeover.take_if(|(first, _)| changes.has_takeover_ended || !sharing.is_some_and(|it| it.awaits(*first)));
+        if conditions.free > std::mem::replace(&mut self.free, conditions.free) {
+            self.short_at = now;
+        }
+        self.hold = if self.has_room(conditions.used, now) {
+            self.doubt(sharing, tracker, now)
+        } else {
+            Some(Hold::Fault(store_fault(&conditions.limit)))
+        };
+        if self.hold.is_some() {
+            self.inspect_at = Some(now + WAITING_INTERVAL);
+        }
+    }
+
+    fn has_room(&self, used: u64, now: Moment) -> bool {
+        let Some(Shortage { largest, .. }) = self.history.shortage else { return self.free > 0 };
+        let window = largest.saturating_mul(self.full_prefetch().into());
+        self.free >= largest && (self.free >= window.min(used) || now >= self.short_at + MAX_ROOM_WAIT)
+    }
+
+    /// Returns why the messages may only go back again, although they would fit.
+    fn doubt(&mut self, sharing: Option<&Sharing>, tracker: &DeliveryTracker, now: Moment) -> Option<Hold> {
+        let source = self.options.source;
+        if self.takeover.is_some() {
+            return Some(Hold::Quiet);
+        }
+        if tracker.waits_for_other_route(source) {
+            return Some(Hold::OtherRoute);
+        }
+        // A machine with a full disk still accepts sessions. The messages already sent are the better probe.
+        let has_stalled = matches!(self.last_end, Some(CloseReason::Stalled));
+        let needs_answer = self.options.is_confirmed && (self.history.has_many_returns() || has_stalled);
+        let is_unanswered = || match sharing {
+            Some(sharing) => sharing.open_own_records().any(|id| tracker.is_unacknowledged(source, id)),
+            None => tracker.has_unacknowledged(source),
+        };
+        self.unanswered_since = (needs_answer && is_unanswered()).then(|| self.unanswered_since.unwrap_or(now));
+        let pause = self.history.pause();
+        let fault = if self.unanswered_since.is_some_and(|since| has_stalled || now >= since + MAX_ACK_DELAY) {
+            no_acknowledgment()
+        } else if self.stable_since.is_some_and(|since| now < since + pause) {
+            paused(self.last_end.as_ref(), pause)
+        } else {
+            return self.unanswered_since.map(|_| Hold::Quiet);
+        };
+        Some(if sharing.is_some_and(|it| it.roster.has_active_peer()) { Hold::Quiet } else { Hold::Fault(fault) })
+    }
+
+    fn on_obstacle(&mut self, fault: Fault, now: Moment) {
+        self.hold = Some(Hold::Fault(fault));
+        self.inspect_at = Some(now + self.backoff.step(self.options.jitter));
+    }
+
+    /// Whether [`Self::take`] should be told if the queue is empty.
+    pub(crate) const fn has_returns(&self) -> bool {
+        self.history.returns > 1
+    }
+
+    /// Begins to consume. Write the returned history, and only then subscribe; if that write fails, call
+    /// [`Self::on_not_saved`].
+    pub(crate) fn take(&mut self, queue: QueueState, sharing: Option<&Sharing>, now: Moment) -> (History, Prefetch) {
+        let QueueState { unconsumed, is_empty } = queue;
+        let before = self.history;
+        // A quorum queue that is too busy to answer reports no messages and no consumers.
+        if let Some(CloseReason::Resized(wanted)) = self.last_end.take()
+            && (wanted < self.full_prefetch() || unconsumed > Some(0))
+        {
+            self.history.prefetch = (wanted > self.options.limits.base).then_some(wanted);
+        }
+        let full = self.full_prefetch();
+        // A takeover sends again as new what is not among its deliveries.
+        let may_lower = !sharing.is_some_and(Sharing::has_open_foreign_records);
+        let count = self.fitting_prefetch().filter(|_| may_lower).map_or(full, |fitting| fitting.min(full));
+        let is_lowered = count < full;
+        let limits = self.options.limits;
+        let window = match unconsumed {
+            _ if is_lowered => None,
+            Some(_) => Some(limits),
+            None => (count > limits.base).then_some(WindowLimits { quota: 0, ..limits }),
+        };
+        let prefetch = Prefetch { count, is_lowered, window };
+        self.history.on_take(is_empty);
+        self.saved = self.history;
+        self.taken = Some((before, prefetch));
+        self.hold = None;
+        self.short_at = now;
+        (self.history, prefetch)
+    }
+
+    /// Returns a prefetch that fits into room and memory, if the full one keeps exceeding them. Otherwise its last messages
+    /// would go back once for every quota of messages before them.
+    fn fitting_prefetch(&self) -> Option<u16> {
+        let largest = self.history.shortage?.largest.max(1);
+        let keeps_exceeding = self.history.has_many_returns() || self.overflows >= Attempt::MANY_RETURNS;
+        let fitting = self.free.min(MAX_BACKLOG_BYTES as u64) / 2 / largest;
+        (keeps_exceeding && self.free / largest < self.full_prefetch().into())
+            .then(|| u16::try_from(fitting).unwrap_or(u16::MAX).max(1))
+    }
+
+    pub(crate) fn on_not_saved(&mut self, fault: Fault, now: Moment) {
+        self.history = self.taken.take().map_or(self.history, |(before, _)| before);
+        self.on_obstacle(fault, now);
+    }
+
+    pub(crate) fn on_subscribed<P>(&self, consumer: &mut Consumer<P>, now: Moment) {
+        if self.taken.is_some_and(|(_, prefetch)| prefetch.is_lowered) {
+            consumer.options.blocked_timeout = Duration::MAX;
+        }
+        consumer.on_subscribed(self.options.limits.quota, now);
+    }
+
+    pub(crate) const fn on_healthy(&mut self) {
+        self.backoff.reset();
+    }
+
+    /// Learns from a consumer that has nothing to do. Returns whether that has to be polled again.
+    pub(crate) fn observe<P>(
+        &mut self,
+        consumer: &mut Consumer<P>,
+        tracker: &mut DeliveryTracker,
+        now: Moment,
+    ) -> bool {
+        let Some((_, prefetch)) = self.taken else { return false };
+        let has_redeliveries = consumer.is_draining() || consumer.may_have_redeliveries(tracker);
+        let tally = &mut consumer.tally;
+        if !has_redeliveries {
+            tally.highest_returns = 0;
+        }
+        // Before the first delivery, the history knows more.
+        if tally.deliveries > 0 || !has_redeliveries {
+            self.history.returns = tally.highest_returns.saturating_add(1);
+            self.history.unverified = 0;
+        }
+        // Without a delivery, another consumer may have the messages, and return them again.
+        if tally.deliveries > 0 {
+            self.history.has_paused &= has_redeliveries;
+            self.history.may_have_lost &= tally.highest_returns <= DELIVERY_LIMIT;
+        }
+        if let Some(queue) = tally.full_queue.take() {
+            self.history.shortage.get_or_insert(Shortage { queue: 0, largest: 0 }).queue = queue.number();
+            self.short_at = now;
+        }
+        let Some(shortage) = &mut self.history.shortage else { return false };
+        shortage.largest = shortage.largest.max(tally.largest);
+        // Silence does not prove that the returned messages are done, and a new channel could change their order.
+        let may_reorder = has_redeliveries || prefetch.is_lowered && tally.expects_redelivery;
+        if may_reorder || consumer.overflow.is_some() || now < self.short_at + SHORTAGE_MEMORY {
+            return false;
+        }
+        self.history.shortage = None;
+        if prefetch.is_lowered {
+            consumer.handle(Event::Reopen, tracker, now);
+        }
+        prefetch.is_lowered
+    }
+
+    /// Handles the end of a channel, also of one that has only stood by.
+    pub(crate) fn on_close<P>(
+        &mut self,
+        consumer: &mut Consumer<P>,
+        end: CloseReason,
+        tracker: &mut DeliveryTracker,
+        now: Moment,
+    ) {
+        let is_planned = matches!(end, CloseReason::Resized(_) | CloseReason::Reopened);
+        let delay = if is_planned { Duration::ZERO } else { self.backoff.step(self.options.jitter) };
+        self.inspect_at = Some(now + delay);
+        self.hold = Some(Hold::Quiet);
+        self.observe(consumer, tracker, now);
+        if self.taken.take().is_none() {
+            self.stable_since = self.stable_since.map(|_| now);
+            return;
+        }
+        self.history.on_return();
+        self.overflows = if end.is_lack_of_space() { self.overflows.saturating_add(1) } else { 0 };
+        self.takeover =
+            consumer.sharing().and_then(|it| it.waiting_takeover()).filter(|_| self.history.has_many_returns());
+        self.stable_since = Some(now);
+        self.last_end = Some(end);
+    }
+}
+
+pub(crate) fn no_acknowledgment() -> Fault {
+    let cause = "the destination does not acknowledge messages";
+    Fault::new(FaultKind::Destination, cause, "check its disk and quotas").because(cause)
+}
+
+fn paused(last_end: Option<&CloseReason>, pause: Duration) -> Fault {
+    let why = match last_end {
+        Some(CloseReason::Lost(fault) | CloseReason::Unreachable(fault)) => &fault.redacted().reason,
+        _ => "the route has restarted, or could not finish them",
+    };
+    let cause = "the same messages keep going back to the broker";
+    let seconds = pause.as_secs();
+    Fault::new(FaultKind::Other, cause, "check for lost connections and restarts; the route resumes by itself")
+        .because(format!("{cause} ({why}); the route resumes once its connection has lasted for {seconds} s"))
+        .edit(|it| it.effect = Some("the route pauses before they reach a delivery limit".to_owned()))
+}

@@ -1,0 +1,70 @@
+//! Connects a [`Gate`] to the simulated disk, as `amqp_in/task/inspection.rs` does to the real one.
+
+use super::{Io, Write};
+use crate::bridge::amqp_in::consumer::{
+    Changes, Conditions, Gate, GateOptions, History, Prefetch, QueueState, Sharing,
+};
+use crate::bridge::simulation::to_msmq::disk::{Disk, MESSAGE_BYTES};
+use crate::mqqb::Moment;
+use crate::store::{QueueId, StoreError};
+
+pub(super) struct RouteGate {
+    pub(super) gate: Gate,
+    queue: QueueId,
+    pub(super) has_connection_failed: bool,
+    has_taken: bool,
+}
+
+impl RouteGate {
+    pub(super) fn load(queue: QueueId, options: GateOptions, disk: &Disk, now: Moment) -> Self {
+        let history = disk.histories.get(&queue).map(|it| History::decode(Some(&it.encode()), it.prefetch));
+        let gate = Gate::new(options, history.unwrap_or_default(), now);
+        Self { gate, queue, has_connection_failed: false, has_taken: false }
+    }
+
+    /// Returns whether the route may consume.
+    pub(super) fn inspect(&mut self, sharing: Option<&Sharing>, has_takeover_ended: bool, io: &mut Io<'_>) -> bool {
+        if let Some(inspection) = self.gate.poll(io.world.now) {
+            let used = io.disk.used(self.queue);
+            let quota = io.world.scenario.quota * MESSAGE_BYTES;
+            let mut free = if io.disk.is_full { 0 } else { quota.saturating_sub(used) };
+            if io.world.scenario.flaws.overlooks_room && (free > 0 || !self.has_taken) {
+                free = u64::MAX;
+            }
+            let lacks_key = inspection.needs_keys && io.world.is_key_missing;
+            let conditions = Conditions {
+                obstacle: lacks_key.then(|| connector_api::Fault::unclassified("no key")),
+                used,
+                free,
+                limit: StoreError::QueueFull { used, quota },
+            };
+            let changes = Changes {
+                has_connection_failed: std::mem::take(&mut self.has_connection_failed),
+                has_reloaded: io.world.scenario.flaws.never_pauses,
+                has_takeover_ended,
+            };
+            self.gate.on_inspected(conditions, changes, sharing, io.tracker, io.world.now);
+        }
+        self.save_changes(io);
+        self.gate.hold().is_none()
+    }
+
+    pub(super) fn save_changes(&mut self, io: &mut Io<'_>) {
+        if let Some(history) = self.gate.take_unsaved().filter(|_| !io.world.scenario.flaws.forgets_history) {
+            io.writes.push_back(Write::History(self.queue, history));
+        }
+    }
+
+    pub(super) fn take(&mut self, sharing: Option<&Sharing>, io: &mut Io<'_>) -> Prefetch {
+        let unconsumed = io.world.scenario.adapts_prefetch.then_some(1);
+        let counts = io.world.broker.counts(self.queue.0 as usize);
+        let is_empty = counts.ready == 0 && counts.consumers == 0;
+        let (history, prefetch) = self.gate.take(QueueState { unconsumed, is_empty }, sharing, io.world.now);
+        io.writes.retain(|write| !matches!(write, Write::History(queue, _) if *queue == self.queue));
+        if !io.world.scenario.flaws.forgets_history {
+            io.disk.histories.insert(self.queue, history);
+        }
+        self.has_taken = true;
+        prefetch
+    }
+}

@@ -1,0 +1,167 @@
+//! A route takes only what it can finish or keep, so neither restarts nor a lack of space use up a delivery limit.
+
+use test_support::receiver::OrderAckMode;
+
+use super::case::{Action, Fault, Settings};
+use super::message::Kind;
+use super::preload::Disk;
+use super::scenario::{SAFE, case, check};
+use super::sharing::ROUTE_FILE;
+use super::world::World;
+
+/// More than the default delivery limit permits.
+const RESTARTS: usize = 23;
+
+#[test]
+fn restarts_on_a_full_disk_cost_no_message() {
+    check(&case(1, SAFE, (0, 0), 20), |world| {
+        world.recover()?;
+        world.hosts[0].preload.set_disk(Disk::NearlyFull);
+        world.send(0, vec![(4_000_000, Kind::Ordinary); 3]);
+        for _ in 0..RESTARTS {
+            world.pass(9);
+            world.act(Action::Kill);
+        }
+        world.tick_until("it names the disk", |world| world.problems().iter().any(|it| it["kind"] == "store-failing"));
+        assert_eq!(world.ready(), 3);
+        let fault = world.begin(Fault::DiskFull);
+        world.end(fault);
+        Ok(())
+    });
+}
+
+#[test]
+fn restarts_with_a_full_quota_cost_one_return() {
+    check(&case(1, Settings { quota_mib: Some(1), ..SAFE }, (0, 0), 2), |world| {
+        world.recover()?;
+        let off = world.begin(Fault::WindowsOff);
+        world.send(0, vec![(300_000, Kind::Ordinary); 5]);
+        world.pass(75);
+        for _ in 0..5 {
+            world.act(Action::Stop);
+            world.pass(3);
+        }
+        assert_eq!(world.ready(), 2);
+        world.end(off);
+        Ok(())
+    });
+}
+
+/// The copies that await their final acknowledgment fill the quota. Most deliveries are still in transit when the route
+/// gives up.
+#[test]
+fn a_slow_reader_behind_a_slow_link_costs_no_message() {
+    const MESSAGES: usize = 130;
+    check(&case(1, Settings { quota_mib: Some(1), ..SAFE }, (0, 0), 4), |world| {
+        let route = world.hosts[0].read(ROUTE_FILE).replace("[from]\n", "[from]\nsettle_after = '1s'\n");
+        world.hosts[0].write(ROUTE_FILE, &route);
+        world.command(0, &["reload"]).unwrap();
+        world.recover()?;
+        world.hosts[0].proxies[0].limit_rate(2_500_000);
+        world.windows.state().keeps_messages = true;
+        world.send(0, vec![(100_000, Kind::Ordinary); MESSAGES]);
+        for _ in 0..MESSAGES {
+            if world.arrived() > MESSAGES {
+                break;
+            }
+            world.pass(6);
+            world.windows.state().read_kept();
+        }
+        world.windows.state().keeps_messages = false;
+        world.windows.state().read_kept();
+        Ok(())
+    });
+}
+
+#[test]
+fn crashes_while_windows_reads_nothing_cost_no_message() {
+    for bridges in [1, 2] {
+        check(&case(bridges, Settings::SHARED, (0, 0), 20), |world| {
+            world.recover()?;
+            let silence = world.begin(Fault::WindowsSilent);
+            world.send_small(300);
+            for _ in 0..RESTARTS {
+                world.pass(9);
+                for host in 0..bridges {
+                    world.kill(host);
+                }
+                world.start();
+            }
+            world.tick_until("it is a problem", |world| !world.problems().is_empty());
+            world.end(silence);
+            // The pause exceeds the time between the crashes.
+            world.pass(30);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn crashes_of_an_idle_route_cause_no_pause() {
+    for settings in [SAFE, Settings { delivery: "recoverable", ..SAFE }, Settings::SHARED] {
+        check(&case(1, settings, (0, 0), 20), |world| {
+            world.recover()?;
+            for _ in 0..6 {
+                world.act(Action::Kill);
+                world.pass(1);
+            }
+            let failures = world.events("route_failing");
+            assert!(failures.is_empty(), "{failures:#?}");
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_route_that_starts_gives_its_destination_time_to_answer() {
+    check(&case(1, Settings { ledger: None, ..Settings::SHARED }, (0, 0), 20), |world| {
+        world.recover()?;
+        world.windows.state().order_acks = OrderAckMode::Withheld;
+        world.send_small(5);
+        for _ in 0..4 {
+            world.pass(2);
+            world.act(Action::Kill);
+        }
+        let is_blamed = |world: &World<'_>| format!("{:?}", world.events("route_failing")).contains("not acknowledge");
+        assert!(!is_blamed(world));
+        world.tick_until("the silence is a problem", |world| is_blamed(world));
+        assert_eq!(world.ready(), 5);
+        world.windows.state().order_acks = OrderAckMode::AtOnce;
+        Ok(())
+    });
+}
+
+#[test]
+fn a_return_at_the_delivery_limit_stays_a_problem_until_a_reload() {
+    check(&case(1, Settings { ledger: None, ..Settings::SHARED }, (0, 0), 100), |world| {
+        world.recover()?;
+        world.stop(0);
+        world.send_small(1);
+        for _ in 0..20 {
+            let other = world.client.consume_without_settling(&world.routes[0].queue());
+            test_support::process::until("it has the message", || world.ready() == 0);
+            world.client.disconnect(&other);
+            test_support::process::until("the message is back", || world.ready() == 1);
+        }
+        world.windows.state().order_acks = OrderAckMode::Withheld;
+        world.start();
+        world.tick_until("it warns", |world| world.hosts[0].status()["problems"].to_string().contains("many times"));
+        world.pass(1);
+        world.kill(0);
+        // To the bridge, this looks like the delivery limit.
+        let other = world.start_other_program();
+        test_support::process::until("the message is gone", || !world.routes[0].taken.lock().unwrap().is_empty());
+        world.stop_other_program(&other);
+        world.windows.state().order_acks = OrderAckMode::AtOnce;
+        let is_reported = |world: &World<'_>| world.hosts[0].status()["problems"].to_string().contains("21 times");
+        world.start();
+        world.pass(30);
+        world.recover()?;
+        world.restart(0);
+        world.recover()?;
+        assert!(is_reported(world));
+        world.command(0, &["reload"]).unwrap();
+        world.tick_until("the problem ends", |world| !is_reported(world));
+        Ok(())
+    });
+}
