@@ -114,7 +114,8 @@ pub(crate) enum Event<P> {
     Sharing(SharingEvent),
     /// A message can't be translated yet for its resend.
     ResendDeferred(Box<TranslationJob>),
-    /// The channel has to make way for another with the same settings.
+    /// The channel has to make way for another. Nothing has failed, so it first settles what it has admitted: another
+    /// bridge would send that again.
     Reopen,
     Stop,
 }
@@ -225,6 +226,7 @@ pub(crate) struct Consumer<P> {
     window: Option<Window>,
     sharing: Option<Sharing>,
     is_in_round_trip: bool,
+    is_reopening: bool,
     overflow: Option<OverflowedDeliveries>,
     prepared: Option<PreparedMessage<P>>,
     storing: usize,
@@ -272,6 +274,7 @@ impl<P> Consumer<P> {
             window: options.window.map(|limits| Window::new(limits, options.channel.prefetch, now)),
             sharing,
             is_in_round_trip: false,
+            is_reopening: false,
             overflow: None,
             prepared: None,
             storing: 0,
@@ -306,6 +309,7 @@ impl<P> Consumer<P> {
     pub(crate) fn waits_for_tracker(&self) -> bool {
         self.end.is_some()
             || self.overflow.is_some()
+            || self.is_reopening
             || self.backlog.waits_for == Some(BacklogWait::Takeover)
             || self.window.as_ref().is_some_and(Window::waits_for_tracker)
     }
@@ -317,6 +321,7 @@ impl<P> Consumer<P> {
             return !self.is_lost();
         }
         let is_waiting = self.blockage.exists()
+            || self.is_reopening
             || self.backlog.waits_for.is_some()
             || self.sharing.as_ref().is_some_and(|sharing| !sharing.is_active() || sharing.is_taking_over());
         self.backlog.deliveries.is_empty() || is_waiting && self.backlog.bytes < MAX_BACKLOG_BYTES
@@ -412,7 +417,7 @@ impl<P> Consumer<P> {
                 }
             }
             Event::ResendDeferred(job) => self.drain(CloseReason::Deferred(job.into()), tracker, now),
-            Event::Reopen => self.drain(CloseReason::Reopened, tracker, now),
+            Event::Reopen => self.is_reopening = true,
             Event::Stop => self.drain(CloseReason::Stopped, tracker, now),
         }
     }
@@ -468,7 +473,7 @@ impl<P> Consumer<P> {
             return Some(Action::ReportHealthy);
         }
         let is_retrying = self.blockage.since.is_some();
-        if is_retrying || self.storing_bytes >= MAX_STORING_BYTES {
+        if is_retrying || self.is_reopening || self.storing_bytes >= MAX_STORING_BYTES {
             return None;
         }
         self.admit_next(tracker, now).or_else(|| self.check_for_pause(tracker, now))
@@ -503,6 +508,9 @@ impl<P> Consumer<P> {
     fn reason_to_end(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<CloseReason> {
         if self.stalled_at(tracker).is_some_and(|at| at <= now) {
             return Some(CloseReason::Stalled);
+        }
+        if self.is_reopening && tracker.is_settled(self.channel) {
+            return Some(CloseReason::Reopened);
         }
         if !self.blockage.exists() && self.overflow.is_none() {
             let is_idle = self.backlog.deliveries.is_empty();

@@ -1,4 +1,5 @@
-//! From a broker to Windows: the real gate, consumer, tracker, transmitter and sequence between models of broker, disk and receiver.
+//! From a broker to Windows: the real gate, consumer, tracker, transmitter and sequence between models of broker, disk and
+//! receiver.
 
 mod audit;
 mod bridge;

@@ -147,6 +147,17 @@ fn a_blocked_route_pauses_then_drops_bodies_and_returns_them_when_the_rest_is_se
 }
 
 #[test]
+fn a_channel_makes_way_only_when_its_sent_messages_are_acknowledged() {
+    let mut rig = Rig::new();
+    let position = rig.send();
+    assert!(rig.after(Event::Reopen).is_none() && rig.deliver(1).is_none());
+    rig.now = rig.now + Duration::from_mins(2);
+    assert!(rig.consumer.poll(&mut rig.tracker, rig.now).is_none() && rig.consumer.waits_for_tracker());
+    rig.tracker.on_removed(QUEUE, &[position], SendOutcome::Delivered, rig.now);
+    assert!(matches!(rig.consumer.poll(&mut rig.tracker, rig.now), Some(Action::Close(CloseReason::Reopened))));
+}
+
+#[test]
 fn a_lost_channel_closes_after_pending_writes_complete() {
     let mut rig = Rig::new();
     rig.submit(1);

@@ -35,14 +35,23 @@ pub(super) struct Audit {
     pub(super) most_returns: u32,
 }
 
+impl Audit {
+    /// Whether a message has met an event that this part of its route's promise names.
+    fn excuses(&self, bridge: &Bridge, queue: usize, body: u32, part: &str) -> bool {
+        let events = bridge.routes[queue].promise[part].as_array().unwrap();
+        self.exposed[queue].iter().any(|(it, event)| *it == body && events.iter().any(|other| other == event))
+    }
+}
+
 /// Asserts the balance of each route, and that every other message is still in the broker.
 pub(super) fn check_accounts(world: &World, bridges: &[Bridge]) {
     let audit = &world.audit;
     // A bridge that keeps its identity on an older disk still gets the refusals of what it has forgotten.
     let forgets = world.scenario.has_shared_ledger && world.scenario.faults.contains(&Fault::Snapshot);
     for queue in 0..QUEUES {
+        let may_be_forgotten = |body: &&u32| forgets || audit.excuses(&bridges[0], queue, **body, "loss_of_kept");
         let discarded =
-            audit.discarded[queue].iter().chain(audit.refused_without_copy[queue].iter().filter(|_| forgets));
+            audit.discarded[queue].iter().chain(audit.refused_without_copy[queue].iter().filter(may_be_forgotten));
         let disks = || bridges.iter().map(|bridge| &bridge.disk);
         let kept = disks().flat_map(|disk| disk.kept(queue)).chain(audit.dead_letters[queue].iter().copied());
         let found = (world.windows.queues[queue].iter().map(|body| (*body, Place::Delivered)))
@@ -79,11 +88,7 @@ pub(super) fn check_outcome(world: &World, bridges: &[Bridge], ids: Ids) {
         return;
     }
     for (queue, arrivals) in world.windows.queues.iter().enumerate() {
-        let promise = &bridges[0].routes[queue].promise;
-        let is_excused = |body: u32, part: &str| {
-            let events = promise[part].as_array().unwrap();
-            audit.exposed[queue].iter().any(|(it, event)| *it == body && events.iter().any(|other| other == event))
-        };
+        let is_excused = |body, part| audit.excuses(&bridges[0], queue, body, part);
         let mut seen_by_priority = [BTreeSet::new(), BTreeSet::new()];
         let mut repeated = BTreeSet::new();
         for body in arrivals {
