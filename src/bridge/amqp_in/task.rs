@@ -170,7 +170,7 @@ impl ConsumerTask {
                 Ok(inlet) => return OpenChannel::Alone(inlet, prefetch.window),
                 Err(fault) => {
                     self.fail(fault.clone());
-                    run.gate.on_not_saved(fault, clock.now());
+                    run.gate.on_not_consumed(fault, clock.now());
                 }
             }
         }

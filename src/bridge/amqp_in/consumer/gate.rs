@@ -286,9 +286,14 @@ impl Gate {
         self.history.returns > 1
     }
 
-    /// Begins to consume. Write the returned history, and only then subscribe; if that write fails, call
-    /// [`Self::on_not_saved`].
-    pub(crate) fn take(&mut self, queue: QueueState, sharing: Option<&Sharing>, now: Moment) -> (History, Prefetch) {
+    /// Begins to consume. Write the returned history, and only then subscribe.
+    pub(crate) fn take(
+        &mut self,
+        queue: QueueState,
+        sharing: Option<&Sharing>,
+        tracker: &DeliveryTracker,
+        now: Moment,
+    ) -> (History, Prefetch) {
         let QueueState { unconsumed, is_empty } = queue;
         let before = self.history;
         // A quorum queue that is too busy to answer reports no messages and no consumers.
@@ -299,7 +304,7 @@ impl Gate {
         }
         let full = self.full_prefetch();
         // A takeover sends again as new what is not among its deliveries.
-        let may_lower = !sharing.is_some_and(Sharing::has_open_foreign_records);
+        let may_lower = !sharing.is_some_and(|it| it.has_records_to_resend(tracker));
         let count = self.fitting_prefetch().filter(|_| may_lower).map_or(full, |fitting| fitting.min(full));
         let is_lowered = count < full;
         let limits = self.options.limits;
@@ -327,7 +332,8 @@ impl Gate {
             .then(|| u16::try_from(fitting).unwrap_or(u16::MAX).max(1))
     }
 
-    pub(crate) fn on_not_saved(&mut self, fault: Fault, now: Moment) {
+    /// Undoes [`Self::take`], because the history could not be written or the broker has refused the consumer.
+    pub(crate) fn on_not_consumed(&mut self, fault: Fault, now: Moment) {
         self.history = self.taken.take().map_or(self.history, |(before, _)| before);
         self.on_obstacle(fault, now);
     }

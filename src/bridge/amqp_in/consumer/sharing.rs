@@ -183,8 +183,10 @@ impl Sharing {
         self.ledger.open_after(self.hello.bridge, Default::default())
     }
 
-    pub(super) fn has_open_foreign_records(&self) -> bool {
+    /// Whether another bridge has open records, or this one has some that its restored disk lacks.
+    pub(super) fn has_records_to_resend(&self, tracker: &DeliveryTracker) -> bool {
         self.ledger.records().any(|record| record.is_open() && record.sent.id.source != self.hello.bridge)
+            || self.own_to_resend(tracker).next().is_some()
     }
 
     /// Whether the bridge has to begin new sequences before it opens a channel.

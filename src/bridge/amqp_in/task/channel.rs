@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use connector_api::{Delivery, Fault, Inlet, InletError, QueueCounts};
+use connector_api::{Delivery, Fault, FaultKind, Inlet, InletError, QueueCounts};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -281,7 +281,7 @@ impl<'a> Channel<'a> {
                 self.run.gate.on_subscribed(&mut self.consumer, now);
             }
             Answer::Subscribed(Err(fault)) => {
-                self.run.gate.on_not_saved(fault.clone(), task.services.clock.now());
+                self.run.gate.on_not_consumed(fault.clone(), task.services.clock.now());
                 return Some(Event::ChannelLost(fault));
             }
             _ if self.consumer.is_draining() => {}
@@ -300,7 +300,7 @@ impl<'a> Channel<'a> {
         let task = self.task;
         let delivery = match received {
             Ok(delivery) => delivery,
-            Err(error) => return Event::ChannelLost(broker_fault(&*task.connector, &error)),
+            Err(error) => return self.on_inlet_failed(broker_fault(&*task.connector, &error)),
         };
         // An inlet with a backlog never suspends, which would starve the sender of a new outgoing queue.
         fairness::charge(delivery.message.body.len()).await;
@@ -313,6 +313,19 @@ impl<'a> Channel<'a> {
             task.route.sharing.view().missing_id_at = Some(task.services.clock.now());
         }
         Event::Delivered(delivery, identity)
+    }
+
+    fn on_inlet_failed(&mut self, fault: Fault) -> Event<Packet> {
+        // On a working connection, any delivery would have come before the error. The queue may be missing.
+        let has_connection = fault.kind() != FaultKind::Connection && self.has_kept_connection();
+        if has_connection && !self.consumer.has_had_delivery() {
+            self.run.gate.on_not_consumed(fault.clone(), self.task.services.clock.now());
+        }
+        Event::ChannelLost(fault)
+    }
+
+    fn has_kept_connection(&self) -> bool {
+        self.connection.has_changed().is_ok_and(|changed| !changed)
     }
 
     fn report_healthy(&mut self) {
@@ -448,12 +461,12 @@ impl<'a> Channel<'a> {
         let session = self.link.as_mut().and_then(|link| link.takeover.take()).or(self.run.takeover.take());
         self.run.takeover = session.filter(|_| self.run.gate.takeover().is_some()).inspect(|it| it.set_paused(true));
         let is_closed = self.close().await && !is_lost;
-        if let Some((link, sharing)) = self.link.zip(self.consumer.sharing()) {
+        if let Some((link, sharing)) = self.link.take().zip(self.consumer.sharing()) {
             link.close(sharing.farewell()).await;
             let mut view = task.route.sharing.view();
             (view.bridges, view.conflicts, view.takeover) = (Vec::new(), Vec::new(), sharing.waiting_takeover());
         }
-        if is_closed && self.connection.has_changed().is_ok_and(|changed| !changed) {
+        if is_closed && self.has_kept_connection() {
             let source = task.fingerprinter.source();
             task.deliveries.with(|tracker, _| tracker.on_close_confirmed(self.consumer.channel(), source));
         }

@@ -74,7 +74,7 @@ impl ConsumerTask {
 
     /// Calls [`Gate::take`], and logs a change of the prefetch.
     pub(super) fn take(&self, run: &mut RouteRun, queue: QueueState, sharing: Option<&Sharing>) -> (History, Prefetch) {
-        let (history, prefetch) = run.gate.take(queue, sharing, self.services.clock.now());
+        let (history, prefetch) = self.deliveries.with(|tracker, now| run.gate.take(queue, sharing, tracker, now));
         let from = std::mem::replace(&mut run.prefetch, prefetch.count);
         if from != prefetch.count {
             let change = if prefetch.is_lowered {

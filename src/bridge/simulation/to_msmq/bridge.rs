@@ -151,6 +151,12 @@ impl Bridge {
         (0..QUEUES).all(|queue| self.disk.owned(queue).next().is_none())
     }
 
+    /// Returns the messages that its disk or its takeover can still send.
+    pub(super) fn bodies(&mut self, queue: usize) -> Vec<u32> {
+        let takeover = self.process.as_mut().and_then(|process| process.consumers[queue].takeover());
+        self.disk.bodies(queue).chain(takeover.into_iter().flat_map(|session| session.bodies.clone())).collect()
+    }
+
     pub(super) fn holds_deliveries(&self, world: &World) -> bool {
         let mut intakes = self.process.iter().flat_map(|process| &process.consumers);
         intakes.any(|intake| world.broker.unsettled(intake.channel()).next().is_some())

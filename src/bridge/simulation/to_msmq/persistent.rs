@@ -127,7 +127,7 @@ impl Run {
                 self.inject(failure);
             }
         }
-        if matches!(episode.condition, Condition::WindowsOff | Condition::WindowsSilent) {
+        if matches!(episode.condition, Condition::WindowsOff | Condition::WindowsSilent | Condition::KeyMissing) {
             self.expose_to_failure();
         }
         // Slow reading alone lasts until the last message.
@@ -195,8 +195,8 @@ impl Run {
     /// Notes an event of the promise for all messages in transit.
     fn expose(&mut self, event: &'static str) {
         for queue in 0..QUEUES {
-            let on_disk = self.bridges.iter().flat_map(|bridge| bridge.disk.bodies(queue));
-            let in_transit = self.world.broker.bodies(queue).chain(on_disk);
+            let on_bridges = self.bridges.iter_mut().flat_map(|bridge| bridge.bodies(queue));
+            let in_transit = self.world.broker.bodies(queue).chain(on_bridges);
             self.world.audit.exposed[queue].extend(in_transit.map(|body| (body, event)));
         }
     }

@@ -59,7 +59,8 @@ impl RouteGate {
         let unconsumed = io.world.scenario.adapts_prefetch.then_some(1);
         let counts = io.world.broker.counts(self.queue.0 as usize);
         let is_empty = counts.ready == 0 && counts.consumers == 0;
-        let (history, prefetch) = self.gate.take(QueueState { unconsumed, is_empty }, sharing, io.world.now);
+        let (history, prefetch) =
+            self.gate.take(QueueState { unconsumed, is_empty }, sharing, io.tracker, io.world.now);
         io.writes.retain(|write| !matches!(write, Write::History(queue, _) if *queue == self.queue));
         if !io.world.scenario.flaws.forgets_history {
             io.disk.histories.insert(self.queue, history);

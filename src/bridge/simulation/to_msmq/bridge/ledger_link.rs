@@ -8,7 +8,7 @@ use super::Io;
 use crate::bridge::amqp_in::consumer::{REPEAT_INTERVAL, Retransmission, Sharing, SharingAction, SharingEvent};
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::ledger::Presence;
-use crate::bridge::simulation::to_msmq::World;
+use crate::bridge::simulation::to_msmq::{World, number};
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId, UserMessage};
@@ -26,6 +26,7 @@ pub(super) struct TakeoverSession {
     bridge: Guid,
     sequence: TxSequenceId,
     packets: Retransmission<UserMessage>,
+    pub(super) bodies: Vec<u32>,
     sent_at: Moment,
     order_acks: VecDeque<(TxSequenceId, u32)>,
     /// The first negative final acknowledgment, once it has been passed on.
@@ -107,11 +108,13 @@ impl LedgerLink {
             bridge,
             sequence: position.id,
             packets: Retransmission::new(),
+            bodies: Vec::new(),
             sent_at: now,
             order_acks: VecDeque::new(),
             refusal: None,
         });
         assert_eq!((session.bridge, session.sequence), (bridge, position.id), "a session has one sequence");
+        session.bodies.push(number(&message.properties.body));
         session.packets.push(message, position);
     }
 
