@@ -145,7 +145,7 @@ fn a_standby_follows_a_name_to_another_machine() {
         let former = world.crash_with_messages_in_doubt(50);
         world.windows.state().order_acks = OrderAckMode::AtOnce;
         world.recover()?;
-        assert_eq!(world.events("takeover_finished").len(), 1);
+        assert_eq!(resent(&world.events("takeover_finished")), 50);
         world.hosts[former].start();
         Ok(())
     });
