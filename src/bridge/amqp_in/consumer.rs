@@ -214,6 +214,11 @@ impl<P> Blockage<P> {
     fn exists(&self) -> bool {
         self.deferred.is_some() || !self.failed.is_empty()
     }
+
+    fn give_up(&mut self) -> Option<CloseReason> {
+        let no_space = (!self.failed.is_empty()).then_some(CloseReason::NoSpace);
+        no_space.or_else(|| self.deferred.take().map(|job| CloseReason::Deferred(job.into())))
+    }
 }
 
 #[derive(Debug)]
@@ -507,7 +512,8 @@ impl<P> Consumer<P> {
 
     fn reason_to_end(&mut self, tracker: &mut DeliveryTracker, now: Moment) -> Option<CloseReason> {
         if self.stalled_at(tracker).is_some_and(|at| at <= now) {
-            return Some(CloseReason::Stalled);
+            // A channel with a lowered prefetch can be blocked for this long, which is no fault of the destination.
+            return self.blockage.give_up().or(Some(CloseReason::Stalled));
         }
         if self.is_reopening && tracker.is_settled(self.channel) {
             return Some(CloseReason::Reopened);
@@ -537,8 +543,7 @@ impl<P> Consumer<P> {
         }
         // Settle the stored messages, which are due by now. Discarding them would only free space to fetch them again.
         tracker.on_tick(now);
-        let no_space = queue.map(|_| CloseReason::NoSpace);
-        no_space.or_else(|| self.blockage.deferred.take().map(|job| CloseReason::Deferred(job.into())))
+        self.blockage.give_up()
     }
 
     fn begin_overflow(&mut self, queue: Option<QueueId>) {

@@ -338,6 +338,20 @@ impl Gate {
         self.on_obstacle(fault, now);
     }
 
+    /// On a working connection, any delivery would have come before the error. So without one, the broker has refused the
+    /// consumer and nothing goes back: the queue may be missing.
+    pub(crate) fn on_inlet_failed<P>(
+        &mut self,
+        fault: &Fault,
+        has_kept_connection: bool,
+        consumer: &Consumer<P>,
+        now: Moment,
+    ) {
+        if has_kept_connection && fault.kind() != FaultKind::Connection && !consumer.has_had_delivery() {
+            self.on_not_consumed(fault.clone(), now);
+        }
+    }
+
     pub(crate) fn on_subscribed<P>(&self, consumer: &mut Consumer<P>, now: Moment) {
         if self.taken.is_some_and(|(_, prefetch)| prefetch.is_lowered) {
             consumer.options.blocked_timeout = Duration::MAX;

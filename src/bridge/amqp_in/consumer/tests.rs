@@ -1,3 +1,4 @@
+mod gate;
 mod new_sequences;
 
 use bytes::Bytes;
@@ -114,6 +115,34 @@ fn a_deferred_message_ages_and_is_returned_after_the_timeout() {
     }
     assert!(matches!(action, Some(Action::Close(CloseReason::Deferred(_)))));
     assert!((60..=70).contains(&rig.now.since_start().as_secs()));
+}
+
+#[test]
+fn a_confirmed_route_that_holds_a_blocked_message_does_not_blame_its_destination() {
+    for lacks_key in [true, false] {
+        let mut rig = Rig::new();
+        rig.consumer.options.channel.settle_after = None;
+        rig.consumer.options.blocked_timeout = Duration::MAX;
+        let mut action = rig.deliver(1);
+        let end = loop {
+            let event = match action.unwrap() {
+                Action::Prepare(job) if lacks_key => Event::Deferred(job),
+                Action::Prepare(job) => {
+                    Event::Prepared(PreparedMessage { number: job.number, queue: QUEUE, bytes: 1, content: () })
+                }
+                Action::Store(message) => Event::StoreFailed(message),
+                Action::Retry(mut messages) => Event::StoreFailed(messages.remove(0)),
+                Action::Close(end) => break end,
+                other => panic!("{other:?}"),
+            };
+            action = rig.after(event).or_else(|| rig.at_deadline());
+        };
+        assert!(
+            matches!((lacks_key, &end), (true, CloseReason::Deferred(_)) | (false, CloseReason::NoSpace)),
+            "{end:?}"
+        );
+        assert!(rig.now.since_start() >= STALL_TIMEOUT);
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use connector_api::{Delivery, Fault, FaultKind, Inlet, InletError, QueueCounts};
+use connector_api::{Delivery, Fault, Inlet, InletError, QueueCounts};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -316,11 +316,8 @@ impl<'a> Channel<'a> {
     }
 
     fn on_inlet_failed(&mut self, fault: Fault) -> Event<Packet> {
-        // On a working connection, any delivery would have come before the error. The queue may be missing.
-        let has_connection = fault.kind() != FaultKind::Connection && self.has_kept_connection();
-        if has_connection && !self.consumer.has_had_delivery() {
-            self.run.gate.on_not_consumed(fault.clone(), self.task.services.clock.now());
-        }
+        let has_kept_connection = self.has_kept_connection();
+        self.run.gate.on_inlet_failed(&fault, has_kept_connection, &self.consumer, self.task.services.clock.now());
         Event::ChannelLost(fault)
     }
 

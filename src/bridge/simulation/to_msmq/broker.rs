@@ -19,6 +19,8 @@ const DELIVERY_LIMIT: u32 = 20;
 
 pub(super) struct Broker {
     scenario: Scenario,
+    /// Whether it ends each new channel of a bridge at once, as it does without the permission to read.
+    pub(super) refuses_consumers: bool,
     /// By the order of publishing.
     queues: [BTreeMap<u32, Queued>; QUEUES],
     channels: BTreeMap<u64, Channel>,
@@ -65,6 +67,7 @@ impl Broker {
     pub(super) fn new(scenario: Scenario) -> Self {
         Self {
             scenario,
+            refuses_consumers: false,
             queues: Default::default(),
             channels: BTreeMap::new(),
             severed: BTreeMap::new(),

@@ -26,6 +26,7 @@ enum Condition {
     /// It reads one message in this many seconds.
     SlowReader(u64),
     KeyMissing,
+    ConsumersRefused,
 }
 
 /// What happens once, during an episode.
@@ -84,13 +85,14 @@ fn draw_scenario(rng: &mut StdRng) -> Scenario {
 }
 
 fn draw_episode(rng: &mut StdRng, scenario: Scenario) -> Episode {
-    use Condition::{DiskFull, KeyMissing, SlowReader, WindowsOff, WindowsSilent};
+    use Condition::{ConsumersRefused, DiskFull, KeyMissing, SlowReader, WindowsOff, WindowsSilent};
     let failures = [Fault::Crash, Fault::Crash, Fault::Restart, Fault::BrokerCut, Fault::Reload];
     let incident = pick(rng, &[Incident::NameMoves, Incident::Restore, Incident::OtherProgram(3)]);
     // A "safe" route loses with its disk what it has settled.
     let is_possible = incident != Incident::Restore || scenario.settle_after.is_none();
+    let conditions = [DiskFull, WindowsOff, WindowsSilent, SlowReader(2), SlowReader(8), KeyMissing, ConsumersRefused];
     Episode {
-        condition: pick(rng, &[DiskFull, WindowsOff, WindowsSilent, SlowReader(2), SlowReader(8), KeyMissing]),
+        condition: pick(rng, &conditions),
         failure: rng.random_ratio(5, 6).then(|| pick(rng, &failures)),
         seconds_per_period: pick(rng, &[3, 3, 6, 15]),
         incident: (is_possible && rng.random()).then_some(incident),
@@ -148,6 +150,7 @@ impl Run {
                 self.world.windows.read_time = Duration::from_secs(seconds) * is_on.into();
             }
             Condition::KeyMissing => self.world.is_key_missing = is_on,
+            Condition::ConsumersRefused => self.world.broker.refuses_consumers = is_on,
         }
     }
 

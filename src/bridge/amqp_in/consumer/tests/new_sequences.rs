@@ -40,16 +40,21 @@ fn record(number: u8) -> SentMessage {
     }
 }
 
+/// Returns the state of a bridge that has recorded these messages, and whose disk is older than they are.
+pub(super) fn restored_after(messages: u8) -> Sharing {
+    let (mut sharing, hello) = Sharing::new(0, BRIDGE, 2, SEQUENCE.timestamp + 1, Presence::default());
+    let join = Entry { kind: EntryKind::Join, writer: 1, ..Entry::decode(&hello).unwrap() };
+    let update = Entry { kind: EntryKind::Update, sent: (1..=messages).map(record).collect(), ..join.clone() };
+    for entry in [join.encode(), update.encode(), hello] {
+        sharing.catch_up(&entry, Moment::ZERO).unwrap();
+    }
+    sharing
+}
+
 impl Rig {
-    /// Returns a bridge that has recorded the messages 1 to 3, and whose disk is older than they are.
     fn restored() -> Self {
         let now = Moment::ZERO;
-        let (mut sharing, hello) = Sharing::new(0, BRIDGE, 2, SEQUENCE.timestamp + 1, Presence::default());
-        let join = Entry { kind: EntryKind::Join, writer: 1, ..Entry::decode(&hello).unwrap() };
-        let update = Entry { kind: EntryKind::Update, sent: (1..=3).map(record).collect(), ..join.clone() };
-        for entry in [join.encode(), update.encode(), hello] {
-            sharing.catch_up(&entry, now).unwrap();
-        }
+        let sharing = restored_after(3);
         let minute = Duration::from_mins(1);
         let channel = ChannelOptions { prefetch: 256, is_shared: true, ..ChannelOptions::default() };
         let options =

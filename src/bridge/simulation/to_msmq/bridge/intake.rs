@@ -8,8 +8,8 @@ use super::gatekeeping::RouteGate;
 use super::ledger_link::TakeoverSession;
 use super::{Io, LedgerLink, Refusal, Route, Write};
 use crate::bridge::amqp_in::consumer::{
-    Action, CloseReason, Consumer, ConsumerOptions, Event, GateOptions, PreparedMessage, SharingAction, TranslationJob,
-    WindowLimits,
+    Action, CloseReason, Consumer, ConsumerOptions, Event, GateOptions, Prefetch, PreparedMessage, SharingAction,
+    TranslationJob, WindowLimits,
 };
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::tracker::{ChannelOptions, DeliveryTracker};
@@ -35,6 +35,8 @@ pub(super) struct Intake {
     gate: RouteGate,
     /// `None` while it does not consume.
     channel: Option<u64>,
+    /// Whether the broker has refused the channel, and the connection has lasted since.
+    is_refused: bool,
     /// When a standby next asks for the queue's counts.
     asks_at: Moment,
     /// The session of the gate's unfinished takeover.
@@ -97,6 +99,7 @@ impl Intake {
             fingerprinter,
             gate: RouteGate::load(queue, gate_options, disk, now),
             channel: None,
+            is_refused: false,
             asks_at: now,
             unfinished: None,
             consumer: None,
@@ -114,6 +117,7 @@ impl Intake {
     /// Ends the connection to the broker.
     pub(super) fn cut(&mut self, world: &mut World) {
         self.gate.has_connection_failed = true;
+        self.is_refused = false;
         self.cut_channel(world);
     }
 
@@ -182,7 +186,9 @@ impl Intake {
         }
         let Some(mut consumer) = self.consumer.take() else { return };
         if self.channel.is_some_and(|channel| !io.world.broker.seems_open(channel)) {
-            consumer.handle(Event::ChannelLost(connector_api::Fault::unclassified("cut")), io.tracker, now);
+            let fault = connector_api::Fault::unclassified("cut");
+            self.gate.gate.on_inlet_failed(&fault, std::mem::take(&mut self.is_refused), &consumer, now);
+            consumer.handle(Event::ChannelLost(fault), io.tracker, now);
         } else if is_unreachable && !consumer.is_draining() {
             consumer.handle(
                 Event::Unreachable(connector_api::Fault::unclassified("off"), Duration::MAX),
@@ -274,9 +280,17 @@ impl Intake {
     fn subscribe(&mut self, consumer: &mut Consumer<Box<UserMessage>>, io: &mut Io<'_>) {
         if !consumer.is_draining() {
             let prefetch = self.gate.take(consumer.sharing().as_deref(), io);
-            self.channel = Some(io.world.broker.open(self.queue.0 as usize, prefetch.count));
-            self.gate.gate.on_subscribed(consumer, io.world.now);
+            self.open_channel(prefetch, consumer, io.world);
         }
+    }
+
+    fn open_channel(&mut self, prefetch: Prefetch, consumer: &mut Consumer<Box<UserMessage>>, world: &mut World) {
+        let channel = *self.channel.insert(world.broker.open(self.queue.0 as usize, prefetch.count));
+        self.is_refused = world.broker.refuses_consumers;
+        if self.is_refused {
+            world.broker.cut(channel, &mut world.audit);
+        }
+        self.gate.gate.on_subscribed(consumer, world.now);
     }
 
     fn end(&mut self, mut consumer: Consumer<Box<UserMessage>>, reason: CloseReason, io: &mut Io<'_>) {
@@ -332,11 +346,11 @@ impl Intake {
             window: prefetch.and_then(|prefetch| prefetch.window),
             jitter: io.world.rng.random(),
         };
-        let consumer = self.consumer.insert(Consumer::new(options, sharing, io.tracker, io.world.now));
+        let mut consumer = Consumer::new(options, sharing, io.tracker, io.world.now);
         if let Some(prefetch) = prefetch {
-            self.channel = Some(io.world.broker.open(self.queue.0 as usize, prefetch.count));
-            self.gate.gate.on_subscribed(consumer, io.world.now);
+            self.open_channel(prefetch, &mut consumer, io.world);
         }
+        self.consumer = Some(consumer);
         let copies = io.tracker.take_copies();
         for (row, _) in &copies {
             io.disk.rows.remove(row);
