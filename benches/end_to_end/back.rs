@@ -38,9 +38,9 @@ pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mu
     let bare = relay_row(queue, messages, TRANSACTIONAL_PREFETCH, table).await;
     for (timing, order_acks) in ORDER_ACKS {
         let case = Case { from: "", to: "delivery = 'transactional'", order_acks, has_final_acks: true };
+        // A route needs one window to measure the delay, and the last acknowledgment comes late too.
+        let is_long = order_acks == OrderAckMode::Timer && BODY.len() <= 1024;
         for program in Program::all() {
-            // A route needs one window to measure the delay, and the last acknowledgment comes late too.
-            let is_long = order_acks == OrderAckMode::Timer && program.suffix.is_empty() && BODY.len() <= 1024;
             let cells = bridge(&program, queue, if is_long { 5 * messages } else { messages }, case, bare).await;
             table.add(format!("acks {timing}{}", program.suffix), cells);
         }
