@@ -7,6 +7,9 @@ use rustls::{AlertDescription as Alert, CertificateError, Error};
 use crate::TlsError;
 use crate::verifier::Defect;
 
+/// The cipher suites of rustls.
+const SUITES: &str = "TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20, as Windows does since Server 2016";
+
 /// The cause of a failure in a few words, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -20,9 +23,10 @@ pub struct Advice {
 impl Advice {
     /// Explains a failed handshake with `peer`. `section` has the key `ca_file` in the configuration, such as `tls`.
     pub fn of_handshake(error: &io::Error, peer: &str, section: &str) -> Self {
+        // Windows closes the connection without an alert if it shares no cipher suite.
         Self::of_stream(error, peer, section).unwrap_or_else(|| Self {
             cause: format!("{peer} ends the TLS handshake"),
-            remedy: "check that this port expects TLS, and read the server's log".to_owned(),
+            remedy: format!("check that this port expects TLS, and that it offers {SUITES}"),
         })
     }
 
@@ -56,7 +60,7 @@ impl Advice {
             ),
             _ => (
                 format!("TLS with {peer} fails"),
-                format!("its log has the reason; it must offer TLS 1.2 or 1.3, and may need a {section}.cert_file"),
+                format!("it must offer {SUITES}, and may ask for a client certificate; its log has the reason"),
             ),
         };
         Some(Self { cause, remedy })
