@@ -1,7 +1,7 @@
 //! `mqbridge key new --public`: a key pair for a consumer.
 
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgMatches, Command, FromArgMatches, value_parser};
@@ -10,6 +10,7 @@ use serde_json::json;
 use super::context::{CommandContext, Exit, report_failure};
 use super::key::NewKeyArgs;
 use super::output::CommandOutput;
+use crate::config::public_file;
 use crate::identity::{IdentityError, new_key_file};
 use crate::security::PublicKey;
 
@@ -67,13 +68,8 @@ fn create(private_file: &Path, public_file: &Path) -> Result<CommandOutput, Iden
 
 fn write_public(path: &Path, key: &PublicKey) -> Result<(), IdentityError> {
     let pem = key.to_pem().map_err(|why| IdentityError::Key { path: path.into(), why })?;
-    let mut file = File::create_new(path).map_err(|why| match why.kind() {
+    public_file::create(path, pem.as_bytes()).map_err(|why| match why.kind() {
         ErrorKind::AlreadyExists => IdentityError::Exists(path.into()),
         _ => IdentityError::Write { path: path.into(), why },
-    })?;
-    file.write_all(pem.as_bytes()).and_then(|()| file.sync_all()).map_err(|why| {
-        // The write error is the one to report.
-        let _ = fs::remove_file(path);
-        IdentityError::Write { path: path.into(), why }
     })
 }

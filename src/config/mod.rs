@@ -36,6 +36,7 @@ pub(crate) mod problem;
 mod process;
 pub(crate) mod promise;
 mod properties;
+pub(crate) mod public_file;
 pub(crate) mod queue_name;
 pub(crate) mod queue_name_error;
 pub(crate) mod raw;

@@ -9,6 +9,7 @@ mod key_memory;
 mod key_reload;
 mod manual_pages;
 mod nat;
+mod other_user;
 mod powershell;
 mod prometheus;
 mod seccomp;

@@ -29,8 +29,8 @@ pub enum DirectoryFileCommand {
     /// Add the certificate of a user or a machine to the directory file
     ///
     /// The command creates the directory file if there is none. The entry refers to the certificate's file, so keep
-    /// that file. Other entries are not changed. If the directory file has errors before or after the change, nothing
-    /// is written.
+    /// that file. If the bridge's user might be unable to read it, as in a home folder, the entry refers to a copy
+    /// beside the directory file. If the directory file has errors before or after the change, nothing is written.
     #[command(after_help = "Examples:\n  \
         mqbridge directory add-cert 'CORP\\alice' certs/alice.der\n  \
         mqbridge directory add-cert win01 certs/win01-2.der\n  \
@@ -38,8 +38,9 @@ pub enum DirectoryFileCommand {
     AddCert(AddCertArgs),
     /// Add a machine with its addresses, public key and certificates to the directory file
     ///
-    /// The command creates the directory file if there is none. The entry refers to the other files, so keep them.
-    /// Other entries are not changed. If the directory file has errors before or after the change, nothing is written.
+    /// The command creates the directory file if there is none. The entry refers to the other files, so keep them. Those
+    /// that the bridge's user might be unable to read, as in a home folder, are copied beside the directory file.
+    /// If the directory file has errors before or after the change, nothing is written.
     #[command(
         after_help = "Example:\n  mqbridge directory add-machine c778ca24-7c5a-4060-80c0-aeee428d53ae --name win01 \
                             --address 10.1.2.3 --key-file keys/win01.pem"

@@ -23,6 +23,7 @@ use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use crate::config::connection_string::{self, is_connection_string};
 use crate::config::problem::Escaped;
+use crate::config::public_file;
 
 const MSMQ_PORT: u16 = 1801;
 
@@ -83,8 +84,7 @@ enum NewError {
 struct NewFile {
     path: PathBuf,
     text: String,
-    /// File permissions, before the umask is applied.
-    mode: u32,
+    has_password: bool,
 }
 
 pub(super) fn run(args: &NewArgs, context: &mut CommandContext<'_>) -> Exit {
@@ -118,8 +118,7 @@ fn prepare(template: Template, args: &NewArgs) -> Result<Vec<NewFile>, NewError>
         let is_main = name == FILE_NAME;
         let text = if is_main { adapt(text, args)? } else { text.to_owned() };
         // The URI may hold a password.
-        let mode = if is_main && args.broker.is_some() { 0o640 } else { 0o644 };
-        Ok(NewFile { path, text, mode })
+        Ok(NewFile { path, text, has_password: is_main && args.broker.is_some() })
     };
     template.files().map(file).collect()
 }
@@ -202,12 +201,15 @@ fn write_all(files: &[NewFile]) -> Result<(), NewError> {
 
 fn write<'a>(file: &'a NewFile, created: &mut Vec<&'a Path>) -> io::Result<()> {
     if let Some(folder) = file.path.parent() {
-        fs::create_dir_all(folder).map_err(|error| match error.kind() {
+        public_file::create_folder(folder).map_err(|error| match error.kind() {
             ErrorKind::AlreadyExists => ErrorKind::NotADirectory.into(),
             _ => error,
         })?;
     }
-    let mut handle = OpenOptions::new().write(true).create_new(true).mode(file.mode).open(&file.path)?;
+    if !file.has_password {
+        return public_file::create(&file.path, file.text.as_bytes()).map(|()| created.push(&file.path));
+    }
+    let mut handle = OpenOptions::new().write(true).create_new(true).mode(0o640).open(&file.path)?;
     created.push(&file.path);
     handle.write_all(file.text.as_bytes())
 }

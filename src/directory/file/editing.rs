@@ -13,6 +13,7 @@ use bytes::Bytes;
 use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item, Table, TableLike, Value};
 
 use super::super::digest;
+use super::copies::Copies;
 use super::{Snapshot, material, reading};
 use crate::config::file_error;
 use crate::config::{Problems, files};
@@ -83,12 +84,12 @@ pub fn add_certificate(
     new: &NewCertificate,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<(String, Problems), EditError> {
-    let edit = FileEdit::begin(path, environment)?;
+    let mut edit = FileEdit::begin(path, environment)?;
     let certificate = read_certificate(&new.file)?;
     if let Some(owner) = edit.owner_of(&certificate) {
         return Err(EditError::Refused(format!("{} is already registered for {owner}", new.file.display())));
     }
-    let file = edit.path_in_file(&new.file)?;
+    let file = edit.path_in_file(&new.file, &certificate, "der")?;
     let (owner, text) = match (edit.find_owner(&new.owner)?, &new.new_user) {
         (Some(_), Some(_)) => {
             let why = format!("{} already exists; a name and groups can be given only for a new user", new.owner);
@@ -138,7 +139,7 @@ pub fn add_machine(
     new: &NewMachine,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Problems, EditError> {
-    let edit = FileEdit::begin(path, environment)?;
+    let mut edit = FileEdit::begin(path, environment)?;
     let there = edit.before.machine_by_guid(new.guid).or_else(|| edit.before.machine_by_name(&new.name));
     if let Some(there) = there {
         let why = format!("machine {} ({}) already exists; edit it in {}", there.name, there.guid, path.display());
@@ -153,11 +154,9 @@ pub fn add_machine(
     if let Some(keys) = edit.key_files(&new.key_files)? {
         entry.insert("key_files", keys);
     }
-    for file in &new.certificates {
-        read_certificate(file)?;
-    }
     if !new.certificates.is_empty() {
-        let files = new.certificates.iter().map(|file| edit.path_in_file(file)).collect::<Result<Vec<_>, _>>()?;
+        let files = new.certificates.iter().map(|file| edit.path_in_file(file, &read_certificate(file)?, "der"));
+        let files = files.collect::<Result<Vec<_>, _>>()?;
         entry.insert("certificates", list_item(&files));
     }
     let text = edit.with_entry("machine", entry)?;
@@ -190,6 +189,7 @@ struct FileEdit {
     target: PathBuf,
     text: String,
     before: Snapshot,
+    copies: Copies,
     /// Lock on the parent directory, so that concurrent commands do not overwrite each other's changes.
     _alone: File,
 }
@@ -218,7 +218,7 @@ impl FileEdit {
             files::read(&target).map_err(|why| unreadable(&why.to_string()))?
         };
         let (before, _) = reading::check(path, &text, environment).map_err(EditError::Faulty)?;
-        Ok(Self { path: path.to_owned(), target, text, before, _alone: alone })
+        Ok(Self { path: path.to_owned(), target, text, before, copies: Copies::default(), _alone: alone })
     }
 
     /// Describes the existing owner of a certificate, if any.
@@ -258,20 +258,28 @@ impl FileEdit {
     }
 
     /// Returns the path to write into the file: relative if it is below the file's directory, otherwise absolute.
-    fn path_in_file(&self, named: &Path) -> Result<String, EditError> {
+    fn path_in_file(&mut self, named: &Path, contents: &[u8], extension: &str) -> Result<String, EditError> {
         let refused = |why: &str| EditError::Refused(format!("{} {why}", named.display()));
         let base = self.path.parent().unwrap_or_else(|| Path::new(""));
         let base = if base == Path::new("") { Path::new(".") } else { base };
         let (Ok(whole), Ok(base)) = (std::path::absolute(named), std::path::absolute(base)) else {
             return Err(refused("is not a valid path"));
         };
+        let whole = self.copies.readable(&whole, &base, contents, extension);
+        let whole = whole.map_err(|why| refused(&format!("can't be copied to {}: {why}", base.display())))?;
         let path = whole.strip_prefix(base).unwrap_or(&whole);
         path.to_str().map(str::to_owned).ok_or_else(|| refused("has a name that is not UTF-8"))
     }
 
-    fn key_files(&self, files: &[(Option<Provider>, PathBuf)]) -> Result<Option<Item>, EditError> {
+    fn key_path(&mut self, file: &Path) -> Result<String, EditError> {
+        let key = reading::read_file(file, material::public_key).map_err(|why| EditError::Refused(why.to_string()))?;
+        let pem = key.to_pem().map_err(|why| EditError::Refused(format!("{}: {why}", file.display())))?;
+        self.path_in_file(file, pem.as_bytes(), "pem")
+    }
+
+    fn key_files(&mut self, files: &[(Option<Provider>, PathBuf)]) -> Result<Option<Item>, EditError> {
         if let [(None, file)] = files {
-            return Ok(Some(list_item(&[self.path_in_file(file)?])));
+            return Ok(Some(list_item(&[self.key_path(file)?])));
         }
         let mut of_providers = InlineTable::new();
         for (provider, file) in files {
@@ -280,7 +288,7 @@ impl FileEdit {
                      aes=FILE";
                 return Err(EditError::Refused(why.to_owned()));
             };
-            if of_providers.insert(provider.to_string(), text(&self.path_in_file(file)?)).is_some() {
+            if of_providers.insert(provider.to_string(), text(&self.key_path(file)?)).is_some() {
                 return Err(EditError::Refused(format!("there are two key files for the {provider} provider")));
             }
         }
@@ -344,8 +352,10 @@ impl FileEdit {
     }
 
     /// Validates `text` and replaces the file with it.
-    fn finish(&self, text: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<Problems, EditError> {
+    fn finish(&mut self, text: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<Problems, EditError> {
         let (_, warnings) = reading::check(&self.path, text, environment).map_err(EditError::WouldBeFaulty)?;
+        // Also after an error, because the file may have been replaced before it.
+        self.copies.keep();
         self.replace(text).map_err(|why| EditError::Write { path: self.path.clone(), why })?;
         Ok(warnings)
     }

@@ -3,6 +3,7 @@
 //! The file is loaded and validated in full, like the configuration, so lookups never fail. A snapshot is immutable: a
 //! valid reload replaces it, and results already returned remain usable.
 
+mod copies;
 mod editing;
 pub(crate) mod material;
 mod names;

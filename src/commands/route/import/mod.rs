@@ -6,9 +6,7 @@ mod pull;
 mod route_file;
 
 use std::fmt::Write as _;
-use std::fs::{self, File};
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use serde::Serialize;
@@ -19,6 +17,7 @@ use self::pull::MachineSection;
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::output::CommandOutput;
 use crate::config::problem::Escaped;
+use crate::config::public_file;
 
 /// Arguments of `route import`.
 #[derive(Args, Clone, Debug)]
@@ -144,16 +143,10 @@ fn import(queue: &Queue, route: &str, text: String, args: &ImportArgs) -> Result
         return Err(format!("{file} exists already"));
     }
     if !args.dry_run {
-        let written = fs::create_dir_all(&args.into).and_then(|()| write_new(&path, &text));
+        let written = public_file::create_folder(&args.into).and_then(|()| public_file::create(&path, text.as_bytes()));
         written.map_err(|error| format!("{file} can't be written: {error}"))?;
     }
     Ok(ImportedRoute { queue: queue.path(), file, text })
-}
-
-fn write_new(path: &Path, text: &str) -> std::io::Result<()> {
-    let written = File::create_new(path)?.write_all(text.as_bytes());
-    // A partial file would block the next attempt.
-    written.or_else(|error| fs::remove_file(path).and(Err(error)))
 }
 
 fn in_words(
