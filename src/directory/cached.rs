@@ -23,15 +23,18 @@ use mqbridge_backoff::Exponential;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
-use super::{Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User};
+use super::{
+    AccountState, Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User,
+};
 use crate::mqqb::Moment;
-use crate::mqqb::wire::{Guid, Sid};
+use crate::mqqb::wire::{Guid, SenderId, Sid};
 use crate::net::Clock;
 
 /// A caching wrapper around a directory. Cheap to clone; clones share the cache.
 #[derive(Clone)]
 pub struct CachedDirectory {
     behind: Arc<dyn Directory>,
+    account_states: Arc<LookupCache<SenderId, AccountState>>,
     users_by_sid: Arc<LookupCache<Sid, User>>,
     users_by_certificate: Arc<LookupCache<CertificateDigest, User>>,
     machines_by_guid: Arc<LookupCache<Guid, Machine>>,
@@ -117,6 +120,7 @@ impl CachedDirectory {
         let (users, machines, queues) = (turns(MAX_USER_LOOKUPS), turns(MAX_MACHINE_LOOKUPS), turns(MAX_QUEUE_LOOKUPS));
         Self {
             behind,
+            account_states: Arc::new(LookupCache::new(lifetime, clock, &users)),
             users_by_sid: Arc::new(LookupCache::new(lifetime, clock, &users)),
             users_by_certificate: Arc::new(LookupCache::new(lifetime, clock, &users)),
             machines_by_guid: Arc::new(LookupCache::new(lifetime, clock, &machines)),
@@ -128,6 +132,7 @@ impl CachedDirectory {
 
     /// Clears the cache. Lookups in progress still answer their callers, but are not cached.
     pub fn forget(&self) {
+        self.account_states.forget();
         self.users_by_sid.forget();
         self.users_by_certificate.forget();
         self.machines_by_guid.forget();
@@ -228,6 +233,14 @@ impl Directory for CachedDirectory {
 
     fn user_by_sid_anew<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
         Box::pin(self.user(sid, Freshness::New))
+    }
+
+    fn account_state<'a>(&'a self, sender: &'a SenderId, anew: bool) -> BoxFuture<'a, Answer<AccountState>> {
+        let ask = move |behind: Arc<dyn Directory>, sender: SenderId| -> BoxFuture<'static, _> {
+            Box::pin(async move { behind.account_state(&sender, anew).await })
+        };
+        let wanted = if anew { Freshness::New } else { Freshness::Kept };
+        Box::pin(self.answer(&self.account_states, sender.clone(), wanted, ask))
     }
 
     fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>> {

@@ -13,6 +13,7 @@
 //! * [`published`]: MSMQ's encodings of keys, certificates and access lists in Active Directory.
 //! * [`registration`]: the objects that a queue manager needs there, and the changes that create them.
 
+mod account_state;
 pub mod cached;
 mod entries;
 pub mod file;
@@ -29,8 +30,9 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use crate::mqqb::wire::{Guid, Sid};
+use crate::mqqb::wire::{Guid, SenderId, Sid};
 
+pub use account_state::AccountState;
 pub use entries::{
     CertificateDigest, Host, Machine, MachineAddress, NoKey, NotAPathName, ParseMachineAddressError, PathName,
     PrivacyLevel, PublicKeys, Queue, User, digest,
@@ -99,6 +101,12 @@ pub trait Directory: Send + Sync + fmt::Debug {
     /// Like `queue_by_path`, but refreshes a cached result.
     fn queue_by_path_anew<'a>(&'a self, path: &'a PathName) -> BoxFuture<'a, Answer<Queue>> {
         self.queue_by_path(path)
+    }
+
+    /// Looks up whether a user, or the computer of a queue manager, may log on. `anew` refreshes a cached result. The
+    /// default suits a directory that restricts no account; one that wraps another must forward the call.
+    fn account_state<'a>(&'a self, _sender: &'a SenderId, _anew: bool) -> BoxFuture<'a, Answer<AccountState>> {
+        Box::pin(async { Ok(None) })
     }
 
     /// Returns all names by which access lists may refer to a user's groups, with and without the domain.

@@ -2,13 +2,16 @@
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
+mod accounts;
 mod foreign;
+mod forest;
 mod helpers;
 mod lookups;
 mod machine;
 mod provision;
 mod registering;
 mod rpc;
+mod senders;
 mod sending;
 mod templates;
 mod windows_checks;

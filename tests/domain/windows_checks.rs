@@ -4,8 +4,9 @@
 use std::fs;
 use std::process::Command;
 
+use base64ct::{Base64, Encoding as _};
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{Frame, SecurityHeader, SenderId, Sid, UserMessage};
+use mqbridge::mqqb::wire::{Frame, Guid, SecurityHeader, SenderId, Sid, UserMessage};
 use serde_json::{Value, json};
 use test_support::hex;
 use test_support::machine::FakeQueueManager;
@@ -34,7 +35,7 @@ fn judge(domain: Option<&Domain>, arguments: &[&str]) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-fn receive(domain: Option<&Domain>, message: &UserMessage) -> Value {
+pub(crate) fn receive(domain: Option<&Domain>, message: &UserMessage) -> Value {
     let packet = tempfile::NamedTempFile::new().unwrap();
     fs::write(&packet, message.to_packet().unwrap()).unwrap();
     let key = fixture(&format!("{WINDOWS_KEY}.pem"));
@@ -47,7 +48,7 @@ fn assert_refused(verdict: &Value, reason: &str) {
 }
 
 /// An installation as the guide leaves it before the registration: with an ordinary login, and without `accept_as`.
-fn installation(domain: &Domain, name: &str, key: &str, more: &str) -> BridgeInstallation {
+pub(crate) fn installation(domain: &Domain, name: &str, key: &str, more: &str) -> BridgeInstallation {
     ensure_registered_certificate(domain);
     let machine = BridgeInstallation::new(domain, name, "signer@test.lan");
     machine.write("qm.pem", &fs::read_to_string(fixture(&format!("{key}.pem"))).unwrap());
@@ -109,6 +110,37 @@ fn a_sender_finds_the_host_and_the_key_of_a_new_registration() {
     assert_eq!(found["host"], "judged.test.lan", "{found}");
 }
 
+#[test]
+fn one_import_registers_a_computer_that_was_created_beforehand() {
+    let Some(domain) = domain() else { return };
+    let sites = format!("CN=Sites,CN=Configuration,{}", Domain::BASE_DN);
+    let site = domain.ldapsearch_below(&sites, "(objectClass=site)", &["objectGUID"]).unwrap();
+    let site = Base64::decode_vec(site.lines().find_map(|line| line.strip_prefix("objectGUID:: ")).unwrap()).unwrap();
+    let site = Guid::from_wire(site.try_into().unwrap()).to_string();
+    for (name, has_host_name, is_online) in
+        [("bare", false, true), ("named", true, true), ("bare-offline", false, false), ("named-offline", true, false)]
+    {
+        let machine = installation(&domain, name, BRIDGE_KEY, "");
+        let host = if has_host_name { format!("dNSHostName: {name}.test.lan\n") } else { String::new() };
+        let dn = machine.computer_dn();
+        domain
+            .ldapmodify(&format!(
+                "dn: {dn}\nobjectClass: computer\nsAMAccountName: {name}$\nuserAccountControl: 4098\n{host}"
+            ))
+            .unwrap();
+        let uri = if is_online { domain.uri() } else { format!("{}:1", domain.uri()) };
+        edit(&machine, &domain.uri(), &uri);
+        let imported = domain.ldapmodify(&machine.run(&["directory", "register", "--ldif", "--site", &site]).out);
+        // Without a login, the last change adds a name that may exist.
+        assert_eq!(imported.is_ok(), is_online || !has_host_name, "{name}: {imported:?}");
+        edit(&machine, &uri, &domain.uri());
+        machine.run(&["init", "--id", &object_guid(&domain, &machine.manager_dn()).to_string()]);
+        let verified = machine.verify();
+        assert_eq!(verified.code, Some(0), "{name}: {}", verified.out);
+        assert_found(&domain, &machine, name);
+    }
+}
+
 /// A registered bridge, and the machine `judge-win` of the same domain.
 struct Signing {
     bridge: BridgeInstallation,
@@ -166,7 +198,13 @@ async fn a_receiver_accepts_what_the_guide_makes_the_bridge_sign() {
     assert_refused(&receive(Some(&domain), &setup.send(DIRECT, "sign_as = 'account'").await), "is disabled");
     assert_eq!(setup.bridge.verify().code, Some(1));
     assert!(setup.bridge.register(&[]).out.contains("Enable-ADAccount 'JUDGE-SIGNS$'"));
+    assert!(setup.bridge.verify().out.contains("Set-ADAccountPassword"));
     domain.samba_tool(&["user", "setpassword", "JUDGE-SIGNS$", "--newpassword", Domain::PASSWORD]).unwrap();
+    // An account with a password may be that of a machine, which a reset would take out of the domain.
+    domain.samba_tool(&["user", "disable", "JUDGE-SIGNS$"]).unwrap();
+    let advice = setup.bridge.verify().out;
+    assert!(advice.contains("Enable-ADAccount") && !advice.contains("Set-ADAccountPassword"), "{advice}");
+    assert!(!include_str!("../../docs/signatures.md").contains("Set-ADAccountPassword"));
     domain.samba_tool(&["user", "enable", "JUDGE-SIGNS$"]).unwrap();
     assert_eq!(setup.bridge.verify().code, Some(0));
 

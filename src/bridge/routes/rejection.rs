@@ -124,7 +124,7 @@ pub enum Rejection {
         signed: bool,
     },
     /// The sender may not write to the queue.
-    #[error("{list}: {denied}")]
+    #[error("{}", self.account_denial().map_or_else(|| format!("{list}: {denied}"), str::to_owned))]
     AccessDenied {
         /// The access list that denied access.
         list: AccessListSource,
@@ -195,6 +195,19 @@ pub struct RefusalCode {
 }
 
 impl Rejection {
+    /// Denies access to an account that may not log on. The released enums have no variant for that, so it takes a
+    /// combination that cannot occur otherwise: a route's own list is never unreadable.
+    pub(crate) const fn of_account(why: String) -> Self {
+        Self::AccessDenied { list: AccessListSource::Route, denied: AccessDenied::Unreadable(why) }
+    }
+
+    pub(crate) fn account_denial(&self) -> Option<&str> {
+        match self {
+            Self::AccessDenied { list: AccessListSource::Route, denied: AccessDenied::Unreadable(why) } => Some(why),
+            _ => None,
+        }
+    }
+
     /// Returns whether a refused transactional message consumes its sequence number. One that exceeded
     /// `TimeToReachQueue` does not: the sender discards it too and skips the number.
     pub const fn takes_its_turn(&self) -> bool {

@@ -72,12 +72,23 @@ impl SecurityChecker {
         if requirements.proof && !claimed_sender.is_registered() && trusted.is_none() {
             return Err(Rejection::Unproven { signed: message.is_signed() }.into());
         }
+        // A queue manager needs no token, so its account matters only for its signature.
+        if matches!(sender, SenderEntry::User(_)) || claimed_sender.is_registered() {
+            self.check_account(claimed_sender.sender(), cache_mode).await?;
+        }
         let of_route = of_route.iter().map(|(list, access)| (*list, access));
         for (list, access) in of_route.chain(listed.map(|access| (AccessListSource::Descriptor, access))) {
             let permitted = self.permit(access, claimed_sender.sender(), &sender);
             permitted.map_err(|denied| Rejection::AccessDenied { list, denied })?;
         }
         Ok((claimed_sender, requirements))
+    }
+
+    async fn check_account(&self, sender: &SenderId, cache_mode: CacheMode) -> Result<(), NotAdmitted> {
+        let Some(directory) = &self.directory else { return Ok(()) };
+        let state = directory.account_state(sender, cache_mode == CacheMode::Fresh).await?;
+        let denial = state.and_then(|state| state.denial(self.clock.unix_now()));
+        denial.map_or(Ok(()), |why| Err(Rejection::of_account(why).into()))
     }
 
     fn permit(&self, access: &AccessList, claimed: &SenderId, sender: &SenderEntry) -> Result<(), AccessDenied> {

@@ -20,8 +20,10 @@ impl RefusalDiagnosis {
         let reason = match (&advice, rejection) {
             (None, Rejection::Unopened(DecryptError::Closed)) => format!("{rejection}; {OTHER_KEY_REMEDY}"),
             (None, _) => rejection.to_string(),
-            // The rejection's own text identifies the certificate.
-            (Some(advice), Rejection::WrongOwner { .. }) => format!("{rejection}; {}", advice.remedy),
+            // The rejection's own text identifies the certificate or the account.
+            (Some(advice), Rejection::WrongOwner { .. } | Rejection::AccessDenied { .. }) => {
+                format!("{rejection}; {}", advice.remedy)
+            }
             (Some(RefusalAdvice { cause, remedy }), _) => format!("{cause}; {remedy}"),
         };
         let cause = RefusalCause {
@@ -170,6 +172,12 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
                 remedy: "add [directory] to the main file, register the certificate (mqbridge directory add-cert) and \
                          restart; or let the sender omit its SID (AttachSenderId = false, or WCF's security mode None)"
                     .into(),
+            });
+        }
+        Rejection::AccessDenied { .. } if rejection.account_denial().is_some() => {
+            return Some(RefusalAdvice {
+                cause: "the sender's account may not log on".into(),
+                remedy: "if it should send, lift that restriction in Active Directory, and run mqbridge reload".into(),
             });
         }
         Rejection::Unproven { .. }

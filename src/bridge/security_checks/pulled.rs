@@ -21,11 +21,9 @@ impl SecurityChecker {
         }
         let (_open, mut session) = SessionLiveness::begin();
         let failure = match self.examine(message, route, DecryptionRequester::Route, &mut session).await {
-            Err(NotAdmitted::Refused(failure @ (Rejection::BadSignature(_) | Rejection::WrongOwner { .. })))
-                if message.is_signed() && route.trust.is_none() =>
-            {
-                failure
-            }
+            Err(NotAdmitted::Refused(
+                failure @ (Rejection::BadSignature(_) | Rejection::WrongOwner { .. } | Rejection::AccessDenied { .. }),
+            )) if message.is_signed() && route.trust.is_none() => failure,
             outcome => return outcome.map(|result| result.marks),
         };
         if Self::has_requirements(route) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde_json::json;
 
+use super::registration::warn;
 use super::view::{DirectoryQueueView, DirectoryView, MachineView, render};
 use crate::commands::configuration::show;
 use crate::commands::context::{CommandContext, Exit, report_failure};
@@ -124,7 +125,7 @@ pub(crate) async fn check_domain_with(
     }
     let sorted = |found| Problems::sorted(found, &config.source_files);
     match survey(config, ldap, &directory, context).await {
-        Ok(nobody) => found.extend(nobody.map(|text| warning("directory.base_dn", text))),
+        Ok(warnings) => found.extend(warnings.into_iter().map(|(key, text)| warning(key, text))),
         Err(exit) => return (exit, sorted(found)),
     }
     match warnings(config, &directory).await {
@@ -233,21 +234,22 @@ fn sender_warning(name: &str, account: Account) -> Option<String> {
     }
 }
 
-/// Prints the object counts. If the base DN looks empty, prints and returns a warning.
+/// Prints the object counts. Prints the warnings about the directory, and returns them with their keys.
 async fn survey(
     config: &Config,
     ldap: &LdapConfig,
     directory: &LdapDirectory,
     context: &mut CommandContext<'_>,
-) -> Result<Option<String>, Exit> {
+) -> Result<Vec<(&'static str, String)>, Exit> {
     let name = &config.queue_manager.name;
+    // These come first, because an unreachable domain can make the survey fail.
+    let of_forest = directory.forest_warnings().await.map_err(|error| report_failure(context, &error))?;
+    warn(&of_forest, context);
     match directory.survey(name).await {
         Ok(survey) => {
             let _ = write!(context.out, "{}", survey_line(&ldap.base_dn, &survey));
-            let warning = survey.warning(&ldap.base_dn);
-            if let Some(warning) = &warning {
-                let _ = write_escaped!(context.err, "warning: {warning}");
-            }
+            let empty = survey.warning(&ldap.base_dn);
+            warn(empty.as_slice(), context);
             if !survey.is_registered {
                 let _ = writeln!(
                     context.out,
@@ -255,7 +257,8 @@ async fn survey(
                      in the domain"
                 );
             }
-            Ok(warning)
+            let of_forest = of_forest.into_iter().map(|text| ("directory", text));
+            Ok(of_forest.chain(empty.map(|text| ("directory.base_dn", text))).collect())
         }
         Err(error) => Err(report_failure(context, &error)),
     }

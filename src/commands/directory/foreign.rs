@@ -4,6 +4,7 @@
 //! (MS-MQBR 3.1.5.1). `mSMQForeign` stays false, because otherwise senders would look for a connector server.
 
 use super::error::RegistrationError;
+use super::initial::InitialChanges;
 use super::registration::{ObjectArgs, default_computer_dn};
 use crate::commands::files;
 use crate::config::{Config, ForeignComputer, Settings};
@@ -66,16 +67,17 @@ impl ForeignRegistrationOptions<'_> {
         Ok(Registration::new(config, computer.guid_at(self.own), keys, None, &choices))
     }
 
-    /// Returns the changes for a directory in which none of the computers' queue managers is registered.
-    pub(super) fn initial_changes(&self, settings: &Settings) -> Result<Vec<Change>, RegistrationError> {
-        let mut all = Vec::new();
+    /// Adds the changes for a directory in which none of the computers' queue managers is registered.
+    pub(super) fn add_initial(
+        &self,
+        settings: &Settings,
+        changes: &mut InitialChanges,
+    ) -> Result<(), RegistrationError> {
         for (computer, config) in settings.foreign_machines() {
-            let dn = self.default_dn(&config)?;
-            let found =
-                if self.create_computer { ExistingObjects::default() } else { ExistingObjects::computer_alone(&dn) };
-            all.extend(changes(&self.registration(computer, &config, dn)?, &found)?);
+            let dn = changes.dn_of(&computer.name).map_or_else(|| self.default_dn(&config), Ok)?;
+            changes.add(&self.registration(computer, &config, dn)?)?;
         }
-        Ok(all)
+        Ok(())
     }
 
     /// Returns the changes that the directory still needs. A computer keeps its site unless `replace_sites` is set.

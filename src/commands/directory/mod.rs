@@ -4,6 +4,7 @@ pub(crate) mod domain;
 mod error;
 pub(crate) mod file;
 mod foreign;
+mod initial;
 pub(super) mod public_key;
 pub(crate) mod register;
 pub(crate) mod registration;

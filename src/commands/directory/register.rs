@@ -8,6 +8,7 @@ use serde_json::Map;
 
 use super::error::RegistrationError;
 use super::foreign::ForeignRegistrationOptions;
+use super::initial::InitialChanges;
 use super::registration::{
     LoginArgs, ObjectArgs, PreparedRegistration, choices, computer_dn, default_computer_dn, head, open, permit,
     prepare, unread, warn,
@@ -16,7 +17,7 @@ use crate::commands::configuration::{ConfigArgs, load_using};
 use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::init::adopt;
 use crate::commands::output::{said_as_json, write_escaped};
-use crate::config::{Config, DirectoryConfig, Secret, Settings};
+use crate::config::{Config, Secret, Settings};
 use crate::directory::ldap::Registrar;
 use crate::directory::published::read_public_keys;
 use crate::directory::registration::{
@@ -33,7 +34,7 @@ pub struct RegisterArgs {
     /// The `--config` option.
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// Print the changes as LDIF, as for an empty directory. Nothing is changed
+    /// Print the changes as LDIF, for a first registration. Nothing is changed
     #[arg(long)]
     pub ldif: bool,
     /// With --ldif: query the directory, and print only what is missing or different
@@ -64,7 +65,7 @@ pub struct RegisterArgs {
 
 /// Runs `directory register --ldif` without querying the directory. `--site` must give GUIDs.
 pub fn print_ldif(config: &Config, args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit {
-    print_ldif_for(&config.clone().into(), args, site_guids(args), context)
+    print_ldif_for(&config.clone().into(), args, site_guids(args), InitialChanges::default(), context)
 }
 
 /// Parses the values of `--site` as GUIDs. Fails if there are none.
@@ -76,22 +77,34 @@ fn site_guids(args: &RegisterArgs) -> Result<Vec<Guid>, RegistrationError> {
     args.sites.iter().map(guid).collect()
 }
 
-/// Returns the sites for `--ldif`. Queries the directory only if `--site` does not give their GUIDs.
-async fn sites_for_ldif(config: &Config, args: &RegisterArgs) -> Result<Vec<Guid>, RegistrationError> {
-    let given = site_guids(args);
-    if given.is_ok() || !matches!(config.directory, Some(DirectoryConfig::Ldap(_))) {
-        return given;
+/// Runs `directory register --ldif`. It reads the sites and the computers if it can, but needs no login.
+async fn read_and_print_ldif(settings: &Settings, args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit {
+    let mut site_guids = site_guids(args);
+    let mut changes = InitialChanges::default();
+    match open(settings, &args.object, &args.login).await {
+        Ok(registrar) => {
+            if site_guids.is_err() {
+                site_guids = sites(&registrar, &args.sites).await;
+            }
+            match InitialChanges::read(&registrar, settings, &args.object).await {
+                Ok(read) => changes = read,
+                Err(why) => warn(&[format!("cannot find out which attributes the computer has: {why}")], context),
+            }
+        }
+        Err(RegistrationError::NoDirectory) => {}
+        Err(why) => site_guids = site_guids.or(Err(why)),
     }
-    sites(&open(config, &args.object, &args.login).await?, &args.sites).await
+    print_ldif_for(settings, args, site_guids, changes, context)
 }
 
 fn print_ldif_for(
     settings: &Settings,
     args: &RegisterArgs,
     sites: Result<Vec<Guid>, RegistrationError>,
+    changes: InitialChanges,
     context: &mut CommandContext<'_>,
 ) -> Exit {
-    match ldif(settings, args, sites) {
+    match ldif(settings, args, sites, changes) {
         Ok((text, notes)) => {
             warn(&notes, context);
             // A closed pipe is not an error.
@@ -106,10 +119,12 @@ fn ldif(
     settings: &Settings,
     args: &RegisterArgs,
     sites: Result<Vec<Guid>, RegistrationError>,
+    mut changes: InitialChanges,
 ) -> Result<(String, Vec<String>), RegistrationError> {
     let config = &settings.own_machine();
     permit(config, &args.object)?;
-    let computer_dn = match &args.object.computer_dn {
+    let read_dn = changes.dn_of(&config.queue_manager.name);
+    let computer_dn = match args.object.computer_dn.as_ref().or(read_dn.as_ref()) {
         Some(dn) => dn.clone(),
         None => default_computer_dn(config, args.object.base_dn.as_deref())?,
     };
@@ -121,13 +136,8 @@ fn ldif(
     };
     let choices = choices(computer_dn, args.create_computer, &args.object, sites);
     let PreparedRegistration { registration, own, mut notes, .. } = prepare(config, &args.object, &choices)?;
-    let there = if args.create_computer {
-        ExistingObjects::default()
-    } else {
-        ExistingObjects::computer_alone(&choices.computer_dn)
-    };
-    let mut changes = changes(&registration, &there)?;
-    changes.extend(placement(args, own, &choices.sites).initial_changes(settings)?);
+    changes.add(&registration)?;
+    placement(args, own, &choices.sites).add_initial(settings, &mut changes)?;
     let mut text = format!(
         "{}# For a directory that has none of it yet. Later \"--ldif --missing\" prints only what is missing.\n",
         head(&registration, own)
@@ -139,14 +149,14 @@ fn ldif(
         ));
         text.push_str("# INCOMPLETE: mSMQSites is missing. Print this file again with --site.\n");
     }
-    if !args.create_computer && registration.certificate.is_some() {
+    if read_dn.is_none() && !args.create_computer && registration.certificate.is_some() {
         // Writing to a string does not fail.
         let _ = writeln!(
             text,
             "# If the computer already has certificates, the server refuses the change of mSMQSignCertificates. --apply adds to them."
         );
     }
-    Ok((text + &render(&changes), notes))
+    Ok((text + &render(&changes.finish()), notes))
 }
 
 /// Runs `mqbridge directory register`.
@@ -156,8 +166,7 @@ pub async fn run(args: &RegisterArgs, context: &mut CommandContext<'_>) -> Exit 
         Err(exit) => return exit,
     };
     if args.ldif && !args.missing {
-        let sites = sites_for_ldif(&config, args).await;
-        return print_ldif_for(&config, args, sites, context);
+        return read_and_print_ldif(&config, args, context).await;
     }
     let register = async |context: &mut CommandContext<'_>| {
         let outcome = register(&config, args, context).await;

@@ -2,6 +2,7 @@
 
 use super::super::Unavailable;
 use super::names::{full_name, sid_of};
+use super::searching::Wanted;
 use super::{LdapDirectory, filter};
 use crate::mqqb::wire::Sid;
 
@@ -31,11 +32,11 @@ impl LdapDirectory {
     pub async fn account(&self, name: &str) -> Result<Account, Unavailable> {
         const ATTRIBUTES: [&str; 4] = ["objectSid", "sAMAccountName", "objectClass", "groupType"];
         let short = name.rsplit_once('\\').map_or(name, |(_, short)| short);
-        let found = self.below_base(&filter::text("sAMAccountName", short), &ATTRIBUTES).await?;
+        let found = self.below_base(&filter::text("sAMAccountName", short), &ATTRIBUTES, Wanted::Reachable).await?;
         if found.is_empty() {
             return Ok(Account::Nobody);
         }
-        let domains = self.domains().await?;
+        let forest = self.forest().await?;
         let wanted = name.to_lowercase();
         let mut best = Account::Nobody;
         let mut elsewhere = Vec::new();
@@ -43,7 +44,7 @@ impl LdapDirectory {
             let Some(short) = entry.text("sAMAccountName")? else { continue };
             let Some(sid) = entry.value("objectSid")? else { continue };
             let sid = sid_of(entry, "objectSid", sid)?;
-            let full = full_name(entry, short, Some(&sid), &domains);
+            let full = full_name(entry, short, Some(&sid), &forest);
             let is_it = |known: &str| known.to_lowercase() == wanted;
             if !is_it(short) && !full.as_deref().is_some_and(is_it) {
                 elsewhere.push(full.unwrap_or_else(|| short.to_owned()));

@@ -11,7 +11,8 @@ use std::time::Duration;
 use ldap3::asn1::{PL, parse_tag};
 use ldap3::controls::{Control, MakeCritical as _, PagedResults, RawControl};
 use ldap3::{
-    DerefAliases, Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Mod, SearchOptions, StdStream,
+    DerefAliases, Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Mod, ResultEntry, SearchOptions,
+    StdStream,
 };
 use mqbridge_tls::{Advice, ClientConfig};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -20,7 +21,8 @@ use tokio::time::timeout;
 
 pub(super) use ldap3::Scope;
 
-use super::entry::Entry;
+use super::dn;
+use super::entry::{Entry, referenced_dn};
 use super::guard::{ResponseValidator, check_elements};
 use crate::config::files::read_bytes;
 use crate::config::problem::Escaped;
@@ -54,10 +56,23 @@ pub(super) struct Search<'a> {
     pub(super) scope: Scope,
     pub(super) filter: &'a str,
     pub(super) attributes: &'a [&'static str],
-    /// Whether to request only the owner, group and DACL of `nTSecurityDescriptor`. Without that control the SACL is
-    /// included, which only administrators may read, and the server then omits the whole attribute (MS-ADTS
-    /// 3.1.1.3.4.1.11).
-    pub(super) with_descriptor: bool,
+    pub(super) control: Option<SearchControl>,
+}
+
+impl<'a> Search<'a> {
+    /// Reads one object.
+    pub(super) const fn object(dn: &'a str, attributes: &'a [&'static str]) -> Self {
+        Self { base: dn, scope: Scope::Base, filter: "(objectClass=*)", attributes, control: None }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SearchControl {
+    /// Requests only the owner, group and DACL of `nTSecurityDescriptor`. Otherwise the SACL is included, which only
+    /// administrators may read, and the server then omits the whole attribute (MS-ADTS 3.1.1.3.4.1.11).
+    Descriptor,
+    /// Requests each DN with the SID of its object, as text (MS-ADTS 3.1.1.3.4.1.5).
+    ExtendedNames,
 }
 
 /// A failed LDAP request. `reason` includes the server's URI.
@@ -83,6 +98,8 @@ pub(super) enum LdapFailureKind {
     Refused,
 }
 
+/// The result code for a search base that is not on this server.
+const REFERRAL: u32 = 10;
 /// Entries per result page; Active Directory's maximum.
 const PAGE: i32 = 1000;
 /// Maximum number of entries in a search result.
@@ -121,8 +138,8 @@ impl Connection {
     }
 
     /// Runs a search and returns all matching entries. A result that ends before the server reports completion is an
-    /// error. Referrals are not followed.
-    pub(super) async fn search(&self, search: &Search<'_>) -> Result<Vec<Entry>, LdapFailure> {
+    /// error. The caller follows referrals.
+    pub(super) async fn search(&self, search: &Search<'_>) -> Result<SearchResults, LdapFailure> {
         let found = timeout(self.request_timeout, self.all_pages(search)).await;
         let found = found.unwrap_or_else(|_| {
             Err(LdapFailure {
@@ -131,9 +148,9 @@ impl Connection {
             })
         });
         match found {
-            Ok(entries) => {
+            Ok(found) => {
                 self.has_answered.store(true, Ordering::Relaxed);
-                Ok(entries)
+                Ok(found)
             }
             Err(LdapFailure { kind, reason }) => {
                 Err(LdapFailure { kind, reason: format!("{}: {reason}", self.server) })
@@ -173,7 +190,7 @@ impl Connection {
     fn no_answer(&self, base: &str, failure: LdapFailure, code: u32) -> LdapFailure {
         /// Result codes `referral` (which Active Directory returns for a base outside its partitions) and
         /// `noSuchObject`.
-        const NOT_HERE: [u32; 2] = [10, 32];
+        const NOT_HERE: [u32; 2] = [REFERRAL, 32];
         if base != self.base_dn || !NOT_HERE.contains(&code) {
             return failure;
         }
@@ -183,14 +200,14 @@ impl Connection {
         }
     }
 
-    async fn all_pages(&self, search: &Search<'_>) -> Result<Vec<Entry>, LdapFailure> {
-        let mut found = SearchResults { entries: Vec::new(), size: 0 };
+    async fn all_pages(&self, search: &Search<'_>) -> Result<SearchResults, LdapFailure> {
+        let mut found = SearchResults::default();
         let mut cookie = Vec::new();
         // A page may be empty without being the last; the caller's timeout bounds this loop.
         loop {
             cookie = self.page(search, cookie, &mut found).await?;
             if cookie.is_empty() {
-                return Ok(found.entries);
+                return Ok(found);
             }
         }
     }
@@ -203,9 +220,7 @@ impl Connection {
         found: &mut SearchResults,
     ) -> Result<Vec<u8>, LdapFailure> {
         let mut controls: Vec<RawControl> = vec![PagedResults { size: PAGE, cookie }.critical().into()];
-        if search.with_descriptor {
-            controls.push(descriptor_parts());
-        }
+        controls.extend(search.control.map(RawControl::from));
         let seconds = i32::try_from(self.request_timeout.as_secs().max(1)).unwrap_or(i32::MAX);
         let options = SearchOptions::new().deref(DerefAliases::Never).timelimit(seconds);
         let mut ldap = self.ldap.clone();
@@ -213,35 +228,49 @@ impl Connection {
         let stream = ldap.streaming_search(search.base, search.scope, search.filter, search.attributes).await;
         let mut stream = stream.map_err(|error| lost(&error, &self.guard))?;
         while let Some(item) = stream.next().await.map_err(|error| lost(&error, &self.guard))? {
-            if item.is_ref() || item.is_intermediate() {
-                continue;
+            if !item.is_intermediate() {
+                found.add(item)?;
             }
-            let entry = Entry::read(item.0).ok_or_else(|| LdapFailure {
-                kind: LdapFailureKind::Lost,
-                reason: "the server sent a malformed entry".to_owned(),
-            })?;
-            found.add(entry)?;
         }
         let result = stream.finish().await;
         if result.rc != 0 {
-            return Err(self.no_answer(search.base, refused(&result), result.rc));
+            let failure = self.no_answer(search.base, refused(&result), result.rc);
+            if result.rc != REFERRAL || !found.entries.is_empty() {
+                return Err(failure);
+            }
+            found.referral = Some(format!("{}: {failure}", self.server));
+            return Ok(Vec::new());
         }
         next_page(&result.ctrls)
     }
 }
 
 /// Accumulates the entries of a search within the size limits.
-struct SearchResults {
-    entries: Vec<Entry>,
+#[derive(Default)]
+pub(super) struct SearchResults {
+    pub(super) entries: Vec<Entry>,
+    /// The partitions below the base that the server has not searched, in the form of [`dn::identity`].
+    pub(super) references: Vec<String>,
+    /// Set if the server does not have the base: the error to report unless another server has it.
+    pub(super) referral: Option<String>,
     size: usize,
 }
 
 impl SearchResults {
-    fn add(&mut self, entry: Entry) -> Result<(), LdapFailure> {
-        self.size = self.size.saturating_add(entry.size());
-        self.entries.push(entry);
+    fn add(&mut self, item: ResultEntry) -> Result<(), LdapFailure> {
+        let malformed =
+            || LdapFailure { kind: LdapFailureKind::Lost, reason: "the server sent a malformed entry".to_owned() };
+        if item.is_ref() {
+            let partition = dn::identity(&referenced_dn(item.0).ok_or_else(malformed)?);
+            self.size = self.size.saturating_add(partition.len());
+            self.references.push(partition);
+        } else {
+            let entry = Entry::read(item.0).ok_or_else(malformed)?;
+            self.size = self.size.saturating_add(entry.size());
+            self.entries.push(entry);
+        }
         let refused = |reason| Err(LdapFailure { kind: LdapFailureKind::Refused, reason });
-        if self.entries.len() > MAX_ENTRIES {
+        if self.entries.len() + self.references.len() > MAX_ENTRIES {
             return refused(format!("the search result has more than {MAX_ENTRIES} entries"));
         }
         if self.size > MAX_ANSWER {
@@ -360,11 +389,15 @@ fn result_code(message: &[u8]) -> Option<u8> {
     rest.strip_prefix(&[0x0A, 1])?.first().copied()
 }
 
-/// `LDAP_SERVER_SD_FLAGS_OID`: owner, group and DACL (MS-ADTS 3.1.1.3.4.1.11).
-fn descriptor_parts() -> RawControl {
-    // SEQUENCE { INTEGER 7 }
-    let value = vec![0x30, 3, 0x02, 1, 7];
-    RawControl { ctype: "1.2.840.113556.1.4.801".to_owned(), crit: true, val: Some(value) }
+impl From<SearchControl> for RawControl {
+    fn from(control: SearchControl) -> Self {
+        let (oid, crit, flags) = match control {
+            SearchControl::Descriptor => ("1.2.840.113556.1.4.801", true, 7),
+            SearchControl::ExtendedNames => ("1.2.840.113556.1.4.529", false, 1),
+        };
+        // SEQUENCE { INTEGER }
+        Self { ctype: oid.to_owned(), crit, val: Some(vec![0x30, 3, 0x02, 1, flags]) }
+    }
 }
 
 /// Returns the cookie for the next page (RFC 2696). A server that does not page has already sent everything.
@@ -455,7 +488,7 @@ fn described(result: &LdapResult) -> String {
         3 => "timeLimitExceeded",
         4 => "sizeLimitExceeded",
         8 => "strongerAuthRequired",
-        10 => "referral, which is not followed",
+        10 => "a referral to another server",
         11 => "adminLimitExceeded",
         12 => "unavailableCriticalExtension",
         32 => "noSuchObject",

@@ -35,6 +35,17 @@ pub(super) fn identity(dn: &str) -> String {
     dn.split(',').map(str::trim).collect::<Vec<_>>().join(",").to_lowercase()
 }
 
+/// Returns whether `dn` is `ancestor` or lies below it. Both have the form of [`identity`].
+pub(super) fn is_within(dn: &str, ancestor: &str) -> bool {
+    std::iter::successors(Some(dn), |dn| parent(dn)).any(|dn| dn == ancestor)
+}
+
+/// Splits `<GUID=…>;<SID=…>;DN` into the SID and the DN. A server may leave out all but the DN.
+pub(super) fn split_extended(name: &str) -> (Option<&str>, &str) {
+    let sid = name.split(">;").find_map(|part| part.strip_prefix("<SID=")).filter(|sid| sid.starts_with("S-"));
+    (sid, name.rsplit(">;").next().unwrap_or(name))
+}
+
 fn first_comma(dn: &str) -> Option<usize> {
     let mut is_escaped = false;
     dn.bytes().position(|byte| {

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use ldap3::asn1::{PL, StructureTag};
+use percent_encoding::percent_decode_str;
 
 use crate::config::problem::Escaped;
 
 /// An LDAP object. Attribute values are raw bytes, which the caller interprets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Entry {
     /// The object's distinguished name.
     pub(super) dn: String,
@@ -71,6 +72,13 @@ impl Entry {
     pub(super) fn damaged(&self, name: &str, why: impl std::fmt::Display) -> InvalidAttribute {
         InvalidAttribute(format!("{name} of {} {why}", Escaped(&self.dn)))
     }
+}
+
+/// Parses a `SearchResultReference` (RFC 4511, 4.5.3), and returns the DN in its first URL; empty if that has none.
+pub(super) fn referenced_dn(tag: StructureTag) -> Option<String> {
+    let url = text(constructed(tag)?.into_iter().next()?)?;
+    let path = url.splitn(4, '/').nth(3).unwrap_or_default().split('?').next()?;
+    Some(percent_decode_str(path).decode_utf8_lossy().into_owned())
 }
 
 fn constructed(tag: StructureTag) -> Option<Vec<StructureTag>> {

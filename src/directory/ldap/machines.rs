@@ -6,25 +6,29 @@ use super::super::entries::is_host_name;
 use super::super::published::read_public_keys;
 use super::super::{Answer, Host, Machine, MachineAddress, PublicKeys, Unavailable};
 use super::connection::{Scope, Search};
+use super::searching::Wanted;
 use super::{Entry, LdapDirectory, dn, filter, only, users};
 use crate::config::problem::Escaped;
 use crate::directory::registration::{MAX_COMPUTER_NAME, computer_name};
 use crate::mqqb::wire::Guid;
 
 /// Object class of a queue manager, which is a child of its computer object (MS-MQDSSM 2.2.1).
-const QUEUE_MANAGER: &str = "mSMQConfiguration";
+pub(super) const QUEUE_MANAGER: &str = "mSMQConfiguration";
 /// Attributes to read from a queue manager object.
 const OF_QUEUE_MANAGER: [&str; 2] = ["objectGUID", "mSMQEncryptKey"];
 
 impl LdapDirectory {
     /// Looks up a queue manager by GUID.
     pub(super) async fn find_machine(&self, guid: Guid) -> Answer<Machine> {
-        let filter = filter::and(&[filter::class(QUEUE_MANAGER), filter::bytes("objectGUID", &guid.to_wire())]);
-        let found = self.below_base(&filter, &OF_QUEUE_MANAGER).await?;
-        match only(found, &format!("queue manager {guid}"))? {
+        match self.queue_manager(guid).await? {
             Some(entry) => self.machine(&entry).await.map(Some),
             None => Ok(None),
         }
+    }
+
+    pub(super) async fn queue_manager(&self, guid: Guid) -> Result<Option<Entry>, Unavailable> {
+        let filter = filter::and(&[filter::class(QUEUE_MANAGER), filter::bytes("objectGUID", &guid.to_wire())]);
+        only(self.below_base(&filter, &OF_QUEUE_MANAGER, Wanted::Unique).await?, &format!("queue manager {guid}"))
     }
 
     /// Looks up a queue manager by computer name.
@@ -43,11 +47,11 @@ impl LdapDirectory {
         }
         let filter = filter::and(&[filter::class("computer"), called(name)]);
         let mut found = Vec::new();
-        for computer in self.below_base(&filter, &["sAMAccountName"]).await? {
+        for computer in self.below_base(&filter, &["sAMAccountName"], Wanted::Named).await? {
             let filter = &filter::class(QUEUE_MANAGER);
             let (base, attributes) = (&computer.dn, &OF_QUEUE_MANAGER);
-            let search = Search { base, scope: Scope::OneLevel, filter, attributes, with_descriptor: false };
-            found.extend(self.servers.search(&search).await?);
+            let search = Search { base, scope: Scope::OneLevel, filter, attributes, control: None };
+            found.extend(self.search(&search, Wanted::Unique).await?);
         }
         only(found, &format!("the queue manager of {}", Escaped(name)))
     }

@@ -7,7 +7,8 @@
 //!
 //! * `servers`, `connection`, `tls`, `guard`: failover, connections and response validation.
 //! * `filter`, `entry`, `dn`: search filters and results.
-//! * `users`, `machines`, `queues`, `names`: lookups in MSMQ's schema.
+//! * `forest`, `searching`: the other domains, and searches across them.
+//! * `users`, `logon`, `machines`, `queues`, `names`: lookups in MSMQ's schema.
 //! * [`Registrar`]: `directory register` and `verify`; the only code that writes to the directory.
 //! * [`DirectoryCounts`], [`Account`]: results for `check --online` and `directory check`.
 
@@ -16,11 +17,14 @@ mod connection;
 mod dn;
 mod entry;
 mod filter;
+mod forest;
 mod guard;
+mod logon;
 mod machines;
 mod names;
 mod queues;
 mod registering;
+mod searching;
 mod servers;
 mod survey;
 mod users;
@@ -30,14 +34,16 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use super::{Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User};
+use super::{
+    AccountState, Answer, CertificateDigest, Directory, DirectoryHealth, Machine, PathName, Queue, Unavailable, User,
+};
 use crate::config::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri};
-use crate::mqqb::wire::{Guid, Sid};
+use crate::mqqb::wire::{Guid, SenderId, Sid};
 use crate::net::Clock;
-use connection::{Scope, Search};
 use entry::{Entry, InvalidAttribute};
 use names::NameCache;
+use searching::Wanted;
 use servers::ServerPool;
 
 pub use accounts::Account;
@@ -73,23 +79,6 @@ impl LdapDirectory {
     pub async fn try_servers(&self) -> Vec<(LdapUri, Result<(), String>)> {
         self.servers.try_all().await
     }
-
-    /// Searches the subtree of the configured base DN.
-    async fn below_base(&self, filter: &str, attributes: &[&'static str]) -> Result<Vec<Entry>, Unavailable> {
-        let base = &self.servers.config().base_dn;
-        self.servers.search(&Search { base, scope: Scope::Subtree, filter, attributes, with_descriptor: false }).await
-    }
-
-    /// Reads one object that is expected to exist, by DN.
-    async fn object(&self, dn: &str, attributes: &[&'static str]) -> Result<Entry, Unavailable> {
-        let filter = &filter::class("*");
-        let search = Search { base: dn, scope: Scope::Base, filter, attributes, with_descriptor: false };
-        let mut found = self.servers.search(&search).await?;
-        match (found.pop(), found.pop()) {
-            (Some(entry), None) => Ok(entry),
-            _ => Err(Unavailable { reason: format!("{} can't be read", Escaped(dn)) }),
-        }
-    }
 }
 
 impl Directory for LdapDirectory {
@@ -102,19 +91,23 @@ impl Directory for LdapDirectory {
     }
 
     fn condition(&self) -> DirectoryHealth {
-        DirectoryHealth { kind: "ldap", reach: self.servers.reach(), cache: None }
+        DirectoryHealth { kind: "ldap", reach: self.servers.worst().reach(), cache: None }
     }
 
     fn advice(&self) -> Option<(String, String)> {
-        self.servers.advice()
+        self.servers.worst().advice()
     }
 
     fn user_by_sid<'a>(&'a self, sid: &'a Sid) -> BoxFuture<'a, Answer<User>> {
-        Box::pin(self.find_user(filter::bytes("objectSid", sid.as_wire())))
+        Box::pin(self.find_user(filter::bytes("objectSid", sid.as_wire()), Wanted::Sids(std::slice::from_ref(sid))))
+    }
+
+    fn account_state<'a>(&'a self, sender: &'a SenderId, _anew: bool) -> BoxFuture<'a, Answer<AccountState>> {
+        Box::pin(self.find_account_state(sender))
     }
 
     fn user_by_certificate(&self, digest: CertificateDigest) -> BoxFuture<'_, Answer<User>> {
-        Box::pin(self.find_user(filter::bytes("mSMQDigests", &digest.0)))
+        Box::pin(self.find_user(filter::bytes("mSMQDigests", &digest.0), Wanted::Named))
     }
 
     fn machine_by_guid(&self, guid: Guid) -> BoxFuture<'_, Answer<Machine>> {

@@ -8,8 +8,9 @@ use std::time::Duration;
 use lru::LruCache;
 
 use super::super::Unavailable;
-use super::connection::{Scope, Search};
-use super::{Entry, InvalidAttribute, LdapDirectory, dn, filter};
+use super::forest::Forest;
+use super::searching::Wanted;
+use super::{Entry, InvalidAttribute, LdapDirectory, filter};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Sid;
 
@@ -22,8 +23,8 @@ pub(super) struct NameCache {
 
 #[derive(Debug)]
 struct CachedNames {
-    /// Expiry time and short domain names by DN.
-    domains: Option<(Moment, Arc<BTreeMap<String, String>>)>,
+    /// Expiry time and the domains.
+    forest: Option<(Moment, Arc<Forest>)>,
     /// Expiry time and names by group SID; `None` if the group was not found.
     groups: LruCache<Sid, (Moment, Option<Arc<GroupName>>)>,
     /// Incremented when the cache is cleared, so that results of earlier lookups are not cached.
@@ -33,6 +34,7 @@ struct CachedNames {
 /// The short and the domain-qualified name of a group.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct GroupName {
+    pub(super) dn: String,
     /// `name`, as in `sAMAccountName`.
     short: String,
     /// `DOMAIN\name`.
@@ -42,17 +44,17 @@ pub(super) struct GroupName {
 /// Capacity of the group name cache.
 const GROUPS: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 /// Maximum number of SIDs per LDAP search.
-const SIDS_PER_SEARCH: usize = 100;
+pub(super) const SIDS_PER_SEARCH: usize = 100;
 
 impl NameCache {
     pub(super) fn new(lifetime: Duration) -> Self {
-        let known = CachedNames { domains: None, groups: LruCache::new(GROUPS), generation: 0 };
+        let known = CachedNames { forest: None, groups: LruCache::new(GROUPS), generation: 0 };
         Self { lifetime, known: Mutex::new(known) }
     }
 
     pub(super) fn forget(&self) {
         self.with(|known| {
-            known.domains = None;
+            known.forest = None;
             known.groups.clear();
             known.generation += 1;
         });
@@ -68,12 +70,18 @@ impl LdapDirectory {
     pub(super) async fn account_name(&self, entry: &Entry) -> Result<String, Unavailable> {
         let name = entry.text("sAMAccountName")?;
         let name = name.ok_or_else(|| entry.damaged("sAMAccountName", "is missing, or may not be read"))?;
-        let domains = self.domains().await?;
-        Ok(full_name(entry, name, None, &domains).unwrap_or_else(|| name.to_owned()))
+        let forest = self.forest().await?;
+        Ok(full_name(entry, name, None, &forest).unwrap_or_else(|| name.to_owned()))
     }
 
     /// Returns the short and the domain-qualified name of each group.
     pub(super) async fn group_names(&self, sids: &[Sid]) -> Result<Vec<String>, Unavailable> {
+        let groups = self.groups(sids).await?;
+        Ok(groups.iter().flat_map(|name| std::iter::once(&name.short).chain(&name.full)).cloned().collect())
+    }
+
+    /// Returns those of the groups that are below the base DN.
+    pub(super) async fn groups(&self, sids: &[Sid]) -> Result<Vec<Arc<GroupName>>, Unavailable> {
         let now = self.servers.clock().now();
         let (mut found, mut missing) = (BTreeMap::new(), Vec::new());
         let generation = self.names.with(|known| {
@@ -96,8 +104,7 @@ impl LdapDirectory {
             });
             found.extend(named);
         }
-        let names = sids.iter().filter_map(|sid| found.get(sid));
-        Ok(names.flat_map(|name| std::iter::once(&name.short).chain(&name.full)).cloned().collect())
+        Ok(sids.iter().filter_map(|sid| found.remove(sid)).collect())
     }
 
     /// Resolves the SIDs of users, groups, computers and well-known principals to names, as `DOMAIN\name` if the
@@ -130,67 +137,45 @@ impl LdapDirectory {
     async fn ask_group_names(&self, sids: &[Sid]) -> Result<BTreeMap<Sid, Arc<GroupName>>, Unavailable> {
         const ATTRIBUTES: [&str; 2] = ["objectSid", "sAMAccountName"];
         let any: Vec<_> = sids.iter().map(|sid| filter::bytes("objectSid", sid.as_wire())).collect();
-        let entries = self.below_base(&filter::or(&any), &ATTRIBUTES).await?;
-        let domains = self.domains().await?;
+        let entries = self.below_base(&filter::or(&any), &ATTRIBUTES, Wanted::Sids(sids)).await?;
+        let forest = self.forest().await?;
         let mut named = BTreeMap::new();
         for entry in &entries {
             let Some(sid) = entry.value("objectSid")?.and_then(|sid| Sid::from_wire(sid.clone())) else { continue };
             let Some(short) = entry.text("sAMAccountName")?.map(str::to_owned) else { continue };
-            let full = full_name(entry, &short, Some(&sid), &domains);
-            named.insert(sid, Arc::new(GroupName { short, full }));
+            let full = full_name(entry, &short, Some(&sid), &forest);
+            named.insert(sid, Arc::new(GroupName { dn: entry.dn.clone(), short, full }));
         }
         Ok(named)
     }
 
-    /// Returns the short names of the forest's domains (`crossRef`, MS-ADTS 6.1.1.2.1.1).
-    pub(super) async fn domains(&self) -> Result<Arc<BTreeMap<String, String>>, Unavailable> {
+    pub(super) async fn forest(&self) -> Result<Arc<Forest>, Unavailable> {
         let now = self.servers.clock().now();
-        let (known, generation) = self.names.with(|known| (known.domains.clone(), known.generation));
-        if let Some((_, domains)) = known.filter(|(until, _)| *until > now) {
-            return Ok(domains);
+        let (known, generation) = self.names.with(|known| (known.forest.clone(), known.generation));
+        if let Some((_, forest)) = known.filter(|(until, _)| *until > now) {
+            return Ok(forest);
         }
-        // The root DSE has the empty DN.
-        let root = self.object("", &["configurationNamingContext"]).await?;
-        let context = root.text("configurationNamingContext")?;
-        let context = context.ok_or_else(|| Unavailable {
-            reason: "the server reports no configurationNamingContext; check that it is an Active Directory server"
-                .to_owned(),
-        })?;
-        let base = &format!("CN=Partitions,{context}");
-        let (filter, attributes) =
-            (&filter::and(&[filter::class("crossRef"), "(nETBIOSName=*)".to_owned()]), &["nCName", "nETBIOSName"]);
-        let search = Search { base, scope: Scope::OneLevel, filter, attributes, with_descriptor: false };
-        let mut domains = BTreeMap::new();
-        for entry in self.servers.search(&search).await? {
-            if let (Some(dn), Some(name)) = (entry.text("nCName")?, entry.text("nETBIOSName")?) {
-                domains.insert(dn::identity(dn), name.to_owned());
-            }
-        }
-        let domains = Arc::new(domains);
+        // Boxed, so that its size does not add to the future of every search.
+        let forest = Arc::new(Box::pin(self.read_forest()).await?);
+        self.servers.retain_controllers(|uris| forest.domains.iter().any(|domain| domain.controllers == uris));
         self.names.with(|known| {
             if known.generation == generation {
-                known.domains = Some((now + self.names.lifetime, Arc::clone(&domains)));
+                known.forest = Some((now + self.names.lifetime, Arc::clone(&forest)));
             }
         });
-        Ok(domains)
+        Ok(forest)
     }
 }
 
 /// Returns `DOMAIN\name`, or `None` if the domain's short name is unknown.
-pub(super) fn full_name(
-    entry: &Entry,
-    name: &str,
-    sid: Option<&Sid>,
-    domains: &BTreeMap<String, String>,
-) -> Option<String> {
-    /// Prefix of S-1-5-32, the BUILTIN domain of every Windows machine.
-    const BUILTIN: [u8; 8] = [0, 0, 0, 0, 0, 5, 32, 0];
-    let is_builtin = sid.is_some_and(|sid| sid.as_wire().get(2..10) == Some(&BUILTIN[..]));
-    if is_builtin {
-        return Some(format!("BUILTIN\\{name}"));
-    }
-    let domain = domains.get(&dn::domain(&entry.dn)?)?;
+pub(super) fn full_name(entry: &Entry, name: &str, sid: Option<&Sid>, forest: &Forest) -> Option<String> {
+    let domain = if sid.is_some_and(is_builtin) { "BUILTIN" } else { &forest.domain_of(&entry.dn)?.name };
     Some(format!("{domain}\\{name}"))
+}
+
+/// Returns whether a SID is in S-1-5-32, which every domain and every Windows machine has for itself.
+pub(super) fn is_builtin(sid: &Sid) -> bool {
+    sid.as_wire().get(2..10) == Some(&[0, 0, 0, 0, 0, 5, 32, 0])
 }
 
 /// Parses an attribute value as a SID.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use super::super::published::access_list;
 use super::super::{Answer, PathName, PrivacyLevel, Queue, Unavailable};
-use super::connection::{Scope, Search};
+use super::connection::{Scope, Search, SearchControl};
 use super::machines::guid_of;
+use super::searching::Wanted;
 use super::{Entry, InvalidAttribute, LdapDirectory, dn, filter, only};
 use crate::config::problem::Escaped;
 use crate::directory::registration::queue_names;
@@ -63,7 +64,8 @@ impl LdapDirectory {
     }
 
     async fn queues(&self, base: &str, scope: Scope, filter: &str) -> Result<Vec<Entry>, Unavailable> {
-        self.servers.search(&Search { base, scope, filter, attributes: &ATTRIBUTES, with_descriptor: true }).await
+        let control = Some(SearchControl::Descriptor);
+        self.search(&Search { base, scope, filter, attributes: &ATTRIBUTES, control }, Wanted::Unique).await
     }
 }
 

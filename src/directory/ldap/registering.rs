@@ -1,20 +1,22 @@
 //! Reads and writes this queue manager's directory objects, for `directory register` and `verify`.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
-use super::connection::{Connection, LdapFailureKind, Scope, Search};
+use super::connection::{Scope, Search, SearchControl};
 use super::entry::Entry;
-use super::filter;
+use super::searching::Wanted;
 use super::survey::nothing_below;
+use super::{LdapDirectory, dn, filter};
 use crate::config::{LdapConfig, LdapUri};
 use crate::directory::registration::{Attribute, Change, ExistingObjects, Object, child, computer_account};
 use crate::mqqb::wire::Guid;
+use crate::net::Clock;
 
-/// An LDAP connection for reading and changing registrations. It has no cache and does not retry.
+/// Reads and changes registrations, each at a controller of its own domain. It caches no object and retries no change.
 #[derive(Debug)]
 pub struct Registrar {
-    connection: Connection,
+    directory: LdapDirectory,
+    server: LdapUri,
     base: String,
 }
 
@@ -24,27 +26,15 @@ impl Registrar {
     /// # Errors
     /// Returns the errors of all servers that were tried.
     pub async fn open(config: LdapConfig) -> Result<Self, String> {
-        let config = Arc::new(config);
-        let mut reasons = Vec::new();
-        for server in &config.uris {
-            match Connection::open(server, &config).await {
-                Ok(connection) => return Ok(Self { connection, base: config.base_dn.clone() }),
-                Err(failure) => {
-                    let is_login = matches!(failure.kind, LdapFailureKind::Login(_));
-                    reasons.push(failure.reason);
-                    // All servers share the account, and repeated failures may lock it.
-                    if is_login {
-                        break;
-                    }
-                }
-            }
-        }
-        Err(reasons.join("; "))
+        let base = config.base_dn.clone();
+        let directory = LdapDirectory::new(config, Clock::start());
+        let server = directory.servers.current().await.map_err(|error| error.reason)?;
+        Ok(Self { directory, server, base })
     }
 
     /// Returns the URI of the connected server.
     pub const fn server(&self) -> &LdapUri {
-        self.connection.server()
+        &self.server
     }
 
     /// Returns the warning to show if no users or machines are found below the base DN.
@@ -55,7 +45,8 @@ impl Registrar {
     /// Returns the distinguished name of the computer with this name.
     pub async fn computer_named(&self, name: &str) -> Result<Option<String>, String> {
         let filter = filter::and(&[filter::class("computer"), filter::text("sAMAccountName", &computer_account(name))]);
-        let found = self.search(&self.base, Scope::Subtree, &filter, &["sAMAccountName"], false).await?;
+        let found = self.directory.below_base(&filter, &["sAMAccountName"], Wanted::Named).await;
+        let found = found.map_err(|error| error.reason)?;
         match &found[..] {
             [] => Ok(None),
             [entry] => Ok(Some(entry.dn.clone())),
@@ -65,12 +56,12 @@ impl Registrar {
 
     /// Returns the name and GUID of each site in the forest.
     pub async fn sites(&self) -> Result<Vec<(String, Guid)>, String> {
-        let root = self.search("", Scope::Base, &filter::class("*"), &["configurationNamingContext"], false).await?;
+        let root = self.search("", Scope::Base, &filter::class("*"), &["configurationNamingContext"]).await?;
         let context = root.first().and_then(|root| root.values("configurationNamingContext").first());
         let context = context.and_then(|value| std::str::from_utf8(value).ok());
         let context = context.ok_or("cannot find the sites: the server reports no configurationNamingContext")?;
         let base = format!("CN=Sites,{context}");
-        let found = self.search(&base, Scope::OneLevel, &filter::class("site"), &["cn", "objectGUID"], false).await?;
+        let found = self.search(&base, Scope::OneLevel, &filter::class("site"), &["cn", "objectGUID"]).await?;
         let site = |entry: &Entry| {
             let name = std::str::from_utf8(entry.values("cn").first()?).ok()?.to_owned();
             let guid = entry.values("objectGUID").first()?[..].try_into().ok()?;
@@ -82,8 +73,7 @@ impl Registrar {
     /// Counts the users and computers that have a registered certificate.
     pub async fn signers(&self) -> Result<usize, String> {
         let filter = filter::and(&[filter::class("user"), "(mSMQDigests=*)".to_owned()]);
-        // "No attributes" (RFC 4511, 4.5.1.8).
-        self.search(&self.base, Scope::Subtree, &filter, &["1.1"], false).await.map(|found| found.len())
+        self.directory.count(&filter).await.map_err(|error| error.reason)
     }
 
     /// Reads a computer object, its queue manager and its queues.
@@ -92,26 +82,29 @@ impl Registrar {
         let manager = self.object(&child("msmq", computer_dn)).await?;
         let queues = match &manager {
             Some(manager) => {
-                let class = filter::class("mSMQQueue");
-                self.search(&manager.dn, Scope::OneLevel, &class, &ExistingObjects::attributes(), true).await?
+                self.objects(&manager.dn, Scope::OneLevel, &filter::class("mSMQQueue"), Some(SearchControl::Descriptor))
+                    .await?
             }
             None => Vec::new(),
         };
-        Ok(ExistingObjects { computer, manager, queues: queues.iter().map(object).collect() })
+        Ok(ExistingObjects { computer, manager, queues })
     }
 
     /// Applies one change to the directory.
     pub async fn apply(&self, change: &Change) -> Result<(), String> {
+        let (Change::Add { object: Object { dn, .. }, .. } | Change::Modify { dn, .. }) = change;
+        let servers = self.directory.controllers_of(dn).await.map_err(|error| error.reason)?;
+        let (_, connection) = servers.connection().await.map_err(|error| error.reason)?;
         let outcome = match change {
             Change::Add { object, .. } => {
                 let attributes = object.attributes.iter().map(|it| (it.name.as_bytes().to_vec(), values(it)));
-                self.connection.add(&object.dn, attributes.collect()).await
+                connection.add(&object.dn, attributes.collect()).await
             }
             Change::Modify { dn, removed, replaced, added, .. } => {
                 let removed = removed.iter().map(|it| ldap3::Mod::Delete(it.name.as_bytes().to_vec(), values(it)));
                 let replaced = replaced.iter().map(|it| ldap3::Mod::Replace(it.name.as_bytes().to_vec(), values(it)));
                 let added = added.iter().map(|it| ldap3::Mod::Add(it.name.as_bytes().to_vec(), values(it)));
-                self.connection.modify(dn, removed.chain(replaced).chain(added).collect()).await
+                connection.modify(dn, removed.chain(replaced).chain(added).collect()).await
             }
         };
         outcome.map_err(|failure| failure.reason)
@@ -121,8 +114,22 @@ impl Registrar {
     /// error.
     async fn object(&self, dn: &str) -> Result<Option<Object>, String> {
         let filter = filter::text("distinguishedName", dn);
-        let found = self.search(&self.base, Scope::Subtree, &filter, &ExistingObjects::attributes(), false).await?;
-        Ok(found.first().map(object))
+        let child_domain = dn::domain(dn)
+            .filter(|domain| dn::parent(domain).is_some_and(|it| dn::is_within(it, &dn::identity(&self.base))));
+        let base = child_domain.as_ref().unwrap_or(&self.base);
+        Ok(self.objects(base, Scope::Subtree, &filter, None).await?.into_iter().next())
+    }
+
+    async fn objects(
+        &self,
+        base: &str,
+        scope: Scope,
+        filter: &str,
+        control: Option<SearchControl>,
+    ) -> Result<Vec<Object>, String> {
+        let search = Search { base, scope, filter, attributes: &ExistingObjects::attributes(), control };
+        let found = self.directory.search_controller(&search).await.map_err(|error| error.reason)?;
+        Ok(found.iter().map(object).collect())
     }
 
     async fn search(
@@ -131,10 +138,9 @@ impl Registrar {
         scope: Scope,
         filter: &str,
         attributes: &[&'static str],
-        with_descriptor: bool,
     ) -> Result<Vec<Entry>, String> {
-        let search = Search { base, scope, filter, attributes, with_descriptor };
-        self.connection.search(&search).await.map_err(|failure| failure.reason)
+        let search = Search { base, scope, filter, attributes, control: None };
+        self.directory.search(&search, Wanted::All).await.map_err(|error| error.reason)
     }
 }
 

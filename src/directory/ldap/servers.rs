@@ -9,8 +9,8 @@ use mqbridge_backoff::Exponential;
 use tokio::sync::Mutex;
 
 use super::super::{Reachability, Unavailable};
-use super::connection::{Connection, LdapFailure, LdapFailureKind, Search};
-use super::entry::Entry;
+use super::connection::{Connection, LdapFailure, LdapFailureKind, Search, SearchResults};
+use crate::config::problem::Escaped;
 use crate::config::{LdapConfig, LdapUri, Password, PasswordSource};
 use crate::mqqb::Moment;
 use crate::net::Clock;
@@ -22,6 +22,8 @@ use crate::net::Clock;
 #[derive(Debug)]
 pub(super) struct ServerPool {
     config: Arc<LdapConfig>,
+    /// The domain whose controllers these are; `None` for the configured servers.
+    domain: Option<String>,
     clock: Clock,
     state: Mutex<FailoverState>,
     /// Outcome of the last request. Has its own lock, so that reading it never waits for a connection attempt.
@@ -30,8 +32,11 @@ pub(super) struct ServerPool {
     advice: std::sync::Mutex<Option<(String, String)>>,
     /// The last refused login. Locked during each attempt, because all servers share the account and a refused login
     /// must not be retried on another. Lock order: `state` first.
-    logins: Mutex<Option<RefusedLogin>>,
-    last_read: std::sync::Mutex<LastPassword>,
+    logins: Arc<Mutex<Option<RefusedLogin>>>,
+    last_read: Arc<std::sync::Mutex<LastPassword>>,
+    /// The pools for the controllers of single domains. They share one `logins`, so that a large forest does not lock
+    /// the account, but not this pool's, so that no other domain can stop the configured servers.
+    domains: std::sync::Mutex<Vec<Arc<Self>>>,
 }
 
 /// The last valid password, used while the password file is missing or invalid, as during a rotation.
@@ -90,18 +95,58 @@ const REFUSED_LOGIN_BACKOFF: Duration = Duration::from_mins(5);
 
 impl ServerPool {
     pub(super) fn new(config: LdapConfig, clock: Clock) -> Self {
-        let state = FailoverState { passed_over: vec![Moment::ZERO; config.uris.len()], ..FailoverState::default() };
         // The first login may be much later. It reads the file again and reports any error.
         let last_read = LastPassword { password: config.password.read().ok(), error: None };
+        Self::sharing(config, clock, Arc::default(), Arc::new(last_read.into()))
+    }
+
+    fn sharing(
+        config: LdapConfig,
+        clock: Clock,
+        logins: Arc<Mutex<Option<RefusedLogin>>>,
+        last_read: Arc<std::sync::Mutex<LastPassword>>,
+    ) -> Self {
+        let state = FailoverState { passed_over: vec![Moment::ZERO; config.uris.len()], ..FailoverState::default() };
         Self {
-            last_read: std::sync::Mutex::new(last_read),
+            domain: None,
+            last_read,
             config: Arc::new(config),
             clock,
             state: Mutex::new(state),
             reach: std::sync::Mutex::default(),
             advice: std::sync::Mutex::default(),
-            logins: Mutex::default(),
+            logins,
+            domains: std::sync::Mutex::default(),
         }
+    }
+
+    /// Returns the pool that logs in to a domain's controllers with the same account.
+    pub(super) fn for_controllers(self: &Arc<Self>, domain: &str, uris: &[LdapUri]) -> Arc<Self> {
+        let mut domains = self.domains();
+        if let Some(known) = domains.iter().chain([self]).find(|pool| pool.config.uris == uris) {
+            return Arc::clone(known);
+        }
+        let config = LdapConfig { uris: uris.to_vec(), ..LdapConfig::clone(&self.config) };
+        let logins = domains.first().map(|other| Arc::clone(&other.logins)).unwrap_or_default();
+        let pool = Self::sharing(config, self.clock, logins, Arc::clone(&self.last_read));
+        let pool = Arc::new(Self { domain: Some(domain.to_owned()), ..pool });
+        domains.push(Arc::clone(&pool));
+        pool
+    }
+
+    /// Drops the pools of controllers that the forest no longer has.
+    pub(super) fn retain_controllers(&self, is_current: impl Fn(&[LdapUri]) -> bool) {
+        self.domains().retain(|pool| is_current(&pool.config.uris));
+    }
+
+    /// Returns the pool that speaks for the directory's health: the first that is unreachable, or else this one.
+    pub(super) fn worst(self: &Arc<Self>) -> Arc<Self> {
+        let is_down = |pool: &&Arc<Self>| matches!(pool.reach(), Reachability::Unreachable { .. });
+        Arc::clone([self].into_iter().chain(self.domains().iter()).find(is_down).unwrap_or(self))
+    }
+
+    fn domains(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Self>>> {
+        self.domains.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn config(&self) -> &LdapConfig {
@@ -114,6 +159,7 @@ impl ServerPool {
 
     /// Clears all back-offs, so that the next attempt is made immediately.
     pub(super) async fn wake(&self) {
+        self.domains().clear();
         let mut state = self.state.lock().await;
         state.rest = None;
         state.failures = 0;
@@ -121,15 +167,21 @@ impl ServerPool {
         *self.logins.lock().await = None;
     }
 
+    /// Runs a search whose base these servers must have.
+    pub(super) async fn search(self: &Arc<Self>, search: &Search<'_>) -> Result<SearchResults, Unavailable> {
+        let mut found = self.search_or_refer(search).await?;
+        found.referral.take().map_or(Ok(found), |reason| Err(Unavailable { reason }))
+    }
+
     /// Runs a search. If the connection fails, retries once on a new one.
-    pub(super) async fn search(self: &Arc<Self>, search: &Search<'_>) -> Result<Vec<Entry>, Unavailable> {
+    pub(super) async fn search_or_refer(self: &Arc<Self>, search: &Search<'_>) -> Result<SearchResults, Unavailable> {
         let mut is_second = false;
         loop {
             let (place, connection) = self.connection().await?;
             let failure = match connection.search(search).await {
-                Ok(entries) => {
+                Ok(found) => {
                     self.reached(&connection);
-                    return Ok(entries);
+                    return Ok(found);
                 }
                 Err(failure) => failure,
             };
@@ -205,7 +257,7 @@ impl ServerPool {
     }
 
     /// Returns the active connection or opens a new one. Concurrent callers wait for the same attempt.
-    async fn connection(self: &Arc<Self>) -> Result<(usize, Arc<Connection>), Unavailable> {
+    pub(super) async fn connection(self: &Arc<Self>) -> Result<(usize, Arc<Connection>), Unavailable> {
         let mut state = self.state.lock().await;
         if let Some((place, connection)) = state.current.as_ref().filter(|(_, connection)| !connection.is_closed()) {
             let found = (*place, Arc::clone(connection));
@@ -284,7 +336,13 @@ impl ServerPool {
                 format!("the directory refuses the login{}", meaning.map(|it| format!(": {it}")).unwrap_or_default()),
                 "correct the account, or bind_dn and its password in [directory]; then run mqbridge reload".to_owned(),
             )),
-            _ => None,
+            Err(_) => self.domain.as_deref().map(|domain| {
+                (
+                    format!("no controller of domain {} is reachable", Escaped(domain)),
+                    "check them and the firewall, or add one that is reachable to directory.uris".to_owned(),
+                )
+            }),
+            Ok(_) => None,
         };
         match opened {
             Ok(connection) => {

@@ -108,7 +108,7 @@ impl ExistingObjects {
 
     /// Returns [`Self::ATTRIBUTES`], whose length is part of the public API, and the further ones that are needed.
     pub(crate) fn attributes() -> Vec<&'static str> {
-        [&Self::ATTRIBUTES[..], &["servicePrincipalName", "userAccountControl"]].concat()
+        [&Self::ATTRIBUTES[..], &["servicePrincipalName", "userAccountControl", "pwdLastSet"]].concat()
     }
 
     /// Returns a state in which only the computer object exists, with no known attributes.
@@ -188,6 +188,24 @@ pub fn changes(wanted: &Registration, found: &ExistingObjects) -> Result<Vec<Cha
         compare(format!("queue {}", queue.name), &queue.object, found.queue(queue));
     }
     Ok(changes)
+}
+
+impl Registration {
+    /// Returns the changes that add the names of a computer that has not been read. The server refuses a name that the
+    /// computer has, so each is a change of its own, and they belong at the end of a file.
+    pub(crate) fn name_changes(&self) -> impl Iterator<Item = Change> {
+        let names = self.computer.attributes.iter().filter(|it| REQUIRED_OF_COMPUTER.contains(&it.name));
+        names.map(|name| Change::Modify {
+            what: format!(
+                "{} of computer {}. If it has one, the server refuses this change, which does no harm",
+                name.name, self.name
+            ),
+            dn: self.computer.dn.clone(),
+            removed: Vec::new(),
+            replaced: Vec::new(),
+            added: vec![name.clone()],
+        })
+    }
 }
 
 /// Returns the change that registers a user's first certificate. The list is a single-valued attribute, so the server

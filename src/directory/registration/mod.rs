@@ -28,7 +28,7 @@ pub use ldif::render;
 pub(super) use names::queue_names;
 pub use names::{MAX_COMPUTER_NAME, child, computer_account, computer_name, has_too_long_a_name};
 pub use report::{Finding, as_foreign, report, signing, too_long_a_name};
-pub(crate) use report::{has_other_keys, report_of_foreign, signed_messages};
+pub(crate) use report::{has_other_keys, how_to_enable, report_of_foreign, signed_messages};
 
 #[doc(hidden)]
 pub use crate::compat::names::directory_registration::*;
@@ -108,7 +108,7 @@ const OS_FOREIGN: u32 = 0x0000_0100;
 /// `mSMQServiceType` value for neither a routing nor a directory server (MS-MQDSSM 3.1.6.1.1.5).
 const NO_SERVICE: u32 = 0x0000_0000;
 /// `ACCOUNTDISABLE` in `userAccountControl`.
-const DISABLED: u32 = 0x0002;
+pub(super) const DISABLED: u32 = 0x0002;
 /// With `WORKSTATION_TRUST_ACCOUNT`. The account has no password, so it must not be able to log in.
 const DISABLED_COMPUTER: u32 = 0x1000 | DISABLED;
 /// A sender cannot read a queue manager whose computer lacks one of these (MS-MQDSSM 3.1.6.11.1).
@@ -163,6 +163,15 @@ fn computer(name: &str, other_names: &[String], choices: &RegistrationOptions) -
         attributes.push(Attribute::once("dNSHostName", long));
     }
     Object { dn: choices.computer_dn.clone(), attributes }
+}
+
+/// Returns whether `userAccountControl` and `pwdLastSet` show a computer as registration creates it: disabled, and
+/// without a password.
+pub(super) fn is_as_registered(flags: &[Bytes], password_set_at: &[Bytes]) -> bool {
+    /// `PASSWD_NOTREQD`, which a server may add to a new account.
+    const NEEDS_NO_PASSWORD: u32 = 0x0020;
+    password_set_at == ["0"]
+        && [DISABLED_COMPUTER, DISABLED_COMPUTER | NEEDS_NO_PASSWORD].iter().any(|it| flags == [it.to_string()])
 }
 
 fn manager(dn: String, config: &Config, keys: &PublicKeys, choices: &RegistrationOptions) -> Object {

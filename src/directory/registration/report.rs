@@ -147,10 +147,7 @@ pub(crate) fn signed_messages(settings: &Settings, found: &ExistingObjects) -> V
     let Some(computer) = &found.computer else { return Vec::new() };
     let account = super::computer_account(&settings.queue_manager.name);
     let is_disabled = text(computer.values("userAccountControl")).parse().is_ok_and(|flags: u32| flags & DISABLED != 0);
-    let enable = format!(
-        "give the account a long random password, which the bridge does not need, and enable it: Set-ADAccountPassword \
-         '{account}' -Reset -NewPassword (Read-Host -AsSecureString); Enable-ADAccount '{account}'"
-    );
+    let enable = how_to_enable(&account, computer.values("pwdLastSet") == ["0"]);
     let finding = |route: &str| {
         let (answer, next) = match settings.options.return_route(route).signing.sign_as {
             None => (
@@ -168,6 +165,21 @@ pub(crate) fn signed_messages(settings: &Settings, found: &ExistingObjects) -> V
         Finding { is_good: next.is_none(), text: format!("accept the sender of route {route}: {answer}"), next }
     };
     settings.return_routes.iter().filter(|route| route.signs()).map(|route| finding(&route.name)).collect()
+}
+
+/// Advises a new password only for an account that has none, because it takes a joined machine out of its domain.
+pub(crate) fn how_to_enable(account: &str, needs_password: bool) -> String {
+    // PowerShell also ends a string at a typographic quote.
+    let account = ["'", "\u{2018}", "\u{2019}", "\u{201a}", "\u{201b}"]
+        .iter()
+        .fold(account.to_owned(), |name, quote| name.replace(quote, &quote.repeat(2)));
+    if !needs_password {
+        return format!("find out why, and then enable it without changing its password: Enable-ADAccount '{account}'");
+    }
+    format!(
+        "give the account a long random password, which the bridge does not need, and enable it: Set-ADAccountPassword \
+         '{account}' -Reset -NewPassword (Read-Host -AsSecureString); Enable-ADAccount '{account}'"
+    )
 }
 
 /// Returns the error message for a computer name that is too long to register.

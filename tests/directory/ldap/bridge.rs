@@ -202,3 +202,17 @@ async fn senders_are_authorized_by_the_domain_and_wait_while_it_is_down() {
     assert_eq!(setup.taken().await, 22);
     setup.bridge.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_waits_while_the_state_of_its_senders_account_may_not_be_read() {
+    let server = FakeServer::new(but(|search| {
+        search.wants("accountExpires").then(|| ScriptedResponse::Entries(vec![entry(&search.base, &[])]))
+    }));
+    let setup = LdapBridge::start(&server).await;
+    assert!(setup.send(1, &alice()).await.is_err(), "it was decided");
+    server.say(domain);
+    setup.forget().await;
+    setup.send(1, &alice()).await.unwrap();
+    assert_eq!(setup.taken().await, 1);
+    setup.bridge.stop().await.unwrap();
+}

@@ -65,6 +65,12 @@ pub(crate) fn search_of_domain(search: &SearchRequest) -> Vec<Vec<u8>> {
         let dn = "CN=CORP,CN=Partitions,CN=Configuration,DC=corp,DC=example";
         return vec![entry(dn, &[("nCName", &[BASE.as_bytes()]), ("nETBIOSName", &[b"CORP"])])];
     }
+    if search.wants("accountExpires") {
+        return vec![entry(
+            base,
+            &[("sAMAccountName", &[b"alice"]), ("userAccountControl", &[b"512"]), ("accountExpires", &[b"0"])],
+        )];
+    }
     if search.wants("tokenGroups") {
         assert_eq!(base, ALICE_DN);
         return vec![entry(ALICE_DN, &[("tokenGroups", &[senders().as_wire(), administrators().as_wire()])])];

@@ -270,7 +270,7 @@ async fn only_a_complete_response_reports_an_entry_as_absent() {
 
 /// Neither search references nor referrals are followed, because they could form a loop.
 #[tokio::test]
-async fn referrals_are_not_followed() {
+async fn the_server_that_a_referral_names_is_not_used() {
     let server = FakeServer::new(but(|search| {
         let mut found = search_of_domain(search);
         found.insert(0, ber::reference("ldaps://127.0.0.1:1/DC=corp,DC=example"));
@@ -283,7 +283,20 @@ async fn referrals_are_not_followed() {
     server.say(but(move |_| Some(ScriptedResponse::Ends(Vec::new(), 10, Some(itself.clone())))));
     let reason = server.directory().user_by_sid(&alice()).await.unwrap_err().reason;
     assert!(reason.contains("referral"), "{reason}");
-    assert_eq!((server.accepted(), server.searches()), (1, 1));
+    assert_eq!(server.accepted(), 1);
+}
+
+#[tokio::test]
+async fn a_partition_that_was_not_searched_does_not_count_as_empty() {
+    let server = FakeServer::new(but(|search| {
+        let reference = ber::reference("ldaps://127.0.0.1:1/DC=new%2CDC=corp,DC=example??sub");
+        search
+            .is_about("objectSid")
+            .then(|| ScriptedResponse::Entries([search_of_domain(search), vec![reference]].concat()))
+    }));
+    assert!(server.directory().user_by_sid(&alice()).await.unwrap().is_some());
+    let reason = server.directory().user_by_sid(&unknown_sid()).await.unwrap_err().reason;
+    assert!(reason.contains("refers to dc=new,dc=corp,dc=example, which"), "{reason}");
 }
 
 #[tokio::test]

@@ -148,7 +148,7 @@ fn verify_accepts_the_full_name_without_accept_as() {
         let computer: &[(&str, &[&[u8]])] =
             &[("sAMAccountName", &[b"WIN01$"]), ("dNSHostName", &[b"win01.corp.example"])];
         let found = if search.is_about(WIN01_DN) { vec![entry(WIN01_DN, computer)] } else { Vec::new() };
-        Some(ScriptedResponse::Entries(found))
+        (!search.base.is_empty()).then_some(ScriptedResponse::Entries(found))
     }));
     let setup = LdapInstallation::new(&server, PASSWORD);
     assert_eq!(setup.run(&["init"]).0, 0);

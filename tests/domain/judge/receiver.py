@@ -114,10 +114,15 @@ def check_token(sid: bytes) -> None:
     """The token comes from S4U2self. Without one, access is denied whatever the queue allows."""
     account = directory.user(sid, ACCESS_DENIED)
     now = (time.time() + 11_644_473_600) * 10**7  # As a FILETIME.
+    # MS-SAMR 2.2.6.5: one bit for each hour, from Sunday.
+    hours = int.from_bytes(account.value("logonHours") or b"\xff" * 21, "little")
+    today = time.gmtime()
+    hour = (today.tm_wday + 1) % 7 * 24 + today.tm_hour
     # Reading: MS-SFU is silent on the account's state, so the KDC's default policy for any ticket applies.
     for state, revoked in (
         ("disabled", account.number("userAccountControl") & 0x2),
         ("expired", 0 < account.number("accountExpires") < now),
         ("locked out", account.number("msDS-User-Account-Control-Computed") & 0x10),
+        ("outside its logon hours", not hours >> hour & 1),
     ):
         require(not revoked, ACCESS_DENIED, f"MS-MQQB 3.1.5.8.3, MS-KILE 3.3.5.7.1: no token, {account.dn} is {state}")

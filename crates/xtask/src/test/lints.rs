@@ -10,6 +10,7 @@ use crate::{api, python, step};
 
 const WINDOWS: &str = "x86_64-pc-windows-msvc";
 
+const FOREST_SERVERS: &str = "tests/domain/forest_servers";
 const JUDGE: &str = "tests/domain/judge";
 const PROTON_BROKER: &str = "tests/testkit/src/proton_broker";
 const SCAPY_SERVER: &str = "tests/testkit/src/scapy_server";
@@ -17,8 +18,15 @@ const TRANSPARENT_EXAMPLES: &str = "examples/transparent";
 const TRANSPARENT_DRIVERS: &str = "tests/e2e/transparent_examples";
 
 /// The Python scripts that Ruff checks.
-const PYTHON_SCRIPTS: [&str; 6] =
-    ["tests/e2e/replies", JUDGE, PROTON_BROKER, SCAPY_SERVER, TRANSPARENT_EXAMPLES, TRANSPARENT_DRIVERS];
+const PYTHON_SCRIPTS: [&str; 7] = [
+    "tests/e2e/replies",
+    FOREST_SERVERS,
+    JUDGE,
+    PROTON_BROKER,
+    SCAPY_SERVER,
+    TRANSPARENT_EXAMPLES,
+    TRANSPARENT_DRIVERS,
+];
 
 /// The name and folder of each project that `dotnet format` checks.
 const CSHARP_PROJECTS: [(&str, &str); 5] = [

@@ -34,7 +34,7 @@ pub struct SecurityItem {
 }
 
 /// The identity that the sender of a message claims.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SenderId {
     /// ST 0: no sender id.
     None,

@@ -1,0 +1,52 @@
+//! The changes of `register --ldif`: for a directory that may have the computers, but nothing below them.
+
+use std::collections::BTreeMap;
+
+use super::error::RegistrationError;
+use super::registration::ObjectArgs;
+use crate::config::Settings;
+use crate::directory::ldap::Registrar;
+use crate::directory::registration::{Change, ExistingObjects, Object, Registration, changes};
+
+#[derive(Default)]
+pub(super) struct InitialChanges {
+    /// The computers that the directory has shown, by name.
+    computers: BTreeMap<String, Object>,
+    changes: Vec<Change>,
+    /// Changes that the server may refuse. An import ends at its first error, so they come last.
+    uncertain: Vec<Change>,
+}
+
+impl InitialChanges {
+    pub(super) async fn read(registrar: &Registrar, settings: &Settings, object: &ObjectArgs) -> Result<Self, String> {
+        let foreign = settings.options.foreign.iter().map(|computer| (&computer.name, None));
+        let mut computers = BTreeMap::new();
+        for (name, dn) in foreign.chain([(&settings.queue_manager.name, object.computer_dn.clone())]) {
+            let dn = if dn.is_some() { dn } else { registrar.computer_named(name).await? };
+            if let Some(dn) = dn {
+                computers.extend(registrar.find(&dn).await?.computer.map(|computer| (name.clone(), computer)));
+            }
+        }
+        Ok(Self { computers, ..Self::default() })
+    }
+
+    pub(super) fn dn_of(&self, name: &str) -> Option<String> {
+        self.computers.get(name).map(|computer| computer.dn.clone())
+    }
+
+    pub(super) fn add(&mut self, wanted: &Registration) -> Result<(), RegistrationError> {
+        let found = match self.computers.get(&wanted.name) {
+            None if !wanted.create_computer => {
+                self.uncertain.extend(wanted.name_changes());
+                ExistingObjects::computer_alone(&wanted.computer.dn)
+            }
+            computer => ExistingObjects { computer: computer.cloned(), ..ExistingObjects::default() },
+        };
+        self.changes.extend(changes(wanted, &found)?);
+        Ok(())
+    }
+
+    pub(super) fn finish(self) -> Vec<Change> {
+        [self.changes, self.uncertain].concat()
+    }
+}
