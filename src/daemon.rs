@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use crate::admin::http::Endpoint;
 use crate::admin::page::{Page, PageOptions};
 use crate::admin::socket::{ControlHandler, ControlSocket, SocketError};
-use crate::bridge::{Bridge, BridgeParts, StartError};
+use crate::bridge::{BacklogWarnings, Bridge, BridgeParts, StartError};
 use crate::config::{
     ActiveConfig, Config, ConnectorConfig, DirectoryConfig, FileFingerprints, Options, Problems, Settings,
 };
@@ -229,6 +229,9 @@ async fn serve(
     let control = ControlSocket::bind(&config.admin.socket)?;
     let in_force = ActiveConfig { config: config.clone(), contents };
     let (stopped, stop) = StopSwitch::new();
+    for warning in (BacklogWarnings { config: &config, store: &store }).of_outgoing_queues() {
+        tracing::warn!(event = "config_warning", reason = %warning, "{warning}");
+    }
     let parts = BridgeParts {
         config,
         guid,

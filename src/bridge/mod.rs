@@ -69,6 +69,7 @@ pub use routes::replies::{OwnQueues, ReplyAddresses};
 pub use routes::{
     BodyHandling, DirectoryAccess, FIRST_PRIVATE_ID, RouteEntry, RouteServices, RouteTable, RouteTableError,
 };
+pub(crate) use runtime::backlog::BacklogWarnings;
 pub use runtime::reload::{ChangedNames, ReloadChanges, ReloadInput, ReloadPlan, Reloader};
 pub use runtime::supervisor::Stopping;
 pub use runtime::{Bridge, BridgeParts, KeySlots, StartError};

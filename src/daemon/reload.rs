@@ -147,6 +147,7 @@ impl ReloadTask {
         // Refusals must be noted with the keys and the directory that caused them.
         self.view.open_refusals();
         self.keys = keys;
+        let warnings = warnings.and(Problems::sorted(plan.warnings.clone(), &next.config.source_files));
         for warning in warnings.warnings() {
             tracing::warn!(event = "config_warning", reason = %warning, "{warning}");
         }

@@ -12,6 +12,7 @@ use super::engine_errors::DatabaseFailure;
 use super::request_queue::Request;
 use super::{NewMessage, Note, Position, QueueId, RequestRecord, Store, StoreError, answer, schema};
 use crate::mqqb::wire::{Guid, MessageId};
+use crate::security::ProtectedPacket;
 
 /// Persistent record of one delivery from a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,10 +38,21 @@ pub(crate) struct NewDelivery {
     pub(super) is_retry: bool,
 }
 
+/// A message of a route for an outgoing queue.
+#[derive(Clone, Debug)]
+pub(crate) struct ProtectedRow(pub(super) NewMessage);
+
+impl ProtectedRow {
+    /// Gives `row` its frame.
+    pub(crate) fn new(packet: &ProtectedPacket, row: NewMessage) -> Self {
+        Self(NewMessage { frame: packet.bytes().clone(), ..row })
+    }
+}
+
 impl NewDelivery {
     /// Set `is_retry` after an error, which may have hidden a successful commit: the message is then not stored twice.
     pub(crate) fn new(
-        message: NewMessage,
+        ProtectedRow(message): ProtectedRow,
         route: Arc<str>,
         record: DeliveryRecord,
         request: Option<&RequestRecord>,
@@ -274,7 +286,7 @@ mod tests {
         let mut rows = Vec::new();
         for (number, is_retry) in [(1, false), (2, false), (3, true), (3, true)] {
             let stored = store.store_delivery(NewDelivery::new(
-                NewMessage::plain(queue, 0, "x".into(), 0),
+                ProtectedRow(NewMessage::plain(queue, 0, "x".into(), 0)),
                 "r".into(),
                 record(number),
                 None,
@@ -302,7 +314,7 @@ mod tests {
         let damaged = DeliveryRecord { fingerprint: *b"will be damaged.", ..record(1) };
         for record in [damaged, record(2)] {
             let stored = store.store_delivery(NewDelivery::new(
-                NewMessage::plain(queue, 0, "x".into(), 0),
+                ProtectedRow(NewMessage::plain(queue, 0, "x".into(), 0)),
                 "r".into(),
                 record,
                 None,

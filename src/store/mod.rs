@@ -81,7 +81,7 @@ use crate::mqqb::wire::MessageId;
 pub use self::broker_history::BrokerMessageDigest;
 pub use self::database::Medium;
 pub use self::deferred::{HeadState, Offer, OfferCallback, WritePolicy};
-pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, NewDelivery, RowKey};
+pub(crate) use self::deliveries::{DeliveryRecord, DeliveryUpdate, NewDelivery, ProtectedRow, RowKey};
 pub use self::health::{StoreCondition, VolumeSpace};
 pub use self::latest::LatestMessages;
 pub use self::liveness::WriterLiveness;

@@ -85,7 +85,9 @@ mod tests {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
 
-    use crate::store::{DeliveryRecord, NewDelivery, NewMessage, Position, QueueId, Reader, Store, StoreOptions};
+    use crate::store::{
+        DeliveryRecord, NewDelivery, NewMessage, Position, ProtectedRow, QueueId, Reader, Store, StoreOptions,
+    };
 
     fn open(folder: &tempfile::TempDir) -> (Store, QueueId) {
         let options = StoreOptions { quota: u64::MAX, history_lifetime: Duration::ZERO, history_rows: 0 };
@@ -98,7 +100,10 @@ mod tests {
     async fn deliver(store: &Store, queue: QueueId, number: u64, priority: u8, size: usize) -> Position {
         let record = DeliveryRecord { number, source: 0, fingerprint: [0; 16], flags: 0, kept_id: None };
         let message = NewMessage::plain(queue, priority, Bytes::from(vec![number as u8; size]), number);
-        let position = store.store_delivery(NewDelivery::new(message, "r".into(), record, None, false)).await.unwrap();
+        let position = store
+            .store_delivery(NewDelivery::new(ProtectedRow(message), "r".into(), record, None, false))
+            .await
+            .unwrap();
         store.checkpoint().await.unwrap();
         position
     }

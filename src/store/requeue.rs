@@ -1,7 +1,7 @@
 //! Returns kept messages to queues that deliver them.
 
 use super::request_queue::Request;
-use super::{NewMessage, Position, QueueId, Reason, Store, StoreError, answer};
+use super::{Position, ProtectedRow, QueueId, Reason, Store, StoreError, answer};
 
 /// One message to requeue.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub(crate) enum Change {
     /// The frame stays, and gets these marks.
     Marks(u8),
     /// This message takes its place. It must name the same queue and quota as the [`Requeue`].
-    Replace(Box<NewMessage>),
+    Replace(Box<ProtectedRow>),
 }
 
 /// The result for one message: whether it was still in the source queue, or why it stays there.

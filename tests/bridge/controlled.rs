@@ -53,6 +53,13 @@ impl ControlledBridge {
         })
     }
 
+    /// Ends the socket's task too, which would keep the connectors open.
+    pub(crate) async fn crash(self) {
+        self.switch.stop();
+        self.socket.await.unwrap();
+        self.running.crash().await;
+    }
+
     pub(crate) async fn stop(self) {
         self.switch.stop();
         self.socket.await.unwrap();

@@ -2,6 +2,7 @@
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
+mod added_protection;
 mod admission;
 mod amqp10;
 mod amqp_publishers;

@@ -11,7 +11,8 @@ use crate::directory::{Machine, NoKey, Unavailable, remedy_for_unknown_destinati
 use crate::mqqb::wire::{FormatName, Guid, UserMessage};
 use crate::net::Clock;
 use crate::security::{
-    Certificate, Cipher, EncryptError, PrivateKey, Provider, PublicKey, SendKeyCache, check_encryption,
+    Certificate, Cipher, EncryptError, MissingProtection, PrivateKey, Provider, PublicKey, SendKeyCache,
+    check_encryption,
 };
 
 /// The signing key and certificate of this queue manager.
@@ -92,6 +93,12 @@ pub(crate) struct RecipientKey {
 impl From<Interrupted> for ProtectError {
     fn from(interrupted: Interrupted) -> Self {
         Self::later(interrupted.to_string())
+    }
+}
+
+impl From<MissingProtection> for ProtectError {
+    fn from(missing: MissingProtection) -> Self {
+        Self::refused(format!("it is {missing}, which its route demands"), "check the route's [security]")
     }
 }
 

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::naming::{QueueKind, ResolvedQueue};
-use super::planning::Candidate;
+use super::planning::{Admitted, Candidate};
 use super::selection::{Purpose, Selection};
 use super::{QueueAdmin, QueueError, Selector, decode};
 use crate::bridge::services::stored_packet::StoredPacket;
@@ -208,12 +208,12 @@ impl Import {
     pub(crate) async fn put_routed(&mut self, records: Vec<RoutedRecord>) -> Result<(), QueueError> {
         self.queues.check_not_stopping()?;
         let mut stored = Vec::with_capacity(records.len());
-        for RoutedRecord { record, route } in records {
+        for RoutedRecord { mut record, route } in records {
             let size = record.frame.len() as u64;
-            match self.fitting(&record).await {
-                Ok((packet, marks)) => {
+            match self.fitting(&mut record, route.as_deref()).await {
+                Ok(packet) => {
                     let is_new = packet.as_ref().is_none_or(|packet| self.known.note(packet.message().id()));
-                    let Record { priority, received_at, reason, frame, .. } = record;
+                    let Record { priority, received_at, marks, reason, frame } = record;
                     let reason = self.reason(reason, &frame, packet.as_ref());
                     let message = NewMessage {
                         marks,
@@ -249,20 +249,24 @@ impl Import {
         failed.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Decodes a record and checks that it may be put into the queue that the operator chose. Also returns its marks.
-    async fn fitting(&self, record: &Record) -> Result<(Option<StoredPacket>, u8), String> {
+    /// Decodes a record, and gives it the form in which it may be put into the queue that the operator chose.
+    async fn fitting(&self, record: &mut Record, route: Option<&str>) -> Result<Option<StoredPacket>, String> {
+        record.marks &= 0xF;
         let stored = StoredMessage {
             position: Position::of_lowest_priority(0),
             frame: record.frame.clone(),
             received_at: record.received_at,
             may_be_repeated: true,
-            marks: record.marks & 0xF,
+            marks: record.marks,
             reason: record.reason.clone().map(RecordReason::into_stored),
         };
         let selector = Selector::default();
         let candidate = Candidate::new(None, &stored, &selector);
-        let marks = self.queues.admit(&candidate, &self.queue).await.map_err(|why| why.to_string())?;
-        Ok((candidate.packet, marks))
+        match self.queues.admit(&candidate, route, &self.queue).await.map_err(|why| why.to_string())? {
+            Admitted::Local(marks) => record.marks = marks,
+            Admitted::Outgoing(packet) => record.frame = packet.bytes().clone(),
+        }
+        Ok(candidate.packet)
     }
 
     /// Returns the set-aside reason to store: sub-queues and dead-letter queues always have one, other queues never.

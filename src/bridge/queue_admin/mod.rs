@@ -59,7 +59,7 @@ pub use self::preview::{BodyForm, BodyPreview};
 pub use self::purging::Purge;
 pub(crate) use self::readable::ReadableBody;
 pub use self::replay::{Replay, ReplayCounts, ReplayRequest};
-pub(crate) use self::selection::Selector;
+pub(crate) use self::selection::{Selector, UNKNOWN_ROUTE};
 pub use self::set_aside::{Disclosure, SetAsideMessage, SetAsideQueue};
 pub(crate) use self::summary::{FailureGroup, Summary};
 

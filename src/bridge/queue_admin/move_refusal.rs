@@ -3,6 +3,7 @@
 use super::QueueError;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::services::queue_names::{TRANSACTIONAL_DEAD_LETTERS, UNREADABLE, UNSENDABLE};
+use crate::security::MissingProtection;
 use crate::telemetry::text::shell_quoted;
 
 #[derive(Debug, thiserror::Error)]
@@ -31,8 +32,16 @@ pub(super) enum MoveRefusal {
     ThisMachine,
     #[error("route {route} has another destination and another kind of to.delivery, so Windows would refuse it")]
     OtherDelivery { route: String },
-    #[error("it is not encrypted, and route {route} sends only encrypted messages to its destination")]
-    NotEncrypted { route: String },
+    #[error(
+        "it is {0}, which a route to its destination demands; that route protects it if you run mqbridge queue move \
+         with the route's name as the target"
+    )]
+    Unprotected(MissingProtection),
+    #[error(
+        "it is {0}, which the route now demands, and only its receiver can decrypt it; publish it again, or replay it \
+         with the route's former [security]"
+    )]
+    Unprotectable(MissingProtection),
     #[error("it has already arrived at its destination")]
     Arrived,
     #[error(

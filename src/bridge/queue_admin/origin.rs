@@ -72,6 +72,14 @@ impl QueueAdmin {
         Ok(self.store.former_route_of(&format!("{PREFIX}{destination}"))?.and_then(|name| self.return_route(&name)))
     }
 
+    /// Returns the route that still sends to the destination of an older version's messages, unless anything suggests
+    /// that they belong to another.
+    pub(super) fn only_sender(&self, destination: &FormatName) -> Result<Option<Arc<ReturnEntry>>, QueueError> {
+        let Some(route) = self.only_return_route(|route| sends_to(route, destination)) else { return Ok(None) };
+        let last = self.store.former_route_of(&format!("{PREFIX}{destination}"))?;
+        Ok(last.is_none_or(|name| name.eq_ignore_ascii_case(&route.config.name)).then_some(route))
+    }
+
     /// Returns whether anything suggests that an older version's messages for a destination belong to this route.
     pub(super) fn may_have_sent(&self, name: &str, destination: &FormatName) -> Result<bool, QueueError> {
         let Some(route) = self.return_route(name) else {
@@ -91,4 +99,8 @@ pub(super) const fn fixed_destination(route: &ReturnEntry) -> Option<&FormatName
         Destination::Fixed(name) => Some(name),
         Destination::ReplyTo => None,
     }
+}
+
+pub(super) fn sends_to(route: &ReturnEntry, destination: &FormatName) -> bool {
+    fixed_destination(route).is_none_or(|own| is_same_name(own, destination))
 }

@@ -1,14 +1,15 @@
 //! The rules for putting a stored message into a queue. `move`, `replay` and `import` all come through here, so a
-//! forged, unauthorised or expired message reaches a route by none of them.
+//! forged, unauthorised or expired message reaches a route by none of them, and no unprotected one an outgoing queue.
 
 mod chosen;
 mod configured;
+mod outgoing;
 mod sending;
 
 use std::time::Duration;
 
 use super::move_refusal::MoveRefusal;
-use super::naming::{QueueKind, ResolvedQueue};
+use super::naming::{QueueKind, ResolvedQueue, destination};
 use super::{Condition, Filter, QueueAdmin, Selector};
 use crate::bridge::encryption::decryptor::DecryptionRequester;
 use crate::bridge::msmq_out::transmitter::IN_DOUBT;
@@ -23,6 +24,7 @@ use crate::bridge::services::stored_packet::StoredPacket;
 use crate::bridge::translate::{QueueTime, time_left};
 use crate::config::{Privacy, SecurityMode};
 use crate::mqqb::wire::{BaseHeader, UserMessage};
+use crate::security::ProtectedPacket;
 use crate::store::{Requeue, StoredMessage};
 
 /// A message that an operator wants to put into another queue.
@@ -33,6 +35,13 @@ pub(super) struct Candidate<'a> {
     /// `None` if it is unreadable, or a delivery from a broker.
     pub(super) packet: Option<StoredPacket>,
     selector: &'a Selector,
+}
+
+/// The form in which a message may enter the queue that the operator has chosen.
+pub(super) enum Admitted {
+    /// Unchanged, and with these marks.
+    Local(u8),
+    Outgoing(ProtectedPacket),
 }
 
 /// Where a replay sends one message.
@@ -110,8 +119,13 @@ impl<'a> Candidate<'a> {
 }
 
 impl QueueAdmin {
-    /// Checks that a message may be put into a queue that the operator has chosen. Returns its marks there.
-    pub(super) async fn admit(&self, candidate: &Candidate<'_>, to: &ResolvedQueue) -> Result<u8, MoveRefusal> {
+    /// Checks that a message may be put into a queue that the operator has chosen. `sender` is its recorded route.
+    pub(super) async fn admit(
+        &self,
+        candidate: &Candidate<'_>,
+        sender: Option<&str>,
+        to: &ResolvedQueue,
+    ) -> Result<Admitted, MoveRefusal> {
         candidate.check_kind(to)?;
         let route = self.route(to);
         // First the reasons that no other selection would remove.
@@ -123,7 +137,16 @@ impl QueueAdmin {
         self.check_choice(candidate, to)?;
         let is_unchecked = candidate.may_be_unchecked();
         let session = candidate.packet.as_ref().and_then(StoredPacket::session).filter(|_| is_unchecked);
-        match (to.kind, route, session) {
+        let marks = match (to.kind, route, session) {
+            (QueueKind::Outgoing, ..) => {
+                let mut message = candidate.message().ok_or(MoveRefusal::Unreadable)?.clone();
+                if candidate.is_dead_letter() {
+                    self.renew(&mut message);
+                }
+                let destination = destination(&to.name)?;
+                let sender = sender.and_then(|name| self.protecting_route(name, &destination));
+                return Box::pin(self.protect(message, sender.as_ref(), &destination)).await.map(Admitted::Outgoing);
+            }
             (QueueKind::Route, Some(route), _) => self.admit_to_route(candidate, &route, is_unchecked).await,
             (QueueKind::SubQueue, Some(route), Some(message)) => self.check_security(message, &route).await,
             // A route that is configured later would forward it.
@@ -131,7 +154,8 @@ impl QueueAdmin {
                 MoveRefusal::Other(format!("it failed on arrival, and no route of {} could check it again", to.name)),
             ),
             _ => Ok(candidate.stored.marks),
-        }
+        };
+        marks.map(Admitted::Local)
     }
 
     /// Checks that a route can forward a message now. Returns its marks in the route's queue.
@@ -145,7 +169,11 @@ impl QueueAdmin {
         candidate.check_pulled(route)?;
         // The forwarder checks a pulled message.
         let marks = match &candidate.packet {
-            Some(StoredPacket::Session(message)) if is_unchecked => self.check_security(message, route).await?,
+            Some(StoredPacket::Session(message))
+                if is_unchecked || SecurityChecker::is_needed_again(message, route) =>
+            {
+                self.check_security(message, route).await?
+            }
             _ => stored.marks,
         };
         self.check_time_left(candidate, Some(route)).map(|_| marks)

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use super::move_refusal::MoveRefusal;
 use super::naming::{QueueKind, ResolvedQueue};
 use super::origin::RouteRecord;
-use super::planning::{Candidate, Plan};
+use super::planning::{Admitted, Candidate, Plan};
 use super::selection::Selection;
 use super::{OperationCounts, QueueAdmin, QueueError, ReplayCounts, Selector, decode};
 use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::routes::return_entry::ReturnEntry;
 use crate::bridge::security_checks::diagnosis::shortened;
 use crate::bridge::services::reader_lock::OperatorLockGuard;
-use crate::bridge::services::stored_packet::StoredPacket;
 use crate::mqqb::wire::MessageClass;
 use crate::store::{
     Change, IfFull, NewMessage, Reason, Requeue, RoutedMessage, SetAside, StoreError, StoredMessage, Transfer,
@@ -83,7 +82,7 @@ impl Relocation {
             }
             return Ok(true);
         }
-        match self.to.clone().filter(|to| self.sender.is_none() && !is_readmission(&from, to)) {
+        match self.to.clone().filter(|to| to.kind != QueueKind::Outgoing && !is_readmission(&from, to)) {
             Some(to) => self.transfer(&from, &to, &plans, reader_lock.as_mut()).await?,
             None => self.requeue(&from, plans).await?,
         }
@@ -109,14 +108,13 @@ impl Relocation {
                 .await;
         }
         queues.check_move(from, to)?;
-        let (change, quota) = (Change::Marks(queues.admit(&candidate, to).await?), queues.quota(to));
-        let is_sent_again = to.kind == QueueKind::Outgoing && is_readmission(from, to) && !self.selector.dry_run;
-        let item = match candidate.packet.and_then(StoredPacket::into_session).filter(|_| is_sent_again) {
-            Some(message) => queues
-                .outgoing
-                .replayed((to.id, quota), stored, route, message.into(), false)
-                .map_err(MoveRefusal::other)?,
-            None => Requeue { position: stored.position, to: to.id, quota, change, route: None },
+        let quota = queues.quota(to);
+        let item = match queues.admit(&candidate, route, to).await? {
+            _ if self.selector.dry_run => return Ok(Plan { to: to.name.clone(), item: None }),
+            Admitted::Outgoing(packet) => queues.resend(&candidate, &packet, (to.id, quota), route)?,
+            Admitted::Local(marks) => {
+                Requeue { position: stored.position, to: to.id, quota, change: Change::Marks(marks), route: None }
+            }
         };
         Ok(Plan { to: to.name.clone(), item: Some(item) })
     }
@@ -234,7 +232,7 @@ impl Relocation {
     }
 }
 
-/// Whether dead letters return to a route, or are sent to their destination again.
+/// Whether dead letters return to a route.
 fn is_readmission(from: &ResolvedQueue, to: &ResolvedQueue) -> bool {
     from.kind == QueueKind::DeadLetter && to.kind != QueueKind::DeadLetter
 }

@@ -19,7 +19,7 @@ const STEP_READS: usize = 16;
 const MAX_ORIGINS: usize = 1024;
 
 /// What `--where route=` calls the route of a message that an older version has stored.
-const UNKNOWN_ROUTE: &str = "?";
+pub(crate) const UNKNOWN_ROUTE: &str = "?";
 
 /// The options that all queue commands share.
 #[derive(Clone, Debug, Default)]
@@ -51,7 +51,8 @@ impl Selector {
 pub(super) enum Purpose {
     /// The name means the queue.
     General,
-    /// It means the failed messages, because waiting ones need no replay.
+    /// It means the failed messages, because waiting ones need no replay. A route's name also selects the messages that
+    /// an older version has stored, if they can be of no other route.
     Failures,
     /// The command fails where a wrong guess would delete other messages than the operator has in mind.
     Purge,
@@ -68,6 +69,7 @@ pub(super) struct Selection {
     /// The number of damaged messages that were skipped.
     pub(super) unreadable: u64,
     admin: QueueAdmin,
+    purpose: Purpose,
     /// Those that need no decoding come first.
     filters: Vec<Filter>,
     queues: VecDeque<(ResolvedQueue, Reader)>,
@@ -118,7 +120,7 @@ impl QueueAdmin {
             let choices = format!("write \"{FAILED} --where route={route}\" for its failed messages{waiting}");
             return Err(QueueError::Senseless(format!("{route} is a route; {choices}")));
         }
-        match (queue, route) {
+        let selection = match (queue, route) {
             (Some(queue), _) => self.select_in(queue, filters),
             (None, _) if is_group => {
                 let mut queues = self.failed_queues();
@@ -130,7 +132,8 @@ impl QueueAdmin {
                 Selection::new(self, route, true, self.failed_queues(), filters)
             }
             (None, None) => self.select_in(self.find(system_queue(&group).unwrap_or(text))?, filters),
-        }
+        }?;
+        Ok(Selection { purpose, ..selection })
     }
 
     /// Like `select`, for a command that changes messages. It must begin with [`Selection::check_step`].
@@ -212,6 +215,7 @@ impl Selection {
             total,
             unreadable: 0,
             admin,
+            purpose: Purpose::General,
             filters,
             queues: readers,
             read,
@@ -329,6 +333,11 @@ impl Selection {
             Err(unknown) => unknown,
         };
         let Some(name) = wanted.find(|name| *name != UNKNOWN_ROUTE) else { return Ok(true) };
+        if self.purpose == Purpose::Failures
+            && self.admin.only_sender(&destination)?.is_some_and(|route| route.config.name.eq_ignore_ascii_case(name))
+        {
+            return Ok(wanted.all(|other| other.eq_ignore_ascii_case(name)));
+        }
         if !self.admin.may_have_sent(name, &destination)? {
             return Ok(false);
         }

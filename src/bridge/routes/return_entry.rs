@@ -140,3 +140,13 @@ impl ReturnEntry {
         self.config.declarations(&self.options)
     }
 }
+
+/// Returns the routes that send to a destination. A route for replies can send anywhere, so it counts only if no route
+/// has the destination as its own.
+pub(crate) fn routes_to<'a>(routes: impl Iterator<Item = &'a ReturnRoute>, destination: &str) -> Vec<&'a ReturnRoute> {
+    let (for_replies, mut fixed): (Vec<_>, Vec<_>) = routes.partition(|route| route.to.queue == Destination::ReplyTo);
+    let wanted = destination.to_lowercase();
+    fixed
+        .retain(|route| matches!(&route.to.queue, Destination::Fixed(own) if own.to_string().to_lowercase() == wanted));
+    if fixed.is_empty() { for_replies } else { fixed }
+}

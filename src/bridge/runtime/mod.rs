@@ -1,5 +1,6 @@
 //! Assembles, starts, reloads and stops a bridge.
 
+pub(super) mod backlog;
 pub(super) mod reload;
 mod start;
 pub(super) mod supervisor;

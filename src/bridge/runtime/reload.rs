@@ -7,6 +7,7 @@ use std::sync::Arc;
 use connector_api::Connector;
 use serde::{Deserialize, Serialize};
 
+use super::backlog::BacklogWarnings;
 use super::supervisor::{RouteSupervisor, Stopping};
 use crate::bridge::peers::locator::Locator;
 use crate::bridge::routes::active_routes::ActiveRoutes;
@@ -61,6 +62,8 @@ pub struct ReloadPlan {
     names: OwnNames,
     options: Options,
     changes: ReloadChanges,
+    /// What the changes mean for the messages that already wait.
+    pub(crate) warnings: Vec<Problem>,
 }
 
 /// The routes and connectors that a reload changes.
@@ -182,7 +185,9 @@ impl Reloader {
         let own_queues = OwnQueues::from_config(config, options);
         let names = OwnNames::new(name, config.queue_manager.accept_as.iter().map(String::as_str));
         let options = options.clone();
-        Ok(ReloadPlan { table, return_routes, connectors, listed, own_queues, names, options, changes })
+        let warnings = BacklogWarnings { config, store: &route_services.store }.of_reload(&table, &before).await;
+        let warnings = warnings.map_err(|error| vec![fault("", None, error.to_string())])?;
+        Ok(ReloadPlan { table, return_routes, connectors, listed, own_queues, names, options, changes, warnings })
     }
 
     /// Applies a plan. Stopped routes may still be finishing their messages in flight when this returns.
@@ -191,7 +196,7 @@ impl Reloader {
     /// Fails if the bridge is stopping.
     pub async fn carry_out(&self, plan: ReloadPlan) -> Result<ReloadChanges, Stopping> {
         let Inner { route_services, locator, operations, routes, admission, .. } = &*self.0;
-        let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, options, changes } = plan;
+        let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, options, changes, .. } = plan;
         let configs: Vec<_> = return_routes.iter().map(|entry| entry.config.clone()).collect();
         let replies = reply_addresses(&configs, &own_queues, locator).await;
         let table = Arc::new(table);

@@ -27,7 +27,7 @@ use crate::mqqb::wire::UserMessage;
 use crate::net::Clock;
 use crate::security::{
     Authenticity, BadSignature, Cipher, CipherPolicy, ClaimedSender, ClearBody, DecryptError, EncryptedBody, Provider,
-    RecoveredSignature, SignatureClaim,
+    RecoveredSignature, SignatureClaim, SignatureVersion,
 };
 use crate::telemetry::{Counters, GENUINE, OPENED, UNOPENED, UNREAD};
 
@@ -122,6 +122,20 @@ impl SecurityChecker {
     /// accept them from any sender.
     pub(crate) fn is_needed(message: &UserMessage, route: &RouteEntry) -> bool {
         message.is_signed() || message.is_encrypted() || Self::has_requirements(route)
+    }
+
+    /// Returns whether the route may refuse a message that another route, or its own former settings, have admitted.
+    pub(crate) fn is_needed_again(message: &UserMessage, route: &RouteEntry) -> bool {
+        Self::is_restricted(route) || SignatureClaim::of(message, &route.signatures).is_err()
+    }
+
+    /// Returns whether the route restricts senders, privacy or the versions of signatures.
+    pub(crate) fn is_restricted(route: &RouteEntry) -> bool {
+        let from = &route.config.from;
+        Self::has_requirements(route)
+            || from.privacy == Privacy::None
+            || route.trust.is_some()
+            || route.signatures.min_version > SignatureVersion::V1
     }
 
     /// Returns whether the route may refuse a message that is neither signed nor encrypted.

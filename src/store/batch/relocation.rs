@@ -94,7 +94,7 @@ impl<'r> Batch<'_, 'r> {
                 (None, Change::Marks(marks)) => {
                     self.relocate((from, *position), *to, reason, route, *quota, |head| head.marks = *marks)?
                 }
-                (None, Change::Replace(successor)) => self.supersede((from, *position), successor, route)?,
+                (None, Change::Replace(successor)) => self.supersede((from, *position), &successor.0, route)?,
             };
             if let MoveResult::Failed(error @ StoreError::QueueFull { .. }) = &moved {
                 full.insert(*to, error.clone());

@@ -12,7 +12,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::store::{
-    DeliveryRecord, Enqueued, NewDelivery, NewMessage, Position, QueueId, SetAside, Store, StoreOptions, StoredMessage,
+    DeliveryRecord, Enqueued, NewDelivery, NewMessage, Position, ProtectedRow, QueueId, SetAside, Store, StoreOptions,
+    StoredMessage,
 };
 
 const OPTIONS: StoreOptions =
@@ -250,7 +251,7 @@ fn a_lost_message_loses_its_delivery_record_so_that_the_broker_can_replace_it() 
         .map(|number| {
             let record = DeliveryRecord { number, source: 1, fingerprint: [0; 16], flags: 0, kept_id: None };
             let stored = store.store_delivery(NewDelivery::new(
-                message(queue, 0, number as u32, 9000),
+                ProtectedRow(message(queue, 0, number as u32, 9000)),
                 "r".into(),
                 record,
                 None,

@@ -2,6 +2,7 @@
 //! and the keys of the test vectors.
 
 mod command;
+mod every_path;
 mod fixture;
 mod jose;
 mod outgoing;

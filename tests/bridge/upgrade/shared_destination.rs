@@ -95,13 +95,13 @@ async fn old_messages_follow_a_redirected_route_only_when_they_are_moved_to_it()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_route_that_encrypts_takes_no_plaintext_dead_letters() {
+async fn a_route_that_cannot_encrypt_takes_no_plaintext_dead_letters() {
     let (setup, win02) = site();
     setup.append("[directory]\nkind = 'file'\npath = 'directory.toml'");
     setup.write("routes/secret.toml", route(&win02.queue("secret"), "", "[security]\nencrypt = 'aes256'"));
     let bridge = start(&setup).await;
     let moved = &bridge.queue("move failed secret --where route=?").await.unwrap()["moved"];
-    assert!(moved["unfit"] == 23 && moved["unfit_reason"].to_string().contains("not encrypted"), "{moved}");
+    assert!(moved["unfit"] == 23 && moved["unfit_reason"].to_string().contains("has no key"), "{moved}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,4 +117,35 @@ async fn an_export_of_waiting_messages_keeps_known_and_unknown_routes_apart() {
     let purged = bridge.queue(&format!("purge {waiting} --where route=? --yes")).await.unwrap();
     assert_eq!(purged["removed"]["messages"], 4);
     assert_eq!(bridge.running.depth(waiting), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_route_to_a_destination_replays_its_old_messages_but_does_not_purge_them() {
+    let (setup, mut win02) = site();
+    let bridge = start(&setup).await;
+    let waiting = format!("outgoing:{}", win02.queue("notices"));
+    for _ in 0..2 {
+        bridge.queue(&format!("move {waiting} deadletter")).await.unwrap();
+        let refused = bridge.queue("purge failed --where route=notices --yes").await.unwrap_err();
+        assert!(refused.contains("an older version"), "{refused}");
+        assert_eq!(bridge.queue("replay notices").await.unwrap()["replayed"]["destinations"], json!({ &waiting: 2 }));
+    }
+    for shared in ["orders", "tests"] {
+        assert!(bridge.queue(&format!("replay {shared}")).await.unwrap_err().contains("an older version"));
+    }
+    win02.switch_on().await;
+    assert_eq!(win02.wait_for(2).await[1].properties.body, "notices 2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_without_a_route_needs_the_protection_of_every_route_to_its_destination() {
+    let (setup, win02) = site();
+    setup.append("[directory]\nkind = 'file'");
+    setup.write("routes/orders.toml", route(&win02.queue("orders"), "", "[security]\nencrypt = 'aes256'"));
+    let bridge = start(&setup).await;
+    for command in ["replay failed".to_owned(), format!("move deadletter {ORIGIN}")] {
+        let answer = bridge.queue(&command).await.unwrap().to_string();
+        assert!(answer.contains("it is not encrypted with aes256, which a route to its destination"), "{answer}");
+    }
+    assert_eq!(bridge.running.depth(DEAD_LETTERS), 23);
 }

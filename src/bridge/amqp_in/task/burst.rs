@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Context;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::sync::mpsc;
 use tokio::time::Sleep;
@@ -14,7 +15,7 @@ use super::preparation::Packet;
 use crate::bridge::amqp_in::consumer::PreparedMessage;
 use crate::bridge::deliveries::tracker::ChannelId;
 use crate::bridge::requests::PendingRequest;
-use crate::store::{NewDelivery, NewMessage, Position, StoreError, Stream};
+use crate::store::{NewDelivery, NewMessage, Position, ProtectedRow, StoreError, Stream};
 
 const MAX_BYTES: usize = 1 << 20;
 
@@ -139,8 +140,9 @@ impl<'a> Burst<'a> {
                 queue_quota: task.route.config.to.quota,
                 counts_too,
                 stream: Some(gathered.stream.clone()),
-                ..NewMessage::plain(queue, prepared.content.priority, prepared.content.frame.clone(), now)
+                ..NewMessage::plain(queue, prepared.content.priority, Bytes::new(), now)
             };
+            let message = ProtectedRow::new(&prepared.content.frame, message);
             let request = prepared.content.request.as_deref_mut().map(PendingRequest::commit);
             deliveries.push(NewDelivery::new(message, Arc::clone(&route), record, request, gathered.is_retry));
             submitted.push(prepared);

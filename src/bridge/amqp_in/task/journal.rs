@@ -2,9 +2,8 @@
 
 use super::ConsumerTask;
 use super::preparation::unsendable;
-use super::signing::Frame;
 use crate::bridge::encryption::protector::ProtectError;
-use crate::bridge::translate::{JournalCopy, Translated, TranslationContext, encode, resent};
+use crate::bridge::translate::{JournalCopy, Translated, TranslationContext, resent};
 use crate::mqqb::wire::FormatName;
 use crate::store::{Position, Requeue};
 
@@ -25,11 +24,7 @@ impl ConsumerTask {
         };
         let Translated { destination, message } =
             resent(copy, &self.route, &context, &own_queues).map_err(|why| unsendable(&why))?;
-        let protection = self.route.config.protection;
-        let (message, signature) =
-            self.protector.seal(Box::new(message), &destination, protection, self.route.signing()).await?;
-        let packet = Frame::new(encode(&message).map_err(|why| unsendable(&why))?, &message, signature);
-        self.check_size(packet.size())?;
+        let (message, packet) = self.protect(Box::new(message), &destination).await?;
         if is_dry_run {
             return Ok((destination, None));
         }

@@ -21,13 +21,14 @@ use crate::bridge::services::store_fault::store_fault;
 use crate::bridge::tap;
 use crate::bridge::tap::DeliveryEncryption;
 use crate::bridge::translate::{
-    Invalidation, Translated, TranslationContext, Unsendable, check_mode, encode, for_windows, is_signed, pulled_from,
+    Invalidation, Translated, TranslationContext, Unsendable, check_mode, for_windows, is_signed, pulled_from,
     returned, why_invalidated, without_copied_response_queue,
 };
 use crate::config::machines::split_origin;
 use crate::config::{BodyPolicy, Destination, Protection};
 use crate::mqqb::wire::{DeliveryMode, FormatName, Guid, MessageId, QueuePath, TransactionHeader, UserMessage};
-use crate::store::{Change, NewMessage, Position, QueueId, Requeue};
+use crate::security::ProtectedPacket;
+use crate::store::{Change, NewMessage, Position, ProtectedRow, QueueId, Requeue};
 use crate::telemetry::Kind;
 
 /// An encoded message for an outgoing queue.
@@ -36,7 +37,7 @@ pub(super) struct Packet {
     pub(super) priority: u8,
     pub(super) kind: Kind,
     /// Empty until `signing` has ended.
-    pub(super) frame: Bytes,
+    pub(super) frame: ProtectedPacket,
     pub(super) signing: Option<SigningTask>,
     pub(super) request: Option<Box<PendingRequest>>,
     /// Keeps the queue from being dropped as idle while the packet waits for space.
@@ -94,7 +95,7 @@ impl ConsumerTask {
                 let bytes = packet.size();
                 let (frame, signing) = match packet {
                     Frame::Final(frame) => (frame, None),
-                    Frame::Unsigned { .. } => (Bytes::new(), Some(tokio::spawn(packet.finish()))),
+                    Frame::Unsigned { .. } => (ProtectedPacket::default(), Some(tokio::spawn(packet.finish()))),
                 };
                 let request = request.ok().flatten().map(Box::new);
                 let content = Packet {
@@ -201,10 +202,7 @@ impl ConsumerTask {
             Box::pin(self.correlate_by_guid(id, incoming, &destination, &mut message)).await?;
         }
         let request = self.track_request(incoming, &destination, &mut message, world.fresh);
-        let (message, signature) =
-            self.protector.seal(Box::new(message), &destination, config.protection, self.route.signing()).await?;
-        let packet = Frame::new(encode(&message).map_err(|why| unsendable(&why))?, &message, signature);
-        self.check_size(packet.size())?;
+        let (message, packet) = self.protect(Box::new(message), &destination).await?;
         // Only a replay may stop before it asks for the queue, which makes the same check.
         if number.is_none() {
             self.outgoing.check_destination(&destination, QueuePurpose::Messages).map_err(no_queue)?;
@@ -212,8 +210,21 @@ impl ConsumerTask {
         Ok(PreparedPacket { message, packet, destination, unwritten, jwe, request })
     }
 
+    /// Signs and encrypts a new message as the route demands.
+    pub(super) async fn protect(
+        &self,
+        message: Box<UserMessage>,
+        destination: &FormatName,
+    ) -> Result<(Box<UserMessage>, Frame), ProtectError> {
+        let protection = self.route.config.protection;
+        let (message, signature) = self.protector.seal(message, destination, protection, self.route.signing()).await?;
+        let packet = Frame::new(&message, signature, protection.required())?;
+        self.check_size(packet.size())?;
+        Ok((message, packet))
+    }
+
     /// Refuses a packet that would not fit even into an empty queue, and would therefore block the route for ever.
-    pub(super) fn check_size(&self, size: usize) -> Result<(), ProtectError> {
+    fn check_size(&self, size: usize) -> Result<(), ProtectError> {
         let quotas = [("to.quota", self.route.config.to.quota), ("[store] quota", self.services.store.quota())];
         match quotas.into_iter().find(|(_, quota)| size as u64 > *quota) {
             Some((key, quota)) => Err(ProtectError::refused(
@@ -246,10 +257,10 @@ impl ConsumerTask {
             marks: self.marks(),
             queue_quota: quota,
             counts_too: self.outgoing.kept_until_final(to),
-            ..NewMessage::plain(to, message.base.priority(), packet, self.services.clock.unix_now())
+            ..NewMessage::plain(to, message.base.priority(), Bytes::new(), self.services.clock.unix_now())
         };
         let route = Some(self.route.config.name.clone());
-        Ok(Requeue { position, to, quota, change: Change::Replace(Box::new(row)), route })
+        Ok(Requeue { position, to, quota, change: Change::Replace(Box::new(ProtectedRow::new(&packet, row))), route })
     }
 
     fn arrived(&self, incoming: &IncomingMessage, is_opened: bool) -> DeliveryEncryption {

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -21,6 +20,7 @@ use crate::bridge::services::stored::read_packet;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
 use crate::net::{SendRequest, SessionHandle};
+use crate::security::ProtectedPacket;
 
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -33,7 +33,7 @@ pub(super) struct TakeoverSession {
     _subscriptions: [Subscription; 2],
 }
 
-type Packets = Retransmission<(Bytes, Arc<UserMessage>)>;
+type Packets = Retransmission<(ProtectedPacket, Arc<UserMessage>)>;
 
 impl TakeoverSession {
     /// It must pause while the route does not read its ledger, because nobody would pass on the final acknowledgments.
@@ -108,7 +108,7 @@ impl Resender {
                 }
                 continue;
             };
-            let packet = match addressed(&packet, &message, Some(position), session.peer(), &self.destination) {
+            let packet = match addressed(packet.bytes(), &message, Some(position), session.peer(), &self.destination) {
                 Ok(packet) => packet,
                 Err(malformed) => return malformed.to_string(),
             };
@@ -148,7 +148,7 @@ impl ConsumerTask {
             };
         let packet = packet.finish().await.map_err(|why| Event::ChannelLost(why.into_fault()))?;
         // Only the finished packet has the signature.
-        let message = Arc::new(read_packet(&packet).map_err(|invalid| failed(invalid.to_string()))?);
+        let message = Arc::new(read_packet(packet.bytes()).map_err(|invalid| failed(invalid.to_string()))?);
         let takeover = link.takeover.take().unwrap_or_else(|| self.begin_takeover(link, destination, id, position));
         link.takeover.insert(takeover).packets.send_modify(|packets| packets.push((packet, message), position));
         self.route.counters.duplicate();

@@ -2,16 +2,16 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use connector_api::Fault;
 use tokio::task::JoinHandle;
 
-use super::preparation::Packet;
+use super::preparation::{Packet, unsendable};
 use crate::bridge::amqp_in::consumer::PreparedMessage;
 use crate::bridge::encryption::protector::ProtectError;
 use crate::bridge::encryption::signing::PendingSignature;
 use crate::bridge::translate::encode;
 use crate::mqqb::wire::UserMessage;
+use crate::security::{ProtectedPacket, RequiredProtection};
 
 /// During a backlog, this many messages are passed on together. One commit for each would cost half a signature.
 const BATCH: usize = 64;
@@ -20,36 +20,45 @@ const CAPACITY: usize = 2 * BATCH;
 
 /// An encoded message, which may still lack its signature.
 pub(super) enum Frame {
-    Final(Bytes),
-    Unsigned { size: usize, parts: Box<(UserMessage, PendingSignature)> },
+    Final(ProtectedPacket),
+    Unsigned { size: usize, parts: Box<(UserMessage, PendingSignature, RequiredProtection)> },
 }
 
 impl Frame {
-    pub(super) fn new(packet: Bytes, message: &UserMessage, signature: Option<PendingSignature>) -> Self {
-        match signature {
-            Some(signature) => Self::Unsigned { size: packet.len(), parts: Box::new((message.clone(), signature)) },
-            None => Self::Final(packet),
-        }
+    pub(super) fn new(
+        message: &UserMessage,
+        signature: Option<PendingSignature>,
+        required: RequiredProtection,
+    ) -> Result<Self, ProtectError> {
+        let packet = encode(message).map_err(|why| unsendable(&why))?;
+        Ok(match signature {
+            Some(signature) => {
+                Self::Unsigned { size: packet.len(), parts: Box::new((message.clone(), signature, required)) }
+            }
+            None => Self::Final(ProtectedPacket::new(packet, message, required)?),
+        })
     }
 
     pub(super) const fn size(&self) -> usize {
         match self {
-            Self::Final(packet) => packet.len(),
+            Self::Final(packet) => packet.bytes().len(),
             Self::Unsigned { size, .. } => *size,
         }
     }
 
-    pub(super) async fn finish(self) -> Result<Bytes, ProtectError> {
-        let (message, signature) = match self {
+    pub(super) async fn finish(self) -> Result<ProtectedPacket, ProtectError> {
+        let (message, signature, required) = match self {
             Self::Final(packet) => return Ok(packet),
             Self::Unsigned { parts, .. } => *parts,
         };
-        encode(&signature.complete(message).await?).map_err(|why| ProtectError::later(why.to_string()))
+        let message = signature.complete(message).await?;
+        let packet = encode(&message).map_err(|why| ProtectError::later(why.to_string()))?;
+        Ok(ProtectedPacket::new(packet, &message, required)?)
     }
 }
 
 /// The task that finishes a frame.
-pub(super) type SigningTask = JoinHandle<Result<Bytes, ProtectError>>;
+pub(super) type SigningTask = JoinHandle<Result<ProtectedPacket, ProtectError>>;
 
 /// The prepared messages that wait for their signature, or for that of an earlier one.
 #[derive(Default)]
@@ -92,6 +101,7 @@ pub(super) enum Batch {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use futures_util::FutureExt;
     use tokio::sync::oneshot;
 
@@ -108,8 +118,10 @@ mod tests {
             id: MessageId { source: Guid::NULL, ordinal: 1 },
             priority: 3,
             kind: Kind::Express,
-            frame: Bytes::new(),
-            signing: Some(tokio::spawn(async { frame.await.map_err(|_| ProtectError::later("failed")) })),
+            frame: ProtectedPacket::default(),
+            signing: Some(tokio::spawn(async {
+                frame.await.map(ProtectedPacket::unchecked).map_err(|_| ProtectError::later("failed"))
+            })),
             request: None,
             _in_use: None,
         };
@@ -126,7 +138,10 @@ mod tests {
         assert!(queue.next().now_or_never().is_none());
         first.send("first".into()).unwrap();
         let Batch::Signed(messages) = queue.next().await else { panic!("a signature has failed") };
-        assert_eq!(messages.iter().map(|message| &message.content.frame).collect::<Vec<_>>(), ["first", "second"]);
+        assert_eq!(
+            messages.iter().map(|message| message.content.frame.bytes()).collect::<Vec<_>>(),
+            ["first", "second"]
+        );
     }
 
     #[tokio::test]

@@ -27,10 +27,13 @@ impl QueueAdmin {
     ) -> Result<Plan, MoveRefusal> {
         let stored = candidate.stored;
         let origin = match record {
-            RouteRecord::Name(route) => return self.plan_sending(from, candidate, Some(route)).await,
+            RouteRecord::Name(name) => {
+                return self.plan_sending(from, candidate, self.return_route(name), Some(name)).await;
+            }
             RouteRecord::Missing(destination) => {
                 self.check_not_redirected(from, stored, &destination)?;
-                return self.plan_sending(from, candidate, None).await;
+                // The route stays unrecorded, so that no later purge relies on this inference.
+                return self.plan_sending(from, candidate, self.only_sender(&destination)?, None).await;
             }
             RouteRecord::Queue(origin) => origin,
         };

@@ -16,8 +16,8 @@ use crate::bridge::services::kept_delivery::KeptDelivery;
 use crate::bridge::services::queue_names::{PREFIX, SYSTEM_JOURNAL};
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::bridge::translate::JournalCopy;
+use crate::config::Delivery;
 use crate::config::queue_name::check_destination;
-use crate::config::{Delivery, Protection};
 use crate::mqqb::wire::{FormatName, Guid, QueueField, UserMessage};
 
 impl QueueAdmin {
@@ -35,19 +35,19 @@ impl QueueAdmin {
             (QueueKind::Journal | QueueKind::Sent, _) => Err(MoveRefusal::Arrived),
             (_, RouteRecord::Queue(_)) => Err(MoveRefusal::ThisMachine),
             _ if !is_meant => Err(MoveRefusal::OtherSender),
-            _ => self.plan_sending(from, candidate, Some(&sender.config.name)).await,
+            _ => self.plan_sending(from, candidate, Some(Arc::clone(sender)), Some(&sender.config.name)).await,
         }
     }
 
-    /// Plans for a message of the route with this name. It follows the route if that has got another `to.queue`, and
-    /// keeps its destination if there is no such route.
+    /// Plans for a message of `route`, and records `name` as its route. It follows the route if that has got another
+    /// `to.queue`, and keeps its destination if it has no route.
     pub(super) async fn plan_sending(
         &self,
         from: &ResolvedQueue,
         candidate: &Candidate<'_>,
+        route: Option<Arc<ReturnEntry>>,
         name: Option<&str>,
     ) -> Result<Plan, MoveRefusal> {
-        let route = name.and_then(|name| self.return_route(name));
         if KeptDelivery::is_frame(&candidate.stored.frame) {
             return self.plan_delivery(candidate, route).await;
         }
@@ -66,18 +66,17 @@ impl QueueAdmin {
                 return Err(MoveRefusal::OtherDelivery { route: config.name.clone() });
             }
             readdress(&mut message, &former, current).map_err(MoveRefusal::Other)?;
-            if matches!(config.protection, Protection::Own { encrypt: Some(_), .. }) {
-                return Err(MoveRefusal::NotEncrypted { route: config.name.clone() });
-            }
         }
+        self.renew(&mut message);
+        let protecting = route.clone().or_else(|| self.protecting_route(name?, current));
+        let packet = Box::pin(self.protect(message, protecting.as_ref(), current)).await?;
         let to = format!("{PREFIX}{current}");
         if candidate.selector.dry_run {
             return Ok(Plan { to, item: None });
         }
         let queue = self.outgoing.queue(current, QueuePurpose::Messages).map_err(MoveRefusal::other)?;
         let quota = route.as_ref().map_or(u64::MAX, |route| route.config.to.quota);
-        let item = self.outgoing.replayed((queue, quota), candidate.stored, name, message, is_changed);
-        Ok(Plan { to, item: Some(item.map_err(MoveRefusal::other)?) })
+        Ok(Plan { to, item: Some(self.resend(candidate, &packet, (queue, quota), name)?) })
     }
 
     /// Plans for a delivery from a broker. Its route translates it again, or else the one that the broker would deliver to.
@@ -136,7 +135,7 @@ impl QueueAdmin {
 }
 
 /// Gives a message another destination. The other queues in it may be encoded relative to that.
-fn readdress(message: &mut UserMessage, former: &FormatName, current: &FormatName) -> Result<(), String> {
+pub(super) fn readdress(message: &mut UserMessage, former: &FormatName, current: &FormatName) -> Result<(), String> {
     if message.is_signed() || message.is_encrypted() {
         return Err(format!(
             "it is signed or encrypted for {former}, and its route now sends to {current}; mqbridge queue move can \

@@ -3,7 +3,6 @@
 mod ack_requesters;
 pub(crate) mod inbox;
 pub(crate) mod queue;
-mod replay;
 pub(crate) mod stall;
 pub(crate) mod state;
 pub(crate) mod status;

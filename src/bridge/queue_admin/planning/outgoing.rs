@@ -1,0 +1,118 @@
+//! The way of a stored MSMQ message into an outgoing queue. Its route may demand more protection than when it was stored.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Candidate;
+use super::sending::readdress;
+use crate::bridge::queue_admin::QueueAdmin;
+use crate::bridge::queue_admin::move_refusal::MoveRefusal;
+use crate::bridge::queue_admin::naming::is_same_name;
+use crate::bridge::queue_admin::origin::sends_to;
+use crate::bridge::routes::return_entry::{ReturnEntry, routes_to};
+use crate::bridge::services::stored::deadline;
+use crate::bridge::translate::encode;
+use crate::config::Destination;
+use crate::mqqb::wire::{FormatName, MessageClass, TransactionHeader, UserMessage};
+use crate::security::{ProtectedPacket, RequiredProtection};
+use crate::store::{Change, NewMessage, ProtectedRow, QueueId, Requeue};
+
+impl QueueAdmin {
+    /// Returns the packet in which `route` may send a message today. Only a message's own route signs or encrypts it,
+    /// because one without a route may come from any peer.
+    pub(super) async fn protect(
+        &self,
+        mut message: UserMessage,
+        route: Option<&Arc<ReturnEntry>>,
+        destination: &FormatName,
+    ) -> Result<ProtectedPacket, MoveRefusal> {
+        if let Some(route) = route.filter(|_| !message.is_encrypted()) {
+            message = self.seal(message, route, destination).await?;
+        }
+        let is_acknowledgment = route.is_none() && message.properties.class != MessageClass::NORMAL;
+        let required =
+            if is_acknowledgment { RequiredProtection::default() } else { self.required(route, destination) };
+        ProtectedPacket::new(encode(&message).map_err(MoveRefusal::other)?, &message, required).map_err(|missing| {
+            if message.is_encrypted() { MoveRefusal::Unprotectable(missing) } else { MoveRefusal::Unprotected(missing) }
+        })
+    }
+
+    /// Returns the route that protects the messages recorded under `name`. If that route has been renamed or removed, it
+    /// is the only one to their destination.
+    pub(super) fn protecting_route(&self, name: &str, destination: &FormatName) -> Option<Arc<ReturnEntry>> {
+        self.return_route(name).or_else(|| {
+            let active = self.active_routes.now();
+            match routes_to(active.return_routes.iter().map(|it| &it.config), &destination.to_string())[..] {
+                [only] if !name.is_empty() => self.return_route(&only.name),
+                _ => None,
+            }
+        })
+    }
+
+    async fn seal(
+        &self,
+        mut message: UserMessage,
+        route: &ReturnEntry,
+        destination: &FormatName,
+    ) -> Result<UserMessage, MoveRefusal> {
+        let protection = route.config.protection;
+        if protection.required() == RequiredProtection::default() {
+            return Ok(message);
+        }
+        if protection.required().signature {
+            // An earlier signature may have another key, sender or version. The new one covers the destination.
+            message.security = None;
+            if let Some(former) = message.destination().filter(|name| !is_same_name(name, destination)) {
+                readdress(&mut message, &former, destination).map_err(MoveRefusal::Other)?;
+            }
+        }
+        match self.consumers.protector.seal(Box::new(message), destination, protection, route.signing()).await? {
+            (message, Some(signature)) => Ok(signature.complete(*message).await?),
+            (message, None) => Ok(*message),
+        }
+    }
+
+    /// Returns what a message's route demands. Unless that route sends to `destination`, those that do count as well.
+    fn required(&self, route: Option<&Arc<ReturnEntry>>, destination: &FormatName) -> RequiredProtection {
+        let active = self.active_routes.now();
+        let mut others = routes_to(active.return_routes.iter().map(|it| &it.config), &destination.to_string());
+        if let Some(route) = route {
+            others.retain(|other| other.to.queue != Destination::ReplyTo && !sends_to(route, destination));
+        }
+        let demands = others.into_iter().chain(route.map(|it| &it.config)).map(|route| route.protection.required());
+        demands.fold(RequiredProtection::default(), RequiredProtection::and)
+    }
+
+    /// Starts the time limits of an expired message again. No signature covers the sent time.
+    pub(super) fn renew(&self, message: &mut UserMessage) {
+        let now = self.clock.unix_now();
+        if deadline(message).is_some_and(|deadline| now > deadline) {
+            message.user.sent_time = u32::try_from(now).unwrap_or(u32::MAX);
+        }
+    }
+
+    /// Builds the move that sends a message again, as `packet`. A transactional one gets a new sequence number, which
+    /// is derived from the row's position.
+    pub(in crate::bridge::queue_admin) fn resend(
+        &self,
+        candidate: &Candidate<'_>,
+        packet: &ProtectedPacket,
+        (to, quota): (QueueId, u64),
+        route: Option<&str>,
+    ) -> Result<Requeue, MoveRefusal> {
+        let stored = candidate.stored;
+        let message = candidate.message().ok_or(MoveRefusal::Unreadable)?;
+        if message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK)) {
+            self.outgoing.keep_until_final(to).map_err(MoveRefusal::other)?;
+        }
+        let change = if *packet.bytes() == stored.frame {
+            Change::Marks(stored.marks)
+        } else {
+            let row = NewMessage::plain(to, message.base.priority(), Bytes::new(), self.clock.unix_now());
+            let row = NewMessage { marks: stored.marks, queue_quota: quota, ..row };
+            Change::Replace(Box::new(ProtectedRow::new(packet, row)))
+        };
+        Ok(Requeue { position: stored.position, to, quota, change, route: route.map(str::to_owned) })
+    }
+}
