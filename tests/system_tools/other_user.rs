@@ -33,6 +33,7 @@ fn another_user_can_load_what_root_has_added_from_its_own_folder() {
     let added =
         Command::new("sh").args(["-ec", script]).env("PROGRAM", program()).current_dir(setup.path()).output().unwrap();
     assert!(added.status.success(), "{added:?}");
+    assert_eq!(String::from_utf8_lossy(&added.stderr).matches("the entry refers to this copy").count(), 2);
     let mut check = Command::new(setup.path().join("mqbridge"));
     let checked =
         check.args(["directory", "check", "-c"]).arg(setup.config()).uid(NOBODY).gid(NOBODY).output().unwrap();

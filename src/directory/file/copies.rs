@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-use crate::config::public_file;
+use crate::config::{Problem, Severity, public_file};
 use crate::security::Hex;
 
 /// The service cannot see these folders (`ProtectHome` and `PrivateTmp` of systemd).
@@ -44,8 +44,13 @@ impl Copies {
         Ok(copy)
     }
 
-    pub(super) fn keep(&mut self) {
-        self.0.clear();
+    /// Returns a warning for each copy.
+    pub(super) fn keep(&mut self) -> Vec<Problem> {
+        const TEXT: &str = "the entry refers to this copy, because the bridge's user might be unable to read the \
+                            original; a later change of the original has no effect";
+        let warning =
+            |file| Problem { severity: Severity::Warning, file, line: None, key: None, text: TEXT.to_owned() };
+        self.0.drain(..).map(warning).collect()
     }
 }
 

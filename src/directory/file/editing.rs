@@ -355,9 +355,9 @@ impl FileEdit {
     fn finish(&mut self, text: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<Problems, EditError> {
         let (_, warnings) = reading::check(&self.path, text, environment).map_err(EditError::WouldBeFaulty)?;
         // Also after an error, because the file may have been replaced before it.
-        self.copies.keep();
+        let of_copies = Problems::sorted(self.copies.keep(), &[]);
         self.replace(text).map_err(|why| EditError::Write { path: self.path.clone(), why })?;
-        Ok(warnings)
+        Ok(warnings.and(of_copies))
     }
 
     /// Replaces the file atomically, preserving its owner and mode. A new file is world-readable, because it contains
