@@ -34,6 +34,8 @@ pub(crate) struct WaitReading {
     /// Grows whenever a message of the route moves.
     pub(crate) progress: u64,
     since: Moment,
+    /// When the route last withdrew a failure as the explanation of its wait.
+    withdrawn_at: Option<Moment>,
 }
 
 impl RouteWait {
@@ -41,13 +43,27 @@ impl RouteWait {
     pub(crate) fn note(&self, awaited: Option<Awaited>, progress: u64, now: Moment) {
         let mut state = self.state();
         let continues = state.awaited.is_some() && state.progress == progress;
-        *state = WaitReading { awaited, progress, since: if continues { state.since } else { now } };
+        *state = WaitReading { awaited, progress, since: if continues { state.since } else { now }, ..*state };
     }
 
     /// Begins a new wait.
     pub(crate) fn begin(&self, awaited: Option<Awaited>, now: Moment) {
         let mut state = self.state();
         (state.awaited, state.since) = (awaited, now);
+    }
+
+    /// Records that the failure which the route has reported does not explain its wait since `since`.
+    pub(crate) fn withdraw_explanation(&self, awaited: Awaited, since: Moment, now: Moment) {
+        let mut state = self.state();
+        *state = WaitReading { awaited: Some(awaited), since, withdrawn_at: Some(now), ..*state };
+    }
+
+    /// Restarts the wait because of a failure that was seen at `seen`, unless the route has withdrawn it meanwhile.
+    pub(crate) fn explain(&self, seen: Moment) {
+        let mut state = self.state();
+        if state.withdrawn_at.is_none_or(|at| at < seen) {
+            state.since = seen;
+        }
     }
 
     /// Leaves up to this much of the time so far out of the wait.
@@ -74,6 +90,17 @@ impl RouteWait {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_outdated_explanation_does_not_restart_a_wait() {
+        let wait = RouteWait::default();
+        let at = |seconds| Moment::from_start(Duration::from_secs(seconds));
+        wait.withdraw_explanation(Awaited::Answer, at(0), at(61));
+        wait.explain(at(60));
+        assert_eq!(wait.overdue(at(62)), Some(Awaited::Answer));
+        wait.explain(at(62));
+        assert_eq!(wait.overdue(at(63)), None);
+    }
 
     #[test]
     fn only_progress_or_the_end_of_the_messages_ends_a_wait() {

@@ -208,7 +208,7 @@ impl ConsumerTask {
         }
         if states.of(name) == state {
             states.set(name, RouteState::Waiting);
-            self.route.counters.wait.begin(Some(Awaited::Answer), asked);
+            self.route.counters.wait.withdraw_explanation(Awaited::Answer, asked, clock.now());
         }
         request.await
     }

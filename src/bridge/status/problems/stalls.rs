@@ -32,7 +32,7 @@ impl BridgeView {
         let mut stalls = Stalls::new();
         for (name, wait) in from_msmq.chain(to_msmq) {
             if is_explained(name) {
-                wait.begin(wait.read().awaited, now);
+                wait.explain(now);
             } else if let Some(awaited) = wait.overdue(now) {
                 let awaited = if let Awaited::Delivery(_) = awaited { Awaited::Delivery(0) } else { awaited };
                 stalls.entry(awaited).or_default().push(name.clone());
