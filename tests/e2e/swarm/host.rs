@@ -127,6 +127,13 @@ impl Host {
     /// Replaces a folder of a stopped bridge with a copy of another.
     pub(super) fn copy_folder(&self, from: &str, to: &str) {
         let [from, to] = [from, to].map(|name| self.setup.path().join(name));
+        // A bridge waits for the wall clock before it uses a sequence's time stamp, so that no restored copy chooses the
+        // same one. Skipped time ends that wait early, so make up for it.
+        if let Ok(text) = fs::read_to_string(to.join("store.watermark")) {
+            let file: Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
+            let stamp = file["watermark"]["life"].as_u64().unwrap();
+            test_support::process::until("the time stamp is past", || u64::from(test_support::sender::now()) > stamp);
+        }
         if to.exists() {
             fs::remove_dir_all(&to).unwrap();
         }
