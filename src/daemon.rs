@@ -5,6 +5,7 @@ pub(crate) mod connectors;
 mod entra;
 mod keys;
 mod reload;
+pub(crate) mod state;
 mod systemd;
 
 use std::collections::BTreeMap;
@@ -28,13 +29,13 @@ use crate::config::{
     ActiveConfig, Config, ConnectorConfig, DirectoryConfig, FileFingerprints, Options, Problems, Settings,
 };
 use crate::directory::file::FileDirectory;
-use crate::identity::{CreatedParts, IDENTITY_FILE, Identity, IdentityError};
+use crate::identity::{IDENTITY_FILE, IdentityError};
 use crate::net::{Clock, ListenError, SessionLimits, StopSwitch};
-use crate::store::{Store, StoreError, StoreOptions};
+use crate::store::{StoreError, StoreOptions};
 use crate::telemetry::log::LogHandle;
-use crate::version::VERSION;
 use keys::KeySource;
 use reload::{DirectorySource, ReloadTask};
+use state::State;
 use systemd::SystemdNotifier;
 
 /// A factory that builds a connector from its configuration. The binary supplies it, since it links the concrete
@@ -202,23 +203,15 @@ async fn serve(
     let manager = &config.queue_manager;
     let shutdown_timeout = manager.shutdown_timeout;
     require_finished_restore(&manager.state_dir)?;
-    let key_file = config.keys.private_key_file.as_deref();
-    let (identity, made) =
-        Identity::open_or_create(&manager.state_dir, key_file, &mut rand::rng(), jiff::Timestamp::now())?;
-    log_start(&config, &identity, made);
-    let store = open_store(&config, made.identity)?;
-    if !made.identity {
-        // Only a new identity may start at the first message id. An old one may have had another store.
-        store.take_ordinals(1).await?;
-    }
+    // The variable can also be inherited from another service, whose folder has another name.
+    let cache_dir = std::env::var_os("CACHE_DIRECTORY")
+        .and_then(|folders| std::env::split_paths(&folders).find(|folder| folder.ends_with("mqbridge")));
+    let State { guid, store, lost } = State::open(&config, cache_dir).await?;
     // Record the referenced files before they are used, so that the next reload detects any change in between.
     let contents = FileFingerprints::read(&config);
     let connectors = connectors(&config, &options, make_connector)?;
     let clock = Clock::start();
     let known = open_directory_source(&config, clock)?;
-    let guid = identity.guid;
-    // Leave the bridge with the only copies of the keys, so that a key retired later is really gone from memory.
-    drop(identity);
     let source = KeySource::of(&config);
     let (keyring, credentials) = source.open(&config.keys)?;
     let directory = known.as_ref().map(DirectorySource::directory);
@@ -245,6 +238,7 @@ async fn serve(
         chance: rand::random::<f64>,
     };
     let mut bridge = Bridge::start_with(parts, &options).await?;
+    bridge.refit().counters().set_lost_state(lost);
     let reload = ReloadTask {
         in_force,
         options,
@@ -292,25 +286,6 @@ async fn serve(
     Ok(result?)
 }
 
-fn log_start(config: &Config, identity: &Identity, made: CreatedParts) {
-    let manager = &config.queue_manager;
-    tracing::info!(
-        event = "starting", version = VERSION, queue_manager = %manager.name, guid = %identity.guid,
-        state_dir = %manager.state_dir.display(), new_identity = made.identity, routes = config.routes.len() + config.return_routes.len(),
-        "mqbridge is starting"
-    );
-    if made.key && !made.identity {
-        tracing::warn!(
-            event = "key_made", file = %identity.key_file.display(),
-            "the identity had no private key, so a new one was generated; messages encrypted for the old key \
-             cannot be decrypted"
-        );
-    }
-    for warning in config.inspect().warnings() {
-        tracing::warn!(event = "config_warning", reason = %warning, "{warning}");
-    }
-}
-
 fn connectors(
     config: &Config,
     options: &Options,
@@ -330,19 +305,6 @@ fn open_directory_source(config: &Config, clock: Clock) -> Result<Option<Directo
         Some(DirectoryConfig::Ldap(ldap)) => Some(DirectorySource::ldap(ldap, clock)),
         None => None,
     })
-}
-
-/// Opens or creates the store. `is_new` means that the identity was just created, so no store is expected.
-fn open_store(config: &Config, is_new: bool) -> Result<Store, StoreError> {
-    let file = config.queue_manager.state_dir.join(STORE_FILE);
-    if !is_new && std::fs::metadata(&file).map_or(true, |file| file.len() == 0) {
-        tracing::warn!(
-            event = "store_made", file = %file.display(),
-            "the state directory has an identity but no store, so an empty store is created; messages queued in \
-             the old one are lost"
-        );
-    }
-    Store::open(&file, store_options(config))
 }
 
 fn open_directory(config: &Config, path: &Path) -> Result<FileDirectory, DaemonError> {

@@ -143,6 +143,7 @@ MemoryDenyWriteExecute=yes
 RestrictSUIDSGID=yes
 StateDirectory=mqbridge
 StateDirectoryMode=0700
+CacheDirectory=mqbridge
 RuntimeDirectory=mqbridge
 RuntimeDirectoryMode=0700
 ReadWritePaths=

@@ -55,6 +55,8 @@ enum Risk {
     Refusal,
     Discarded,
     BrokerDiscards,
+    BrokerExpiry,
+    Republished,
     DeliveryLimit,
     DelayedRetry,
     LateRedelivery,
@@ -69,6 +71,8 @@ pub(crate) struct BrokerFacts {
     pub(crate) has_single_active_consumer: bool,
     pub(crate) never_rejects: bool,
     pub(crate) never_discards: bool,
+    /// Whether a message becomes a dead letter when its own time limit ends.
+    pub(crate) keeps_expired: bool,
     /// Whether dead letters also survive a crash of the broker while it moves them.
     pub(crate) never_loses_kept: bool,
     pub(crate) never_delays_returns: bool,
@@ -96,9 +100,11 @@ impl Risk {
             Self::QuotaFull => "something fails after a quota or the disk was full",
             Self::Express if direction == Direction::FromMsmq => "it is express and the broker restarts",
             Self::Express => "it is express and Windows restarts",
-            Self::Refusal => "Windows refuses it",
+            Self::Refusal => "Windows refuses it, or its time limit ends there",
             Self::Discarded => "the route's settings discard it",
             Self::BrokerDiscards => "a limit of the broker's queue discards it",
+            Self::BrokerExpiry => "its time limit ends in a queue of the broker that keeps no dead letters",
+            Self::Republished => "a publisher or a shovel publishes it again, even with the same message-id",
             Self::DeliveryLimit => "it goes back to the broker's queue until it reaches a delivery limit",
             Self::DelayedRetry => "the queue delays returned messages",
             Self::LateRedelivery => "a classic queue's priorities or a delay hold it back during a takeover",
@@ -135,6 +141,7 @@ impl Route {
                 (Risk::Express, !is_transactional),
                 (Risk::Discarded, self.unroutable_policy(options) == UnroutablePolicy::Drop),
                 (Risk::BrokerDiscards, !broker.never_discards),
+                (Risk::BrokerExpiry, !broker.keeps_expired && !self.from.ignore_expiry),
             ]),
             loss_of_kept: selected(&[(Risk::DiskLost, true), (Risk::BrokerDiscards, !broker.never_loses_kept)]),
             duplicates: selected(&[
@@ -165,7 +172,7 @@ impl ReturnRoute {
                 broker.has_delivery_limit == Some(true),
             ),
             (
-                "With to.delivery = \"transactional\", Windows would report refusals and drop repeats.",
+                "With to.delivery = \"transactional\", Windows would report refusals and drop redeliveries.",
                 !is_transactional,
             ),
             (USE_CONFIRMED, !has_ledger && self.to.queue != Destination::ReplyTo),
@@ -181,11 +188,13 @@ impl ReturnRoute {
                 (Risk::ReusedId, !is_transactional && options.keep_message_id),
                 (Risk::Discarded, !options.keep_expired),
                 (Risk::BrokerDiscards, !broker.never_discards),
+                (Risk::BrokerExpiry, !broker.keeps_expired),
                 // Even a message that the queue keeps as a dead letter has left the route, unseen by the bridge.
                 (Risk::DeliveryLimit, broker.has_delivery_limit != Some(false)),
             ]),
             loss_of_kept: selected(&[(Risk::DiskLost, true), (Risk::BrokerDiscards, !broker.never_loses_kept)]),
             duplicates: selected(&[
+                (Risk::Republished, true),
                 (Risk::MissingId, true),
                 (Risk::DiskLost, !has_ledger),
                 (Risk::Failover, !has_ledger),
@@ -231,9 +240,9 @@ impl Promise {
         match self.direction {
             // For a route that pulls beside other readers, they are no exception.
             Direction::FromMsmq if self.reordering.contains(&Risk::OtherConsumer) => "at least once, in any order",
-            Direction::ToMsmq(Some(Delivery::Transactional)) => "exactly once per message-id, in order",
-            Direction::ToMsmq(Some(Delivery::Express)) => "best effort, in order",
-            Direction::FromMsmq | Direction::ToMsmq(_) => "at least once, in order",
+            Direction::ToMsmq(Some(Delivery::Transactional)) => "once per publish, in order within a priority",
+            Direction::ToMsmq(Some(Delivery::Express)) => "best effort, in order within a priority",
+            Direction::FromMsmq | Direction::ToMsmq(_) => "at least once, in order within a priority",
         }
     }
 
@@ -261,7 +270,10 @@ impl fmt::Display for Promise {
         if self.takeover_needs_former_bridge {
             writeln!(f, "  After a crash, a standby waits until the crashed bridge is back.")?;
         }
-        for (what, risks) in [("lost", &self.loss), ("repeated", &self.duplicates), ("overtaken", &self.reordering)] {
+        writeln!(f, "  A failed message is overtaken until you replay it, and can be lost if refused_quota is full.")?;
+        for (what, risks) in
+            [("lost", &self.loss), ("repeated", &self.duplicates), ("overtaken within its priority", &self.reordering)]
+        {
             if risks.is_empty() {
                 writeln!(f, "  A message is never {what}.")?;
             } else {

@@ -142,7 +142,7 @@ impl SystemdNotifier {
                             event = "store_stalled",
                             wait_s = every.as_secs(),
                             "the disk is not responding; nothing is acknowledged until it does, and a restart \
-                             would not help"
+                             would not help -> check the disk of state_dir, and the kernel's log"
                         );
                     }
                     self.tell("WATCHDOG=1");

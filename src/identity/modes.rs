@@ -99,13 +99,17 @@ impl ModeRepairs {
             tracing::warn!(
                 event = "modes_repaired",
                 reason,
-                "file modes repaired; all users had access to a private key"
+                "all users had access to a private key, so the bridge has restricted the file's permissions"
             );
         } else if !self.done.is_empty() {
             tracing::info!(event = "modes_repaired", reason, "file modes repaired");
         }
         if !self.errors.is_empty() {
-            tracing::warn!(event = "modes_not_repaired", reason = self.errors.join("; "), "file modes not repaired");
+            tracing::warn!(
+                event = "modes_not_repaired",
+                reason = self.errors.join("; "),
+                "cannot restrict the permissions of the bridge's files"
+            );
         }
     }
 }

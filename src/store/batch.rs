@@ -422,7 +422,7 @@ impl<'r> Batch<'_, 'r> {
                 Err(error) => tracing::warn!(
                     event = "companion_not_stored",
                     reason = %error,
-                    "an acknowledgment could not be stored and is lost"
+                    "an acknowledgment for a sender could not be stored and is lost; the message itself is safe"
                 ),
             }
         }

@@ -749,7 +749,9 @@ impl Shared {
         if is_missing {
             let error = StoreError::Missing(self.place.to_string());
             if !was_missing {
-                tracing::error!(event = "store_missing", reason = %error, "the store file is missing, so new messages stay with their senders -> move the file back");
+                tracing::error!(event = "store_missing", reason = %error,
+                    "the store file is missing, so new messages stay with their senders -> move the file back; if it \
+                     is gone, do not stop the bridge until mqbridge queue list shows no messages");
             }
             return Err(error);
         }
@@ -786,7 +788,9 @@ impl Shared {
 
     fn note_damage(&self, fault: &DatabaseFailure) {
         if fault.is_damage() && !self.is_damaged.swap(true, Ordering::Relaxed) {
-            tracing::error!(event = "store_damaged", file = %self.place, reason = %fault.why, "the store is damaged");
+            tracing::error!(event = "store_damaged", file = %self.place, reason = %fault.why,
+                "the store is damaged -> stop the bridge, check the disk, and run mqbridge store verify, then \
+                 mqbridge store salvage");
         }
     }
 }

@@ -41,6 +41,8 @@ pub(super) struct Provenance {
     pub(super) watermark: Option<Watermark>,
     /// Whether the store is definitely a restored copy that no bridge has used yet.
     pub(super) is_restored: bool,
+    /// Whether a bridge has ever run on the store.
+    is_used: bool,
     /// See [`Store::restored_below`].
     pub(super) restored_below: u64,
 }
@@ -55,7 +57,7 @@ impl Provenance {
         };
         let is_restored = !is_original || contents.watermark.life > life;
         let restored_below = if is_restored { next_arrival } else { contents.restored_below };
-        Self { watermark: Some(contents.watermark), is_restored, restored_below }
+        Self { watermark: Some(contents.watermark), is_restored, is_used: life > 0, restored_below }
     }
 }
 
@@ -68,6 +70,11 @@ impl Store {
     /// Whether this is the first use of a restored copy. A snapshot of the whole disk is not recognised.
     pub(crate) fn is_restored(&self) -> bool {
         self.writer.shared.provenance.is_restored
+    }
+
+    /// Whether the store is a restored one with a history, and not an empty one beside an old watermark.
+    pub(crate) fn has_earlier_contents(&self) -> bool {
+        self.is_restored() && self.writer.shared.provenance.is_used
     }
 
     /// Returns the arrival number below which messages may come from a restored copy.

@@ -302,7 +302,9 @@ impl Writer<'_> {
                 let rest = self.write_one_by_one(others);
                 self.shared.record.is_failing();
                 if rest.as_ref().is_some_and(Vec::is_empty) {
-                    tracing::error!(event = "store_failed", reason = %error, "messages could not be stored; removals could");
+                    tracing::error!(event = "store_failed", reason = %error,
+                        "cannot store new messages, so their senders keep them -> free space on the disk of \
+                         state_dir");
                     *failures = 0;
                     return;
                 }
@@ -414,7 +416,8 @@ impl Writer<'_> {
                 event = "store_failed",
                 reason = %error,
                 attempt = *failures + 1,
-                "cannot write to the store; no messages are acknowledged until it recovers"
+                "cannot write to the store; no messages are acknowledged until it recovers -> check that the disk of \
+                 state_dir works and has free space"
             );
             if *failures > 0 && !self.back_off(*failures, &error) {
                 return;
@@ -581,7 +584,7 @@ pub(super) fn catch_panic(call: impl FnOnce()) {
     if catch_unwind(AssertUnwindSafe(call)).is_err() {
         tracing::error!(
             event = "store_callback_panicked",
-            "a store callback panicked; this is a bug, please report it"
+            "a store callback panicked, and the bridge continues -> check mqbridge status, and report this as a bug"
         );
     }
 }

@@ -3,6 +3,7 @@
 //! The two tables here are released API and cannot grow. A new route counter is a row in [`super::counter_table`].
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
@@ -195,6 +196,7 @@ pub struct Counters {
     pub(crate) refusal_causes: RefusalCauses,
     /// Why the last reload failed, if it did.
     reload_failure: Mutex<Option<ReloadFailure>>,
+    lost_state: Mutex<Option<LostState>>,
     /// The numbers of successful and of failed reloads.
     reloads: [AtomicU64; 2],
     /// Signature checks, by result.
@@ -211,12 +213,21 @@ pub struct Counters {
     pub(crate) taps: Taps,
 }
 
+/// The parts of the state directory that a start had to create again.
+#[derive(Clone, Debug)]
+pub(crate) struct LostState {
+    pub(crate) parts: Vec<&'static str>,
+    /// The operator accepts the loss by deleting this file.
+    pub(crate) file: PathBuf,
+}
+
 impl Default for Counters {
     fn default() -> Self {
         Self {
             rejected: Mutex::default(),
             refusal_causes: RefusalCauses::default(),
             reload_failure: Mutex::default(),
+            lost_state: Mutex::default(),
             reloads: Default::default(),
             signatures: LabelCounters::new([GENUINE, "bad-signature", "untrusted", "wrong-owner"]).and_later([UNREAD]),
             bodies: LabelCounters::new([OPENED, UNOPENED]),
@@ -271,6 +282,14 @@ impl Counters {
     /// Returns the count of each kind of refusal.
     pub fn refusals(&self) -> BTreeMap<Refusal, u64> {
         self.rejected.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_lost_state(&self, lost: Option<LostState>) {
+        *self.lost_state.lock().unwrap_or_else(PoisonError::into_inner) = lost;
+    }
+
+    pub(crate) fn lost_state(&self) -> Option<LostState> {
+        self.lost_state.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn set_reload_failure(&self, failure: Option<ReloadFailure>) {

@@ -19,6 +19,8 @@
 //! hold a message or a password. Control characters in values are escaped, so that no peer can forge a line, and values
 //! are truncated at 2 KiB. The journal gets each field unescaped, under its name with the prefix `MQBRIDGE_`.
 //!
+//! A warning needs a row in `warnings.rs`, which adds its remedy, and an alert if it reports a loss.
+//!
 //! # Rate limiting
 //! WARN and ERROR lines are limited by event and route: the first `repeat_limit` in ten seconds are logged, and the
 //! others are counted. The count follows as one line with `suppressed` once the ten seconds are over and anything else
@@ -36,7 +38,7 @@
 use std::fmt;
 use std::io::{self, IsTerminal};
 use std::path::Path;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -55,6 +57,7 @@ use super::repeats::Repeats;
 use super::route_levels::{RouteLevels, Subject};
 use super::sink::BackgroundSink;
 pub use super::sink::{Record, Sink};
+use super::warnings;
 
 /// Why the log can't be started.
 #[derive(Debug, thiserror::Error)]
@@ -119,12 +122,13 @@ fn layer_with(
     let log = Arc::new(Log {
         format: config.format,
         readable,
-        rules: RwLock::new(Rules { style: LogStyle::Classic, routes: None, most_verbose: LogLevel::Error }.into()),
+        rules: RwLock::new(Rules { style: LogStyle::Classic, routes: None, most_verbose: LogLevel::Warn }.into()),
         repeats: Mutex::default(),
         level: AtomicU8::new(rank(config.level)),
         quiet,
         limiter: Mutex::new(LogRateLimiter::new(config.repeat_limit)),
         lost: AtomicU64::new(0),
+        has_lost_alert: AtomicBool::new(false),
         sink: Box::new(sink),
         clock: Box::new(clock),
     });
@@ -139,7 +143,8 @@ impl LogHandle {
     /// Applies `[log] style` and the levels of the routes, starting with the next line.
     pub fn apply(&self, config: &Config, options: &Options) {
         let (style, routes) = (options.log.style, RouteLevels::of(config, &options.log));
-        let of_style = if style == LogStyle::Readable { LogLevel::Info } else { LogLevel::Error };
+        // A loss raises its alert even if the level hides its warning.
+        let of_style = if style == LogStyle::Readable { LogLevel::Info } else { LogLevel::Warn };
         let most_verbose =
             routes.as_ref().and_then(RouteLevels::most_verbose).map_or(of_style, |own| own.max(of_style));
         *self.0.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(Rules { style, routes, most_verbose });
@@ -237,6 +242,7 @@ impl<S: Subscriber> Layer<S> for LogLayer {
             return;
         }
         let mut line = LogLine::of(event, is_ours(metadata));
+        warnings::add_remedy(&mut line);
         let is_wanted = if is_shown {
             !is_readable || level >= LogLevel::Debug || !self.0.leaves_out(&mut line)
         } else {
@@ -244,6 +250,11 @@ impl<S: Subscriber> Layer<S> for LogLayer {
         };
         if is_wanted {
             self.0.put(&line);
+        }
+        if let Some(mut alert) = warnings::alert_for(&line, is_shown)
+            && !self.0.leaves_out(&mut alert)
+        {
+            self.0.put(&alert);
         }
     }
 }
@@ -267,6 +278,8 @@ struct Log {
     limiter: Mutex<LogRateLimiter>,
     /// The number of lines dropped because the sink was full.
     lost: AtomicU64,
+    /// Whether one of them reported a loss.
+    has_lost_alert: AtomicBool,
     sink: Box<dyn Sink>,
     clock: Box<dyn Fn() -> Timestamp + Send + Sync>,
 }
@@ -344,6 +357,9 @@ impl Log {
 
     fn show(&self, line: &LogLine, now: Timestamp) {
         if !self.sink.put(self.record(line, now)) {
+            let is_alert =
+                line.text("warning").is_some() || line.level == Level::WARN && line.event == "message_discarded";
+            self.has_lost_alert.fetch_or(is_alert, Ordering::Relaxed);
             self.lost.fetch_add(1, Ordering::Relaxed);
             return;
         }
@@ -353,10 +369,14 @@ impl Log {
                 level: Level::WARN,
                 event: "log_lines_lost".to_owned(),
                 fields: vec![("lost".to_owned(), Value::Number(lost.to_string()))],
-                message: "log lines were dropped because the log output was blocked".to_owned(),
+                message: "log lines were dropped because the log output was blocked -> check the program that reads \
+                          the log, and run mqbridge status to see problems and discarded messages"
+                    .to_owned(),
             };
             if !self.sink.put(self.record(&line, now)) {
                 self.lost.fetch_add(lost, Ordering::Relaxed);
+            } else if self.has_lost_alert.swap(false, Ordering::Relaxed) {
+                self.show(&warnings::alert("message_at_risk", &line), now);
             }
         }
     }

@@ -20,13 +20,14 @@ mod skew;
 pub(crate) mod tap;
 pub(crate) mod text;
 pub(crate) mod wait;
+pub(crate) mod warnings;
 
 pub use crate::net::LabelCounters;
-pub(crate) use counters::ReloadFailure;
 pub use counters::{
     Counters, GAP, GENUINE, Kind, Metric, OPENED, OutwardCounter, OutwardCounters, OutwardReading, Refusal,
     RouteCounter, RouteCounters, RouteReading, STALE, UNOPENED, UNREAD,
 };
+pub(crate) use counters::{LostState, ReloadFailure};
 pub use latency::{Latency, LatencyReading};
 pub use skew::{SessionSkew, Skew, SkewReading};
 

@@ -1,9 +1,9 @@
 //! Recent refusals, grouped by what an operator would have to change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::config::Route;
 use crate::mqqb::Moment;
@@ -14,37 +14,39 @@ use crate::net::Peer;
 const MAX_CAUSES: usize = 8;
 
 /// The outcome of a message that has expired on its way.
-const EXPIRED: &str = "expired";
+pub(crate) const EXPIRED: &str = "expired";
 
 /// A message that is at most this many seconds old shows that its sender's clock is right.
 const ON_TIME: u64 = 60;
 
 /// The remedy for a body that none of the bridge's keys decrypts. Changing the sender's key comes last: it does not make
 /// the kept message readable, and may make the next ones unreadable for the other bridges.
-pub(crate) const OTHER_KEY_REMEDY: &str = "add a retired or another bridge's key to keys.former_key_files, reload a new \
-    one, set mode = \"transparent\" for a consumer's, or update the sender's";
+pub(crate) const OTHER_KEY_REMEDY: &str = "if the messages are for a retired key or another bridge's key, add that \
+    key to keys.former_key_files; if you have just made a new key, run mqbridge reload; if they are for the \
+    consumer's key, set security.mode = \"transparent\"; otherwise give the sender the bridge's public key, which \
+    mqbridge id prints";
 
 /// Outcome, cause and remedy. docs/events.md lists the outcomes with their classes.
 #[rustfmt::skip]
 const EXPLANATIONS: [(&str, &str, &str); 20] = [
-    ("no-destination", "no destination queue", "name a queue in the sending program"),
+    ("no-destination", "messages name no destination queue", "name a queue in the sending program"),
     ("unknown-queue", "no route has the queue", "add a route, or correct the queue name in the sending program"),
     ("other-host", "the queue name is for another host", "if that host is this machine, add its name to accept_as"),
-    ("other-queue-manager", "addressed to another queue manager", "if the bridge lost its state, restore it or run mqbridge init --id"),
-    ("not-a-destination", "addressed to a journal, dead-letter queue or sub-queue", "send to the queue itself"),
+    ("other-queue-manager", "messages are addressed to another queue manager", "if the bridge lost its state, restore a backup, or stop it and run mqbridge init --id with its former GUID"),
+    ("not-a-destination", "messages are addressed to a journal, dead-letter queue or sub-queue", "let the sending program name the queue itself"),
     ("not-transactional-queue", "messages come in a transaction", "set from.transactional to true or \"both\""),
-    ("not-transactional-message", "messages come without a transaction", "send in one, or set from.transactional = \"both\""),
-    ("hop-count", "routing loop", "check the routing links"),
+    ("not-transactional-message", "messages come without a transaction", "let the sender use a transaction, or set from.transactional = \"both\""),
+    ("hop-count", "messages go round in a loop of MSMQ routing servers", "correct the MSMQ routing links in Active Directory"),
     ("expired", "messages expire before they arrive", "synchronise the sender's clock and the bridge's, or raise TimeToReachQueue"),
-    ("too-large", "larger than max_message", "raise max_message, up to 4 MiB"),
-    ("bad-signature", "invalid signature", "see message_refused in the log"),
+    ("too-large", "messages are larger than max_message", "raise max_message, up to 4 MiB"),
+    ("bad-signature", "messages have an invalid signature", "find out whether they were changed on their way, or the sender signs with the wrong key"),
     ("wrong-owner", "the certificate is not registered for the sender", "if the sender is genuine, register the certificate"),
-    ("untrusted", "from.trust rejects the certificate", "renew the certificate, or add its authority"),
-    ("unproven", "not signed by a known sender", "sign with a registered certificate, or set from.authenticate = \"optional\""),
+    ("untrusted", "from.trust rejects the certificate", "renew the certificate, or add its authority to from.trust"),
+    ("unproven", "messages are not signed by a known sender", "let the sender sign with a registered certificate, or, to admit unverified senders, set from.authenticate = \"optional\""),
     ("access-denied", "the sender has no permission", "add its SID to from.senders, or to the queue's access list"),
     ("unopened", "bodies are encrypted for another key", OTHER_KEY_REMEDY),
-    ("not-encrypted", "encryption is required", "encrypt the messages, or change from.privacy"),
-    ("privacy", "encryption is forbidden", "send without encryption, or change from.privacy"),
+    ("not-encrypted", "encryption is required", "let the sender encrypt the messages, or change from.privacy"),
+    ("privacy", "encryption is forbidden", "let the sender stop encrypting, or change from.privacy"),
     ("queue-full", "the queue has no room within from.quota", "raise the quota, or find out why the queue does not drain"),
     ("unsendable", "messages from the broker can't be sent", "delivery_refused in the log has the reason"),
 ];
@@ -94,8 +96,12 @@ pub(crate) enum Dependency {
 
 /// What became of a refused message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    Kept,
+pub(crate) enum Fate<'a> {
+    /// In this queue of the store, or else in the broker, with the reason that is stored beside it.
+    Kept {
+        queue: Option<&'a str>,
+        reason: &'a str,
+    },
     Discarded,
     LeftWithSender,
 }
@@ -107,6 +113,10 @@ pub(crate) struct RefusalGroup {
     pub(crate) route: String,
     pub(crate) cause: RefusalCause,
     pub(crate) kept: u64,
+    /// The queues of the store that they went to.
+    pub(crate) queues: BTreeSet<String>,
+    /// The digests of their stored reasons, by which each finds its group when it leaves.
+    reasons: Arc<BTreeSet<u32>>,
     /// Those that were kept until an operator took them.
     pub(crate) released: u64,
     pub(crate) discarded: u64,
@@ -118,6 +128,8 @@ pub(crate) struct RefusalGroup {
     pub(crate) last: Option<Moment>,
     /// The state of the dependency when the group was first sampled.
     pub(crate) dependency_state: Option<String>,
+    /// Whether what caused the refusals has changed since the last one.
+    pub(crate) is_corrected: bool,
 }
 
 /// By route, outcome and cause.
@@ -149,17 +161,18 @@ impl RouteSetting {
 }
 
 impl RefusalCauses {
-    /// Records that an operator has taken a kept message, in the first group of its route that can be its own.
-    pub(crate) fn release(&self, route: &str, fits: impl Fn(&RefusalCause) -> bool) {
+    /// Records that an operator has taken a kept message that has this stored reason.
+    pub(crate) fn release(&self, route: &str, reason: &str) {
+        let reason = digest(reason);
         let mut groups = self.groups();
         let mut groups =
             groups.iter_mut().filter(|((own, _), _)| own == route).flat_map(|(_, causes)| causes.values_mut());
-        if let Some(group) = groups.find(|group| group.kept > 0 && fits(&group.cause)) {
+        if let Some(group) = groups.find(|group| group.kept > 0 && group.reasons.contains(&reason)) {
             group.limit_kept(group.kept - 1);
         }
     }
 
-    pub(crate) fn note(&self, route: &str, cause: &RefusalCause, sender: Option<Peer>, fate: Fate) {
+    pub(crate) fn note(&self, route: &str, cause: &RefusalCause, sender: Option<Peer>, fate: Fate<'_>) {
         let mut groups = self.groups();
         let causes = groups.entry((route.to_owned(), cause.outcome)).or_default();
         let mut cause = cause.clone();
@@ -172,6 +185,9 @@ impl RefusalCauses {
             route: route.to_owned(),
             cause: cause.clone(),
             kept: 0,
+            queues: BTreeSet::new(),
+            reasons: Arc::default(),
+            is_corrected: false,
             released: 0,
             discarded: 0,
             left_with_sender: 0,
@@ -181,25 +197,34 @@ impl RefusalCauses {
             dependency_state: None,
         });
         *match fate {
-            Fate::Kept => &mut group.kept,
+            Fate::Kept { queue, reason } => {
+                Arc::make_mut(&mut group.reasons).extend(queue.map(|_| digest(reason)));
+                group.queues.extend(queue.map(str::to_owned));
+                &mut group.kept
+            }
             Fate::Discarded => &mut group.discarded,
             Fate::LeftWithSender => &mut group.left_with_sender,
         } += 1;
         group.has_other_senders |= group.sender_address() != sender.map(|peer| peer.address.ip());
         (group.cause, group.sender, group.last) = (cause, sender, None);
+        if std::mem::take(&mut group.is_corrected) {
+            group.dependency_state = None;
+        }
     }
 
-    /// Forgets a sender's expired messages once one of its messages arrives on time. `age` is in seconds.
+    /// Records that a sender's clock is right once one of its messages arrives on time. `age` is in seconds.
     pub(crate) fn note_arrival(&self, sender: IpAddr, age: impl FnOnce() -> u64) {
         if !self.has_expired.load(Ordering::Relaxed) || age() > ON_TIME {
             return;
         }
         self.retain(|group| {
-            group.cause.outcome != EXPIRED || group.has_other_senders || group.sender_address() != Some(sender)
+            group.is_corrected |=
+                group.cause.outcome == EXPIRED && !group.has_other_senders && group.sender_address() == Some(sender);
+            true
         });
     }
 
-    /// Forgets the groups whose cause is gone, and returns the others.
+    /// Forgets the groups that no longer apply, and returns the others.
     pub(crate) fn sample(&self, mut still_applies: impl FnMut(&mut RefusalGroup) -> bool) -> Vec<RefusalGroup> {
         let mut open = Vec::new();
         self.retain(|group| {
@@ -216,7 +241,9 @@ impl RefusalCauses {
             causes.retain(|_, group| keep(group));
             !causes.is_empty()
         });
-        self.has_expired.store(groups.keys().any(|(_, outcome)| *outcome == EXPIRED), Ordering::Relaxed);
+        let mut all = groups.values().flat_map(BTreeMap::values);
+        self.has_expired
+            .store(all.any(|group| group.cause.outcome == EXPIRED && !group.is_corrected), Ordering::Relaxed);
     }
 
     fn groups(&self) -> MutexGuard<'_, Groups> {
@@ -225,6 +252,10 @@ impl RefusalCauses {
 }
 
 impl RefusalGroup {
+    pub(crate) fn needs_replay(&self) -> bool {
+        self.kept > 0 && !self.queues.is_empty()
+    }
+
     /// Records that at most this many of the messages are still kept.
     pub(crate) fn limit_kept(&mut self, most: u64) {
         self.released += self.kept.saturating_sub(most);
@@ -234,4 +265,9 @@ impl RefusalGroup {
     pub(crate) fn sender_address(&self) -> Option<IpAddr> {
         self.sender.map(|peer| peer.address.ip())
     }
+}
+
+/// Covers only the beginning, because a long reason is shortened for the store.
+fn digest(reason: &str) -> u32 {
+    crc32fast::hash(&reason.as_bytes()[..reason.len().min(512)])
 }

@@ -7,9 +7,10 @@ use jiff::{SignedDuration, Timestamp};
 use super::line::LogLine;
 use super::text::without_numbers;
 
-/// The warnings that are logged for each attempt while their cause lasts.
-const SYMPTOMS: [&str; 16] = [
+/// The warnings and alerts that are logged for each attempt while their cause lasts.
+const SYMPTOMS: [&str; 18] = [
     "connector_retry",
+    "copy_lost",
     "dead_letter_failed",
     "declare_failed",
     "delivery_records_not_written",
@@ -17,6 +18,7 @@ const SYMPTOMS: [&str; 16] = [
     "expiry_check_failed",
     "history_not_expired",
     "inlet_failed",
+    "message_at_risk",
     "message_held",
     "messages_not_written",
     "outgoing_failing",
@@ -117,11 +119,12 @@ impl Repeats {
         if !is_retry && !SYMPTOMS.contains(&event) {
             return self.has_many_routes && ROUTE_STATES.contains(&event);
         }
+        let warning = line.text("warning");
         let subject = match line.text("route").or(machine.filter(|_| is_retry)) {
-            Some(_) if self.has_many_routes => None,
+            Some(_) if self.has_many_routes && warning.is_none() => None,
             route => route.or_else(|| line.text("connector")).or_else(|| line.text("queue")),
         };
-        let reason = without_numbers(line.text("reason").unwrap_or_default());
+        let reason = without_numbers(warning.or_else(|| line.text("reason")).unwrap_or_default());
         let symptom = Symptom { event: event.to_owned(), subject: subject.map(str::to_owned), reason };
         if let Some(episode) = self.episodes.get_mut(&symptom).filter(|episode| !episode.is_over(now)) {
             episode.seen = now;

@@ -21,6 +21,8 @@ const ROOTS: [&str; 6] = [
     "connectors/entra/src",
 ];
 
+const WARNINGS: &str = "src/telemetry/warnings.rs";
+
 /// A call of one of `tracing`'s macros.
 #[derive(Debug, PartialEq, Eq)]
 struct TracingCall {
@@ -251,7 +253,24 @@ fn events_of_code() -> BTreeMap<String, LogEventSchema> {
         sometimes: BTreeSet::new(),
     };
     events.insert("log_lines_lost".to_owned(), event);
+    let table = fs::read_to_string(WARNINGS).unwrap();
+    let copied = table.split("const ALERT_FIELDS").nth(1).unwrap().split_once("];").unwrap().0;
+    let alert = LogEventSchema {
+        levels: BTreeSet::from(["error".to_owned()]),
+        always: BTreeSet::from(["warning".to_owned()]),
+        sometimes: copied.split('"').skip(1).step_by(2).map(str::to_owned).collect(),
+    };
+    events.extend(table.split("=> \"").skip(1).map(|rest| (rest.split('"').next().unwrap().to_owned(), alert.clone())));
     events
+}
+
+#[test]
+fn the_table_of_warnings_decides_for_each_whether_it_is_a_loss() {
+    let table = fs::read_to_string(WARNINGS).unwrap();
+    let rows: Vec<_> = table.lines().filter_map(|line| line.strip_prefix("    (\"")?.split('"').next()).collect();
+    let warnings = events_of_code().into_iter().filter(|(_, event)| event.levels.contains("warn"));
+    let warnings: Vec<_> = warnings.map(|(name, _)| name).collect();
+    assert_eq!(rows, warnings, "{WARNINGS} needs one row for each warning, in alphabetical order");
 }
 
 /// Recursively collects the `tracing` calls in a token sequence, skipping test modules.

@@ -32,7 +32,7 @@ fn status_begins_with_the_problems_without_an_http_port() {
     assert!(text.contains("\n\nbridge01 (") && text.contains("\nnot ready: see the problems above\n"), "{text}");
     let report = status(&setup);
     let kinds: Vec<_> = report["problems"].as_array().unwrap().iter().map(|problem| &problem["kind"]).collect();
-    assert_eq!(kinds, ["connector", "refused", "refused-kept"]);
+    assert_eq!(kinds, ["connector", "refused"]);
     assert_eq!(report["not_ready"], json!(["route orders: connector rabbit is not connected"]));
 }
 

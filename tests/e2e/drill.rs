@@ -1,5 +1,5 @@
-//! Common faults, one at a time. For each, the text log alone must give cause, effect and remedy in the first 200
-//! characters of one line, and report the recovery. The first warning must already have the remedy. The logs are left in `target/tmp/drill`.
+//! Common faults, one at a time. For each, the text log alone must give cause, effect and remedy in the sentence of
+//! one line, and report the recovery. The first warning must already have the remedy. The logs are left in `target/tmp/drill`.
 
 mod broker_faults;
 mod logins_on_rabbitmq4;
@@ -75,8 +75,8 @@ impl Drill {
     /// Waits for a problem, and checks that `status`, the page and `/readyz` have it in the same words.
     fn expect(&self, cause: &str, effect: &str, remedy: &str) -> Opened {
         let line = self.wait_for(&["event=problem_opened", cause]);
-        let beginning: String = line.chars().take(200).collect();
-        assert!([cause, effect, remedy].iter().all(|part| beginning.contains(part)), "{beginning}");
+        let sentence = line.split_once("  event=").unwrap().0;
+        assert!([cause, effect, remedy].iter().all(|part| sentence.contains(part)), "{sentence}");
         if !self.has_checked_first_line.replace(true) {
             let is_warning = |line: &String| [" WARN ", " ERROR "].iter().any(|level| line.contains(level));
             let first = self
@@ -155,6 +155,17 @@ impl Drill {
         let output = mqbridge(arguments).current_dir(self.setup.path()).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn expect_state(&self, route: &str, state: &str) {
+        let shown = self.command(&["status", "--config", "mqbridge.toml"]);
+        assert!(shown.lines().any(|line| line.starts_with(&format!("! {route} ")) && line.contains(state)), "{shown}");
+    }
+
+    /// Replays the failed messages, which ends their problem.
+    fn replay(&self, problem: Opened) {
+        self.command(&["queue", "replay", "failed", "--config", "mqbridge.toml"]);
+        self.recovers(problem, "resolved");
     }
 
     fn kinds(&self) -> Vec<String> {

@@ -43,6 +43,7 @@ fn the_page_fits_all_screen_sizes() {
         &mut browser,
         "document.querySelectorAll('#routes tbody tr').length >= 5 && document.querySelectorAll('#set-aside tbody tr').length === 5",
     );
+    assert!(text(&mut browser, "body").contains("waits for Windows"));
     // Rates appear only once the page has seen some traffic.
     wait(&mut browser, "document.querySelector('#figures .number').innerText !== '–'");
     for screen in [PHONE, TABLET, LAPTOP, DESKTOP, WALL] {

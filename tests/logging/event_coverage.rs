@@ -28,6 +28,12 @@ use super::rare_events::{self, LoopbackProxy, send_as};
 const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("message_held", "tests/e2e/full_disk.rs"),
     ("ready", "tests/logging/start.rs"),
+    ("identity_made", "tests/logging/lost_state.rs"),
+    ("identity_lost", "tests/logging/lost_state.rs"),
+    ("message_lost", "tests/logging/losses.rs"),
+    ("message_at_risk", "tests/logging/losses.rs"),
+    ("copy_lost", "tests/logging/losses.rs"),
+    ("expiry_unprotected", "tests/e2e/management/promise_words.rs"),
     ("crash_detected", "tests/e2e/drill/own_faults.rs"),
     ("management_incomplete", "tests/bridge/management.rs"),
     ("order_limits_rate", "tests/bridge/management.rs"),

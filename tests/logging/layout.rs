@@ -121,8 +121,8 @@ fn output(redirection: &str, no_color: &str) -> String {
 #[test]
 fn only_a_terminal_gets_colours() {
     let coloured = output("", "");
-    assert!(coloured.contains("\u{1b}[1;31mERROR\u{1b}[0m mqbridge failed"), "{coloured}");
+    assert!(coloured.contains("\u{1b}[1;31mERROR\u{1b}[0m mqbridge has exited"), "{coloured}");
     for plain in [output("2>&1 | cat", ""), output("", "1")] {
-        assert!(plain.contains("Z ERROR mqbridge failed") && !plain.contains('\u{1b}'), "{plain}");
+        assert!(plain.contains("Z ERROR mqbridge has exited") && !plain.contains('\u{1b}'), "{plain}");
     }
 }

@@ -65,6 +65,65 @@ async fn an_idle_day_of_5000_routes_takes_less_than_100_kb() {
     assert!(bytes < 100_000, "{bytes}");
 }
 
+/// Sends `count` messages to each route, and waits for their confirms. A full window is acknowledged without delay.
+async fn use_routes(running: &RunningBridge, routes: u32, count: u32) {
+    let confirmed = || running.report().routes.iter().map(|route| route.confirmed_messages).sum::<u64>();
+    let before = confirmed();
+    let messages = (routes * count).next_multiple_of(32);
+    let first = u32::try_from(before).unwrap() + 10;
+    send(running, (0..messages).map(|index| to(&format!("r{}", index % routes), first + index))).await;
+    until("they are confirmed", || confirmed() == before + u64::from(messages)).await;
+    until("they are removed", || running.report().routes.iter().all(|route| route.queue_messages == 0)).await;
+}
+
+#[tokio::test]
+async fn ten_routes_with_three_messages_in_ten_seconds_take_less_than_2_mb_of_summaries_a_day() {
+    let setup = setup(10, "heartbeat = '10s'");
+    let log = ThreadLog::of(setup.path());
+    let running = setup.start().await;
+    let mut sizes = Vec::new();
+    for _ in 0..3 {
+        for _ in 0..90 {
+            use_routes(&running, 10, 3).await;
+            log.pass_until(&setup, 10, HEARTBEAT).await;
+        }
+        sizes.push(log.with("_summary").concat().len());
+    }
+    let bytes = sizes[1] + (sizes[2] - sizes[1]) * 94;
+    println!("{bytes} bytes");
+    assert!(sizes[2] > sizes[1] && bytes < 2_000_000, "{sizes:?}");
+    running.bridge.stop().await.unwrap();
+    let summaries = events(&log, "route_summary");
+    assert_eq!(summaries.iter().rfind(|line| line["route"] == "r9").unwrap()["confirmed_messages"], 810);
+}
+
+#[tokio::test]
+async fn a_day_of_30_routes_with_one_repaired_mistake_has_two_alerts_and_less_than_3_mb() {
+    let setup = setup(30, "");
+    let log = ThreadLog::of(setup.path());
+    let running = setup.start().await;
+    for minute in (0..24 * 60).step_by(5) {
+        use_routes(&running, 30, 1).await;
+        if minute == 600 {
+            send(&running, [to("ordrs", 1), to("ordrs", 2)]).await;
+            until("the problem", || !events(&log, "problem_opened").is_empty()).await;
+        } else if minute == 630 {
+            running.shift("system$;refused", r"private$\r0", &[r"origin=private$\ordrs"]).await.unwrap();
+            running.wait_for_depth(r"private$\r0", 0).await;
+        }
+        log.pass_until(&setup, 300, HEARTBEAT).await;
+    }
+    running.bridge.stop().await.unwrap();
+    let bytes = log.lines().concat().len();
+    println!("{bytes} bytes");
+    assert!(bytes < 3_000_000, "{bytes}");
+    assert!(events(&log, "route_summary").len() >= 30 * 90);
+    let lines = log.lines().into_iter().map(|line| serde_json::from_str::<Value>(&line).unwrap());
+    let warnings: Vec<_> = lines.filter(|line| line["level"] != "info").map(|line| line["event"].clone()).collect();
+    // The store's thread logs `message_refused`, which is no alert.
+    assert_eq!(warnings, ["problem_opened", "problem_closed"]);
+}
+
 #[tokio::test]
 async fn an_hour_without_the_broker_takes_few_lines_and_the_alerts_still_fire() {
     let setup = setup(100, "");
@@ -97,7 +156,7 @@ async fn an_hour_without_the_broker_takes_few_lines_and_the_alerts_still_fire() 
         events(&log, "route_summary").iter().filter(|line| line["state"] == "waiting" && is_old(line)).count(),
         3
     );
-    assert!(events(&log, "heartbeat").iter().all(|line| line["problems"] == 1 && is_old(line)));
+    assert!(events(&log, "heartbeat").iter().skip(1).all(|line| line["problems"] == 1 && is_old(line)));
     assert!(events(&log, "problem_closed")[0]["duration_s"].as_u64().unwrap() >= 3600);
 }
 

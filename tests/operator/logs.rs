@@ -454,9 +454,19 @@ fn dropped_lines_are_counted() {
         log.lines(|| tracing::info!(event = "y")),
         [
             "2026-11-30T06:22:23.123Z  INFO y",
-            "2026-11-30T06:22:23.123Z  WARN log_lines_lost lost=3  log lines were dropped because the log output was blocked",
+            "2026-11-30T06:22:23.123Z  WARN log_lines_lost lost=3  log lines were dropped because the log output was blocked -> check the program that reads the log, and run mqbridge status to see problems and discarded messages",
         ]
     );
+}
+
+#[test]
+fn a_dropped_alert_is_made_up_for() {
+    let log = TestLog::text();
+    *log.memory.room.lock().unwrap() = 0;
+    assert!(log.lines(|| tracing::warn!(event = "message_discarded")).is_empty());
+    *log.memory.room.lock().unwrap() = 10;
+    let lines = log.lines(|| tracing::info!(event = "y"));
+    assert!(lines[2].contains("ERROR message_at_risk warning=log_lines_lost"), "{lines:?}");
 }
 
 /// Runs `the_log_of_a_process` in a child process with the given stderr. Before exiting, the child flushes the log the

@@ -59,7 +59,7 @@ fn check_with_30_routes_ends_with_each_route_the_warnings_and_a_verdict() {
     let last_screen: Vec<_> = output.lines().rev().take(40).collect();
     assert!(last_screen[0].starts_with("OK: the configuration is valid, with 30 routes and 1 warning"));
     assert!(last_screen[2].starts_with("routes/audit.toml.txt: warning: "));
-    assert_eq!(last_screen.iter().filter(|line| line.ends_with(", in order")).count(), 30);
+    assert_eq!(last_screen.iter().filter(|line| line.ends_with(", in order within a priority")).count(), 30);
 }
 
 #[test]
@@ -68,13 +68,16 @@ fn the_promise_follows_the_settings() {
     screen(&folder, r#"printf '[machines.win02]\nuser = "u"\npassword = "p"\n' >> mqbridge.toml"#);
     let from_msmq = |from, to| route("it", "x", "k", from, to);
     for (route, expected) in [
-        (from_msmq("transactional = true", ""), "overtaken only\n       if a second bridge"),
+        (from_msmq("transactional = true", ""), "overtaken within its priority only\n       if a second bridge"),
         (
             from_msmq("transactional = true", "transactional_order = false"),
-            "overtaken only\n       if the broker rejects",
+            "overtaken within its priority only\n       if the broker rejects",
         ),
         (from_msmq("machine = 'win02'\nexclusive = false", ""), "it: at least once, in any order\n"),
-        (return_route("q", r"DIRECT=OS:win01\q", "", "delivery = 'express'"), "it: best effort, in order\n"),
+        (
+            return_route("q", r"DIRECT=OS:win01\q", "", "delivery = 'express'"),
+            "it: best effort, in order within a priority\n",
+        ),
     ] {
         fs::write(folder.path().join("routes/it.toml"), route).unwrap();
         let output = screen(&folder, r#""$P" route explain it"#);

@@ -1,6 +1,8 @@
 //! The alerts of the manual fire: the real bridge logs to a private journald, which the examples for
 //! `journalctl` and rsyslog read.
 
+mod losses;
+
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -271,10 +273,10 @@ impl Mailbox {
     }
 }
 
-/// Starts rsyslog with the shipped rules, changed only in the mail server's port and the waiting times. Like Debian's
+/// Starts rsyslog with a file of rules, changed only in the mail server's port and the waiting times. Like Debian's
 /// configuration, this one writes whatever passes the rules to a log file.
-fn start_rsyslog(journal: &PrivateJournal, folder: &Path, mailbox: &Mailbox) -> Daemon {
-    let rules = fs::read_to_string(RULES).unwrap();
+fn start_rsyslog(journal: &PrivateJournal, rules: &str, folder: &Path, mailbox: &Mailbox) -> Daemon {
+    let rules = fs::read_to_string(rules).unwrap();
     let rules = replaced(&rules, "port=\"25\"", &format!("port=\"{}\"", mailbox.port));
     let rules = replaced(&rules, "interval=\"60\"", "interval=\"1\"");
     let rules = replaced(&rules, "silence_seconds = 900", &format!("silence_seconds = {SILENCE_SECONDS}"));
@@ -291,7 +293,7 @@ fn rsyslog_mails_a_problem_its_end_and_silence() {
     let Some(journal) = PrivateJournal::start() else { return };
     let Some(()) = testkit::require("rsyslog", testkit::install_rsyslog_if_missing()) else { return };
     let (scene, mailbox, began) = (Scene::new(&journal), Mailbox::open(), Instant::now());
-    let _rsyslog = start_rsyslog(&journal, scene.setup.path(), &mailbox);
+    let _rsyslog = start_rsyslog(&journal, RULES, scene.setup.path(), &mailbox);
 
     // A bridge that never starts is silent too.
     mailbox.wait_for("SILENT");

@@ -70,7 +70,7 @@ impl DirectReplies {
                 Requester::Gone => {
                     let fault = Fault::quoting(address, |address| {
                         let cause = format!("the requester has disconnected, routing key {address:?}");
-                        let remedy = "let it wait longer for its reply, or give it a reply queue";
+                        let remedy = "raise the requester's timeout, or give it a reply queue";
                         Fault::new(FaultKind::Other, &cause, remedy).because(cause)
                     });
                     errors.insert(address.to_owned(), reported::unroutable(&self.settings.reporter, fault));

@@ -361,7 +361,8 @@ impl ConfirmHandler {
             PublishOutcome::Nacked => {
                 let fault = ticket.address.fault(|address| {
                     let remedy = format!(
-                        "let its consumers catch up, or raise its limit; start broker nodes that are down; it is bound to {address}"
+                        "if a queue that is bound to {address} is full, let its consumers catch up, or raise its \
+                         limit; otherwise start broker nodes that are down"
                     );
                     Fault::new(FaultKind::Other, "a queue in the broker is full or has no leader", remedy)
                         .because(format!("negative confirm: the broker did not accept the message, {address}"))

@@ -69,7 +69,8 @@ impl ReadingPools {
                             ledger = name,
                             peer,
                             remedy,
-                            "a node of the broker has no running replica of the stream, so the bridge reads it on another"
+                            "a node of the broker has no running replica of the stream, so the bridge reads it on \
+                             another -> {remedy}"
                         );
                     }
                     return opened;

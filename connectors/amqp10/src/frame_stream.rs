@@ -4,6 +4,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::{Buf, BytesMut};
+use connector_api::{Fault, FaultKind};
 use fe2o3_amqp::frames::amqp::{Frame, FrameBody, FrameDecoder};
 use fe2o3_amqp::transport::Transport;
 use futures_util::SinkExt;
@@ -94,7 +95,8 @@ impl FrameStream {
                 _ = self.listen.tick() => {
                     self.silent_ticks += 1;
                     if self.silent_ticks > 2 * TICKS_PER_HEARTBEAT {
-                        return Err(BrokerError::new("no heartbeat from the broker for twice the negotiated interval"));
+                        let cause = "no heartbeat from the broker for twice the negotiated interval";
+                        return Err(Fault::plain(FaultKind::Connection, cause).into());
                     }
                 }
             }

@@ -293,7 +293,7 @@ impl InletTask {
                     route,
                     queue,
                     reason,
-                    "rejecting a message that cannot be decoded"
+                    "a message cannot be decoded, so the bridge has rejected it and has no copy"
                 );
                 return receiver.reject(id, Some(&reason));
             }

@@ -57,8 +57,7 @@ pub(crate) async fn attach(
             event = "address_is_topic",
             route,
             address = node.address,
-            "the address is a topic, which discards messages unless it has a subscription; write topic:// before it \
-             if that is intended"
+            "the address is a topic, which discards messages unless it has a subscription"
         );
     }
     let attach = sender(connection.dialect, handle, node);

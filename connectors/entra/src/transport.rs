@@ -94,7 +94,7 @@ impl Client {
             let Advice { cause, .. } = Advice::of_handshake(&error, name, "entra");
             TokenError::new(
                 format!("TLS failed: {cause} ({error})"),
-                "if a proxy inspects TLS, set entra.ca_file to its CA",
+                "if a proxy inspects TLS, set entra.ca_file to its CA; otherwise update the system's CA certificates",
             )
         })?;
         exchange(stream, message, MAX_RESPONSE).await.map_err(unreachable)

@@ -67,6 +67,11 @@ impl Queue {
         self.kind == "quorum"
     }
 
+    /// Returns whether it is a stream.
+    pub fn is_stream(&self) -> bool {
+        self.kind == "stream"
+    }
+
     /// Returns whether it survives a restart of the broker.
     pub const fn is_durable(&self) -> bool {
         self.is_durable

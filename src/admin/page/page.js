@@ -101,6 +101,7 @@ const code = (text) => el('bdi', { class: 'code' }, text.split(/(?<=[\\/.:;=])/)
 const STATES = {
   forwarding: ['ok', '●'], up: ['ok', '●'], connected: ['ok', '●'], reachable: ['ok', '●'],
   standby: ['ok', '○'], waiting: ['idle', '○'], idle: ['idle', '○'], untried: ['idle', '○'], connecting: ['warn', '◆'], blocked: ['warn', '◆'],
+  'waits for broker': ['warn', '◆'], 'waits for Windows': ['warn', '◆'], stalled: ['bad', '▲'],
   failing: ['bad', '▲'], unreachable: ['bad', '▲'], closed: ['bad', '■'], stopped: ['warn', '■'],
 };
 
@@ -392,7 +393,7 @@ function drawAttention() {
   const drawn = opened.has(section.id) ? problems : problems.slice(0, FIRST_PROBLEMS);
   fill(section.querySelector('ul'), drawn.map((problem) => {
     const text = el('bdi', { dir: 'ltr' }, problem.text);
-    const isLinked = ['set-aside', 'dead-letters', 'refused-kept'].includes(problem.kind);
+    const isLinked = ['set-aside', 'dead-letters', 'refused-kept'].includes(problem.kind) || (problem.kind === 'refused' && problem.replay?.length > 0);
     const remedy = problem.remedy ? el('span', { class: 'remedy' }, ` → ${problem.remedy}`) : null;
     const commands = (problem.replay || []).map((command) => el('span', { class: 'sub' }, el('code', null, command)));
     return el('li', null, el('span', null, isLinked ? el('a', { href: '#set-aside' }, text) : text, remedy, commands));
@@ -439,12 +440,25 @@ const failureColumns = [
 
 const named = (title, ...below) => [name(title), el('span', { class: 'sub' }, below)];
 
+/**
+ * Returns what a route waits for, in the words of mqbridge status.
+ * @param {{name: string, state: string}} route
+ * @returns {string | null}
+ */
+function awaited(route) {
+  if (!['forwarding', 'waiting'].includes(route.state)) return null;
+  const kinds = status.problems.filter((problem) => problem.routes?.includes(route.name)).map((problem) => problem.kind);
+  if (kinds.includes('connector')) return 'waits for broker';
+  if (status.problems.some((problem) => problem.sending_routes?.includes(route.name))) return 'waits for Windows';
+  return kinds.includes('route-stalled') ? 'stalled' : null;
+}
+
 // Adds the state of a pulling route's queue on Windows, unless it only repeats the route's.
 function routeState(route) {
   const pull = status.pulls.find((pull) => pull.route === route.name);
   // This bridge is the first of a shared route.
   const role = pull?.state ?? status.bridges?.[route.name]?.[0]?.role;
-  const word = route.state === 'forwarding' && role === 'standby' ? role : route.state;
+  const word = route.state === 'forwarding' && role === 'standby' ? role : awaited(route) ?? route.state;
   return state(word, pull && pull.state !== word ? pull.state : null);
 }
 

@@ -58,7 +58,8 @@ impl DeliveryWait {
             tracing::warn!(
                 event = "acknowledgments_overdue",
                 queue = self.store.queue_name(queue),
-                "acknowledgments were not delivered in time; they stay on disk, and senders no longer wait for them"
+                "acknowledgments were not delivered in time; the bridge keeps them on disk and retries, and messages \
+                 flow meanwhile"
             );
         }
     }

@@ -169,8 +169,7 @@ impl AckOrigin {
 fn warn_of_unknown_address(queue: &OutgoingQueue, peer: Peer) {
     tracing::warn!(
         event = "acknowledgment_from_elsewhere", queue = %queue.name, peer = %peer, source_machine = %peer.queue_manager,
-        "ignored an acknowledgment from an address that is not known to belong to the destination, and the \
-         destination did not answer with that GUID"
+        "ignored an acknowledgment from an address that is not known to belong to the destination"
     );
 }
 

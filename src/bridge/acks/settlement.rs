@@ -161,7 +161,8 @@ impl AckReceiver {
         hold(&error);
         // The message stays in its queue, where readers skip it.
         if let StoreError::Unreadable { .. } = error {
-            tracing::error!(event = "message_unreadable", queue, reason = %error, "cannot read a stored message");
+            tracing::error!(event = "message_unreadable", queue, reason = %error,
+                "cannot read a stored message -> check the disk, and run mqbridge store verify");
         }
     }
 

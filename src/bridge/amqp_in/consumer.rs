@@ -418,7 +418,7 @@ impl<P> Consumer<P> {
             }
             Event::Sharing(event) => {
                 if let Some(Err(reason)) = self.sharing.as_mut().map(|it| it.handle(event, tracker, now)) {
-                    self.drain(CloseReason::Lost(Fault::plain(FaultKind::Other, reason)), tracker, now);
+                    self.drain(CloseReason::Lost(ledger_fault(&reason)), tracker, now);
                 }
             }
             Event::ResendDeferred(job) => self.drain(CloseReason::Deferred(job.into()), tracker, now),
@@ -504,7 +504,7 @@ impl<P> Consumer<P> {
         match self.sharing.as_mut()?.poll(has_delivery, tracker, now) {
             Ok(action) => action.map(Action::Sharing),
             Err(reason) => {
-                self.drain(CloseReason::Lost(Fault::plain(FaultKind::Other, reason)), tracker, now);
+                self.drain(CloseReason::Lost(ledger_fault(&reason)), tracker, now);
                 None
             }
         }
@@ -638,6 +638,15 @@ impl<P> Consumer<P> {
         self.storing -= count;
         self.storing_bytes -= bytes;
     }
+}
+
+fn ledger_fault(reason: &str) -> Fault {
+    Fault::new(
+        FaultKind::Other,
+        reason,
+        "the route tries again; if this lasts, check the broker and the ledger's stream",
+    )
+    .because(reason)
 }
 
 /// The broker does not count the time that a delivery waits here, so it is deducted from the expiration.

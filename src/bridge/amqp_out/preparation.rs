@@ -29,7 +29,7 @@ use crate::bridge::translate::{
 };
 use crate::config::{BodyPolicy, Brokers, FailureDestination};
 use crate::mqqb::Moment;
-use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserMessage};
+use crate::mqqb::wire::{AckRequest, BaseHeader, MessageClass, MessageId, UserHeader, UserMessage};
 use crate::net::Clock;
 use crate::security::{Authenticity, CipherPolicy, ClearBody, EncryptedBody};
 use crate::store::StoredMessage;
@@ -117,6 +117,9 @@ impl<'a> PublishPreparer<'a> {
         match self.translate(&stored, &packet, is_repeat).await {
             Ok(translated) => {
                 let id = packet.message().id();
+                if translated.expiration.is_some() && packet.message().user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL) {
+                    self.route.first_expiring.get_or_init(|| id);
+                }
                 let asks = packet.into_session().filter(|message| wants_answers(message));
                 let StoredMessage { position, frame: packet, received_at, .. } = stored;
                 let (size, handed_over) = (packet.len().max(translated.body.bytes().len()), self.handed_over);
@@ -150,7 +153,7 @@ impl<'a> PublishPreparer<'a> {
         if let ConversionResult::Unread { reason } = &conversion {
             let sets_aside = route.config.to.body.is_some_and(|body| body.policy == BodyPolicy::SetAside);
             if sets_aside || !is_repeat {
-                self.warn_unconverted(reason, message.id());
+                self.warn_unconverted(reason, message.id(), sets_aside);
             }
             if sets_aside {
                 return Err(self.rejected(format!("its body can't be converted: {reason}")));
@@ -242,13 +245,13 @@ impl<'a> PublishPreparer<'a> {
         StepError::undeliverable(class, why.to_string(), destination)
     }
 
-    fn warn_unconverted(&self, reason: &str, id: MessageId) {
+    fn warn_unconverted(&self, reason: &str, id: MessageId, has_failed: bool) {
         self.route.counters.unread_body();
         tracing::warn!(
             event = "body_unread", route = %self.route.config.name, source_machine = %id.source, message_id = %id,
             reason = %reason,
-            "cannot convert a message body; the message is forwarded unchanged or fails, as to.body_policy \
-             specifies"
+            "cannot convert a message body, so the message {}",
+            if has_failed { "has failed, and can be replayed" } else { "is published with its original body" }
         );
     }
 

@@ -68,10 +68,11 @@ impl PulledAdmission {
 }
 
 impl PulledRefusal {
-    /// Logs and counts the refusal.
-    pub(super) fn report(&self, route: &RouteEntry, counters: &Counters) {
+    /// Logs and counts the refusal. `queue` is where the store keeps the message.
+    pub(super) fn report(&self, route: &RouteEntry, counters: &Counters, queue: Option<&str>) {
         let Self { terms, diagnosis, id, sender } = self;
-        counters.refusal_causes.note(&route.config.name, &diagnosis.cause, None, Fate::Kept);
+        let fate = Fate::Kept { queue, reason: &diagnosis.reason };
+        counters.refusal_causes.note(&route.config.name, &diagnosis.cause, None, fate);
         counters.rejected(&route.config.name, terms.reason, terms.class);
         let (cause, remedy) = diagnosis.cause.in_words();
         tracing::warn!(

@@ -67,7 +67,8 @@ impl Cursors {
                 Err(StoreError::Unreadable { position, reason }) => {
                     tracing::error!(
                         event = "message_unreadable", route = %self.route.config.name, position = %position, reason = %reason,
-                        "cannot read a stored message; it is skipped and stays in the store"
+                        "cannot read a stored message; it is skipped and stays in the store -> check the disk, and \
+                         run mqbridge store verify"
                     );
                     self.forwarding.skip(position);
                 }

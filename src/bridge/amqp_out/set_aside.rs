@@ -124,7 +124,7 @@ impl SetAsideHandler {
     /// queue.
     pub(crate) fn note_dead_letter(&self, undeliverable: &UndeliverableMessage, name: &str, replay: Option<&str>) {
         self.services.balances.kept(Account::Queue(self.route.queue), 1);
-        self.note_refusal(undeliverable);
+        self.note_refusal(undeliverable, replay.and(Some(name)));
         if undeliverable.class == MessageClass::NACK_RECEIVE_TIMEOUT {
             self.route.counters.expired();
         }
@@ -146,19 +146,20 @@ impl SetAsideHandler {
         tracing::error!(
             event = "refusal_exchange_failed", route = %self.route.config.name, exchange = %exchange,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), reason = %why,
-            "the exchange for failed messages did not accept a message; it is in the local store only"
+            "the exchange for failed messages did not accept a message; it is in the local store only -> check that \
+             the exchange exists and has a bound queue; mqbridge queue failed shows the message"
         );
         undeliverable.reason = format!("{}; exchange {exchange:?} did not accept it: {why}", undeliverable.reason);
     }
 
-    fn note_refusal(&self, undeliverable: &UndeliverableMessage) {
+    fn note_refusal(&self, undeliverable: &UndeliverableMessage, queue: Option<&str>) {
         if let Some(refusal) = &undeliverable.refusal {
-            refusal.report(&self.route, &self.services.counters);
+            refusal.report(&self.route, &self.services.counters, queue);
         }
     }
 
     fn note_set_aside(&self, undeliverable: &UndeliverableMessage, name: &str) {
-        self.note_refusal(undeliverable);
+        self.note_refusal(undeliverable, Some(name));
         self.route.counters.set_aside();
         tracing::warn!(
             event = "message_set_aside", route = %self.route.config.name, queue = %name,

@@ -97,7 +97,7 @@ impl Deliveries {
                     event = "copies_discarded",
                     queue = self.0.store.queue_name(queue),
                     count,
-                    "discarded local copies of messages that, by the shared ledger, were left to the broker"
+                    "removed local copies of messages that the broker still has, or that another bridge has sent"
                 ),
                 Action::ReportExpired(count) => tracing::info!(
                     event = "delivery_records_expired",

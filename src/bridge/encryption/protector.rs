@@ -98,7 +98,10 @@ impl From<Interrupted> for ProtectError {
 
 impl From<MissingProtection> for ProtectError {
     fn from(missing: MissingProtection) -> Self {
-        Self::refused(format!("it is {missing}, which its route demands"), "check the route's [security]")
+        Self::refused(
+            format!("it is {missing}, although its route requires that protection"),
+            "check the route's [security]",
+        )
     }
 }
 

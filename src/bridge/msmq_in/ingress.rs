@@ -281,7 +281,7 @@ impl Ingress {
         if class.is_negative() {
             tracing::warn!(
                 event = "message_not_delivered", message_id = %about, class = %class, peer = %peer,
-                source_machine = %message.id().source, "a message sent by the bridge was not delivered; class gives the reason"
+                source_machine = %message.id().source, "Windows reports that a message from the bridge was not delivered"
             );
         } else {
             tracing::debug!(

@@ -66,8 +66,8 @@ impl MessageLogFields {
                 tracing::warn!(
                     event = "sequence_stale", route, queue = %destination, peer = %peer, source_machine = %id.source, message_id = %id,
                     sequence_number = place.number, last_number = number,
-                    "a transactional message belongs to an older sequence than the sender's current one; check \
-                     whether the sender's clock was set back"
+                    "a transactional message belongs to an older sequence than the sender's current one, so the \
+                     bridge ignores it"
                 );
             }
         }

@@ -142,7 +142,8 @@ impl PortSupervisor {
             tracing::warn!(
                 event = "ports_closed",
                 reason = CUT_OFF,
-                "closing the MSMQ ports; senders keep their messages or fail over to another bridge"
+                "closing the MSMQ ports; senders keep their messages or fail over to another bridge -> restore the \
+                 connection to the broker, and the ports reopen by themselves"
             );
             serving.close().await;
             serving = tokio::select! {
@@ -171,7 +172,8 @@ impl PortSupervisor {
     fn not_opened(&self, error: &ListenError) {
         let state = PortState::closed(&error.to_string());
         if *self.state.now() != state {
-            tracing::warn!(event = "ports_closed", reason = %error, "cannot reopen a port; retrying");
+            tracing::warn!(event = "ports_closed", reason = %error, "the bridge cannot reopen a port, and keeps \
+                trying -> find the program that has the port with ss -lntup, and stop it if it should not run");
             self.state.replace(state);
         }
     }

@@ -59,7 +59,8 @@ impl RefusalReport {
         let kept_in = (letter != LetterOutcome::NotStored).then_some(keeping.queue);
         let replay = kept_in.map(|queue| services.replay.of(route, queue));
         let counters = &services.counters;
-        let fate = if kept_in.is_some() { Fate::Kept } else { Fate::Discarded };
+        let fate =
+            if kept_in.is_some() { Fate::Kept { queue: kept_in, reason: &diagnosis.reason } } else { Fate::Discarded };
         counters.refusal_causes.note(route.unwrap_or_default(), &diagnosis.cause, Some(*peer), fate);
         counters.rejected(route.unwrap_or_default(), terms.reason, terms.class);
         counters.taps.offer(route.unwrap_or_default(), || tap::refused(*id, destination, rejection.to_string()));

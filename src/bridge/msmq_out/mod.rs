@@ -37,6 +37,8 @@ pub(crate) struct SenderContext {
     pub(crate) acknowledger: Acknowledger,
     /// Signals that sending must stop.
     pub(crate) drain: Stop,
+    /// Precedes `drain`, and closes the sessions that other machines have opened.
+    pub(crate) close: Stop,
     /// How long to wait for outstanding acknowledgments after `drain`.
     pub(crate) shutdown_timeout: Duration,
 }

@@ -274,7 +274,8 @@ impl OutgoingSender {
                 Err(StoreError::Unreadable { position, reason }) => {
                     tracing::error!(
                         event = "message_unreadable", queue = %self.queue.name, position = %position, reason = %reason,
-                        "skipping an unreadable message; it stays in the store"
+                        "skipping an unreadable message; it stays in the store -> check the disk, and run mqbridge \
+                         store verify"
                     );
                     self.reader.skip(position);
                     self.context.deliveries.with(|tracker, _| tracker.on_unreadable((self.queue.id, position)));
@@ -407,7 +408,10 @@ impl OutgoingSender {
     /// Waits until the next connection attempt is due, and meanwhile expires messages.
     async fn wait_for_retry(&mut self, unreachable: &NoSession) {
         let context = Arc::clone(&self.context);
-        self.queue.state.fails(&unreachable.fault, context.clock.unix_now(), unreachable.attempt);
+        // A stopping bridge closes sessions itself, which is no fault of the machine.
+        if !context.close.is_requested() {
+            self.queue.state.fails(&unreachable.fault, context.clock.unix_now(), unreachable.attempt);
+        }
         self.transmitter.rewind();
         let mut called = std::pin::pin!(context.connections.pool.called_by(known_machine(&self.queue.name)));
         while context.clock.now() < unreachable.again_at && !self.stop.is_requested() && !self.follow_address() {

@@ -269,7 +269,10 @@ impl SenderContext {
                     event = "message_not_sent", route, queue = %origin, message_id = %id, class = %class, reason = %reason,
                     outcome = if keep { "dead-letter" } else { "dropped" }, replay,
                     "a message was not sent, because {reason}; {}",
-                    kept_in.map_or_else(|| "it is discarded, as no copy was requested".to_owned(), |name| format!("it is now in {name}"))
+                    kept_in.map_or_else(
+                        || "it is discarded, as no copy was requested".to_owned(),
+                        |name| format!("it is now in {name} -> replay it if it is still needed")
+                    )
                 );
             }
             // `dead_letter` has logged it.

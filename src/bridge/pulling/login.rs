@@ -133,7 +133,10 @@ pub(super) fn explain(error: &RemoteError, source: &PullSource) -> Fault {
         }
         RemoteErrorKind::NotRunning => ("does not run Message Queuing", "start that service".to_owned()),
         RemoteErrorKind::Unreachable => {
-            let ports = port.map_or_else(|| format!("{mapper_port} and that of Message Queuing"), |it| it.to_string());
+            let ports = port.map_or_else(
+                || format!("{mapper_port} and the RPC port of Message Queuing, usually 2103 or 2105"),
+                |it| it.to_string(),
+            );
             ("can't be reached", format!("check the machine and its firewall, for TCP port {ports}"))
         }
         RemoteErrorKind::QueueNotFound => ("does not have the queue", "create it, or correct from.queue".to_owned()),

@@ -286,7 +286,8 @@ impl<'a> PullDriver<'a> {
         let Puller { route, services, .. } = self.puller;
         self.machine.halt(services.clock.now());
         let cause = format!("{MAX_UNREADABLE_IN_A_ROW} packets in a row were unreadable, and so is the next");
-        let effect = "the route takes no more until that packet is removed on Windows or the bridge restarts";
+        let effect =
+            "the route takes no more until that packet is moved to another queue on Windows or the bridge restarts";
         let remedy = format!("report a bug with \"mqbridge route rehearse {} --report FILE\"", route.config.name);
         let fault =
             Fault::new(FaultKind::Other, &cause, &remedy).because(format!("{cause} ({why}), so {effect}; {remedy}"));
@@ -352,7 +353,7 @@ impl<'a> PullDriver<'a> {
         };
         tracing::warn!(
             event = "pull_given_back", route = %route.config.name, queue = %route.queue_name, count, reason,
-            "messages that are not safe yet stay in the queue on Windows"
+            "pulled messages could be neither published nor stored, so they stay in the queue on Windows"
         );
     }
 

@@ -1,15 +1,13 @@
 //! Enters what an operator did to messages into the balances of their routes.
 
-use super::naming::{QueueKind, ResolvedQueue, is_same_name};
+use super::QueueAdmin;
+use super::naming::{QueueKind, ResolvedQueue};
 use super::origin::RouteRecord;
-use super::{QueueAdmin, decode};
-use crate::bridge::routes::rejection::RefusalCode;
 use crate::bridge::services::balance::Account;
 use crate::bridge::services::discard::{DiscardReason, MessageIdentity};
 use crate::bridge::services::queue_names::{REFUSED, UNSENDABLE};
 use crate::mqqb::wire::MessageClass;
 use crate::store::{QueueId, RoutedMessage, SetAside};
-use crate::telemetry::refusal_causes::Dependency;
 
 impl QueueAdmin {
     /// Counts a message that has left its queue, unless it stays with the route whose queue is `to`. The store counts it
@@ -17,6 +15,9 @@ impl QueueAdmin {
     pub(super) fn count_removed(&self, from: &ResolvedQueue, message: &RoutedMessage, to: Option<QueueId>) {
         let balances = &self.services.balances;
         self.release_refusal(from, message);
+        if [REFUSED, UNSENDABLE].contains(&from.name.as_str()) {
+            balances.end_overflow();
+        }
         match (from.kind, balances.account_of(from.whole())) {
             // These are copies of messages that were delivered.
             (QueueKind::Journal, _) => {}
@@ -58,12 +59,7 @@ impl QueueAdmin {
             return;
         };
         let route = self.route_of_account(&self.failure_account(from, Some(why), None)).unwrap_or_default();
-        let destination = decode(stored).and_then(|packet| packet.message().destination());
-        self.services.counters.refusal_causes.release(&route, |cause| match &cause.dependency {
-            Dependency::Destination(name) => destination.as_ref().is_some_and(|own| is_same_name(own, name)),
-            Dependency::ReturnRoute => from.name == UNSENDABLE,
-            _ => RefusalCode::ALL.iter().any(|code| code.reason == cause.outcome && code.class.0 == why.class),
-        });
+        self.services.counters.refusal_causes.release(&route, &why.reason);
     }
 
     fn route_of_account(&self, account: &Account) -> Option<String> {

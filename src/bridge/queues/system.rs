@@ -1,5 +1,6 @@
 //! The system journal and the dead-letter queues, as used for outgoing messages.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -24,8 +25,8 @@ pub(crate) struct SystemQueues {
     journal: RetentionQueue,
     dead_letters: DeadLetters,
     pub(crate) replay: ReplayCommand,
-    /// When the last warning about a full queue was logged.
-    last_warning: Arc<Mutex<Option<Moment>>>,
+    /// When the last warning about each full queue was logged.
+    last_warning: Arc<Mutex<HashMap<&'static str, Moment>>>,
 }
 
 impl SystemQueues {
@@ -75,18 +76,19 @@ impl SystemQueues {
     }
 
     /// Warns that a queue is full, at most once a minute.
-    fn warn_queue_full(&self, queue: &str, outcome: &str, replay: Option<&str>) {
+    fn warn_queue_full(&self, queue: &'static str, outcome: &str, replay: Option<&str>) {
         const EVERY: Duration = Duration::from_mins(1);
         let now = self.clock.now();
         let mut last_warning = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
-        if last_warning.is_none_or(|before| now.saturating_since(before) >= EVERY) {
-            *last_warning = Some(now);
+        if last_warning.get(queue).is_none_or(|before| now.saturating_since(*before) >= EVERY) {
+            last_warning.insert(queue, now);
+            let remedy = if replay.is_some() { "replay, or export and purge," } else { "export and purge" };
             tracing::warn!(
                 event = "keepsakes_full",
                 queue,
                 outcome,
                 replay,
-                "the system journal or a queue for failed messages is full"
+                "the queue {queue} is full, so {outcome} -> {remedy} its messages with mqbridge queue"
             );
         }
     }

@@ -36,6 +36,8 @@ pub(super) struct Findings<'a> {
     discarding: BTreeSet<String>,
     /// The routes with a queue that sends its dead letters at most once.
     losing_dead_letters: BTreeSet<String>,
+    /// Whether the queues of a route keep a message whose own time limit ends there, where their settings are known.
+    keeping_expired: BTreeMap<String, bool>,
 }
 
 /// What follows from a setting, and what to do.
@@ -45,11 +47,13 @@ struct Advice {
     remedy: &'static str,
 }
 
-const NOT_DURABLE: Advice =
-    Advice { effect: "a restart of the broker loses its messages", remedy: "replace it with a durable queue" };
+const NOT_DURABLE: Advice = Advice {
+    effect: "a restart of the broker loses its messages",
+    remedy: "once it is empty, replace it with a durable queue",
+};
 const TEMPORARY: Advice = Advice {
     effect: "its messages are lost when its consumer leaves",
-    remedy: "replace it with a durable queue that is neither exclusive nor auto-delete",
+    remedy: "once it is empty, replace it with a durable queue that is neither exclusive nor auto-delete",
 };
 const EXPIRES: Advice =
     Advice { effect: "its messages are then lost", remedy: "remove expires from its policy or arguments" };
@@ -62,7 +66,7 @@ const TTL: Advice = Advice {
     remedy: "give it a dead-letter exchange that leads to another queue, or remove message-ttl",
 };
 const DELIVERY_LIMIT: Advice = Advice {
-    effect: "it discards a message that returns to it more often",
+    effect: "it discards a message that is requeued more often than that",
     remedy: "give it a dead-letter exchange that leads to another queue, or set delivery-limit to 2147483647",
 };
 const REJECTS_DEAD_LETTERS: Advice =
@@ -86,7 +90,7 @@ const CONSUMER_TIMEOUT: Advice = Advice {
 };
 const COMPETING: Advice = Advice {
     effect: "messages can reach Windows out of order or twice",
-    remedy: "create the queue anew with x-single-active-consumer",
+    remedy: "once it is empty, create the queue anew with x-single-active-consumer",
 };
 const DELAYED_RETRY: Advice = Advice {
     effect: "later ones overtake them after a failure",
@@ -105,6 +109,7 @@ impl<'a> Findings<'a> {
             by_key: BTreeMap::new(),
             discarding: BTreeSet::new(),
             losing_dead_letters: BTreeSet::new(),
+            keeping_expired: BTreeMap::new(),
         }
     }
 
@@ -112,7 +117,12 @@ impl<'a> Findings<'a> {
     pub(super) fn facts(&self, route: &str, is_known: bool) -> BrokerFacts {
         let never_discards = is_known && !self.discarding.contains(route);
         let never_loses_kept = never_discards && !self.losing_dead_letters.contains(route);
-        BrokerFacts { never_discards, never_loses_kept, ..BrokerFacts::default() }
+        let keeps_expired = self.keeps_expired(route, is_known) == Some(true);
+        BrokerFacts { never_discards, keeps_expired, never_loses_kept, ..BrokerFacts::default() }
+    }
+
+    pub(super) fn keeps_expired(&self, route: &str, is_known: bool) -> Option<bool> {
+        self.keeping_expired.get(route).copied().filter(|keeps| is_known || !keeps)
     }
 
     /// Returns the findings, those that stop routes first.
@@ -142,7 +152,9 @@ impl<'a> Findings<'a> {
             let advice = Advice { effect, remedy: "bind a queue, or correct the route's routing key" };
             self.add(format!("{cause}\n{effect}"), &route.name, cause, advice).stops_routes = true;
         }
-        self.of_places(&route.name, &self.topology.resting_places(exchange, keys));
+        let places = self.topology.resting_places(exchange, keys);
+        self.of_places(&route.name, &places);
+        self.of_expiry(&route.name, &places, &reach.queues);
         // A queue that the route creates for itself is not expected to have other publishers.
         let declared = route.declarations(options).unwrap_or_default();
         let is_own = |queue: &Queue| declared.iter().any(|it| it.name == queue.name());
@@ -170,12 +182,16 @@ impl<'a> Findings<'a> {
             self.about(ledger, &route.name, "is a ledger whose retention can delete recent entries", SHORT_LEDGER);
         }
         let Some(queue) = self.topology.queue(&queue_name(&route.from.queue)) else { return };
-        self.of_places(&route.name, &self.topology.resting_places_from(queue));
+        let places = self.topology.resting_places_from(queue);
+        self.of_places(&route.name, &places);
+        self.of_expiry(&route.name, &places, &[queue]);
         if let Some((timeout, settle_after)) = queue.consumer_timeout().zip(route.settle_after(options))
             && timeout <= settle_after
         {
-            let cause =
-                format!("has a consumer timeout of {}, within from.settle_after", exact_span(timeout.as_secs()));
+            let cause = format!(
+                "has a consumer timeout of {}, which is too short for from.settle_after",
+                exact_span(timeout.as_secs())
+            );
             self.about(queue, &route.name, &cause, CONSUMER_TIMEOUT);
         }
         if queue.delays_returns() {
@@ -187,6 +203,16 @@ impl<'a> Findings<'a> {
         let has_rivals = queue.consumer_tags().len() > 1 && route.to.delivery == Some(Delivery::Transactional);
         if (has_rivals || options.expects_other_bridges()) && !queue.has_single_active_consumer() {
             self.about(queue, &route.name, "serves several bridges or consumers at once", COMPETING);
+        }
+    }
+
+    /// Only the `first` queues count, because RabbitMQ removes the time limit from a dead letter. A stream ignores it.
+    fn of_expiry(&mut self, route: &str, places: &[RestingPlace<'_>], first: &[&Queue]) {
+        let first: BTreeSet<_> = first.iter().map(|queue| queue.name()).collect();
+        let mut places = places.iter().filter(|place| first.contains(place.queue.name()));
+        if !first.is_empty() && places.clone().all(|place| place.queue.has_known_settings()) {
+            let keeps = places.all(|place| place.why_removed_are_lost.is_none() || place.queue.is_stream());
+            self.keeping_expired.insert(route.to_owned(), keeps);
         }
     }
 

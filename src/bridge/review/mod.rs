@@ -31,6 +31,8 @@ pub(crate) struct Review {
     /// For each route to the broker, why it must wait for each confirm to keep its order, if it must.
     pub(crate) waits: BTreeMap<String, Option<String>>,
     pub(crate) promises: BTreeMap<String, Promise>,
+    /// For each route to the broker, whether its queues keep expired messages, if the API shows that.
+    pub(crate) keeps_expired: BTreeMap<String, bool>,
 }
 
 /// Reads the broker's topology. The files of secrets are read each time, so they can be rotated.
@@ -71,6 +73,7 @@ impl Review {
     ) -> Self {
         let (mut findings, mut waits) = (Findings::new(topology, ignore_queues), BTreeMap::new());
         let (mut promises, mut has_consumers) = (BTreeMap::new(), false);
+        let mut keeps_expired = BTreeMap::new();
         let shows_all = topology.unseen(false).is_empty();
         for (route, options) in from_msmq {
             let target = route.exchange_and_keys();
@@ -84,6 +87,8 @@ impl Review {
             let has_quorum = reach.iter().flat_map(|reach| &reach.queues).any(|queue| queue.is_quorum());
             let never_rejects = why_wait.is_none() && !has_quorum;
             let is_known = shows_all && reach.is_some_and(|reach| reach.is_complete);
+            keeps_expired
+                .extend(findings.keeps_expired(&route.name, is_known).map(|keeps| (route.name.clone(), keeps)));
             let facts = BrokerFacts { never_rejects, ..findings.facts(&route.name, is_known) };
             promises.insert(route.name.clone(), route.promise(options, facts));
             waits.insert(route.name.clone(), why_wait);
@@ -102,6 +107,12 @@ impl Review {
             };
             promises.insert(route.name.clone(), route.promise(options, facts));
         }
-        Self { findings: findings.into_sorted(), unseen: topology.unseen(has_consumers), waits, promises }
+        Self {
+            findings: findings.into_sorted(),
+            unseen: topology.unseen(has_consumers),
+            waits,
+            promises,
+            keeps_expired,
+        }
     }
 }

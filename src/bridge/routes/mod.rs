@@ -22,7 +22,8 @@ pub(super) mod space;
 mod table;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -45,7 +46,7 @@ use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::queue_names::JOURNAL;
 use crate::bridge::services::reader_lock::ReaderLock;
 use crate::config::{self, Options, RouteOptions, SecurityMode};
-use crate::mqqb::wire::{FormatName, Guid, QueuePath};
+use crate::mqqb::wire::{FormatName, Guid, MessageId, QueuePath};
 use crate::security::{AccessList, CipherPolicy, SignaturePolicy, Trust};
 use crate::store::{QueueId, RetentionQueue, Store, WritePolicy};
 use crate::telemetry::RouteCounters;
@@ -125,6 +126,10 @@ pub struct RouteEntry {
     /// Tracks whether the broker confirms fast enough to skip disk writes.
     pub(super) pace: ConfirmPace,
     pub(super) order: OrderGate,
+    /// The first published message that has a time limit and asks for dead letters.
+    pub(super) first_expiring: OnceLock<MessageId>,
+    /// Whether the broker's queues have been checked because of it.
+    pub(super) is_expiry_checked: AtomicBool,
     /// Whether the forwarder runs, and its last publish has not failed.
     pub(super) can_publish: watch::Sender<bool>,
     /// Bodies that admission has decrypted for the forwarder.
@@ -180,6 +185,8 @@ impl RouteEntry {
             reader_lock: before.reader_locks().of(queue),
             pace: ConfirmPace::new(),
             order: OrderGate::new(),
+            first_expiring: OnceLock::new(),
+            is_expiry_checked: AtomicBool::new(false),
             can_publish: watch::Sender::new(false),
             decrypted: DecryptedBodies::default(),
             last_overflow: LastOverflow::default(),

@@ -88,7 +88,7 @@ impl QueueObject {
             ),
             RegistrationStatus::Agrees | RegistrationStatus::Differs(_) => tracing::warn!(
                 event = "guid_differs", route = %route, queue = %self.path, reason = %complaint,
-                "the directory lists a different GUID for a queue"
+                "the directory lists a different GUID for a queue than its route uses -> follow the field reason"
             ),
         }
     }
@@ -277,7 +277,8 @@ impl DirectoryPoller {
             if let Some(reason) = complaint.filter(|_| standing != *before) {
                 tracing::warn!(
                     event = "guid_differs", reason = %reason,
-                    "the directory lists a different GUID for this queue manager"
+                    "the directory lists a different GUID for this bridge, so senders that look it up are refused -> \
+                     restore the bridge's state directory if it was lost, and otherwise follow the field reason"
                 );
             }
             *before = standing;

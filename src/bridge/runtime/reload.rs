@@ -199,6 +199,10 @@ impl Reloader {
         let ReloadPlan { table, return_routes, connectors, listed, own_queues, names, options, changes, .. } = plan;
         let configs: Vec<_> = return_routes.iter().map(|entry| entry.config.clone()).collect();
         let replies = reply_addresses(&configs, &own_queues, locator).await;
+        // Only the next delivery shows whether its publisher has been corrected.
+        for route in &return_routes {
+            route.sharing.view().missing_id_at = None;
+        }
         let table = Arc::new(table);
         table.list(&listed);
         locator.set_addresses(&options);

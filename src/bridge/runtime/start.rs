@@ -110,7 +110,7 @@ impl Bridge {
             unlocated: Mutex::default(),
         });
         ack_receiver.connections.get_or_init(|| Arc::downgrade(&connections));
-        let senders = SenderTasks::start(queues.sender_context(&services, &connections, manager, drain), opened);
+        let senders = SenderTasks::start(queues.sender_context(&services, &connections, manager, &switches), opened);
         let outbound = OutboundTasks { senders, connections, ack_receiver, timeout: manager.shutdown_timeout };
 
         let RoutingLayer { route_services, routes, own_queues, admission, locator, .. } = routing;
@@ -163,13 +163,14 @@ impl Bridge {
         let net = ports.serve(listener, active_routes, stop);
         let refit =
             Reloader::new(reload::Inner { name, route_services, locator, operations: shared, routes, admission });
-        let StopSignals { close: (close, _), drain: (drain, _), hang_up: (hang_up, _) } = switches;
+        // Otherwise the alerts would take a bridge that has just started for a silent one.
+        view.log_heartbeat(0);
         Ok(Self {
             view,
             keys,
-            close,
-            drain,
-            hang_up,
+            close: switches.close.0,
+            drain: switches.drain.0,
+            hang_up: switches.hang_up.0,
             net,
             operations,
             refit,
@@ -298,7 +299,7 @@ impl QueueLayer {
         services: &Services,
         connections: &Arc<Connections>,
         manager: &QueueManagerConfig,
-        drain: &Stop,
+        switches: &StopSignals,
     ) -> SenderContext {
         SenderContext {
             outgoing: self.outgoing.clone(),
@@ -311,7 +312,8 @@ impl QueueLayer {
             epochs: self.rollback.epochs(),
             deliveries: self.deliveries.clone(),
             acknowledger: self.acknowledger.clone(),
-            drain: drain.clone(),
+            drain: switches.drain.1.clone(),
+            close: switches.close.1.clone(),
             shutdown_timeout: manager.shutdown_timeout,
         }
     }

@@ -215,7 +215,8 @@ impl RouteSupervisor {
                 if topology.is_some_and(|queues| !beginning.declare(&name, queues)) {
                     tracing::warn!(
                         event = "declare_failed", route = %name, reason = "the connector can't create queues",
-                        "cannot declare exchanges and queues; the route uses those that exist"
+                        "cannot declare exchanges and queues; the route uses those that exist -> create them in the \
+                         broker yourself"
                     );
                 }
             }

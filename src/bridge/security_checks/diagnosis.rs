@@ -36,20 +36,22 @@ impl RefusalDiagnosis {
     }
 }
 
-/// Returns the advice for the list of problems, which has room for few words.
+/// Returns the advice for the list of problems.
 fn brief(rejection: &Rejection, advice: Option<RefusalAdvice>, route: Option<&Route>) -> Option<RefusalAdvice> {
     let name_of = |name: &str| name.chars().take(160).collect::<String>();
     let (cause, remedy) = match (rejection, advice) {
         (Rejection::UnknownQueue { name, nearest, registered }, _) => {
             let remedy = match (registered, nearest) {
                 (Some((path, guid)), _) => format!("set from.guid = \"{guid}\" in the route of {path}"),
-                (None, Some(nearest)) => format!("add a route, or did the sender mean {nearest}?"),
+                (None, Some(nearest)) => {
+                    format!("add a route, or correct the sender's queue name (did the sender mean {nearest}?)")
+                }
                 (None, None) => "add a route, or correct the sender's queue name".to_owned(),
             };
             (format!("no route has the queue {}", name_of(name)), remedy)
         }
         (Rejection::OtherHost { name, host }, _) => {
-            let remedy = wrong_form(name, host).unwrap_or("if it means the bridge, add the name to accept_as");
+            let remedy = wrong_form(name, host).unwrap_or("if that name means the bridge, add the name to accept_as");
             (format!("the bridge does not know the host name {}", name_of(host)), remedy.to_owned())
         }
         (Rejection::Unopened(DecryptError::Cipher(cipher)), _)
@@ -57,7 +59,7 @@ fn brief(rejection: &Rejection, advice: Option<RefusalAdvice>, route: Option<&Ro
         {
             (
                 format!("the cipher {cipher} is not allowed"),
-                format!("use AES, or set {}", ciphers_with(route, CipherChoice::of(*cipher))),
+                format!("let the sender use AES, or set {}", ciphers_with(route, CipherChoice::of(*cipher))),
             )
         }
         (_, advice) => return advice,

@@ -144,6 +144,11 @@ impl Balances {
         self.books().overflow.map(|(count, at)| (count, self.clock.now().saturating_since(at)))
     }
 
+    /// Records that the quota has room again.
+    pub(crate) fn end_overflow(&self) {
+        self.books().overflow = None;
+    }
+
     /// Returns the number of discarded messages by route and reason.
     pub(crate) fn discards(&self) -> BTreeMap<(String, DiscardReason), u64> {
         self.books().discards.clone()

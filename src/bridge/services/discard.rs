@@ -38,12 +38,21 @@ impl DiscardReason {
         match self {
             Self::Purged => "an operator purged its queue",
             Self::Unroutable => "no queue is bound for it, and on_failure.unroutable is \"drop\"",
-            Self::Expired => "it expired before it was sent, and no copy was requested",
-            Self::RefusedByDestination => "the destination refused it, and to.dead_letter is false",
-            Self::KeepingOff => "it failed, and the configuration allows no copy; see [store] refused_quota",
+            Self::Expired => {
+                "it expired before it was sent -> publish it again if it is still needed, and set to.dead_letter = \
+                 true to keep such messages"
+            }
+            Self::RefusedByDestination => {
+                "the destination refused it -> check the queue and its permissions on Windows, publish the message \
+                 again, and set to.dead_letter = true to keep such messages"
+            }
+            Self::KeepingOff => {
+                "it failed, and the configuration allows no copy -> correct the cause that mqbridge status shows, let \
+                 the sender send it again, and raise [store] refused_quota to keep such messages"
+            }
             Self::QuotaFull => {
-                "it failed, and [store] refused_quota has no room for it; replay or purge the failed messages, \
-                 or raise the quota and restart"
+                "it failed, and [store] refused_quota has no room for it -> replay the failed messages, or export \
+                 and purge them, or raise the quota and restart; then let the sender send this message again"
             }
         }
     }

@@ -34,7 +34,7 @@ pub(crate) fn full_store() -> Fault {
     Fault::new(
         FaultKind::Other,
         "the store has reached [store] quota",
-        "mqbridge queue list shows what fills it; free it or raise it",
+        "mqbridge queue list shows what fills it; repair the route whose queue does not drain, or raise the quota",
     )
 }
 

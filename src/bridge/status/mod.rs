@@ -14,9 +14,11 @@ mod route_health;
 pub(super) mod sharing;
 pub(super) mod snapshot;
 mod summary;
+mod time_limits;
 
 use std::sync::{Arc, Mutex};
 
+use connector_api::Status;
 use tokio::task::JoinSet;
 
 use self::brokers::BrokerReviews;
@@ -35,6 +37,7 @@ use crate::bridge::routes::redaction::Audience;
 use crate::bridge::services::Services;
 use crate::bridge::services::live::Reloadable;
 use crate::bridge::services::route_state::{RouteState, RouteStates};
+use crate::config::Destination;
 use crate::directory::Directory;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
@@ -185,6 +188,7 @@ impl BridgeView {
         tasks.spawn(Arc::clone(self).keep(stop.clone()));
         tasks.spawn(monitor::run(Arc::clone(self), stop.clone()));
         tasks.spawn(brokers::run(Arc::clone(self), stop.clone()));
+        tasks.spawn(time_limits::run(Arc::clone(self), stop.clone()));
         tasks.spawn(expiry::run(Arc::clone(self), stop.clone()));
     }
 
@@ -211,12 +215,22 @@ impl BridgeView {
     /// Returns a one-line summary. It reads only memory, so a stuck disk does not block the caller.
     pub fn headline(&self) -> String {
         let active_routes = self.active_routes.now();
-        let there = active_routes.routes.entries().iter().map(|route| (&route.config.name, pulls::is_failing(route)));
-        let names = there.chain(active_routes.return_routes.iter().map(|route| (&route.config.name, false)));
+        let failing = self.outgoing.failing_destinations();
+        let there = active_routes.routes.entries().iter().map(|route| {
+            let is_blocked = matches!(active_routes.outlet(&route.config.to.connector), Some(Status::Blocked { .. }));
+            (&route.config.name, is_blocked || pulls::is_failing(route))
+        });
+        let names = there.chain(active_routes.return_routes.iter().map(|route| {
+            let is_failing = match &route.config.to.queue {
+                Destination::Fixed(name) => failing.contains(&name.to_string().to_lowercase()),
+                Destination::ReplyTo => false,
+            };
+            (&route.config.name, is_failing)
+        }));
         let (mut routes, mut forwarding, mut waiting, mut failed) = (0_u64, 0_u64, 0, 0);
-        for (name, cannot_pull) in names {
+        for (name, is_waiting) in names {
             routes += 1;
-            forwarding += u64::from(!cannot_pull && self.states.of(name) == RouteState::Forwarding);
+            forwarding += u64::from(!is_waiting && self.states.of(name) == RouteState::Forwarding);
         }
         for (name, queue) in self.store.queues() {
             let messages = self.store.depth(queue).messages;

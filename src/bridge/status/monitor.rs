@@ -61,6 +61,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
             last_heartbeat = now;
         }
     }
+    summaries.finish();
     summaries.log(&view, view.active_routes.now().log.style, &tracker);
 }
 
@@ -102,7 +103,7 @@ impl BridgeView {
         active.routes.entries().len() + active.return_routes.len()
     }
 
-    fn log_heartbeat(&self, problems: usize) {
+    pub(in crate::bridge) fn log_heartbeat(&self, problems: usize) {
         let active = self.active_routes.now();
         let counters = active.routes.entries().iter().map(|route| &route.counters);
         let counters = counters.chain(active.return_routes.iter().map(|route| &route.counters));
@@ -165,9 +166,7 @@ impl BridgeView {
     fn log_change(&self, Change { identity, problem, step, duration }: &Change) {
         let (duration_s, prefix) = (duration.as_secs(), &problem.facts.prefix);
         if let Step::Closed(ending) = step {
-            let route = problem.routes.first().map_or("", String::as_str);
-            let needs_replay = problem.facts.has_kept_messages && self.kept_by(route) != Some(0);
-            return log_closed(identity, problem, *ending, duration_s, needs_replay);
+            return log_closed(identity, problem, *ending, duration_s);
         }
         let Identity { number, kind, subject, route } = identity;
         let Problem { cause, effect, remedy, reason, replay, facts, .. } = problem;
@@ -250,24 +249,28 @@ impl BridgeView {
 }
 
 /// Closes a problem at the level at which it opened.
-fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s: u64, needs_replay: bool) {
+fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s: u64) {
     let Identity { number, kind, subject, route } = identity;
     let (prefix, cause, duration) = (&problem.facts.prefix, &problem.cause, exact_span(duration_s));
     let (outcome, how) = match ending {
         Ending::Resolved => ("resolved", format!("resolved after {duration}")),
         // Only the next message shows whether the new setting admits it.
         Ending::Reloaded if problem.facts.lapses_at.is_some() => {
-            ("reloaded", format!("closed by a reload after {duration}"))
+            ("reloaded", format!("closed after {duration}, because a reload has changed the setting that caused it"))
         }
         Ending::Reloaded => ("reloaded", format!("resolved by a reload after {duration}")),
-        Ending::Emptied => {
-            ("emptied", format!("closed after {duration}, as its messages are gone, though its cause may remain"))
+        Ending::Emptied => (
+            "emptied",
+            format!(
+                "closed after {duration}, because its messages no longer wait in the bridge, but its cause may remain"
+            ),
+        ),
+        Ending::Quiet => ("quiet", format!("closed after {duration}, because it has not recurred for an hour")),
+        Ending::Replaced => {
+            ("replaced", format!("replaced after {duration} by another one, which mqbridge status shows"))
         }
-        Ending::Quiet => ("quiet", format!("closed after {duration}, as it has not recurred for an hour")),
-        Ending::Replaced => ("replaced", format!("replaced by another problem after {duration}")),
     };
-    let rest = if needs_replay { ", but failed messages need a replay" } else { "" };
-    let text = format!("{prefix}{how}{rest}; the problem was: {cause}");
+    let text = format!("{prefix}a problem was {how}; the problem was: {cause}");
     if problem.facts.is_error {
         tracing::error!(event = "problem_closed", problem = number, kind, duration_s, outcome, cause, "{text}");
     } else {

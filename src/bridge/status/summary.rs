@@ -16,6 +16,12 @@ use crate::telemetry::RouteReading;
 use crate::telemetry::text::{counted, hit_rate};
 
 pub(super) const EVERY: Duration = Duration::from_secs(10);
+/// With light traffic, the interval doubles after each summary, up to this many seconds.
+const MAX_INTERVAL: u64 = 15 * 60;
+/// This many messages get their summary without waiting for the interval.
+const BUSY_MESSAGES: u64 = 1000;
+/// Messages of this age in seconds are a backlog. Windows takes ten seconds to acknowledge a few express ones.
+const BACKLOG_AGE: u64 = 20;
 
 /// The age in seconds beyond which the oldest message that a problem stops is reported, and the factor by which it
 /// must grow until the next report.
@@ -26,15 +32,69 @@ const AGE_FACTOR: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Summaries {
     /// Only routes that have had a message.
-    routes: HashMap<String, RouteTotals>,
+    routes: HashMap<String, Schedule<RouteTotals>>,
     /// Messages sent, by destination.
-    sent: HashMap<String, u64>,
+    sent: HashMap<String, Schedule<u64>>,
     /// Messages refused because they matched no route.
-    nowhere: u64,
+    nowhere: Schedule<u64>,
     /// Lookups in the key cache, and RSA operations.
-    opened: u64,
+    opened: Schedule<u64>,
+    /// The uptime at the last check, and the time since the one before, in seconds.
+    uptime: u64,
+    elapsed: u64,
+    /// Whether every change is reported at once.
+    is_prompt: bool,
     stopped_route: ReportedAge,
     stopped_destination: ReportedAge,
+}
+
+/// Decides when totals that have changed get their next summary. Times are in seconds.
+#[derive(Debug, Default)]
+struct Schedule<T> {
+    reported: T,
+    /// The time since the totals began to differ from those reported.
+    changing: u64,
+    /// The time until the next summary is permitted.
+    pause: u64,
+    interval: u64,
+}
+
+impl<T: PartialEq> Schedule<T> {
+    /// If a summary is due, returns the seconds that it covers.
+    fn advance(&mut self, totals: T, elapsed: u64, urgency: Urgency) -> Option<u64> {
+        self.pause = self.pause.saturating_sub(elapsed);
+        self.changing = if totals == self.reported { 0 } else { self.changing + elapsed };
+        let is_due = match urgency {
+            Urgency::Paced => self.changing > 0 && self.pause == 0,
+            Urgency::OnChange => self.changing > 0,
+            Urgency::Always => true,
+        };
+        is_due.then(|| {
+            self.interval = (self.interval * 2).clamp(EVERY.as_secs(), MAX_INTERVAL);
+            // The end of a backlog or a burst is reported as promptly as its course.
+            self.pause = if matches!(urgency, Urgency::Paced) { self.interval } else { 0 };
+            self.reported = totals;
+            std::mem::take(&mut self.changing).max(elapsed)
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Urgency {
+    Paced,
+    OnChange,
+    Always,
+}
+
+/// How many messages have moved in how many seconds.
+#[derive(Clone, Copy, Debug)]
+struct Progress {
+    messages: u64,
+    seconds: u64,
+}
+
+impl Progress {
+    const NONE: Self = Self { messages: 0, seconds: EVERY.as_secs() };
 }
 
 /// The age in seconds that was last reported for the oldest message that a problem stops.
@@ -71,10 +131,14 @@ struct RouteQueue {
 }
 
 impl Summaries {
-    /// Summarises the routes and destinations that have traffic or a backlog. Of those that a problem stops, only
-    /// the one that has waited longest is summarised, and rarely. The classic style summarises every route.
+    /// Logs the summaries that are due. Of the routes and destinations that a problem stops, only the one that has
+    /// waited longest is summarised, and rarely. The classic style summarises every route.
     pub(super) fn log(&mut self, view: &BridgeView, style: LogStyle, problems: &ProblemTracker) {
         let is_classic = style == LogStyle::Classic;
+        self.is_prompt |= is_classic;
+        let uptime = view.clock.now().saturating_since(view.started).as_secs();
+        self.elapsed = (uptime - self.uptime).max(1);
+        self.uptime = uptime;
         let blocking = || problems.blocking().filter(move |_| !is_classic);
         let mut refused = BTreeMap::<String, u64>::new();
         for (refusal, count) in view.counters.refusals() {
@@ -86,6 +150,23 @@ impl Summaries {
         self.log_longest_stopped_route(view, &stopped);
         self.log_destinations(view, &blocking().flat_map(|problem| &problem.facts.destinations).collect());
         self.log_keys(view);
+        self.is_prompt = false;
+    }
+
+    /// Makes the next summaries report all changes, because they are the last.
+    pub(super) const fn finish(&mut self) {
+        self.is_prompt = true;
+    }
+
+    /// A backlog is always reported, because sites alert on its age.
+    const fn urgency(&self, messages: u64, oldest_seconds: u64) -> Urgency {
+        if oldest_seconds >= BACKLOG_AGE {
+            Urgency::Always
+        } else if self.is_prompt || messages >= BUSY_MESSAGES {
+            Urgency::OnChange
+        } else {
+            Urgency::Paced
+        }
     }
 
     fn log_longest_stopped_route(&mut self, view: &BridgeView, stopped: &HashSet<&String>) {
@@ -96,14 +177,14 @@ impl Summaries {
         let is_due = self.stopped_route.is_due(longest.map_or(0, |(_, queue)| queue.oldest_seconds));
         if let Some((route, queue)) = longest.filter(|_| is_due) {
             let name = &route.config.name;
-            let totals = self.routes.get(name).copied().unwrap_or_default();
-            log_route(name, &view.health_of(&active, route).state, &totals, Some(queue), 0);
+            let totals = self.routes.get(name).map(|schedule| schedule.reported).unwrap_or_default();
+            log_route(name, &view.health_of(&active, route).state, &totals, Some(queue), Progress::NONE);
         }
     }
 
     /// Logs the number of messages that matched no route, if it has changed.
     fn log_unrouted(&mut self, nowhere: u64) {
-        if std::mem::replace(&mut self.nowhere, nowhere) != nowhere {
+        if self.nowhere.advance(nowhere, self.elapsed, self.urgency(0, 0)).is_some() {
             tracing::info!(
                 event = "refusals_without_route",
                 rejected_messages = nowhere,
@@ -121,48 +202,61 @@ impl Summaries {
     ) {
         let active: &ActiveRoutes = &view.active_routes.now();
         // Forget removed routes, so that one that is added again starts from zero.
-        let last = std::mem::take(&mut self.routes);
-        // Returns the totals now and before, if the route is to be summarised.
-        let mut advance = |name: &String, reading, waiting| {
+        let mut last = std::mem::take(&mut self.routes);
+        // Returns the totals and the progress, if the route is to be summarised.
+        let mut advance = |name: &String, reading: RouteReading, queue: Option<RouteQueue>| {
+            let oldest_seconds = queue.map_or(0, |queue| queue.oldest_seconds);
+            let waiting = queue.map_or(0, |queue| queue.depth.messages);
             let totals = RouteTotals { reading, refused: refused.get(name).copied().unwrap_or(0), waiting };
-            let before = last.get(name).copied().unwrap_or_default();
+            let mut schedule = last.remove(name).unwrap_or_default();
+            let moved = |reading: &RouteReading| if queue.is_some() { reading.confirmed } else { reading.received() };
+            let messages = moved(&reading).saturating_sub(moved(&schedule.reported.reading));
+            let urgency = if is_classic {
+                Urgency::Always
+            } else if stopped.contains(name) {
+                Urgency::OnChange
+            } else {
+                self.urgency(messages, oldest_seconds)
+            };
+            let seconds = schedule.advance(totals, self.elapsed, urgency).filter(|_| !stopped.contains(name));
             if totals != RouteTotals::default() {
-                self.routes.insert(name.clone(), totals);
+                self.routes.insert(name.clone(), schedule);
             }
-            (is_classic || (totals != before || waiting > 0) && !stopped.contains(name)).then_some((totals, before))
+            Some((totals, Progress { messages, seconds: seconds? }))
         };
         for route in active.routes.entries() {
-            let (name, waiting) = (&route.config.name, view.store.depth(route.queue).messages);
-            if let Some((totals, before)) = advance(name, route.counters.read(), waiting) {
-                let done = totals.reading.confirmed.saturating_sub(before.reading.confirmed);
-                log_route(name, &view.health_of(active, route).state, &totals, Some(view.queue_of(route)), done);
+            let name = &route.config.name;
+            let queue = Some(view.queue_of(route));
+            if let Some((totals, progress)) = advance(name, route.counters.read(), queue) {
+                log_route(name, &view.health_of(active, route).state, &totals, queue, progress);
             }
         }
         for route in &active.return_routes {
             let name = &route.config.name;
-            if let Some((totals, before)) = advance(name, route.counters.read(), 0) {
-                let done = totals.reading.received().saturating_sub(before.reading.received());
-                log_route(name, &view.states.of(name), &totals, None, done);
+            if let Some((totals, progress)) = advance(name, route.counters.read(), None) {
+                log_route(name, &view.states.of(name), &totals, None, progress);
             }
         }
     }
 
     fn log_destinations(&mut self, view: &BridgeView, stopped: &HashSet<&String>) {
-        let last = std::mem::take(&mut self.sent);
+        let mut last = std::mem::take(&mut self.sent);
         let queues = view.outgoing.report(view.clock.unix_now());
         let longest = queues.iter().filter(|queue| stopped.contains(&queue.destination));
         let longest = longest.max_by_key(|queue| queue.queue_oldest_seconds);
         if self.stopped_destination.is_due(longest.map_or(0, |queue| queue.queue_oldest_seconds)) {
-            longest.inspect(|queue| log_destination(queue, 0));
+            longest.inspect(|queue| log_destination(queue, Progress::NONE));
         }
         for queue in queues {
+            let mut schedule = last.remove(&queue.destination).unwrap_or_default();
             // A queue that was dropped and recreated counts from zero again.
-            let sent = last.get(&queue.destination).and_then(|last| queue.sent_messages.checked_sub(*last));
-            let sent = sent.unwrap_or(queue.sent_messages);
-            if (sent > 0 || queue.queue_messages > 0) && !stopped.contains(&queue.destination) {
-                log_destination(&queue, sent);
+            let messages = queue.sent_messages.checked_sub(schedule.reported).unwrap_or(queue.sent_messages);
+            let seconds =
+                schedule.advance(queue.sent_messages, self.elapsed, self.urgency(messages, queue.queue_oldest_seconds));
+            if let Some(seconds) = seconds.filter(|_| !stopped.contains(&queue.destination)) {
+                log_destination(&queue, Progress { messages, seconds });
             }
-            self.sent.insert(queue.destination, queue.sent_messages);
+            self.sent.insert(queue.destination, schedule);
         }
     }
 
@@ -171,7 +265,8 @@ impl Summaries {
         let figures = view.decryptor.figures();
         let cache = &figures.cache;
         let opened = cache.hits + cache.joined + cache.misses + cache.rsa_operations;
-        if std::mem::replace(&mut self.opened, opened) != opened {
+        let urgency = self.urgency(opened.saturating_sub(self.opened.reported), 0);
+        if self.opened.advance(opened, self.elapsed, urgency).is_some() {
             tracing::info!(
                 event = "key_cache_summary",
                 key_cache_hits = cache.hits + cache.joined,
@@ -200,8 +295,8 @@ impl BridgeView {
     }
 }
 
-/// `done` is the number of messages forwarded since the last summary. A route to MSMQ has no `queue`.
-fn log_route(name: &str, state: &RouteState, totals: &RouteTotals, queue: Option<RouteQueue>, done: u64) {
+/// A route to MSMQ has no `queue`.
+fn log_route(name: &str, state: &RouteState, totals: &RouteTotals, queue: Option<RouteQueue>, progress: Progress) {
     let reading = &totals.reading;
     let from_msmq = |number: u64| queue.map(|_| number);
     tracing::info!(
@@ -219,16 +314,16 @@ fn log_route(name: &str, state: &RouteState, totals: &RouteTotals, queue: Option
         queue_messages = queue.map(|queue| queue.depth.messages),
         queue_bytes = queue.map(|queue| queue.depth.bytes),
         queue_oldest_seconds = queue.map(|queue| queue.oldest_seconds),
-        rate = done / EVERY.as_secs(),
+        rate = progress.messages / progress.seconds,
         "{} {} in {} s{}",
-        counted(done, "message"),
+        counted(progress.messages, "message"),
         if queue.is_some() { "forwarded" } else { "taken from the broker" },
-        EVERY.as_secs(),
+        progress.seconds,
         queue.map(|queue| format!(", {} waiting", queue.depth.messages)).unwrap_or_default()
     );
 }
 
-fn log_destination(queue: &OutgoingStatus, sent: u64) {
+fn log_destination(queue: &OutgoingStatus, progress: Progress) {
     tracing::info!(
         event = "outgoing_summary",
         queue = %queue.destination,
@@ -238,10 +333,10 @@ fn log_destination(queue: &OutgoingStatus, sent: u64) {
         queue_messages = queue.queue_messages,
         queue_bytes = queue.queue_bytes,
         queue_oldest_seconds = queue.queue_oldest_seconds,
-        rate = sent / EVERY.as_secs(),
+        rate = progress.messages / progress.seconds,
         "{} sent to a destination in {} s, {} waiting",
-        counted(sent, "message"),
-        EVERY.as_secs(),
+        counted(progress.messages, "message"),
+        progress.seconds,
         queue.queue_messages
     );
 }

@@ -27,7 +27,7 @@ pub(super) async fn check(
     let from_msmq: Vec<_> = from_msmq.map(|route| (route, config.options.route(&route.name))).collect();
     let to_msmq = config.return_routes.iter().filter(|route| route.from.connector == connector);
     let to_msmq: Vec<_> = to_msmq.map(|route| (route, config.options.return_route(&route.name))).collect();
-    let Review { findings, unseen, waits, promises } = Review::new(
+    let Review { findings, unseen, waits, promises, .. } = Review::new(
         &topology,
         &management.ignore_queues,
         from_msmq.iter().map(|(route, options)| (*route, options)),

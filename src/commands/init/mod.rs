@@ -15,6 +15,7 @@ use super::configuration::{ConfigArgs, load_for_keys as load};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use crate::config::Config;
+use crate::daemon::state::{LOST_FILE, note_replaced};
 use crate::daemon::{STORE_FILE, require_finished_restore, store_options};
 use crate::identity::{CreatedParts, IDENTITY_FILE, Identity, KeyLock, configured_keys, repair_modes};
 use crate::mqqb::wire::Guid;
@@ -72,13 +73,16 @@ fn make(config: &Config, now: Timestamp) -> Result<CommandOutput, String> {
     let key_file = config.keys.private_key_file.as_deref();
     require_finished_restore(state_dir).map_err(|error| error.to_string())?;
     let opened = Identity::open_or_create(state_dir, key_file, &mut rand::rng(), now);
-    let (identity, CreatedParts { identity: new_identity, key: new_key }) =
-        opened.map_err(|error| error.to_string())?;
+    let (identity, made) = opened.map_err(|error| error.to_string())?;
+    let CreatedParts { identity: new_identity, key: new_key } = made;
+    note_replaced(state_dir, &identity, made).map_err(|error| format!("cannot write {LOST_FILE}: {error}"))?;
     // Create the store now, so that a missing store can later be recognised as lost.
     let store = state_dir.join(STORE_FILE);
     let new_store = !store.exists();
     if new_store {
         Store::open(&store, store_options(config)).map_err(|error| error.to_string())?;
+    }
+    if new_store || new_identity || new_key {
         give_store_to_bridge(state_dir)
             .map_err(|error| format!("cannot change the owner of {}: {error}", store.display()))?;
     }
@@ -105,12 +109,12 @@ fn make(config: &Config, now: Timestamp) -> Result<CommandOutput, String> {
     Ok(CommandOutput::new(text, json))
 }
 
-/// If root created the store, changes its owner to the owner of the identity file.
+/// If root created the store or the record of a loss, changes its owner to the owner of the identity file.
 fn give_store_to_bridge(state_dir: &Path) -> io::Result<()> {
     let identity = fs::metadata(state_dir.join(IDENTITY_FILE))?;
     for entry in fs::read_dir(state_dir)? {
         let entry = entry?;
-        if entry.path().file_stem().is_some_and(|stem| stem == "store")
+        if (entry.path().file_stem().is_some_and(|stem| stem == "store") || entry.file_name() == LOST_FILE)
             && entry.metadata()?.uid() == 0
             && identity.uid() != 0
             && rustix::process::geteuid().is_root()

@@ -72,12 +72,25 @@ impl<'a> Routes<'a> {
         // Failed messages that went to an exchange stay in the balance, but need nothing from the bridge.
         let holds_failed =
             self.report.queues.iter().any(|it| it.messages > 0 && ["sub-queue", "dead-letter"].contains(&&*it.kind));
+        let routes_of = |kind| -> BTreeSet<_> {
+            self.problems.iter().filter(|problem| problem.kind == kind).flat_map(|problem| &problem.routes).collect()
+        };
+        let waits = [
+            (&routes_of("connector"), "waits for broker"),
+            (&held_up, "waits for Windows"),
+            (&routes_of("route-stalled"), "stalled"),
+        ];
         let mut rows = [self.rows_from_msmq(), self.rows_to_msmq()];
         for row in rows.iter_mut().flatten() {
             if let Some(balance) = balances.get(&row.balance.route) {
                 row.balance.clone_from(balance);
             }
             row.has_problem = in_problems.contains(&row.balance.route) || holds_failed && row.balance.kept > 0;
+            if let Some((_, state)) = waits.iter().find(|(routes, _)| routes.contains(&row.balance.route))
+                && ["forwarding", "waiting"].contains(&row.state)
+            {
+                row.state = state;
+            }
             if held_up.contains(&row.balance.route) {
                 row.reason.get_or_insert("its destination does not take messages");
             }

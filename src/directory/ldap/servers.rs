@@ -305,7 +305,10 @@ impl ServerPool {
             wait
         };
         let why = self.advice().map_or_else(
-            || "no directory server is reachable".to_owned(),
+            || {
+                "no directory server is reachable -> check the domain controllers, and the servers in [directory]"
+                    .to_owned()
+            },
             |(cause, remedy)| format!("{cause} -> {remedy}"),
         );
         tracing::warn!(
@@ -431,8 +434,8 @@ impl ServerPool {
                     Err(ConnectError::Refused(reason)) => {
                         tracing::warn!(
                             event = "directory_unreachable", reason = %reason, wait_s = REFUSED_LOGIN_BACKOFF.as_secs(),
-                            "a preferred directory server refused the login; logins are paused for a while or \
-                             until the password changes"
+                            "a preferred directory server refused the bridge's login, so the bridge pauses its \
+                             logins -> check bind_password_file, and whether the bridge's account is locked"
                         );
                         return;
                     }

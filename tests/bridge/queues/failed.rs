@@ -218,7 +218,7 @@ fn status_has_one_line_for_each_route() {
     for route in &routes {
         assert_eq!(report.iter().filter(|line| line.contains(route)).count(), 1, "{status}");
     }
-    assert!(words(&status).contains(" waiting 2 - 2 - - "), "{status}");
+    assert!(words(&status).contains(" waits for broker 2 - 2 - - "), "{status}");
     assert!(report.len() < 40, "{status}");
 }
 
@@ -244,10 +244,15 @@ fn status_and_log_no_longer_count_messages_that_have_been_replayed() {
     refuse("quotes", 1..21);
     wait_for("problem_opened", "quotes");
     add_route("quotes");
-    assert!(wait_for("problem_closed", "quotes").contains("need a replay"));
+    assert!(status().contains("may be corrected"), "{}", status());
+    std::fs::remove_file(bridge.setup.path().join("routes/quotes.toml")).unwrap();
+    bridge.ok(&["reload"]);
+    assert!(status().contains("add a route"), "{}", status());
+    add_route("quotes");
     assert_eq!(kept(), 20);
     bridge.ok(&["queue", "replay", "quotes"]);
     assert_eq!(kept(), 0);
+    wait_for("problem_closed", "quotes");
 
     refuse("ordrs", 21..41);
     wait_for("problem_opened", "ordrs");

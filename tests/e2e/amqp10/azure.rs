@@ -181,7 +181,7 @@ mod on_proton {
         let bridge = fixture.start();
         assert_eq!(
             bridge.wait_for_event("problem_opened")["remedy"],
-            "if a proxy inspects TLS, set entra.ca_file to its CA"
+            "if a proxy inspects TLS, set entra.ca_file to its CA; otherwise update the system's CA certificates"
         );
         std::fs::copy(fixture.tokens.ca_file(), wrong).unwrap();
         round_trip(&fixture, &bridge, 1);

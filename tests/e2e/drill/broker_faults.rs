@@ -180,6 +180,8 @@ fn a_missing_permission_and_a_memory_alarm() {
     let drill = Drill::start("memory-alarm", &broker.uri(), &[("orders", &orders("shop"))]);
     drill.send("orders", 1);
     let problem = drill.expect("is blocked: low on memory", WAIT, "free memory or disk on the broker");
+    drill.expect_state("orders", "waits for broker");
+    assert_eq!(status(&drill.setup)["routes"][0]["state"], "forwarding", "JSON is released");
     broker.rabbitmqctl(&["set_vm_memory_high_watermark", "0.8"]).unwrap();
     drill.recovers(problem, "resolved");
 }

@@ -34,6 +34,7 @@ fn windows_is_off() {
         "start the machine and its Message Queuing",
     );
     assert_eq!(drill.kinds(), ["destination-failing"]);
+    drill.expect_state("replies", "waits for Windows");
     runtime.block_on(async {
         machine.switch_on().await;
         machine.wait_for(1).await
@@ -73,24 +74,22 @@ fn a_wrong_queue_name() {
     let cause = r"no route has the queue DIRECT=OS:bridge01\private$\errors";
     let problem = drill.expect(cause, KEPT, "-> add a route");
     assert_eq!(drill.count("did the sender mean"), 0, "orders is another word");
-    let kept = drill.expect("1 failed message", "checks on arrival", "mqbridge queue failed shows why");
     drill.correct("routes/orders.toml", "[to]", "[to]\nmax_in_flight = 7");
-    assert_eq!(drill.kinds(), ["refused", "refused-kept"], "this reload has not removed the cause");
+    assert_eq!(drill.kinds(), ["refused"], "this reload has not removed the cause");
     drill.correct("routes/orders.toml", r"$\orders", r"$\errors");
     assert_eq!(drill.kinds(), ["refused-kept"]);
-    drill.recovers(problem, "reloaded");
-    drill.command(&["queue", "replay", "system$;refused", "--config", "mqbridge.toml"]);
-    drill.recovers(kept, "resolved");
+    drill.replay(problem);
+    assert_eq!(drill.count("event=problem_"), 2);
 }
 
 #[test]
 fn a_typing_error_in_a_queue_name() {
     let drill = orders("mistyped-queue-name", "");
     drill.send("ordres", 1);
-    let problem = drill.expect("no route has the queue", KEPT, "-> add a route, or did the sender mean");
+    let problem = drill.expect("no route has the queue", KEPT, "did the sender mean");
     drill.wait_for(&["event=problem_opened", r"mean private$\orders?"]);
     drill.correct("routes/orders.toml", r"$\orders", r"$\ordres");
-    drill.recovers(problem, "reloaded");
+    drill.replay(problem);
 }
 
 /// Starts a route `replies` to a machine, and publishes one message for it.
@@ -116,8 +115,7 @@ fn a_label_that_is_too_long() {
     let drill = replying("long-label", &machine, BasicProperties::default().with_headers(headers));
     let problem = drill.expect("its label has 300 characters; MSMQ allows 249", "can be replayed", "set to.label");
     drill.correct("routes/replies.toml", "[to]", "[to]\nlabel = 'reply'");
-    drill.recovers(problem, "reloaded");
-    drill.command(&["queue", "replay", "system$;unsendable", "--config", "mqbridge.toml"]);
+    drill.replay(problem);
     assert_eq!(runtime.block_on(machine.wait_for(1))[0].properties.label.as_ref().unwrap().to_string(), "reply");
 }
 
@@ -127,7 +125,7 @@ fn a_message_that_expires_on_its_way_to_windows() {
         (FakeQueueManager::new("win01"), BasicProperties::default().with_expiration("4000".into()));
     let line = replying("expired-reply", &machine, properties).wait_for(&["event=message_not_sent"]);
     assert!(
-        line.contains("because it expired before it reached its queue; it is now in system$;deadletter  "),
+        line.contains("because it expired before it reached its queue; it is now in system$;deadletter ->"),
         "{line}"
     );
 }
@@ -138,7 +136,7 @@ fn a_wrong_host_name() {
     deliver(drill.bridge.address, &[message_to(r"OS:msmq\private$\orders", 1)]);
     let problem = drill.expect("does not know the host name msmq", KEPT, "add the name to accept_as");
     drill.correct("mqbridge.toml", "state_dir =", "accept_as = ['msmq']\nstate_dir =");
-    drill.recovers(problem, "reloaded");
+    drill.replay(problem);
 }
 
 #[test]
@@ -147,7 +145,7 @@ fn a_message_without_a_transaction() {
     drill.send("orders", 1);
     let problem = drill.expect("messages come without a transaction", KEPT, "set from.transactional = \"both\"");
     drill.correct("routes/orders.toml", "transactional = true", "transactional = 'both'");
-    drill.recovers(problem, "reloaded");
+    drill.replay(problem);
 }
 
 #[test]
@@ -156,7 +154,7 @@ fn a_sender_without_permission() {
     drill.send("orders", 1);
     let problem = drill.expect("the sender has no permission", KEPT, "add its SID to from.senders");
     drill.correct("routes/orders.toml", "S-1-5-21-1-2-3-1104", "everyone");
-    drill.recovers(problem, "reloaded");
+    drill.replay(problem);
 }
 
 #[test]
@@ -174,6 +172,8 @@ fn a_clock_that_is_behind() {
     until("it is accepted", || status(&drill.setup)["routes"][0]["received_messages"] == 1);
     assert!(drill.kinds().contains(&"refused".to_owned()));
     drill.send("orders", 3);
+    until("the clock is right", || drill.kinds() == ["refused-kept"]);
+    drill.command(&["queue", "purge", "failed", "--yes", "--config", "mqbridge.toml"]);
     drill.recovers(problem, "resolved");
 }
 
@@ -205,17 +205,17 @@ fn a_refused_cipher_and_a_wrong_key_are_two_problems() {
         ]);
     }
     let cipher = drill.expect("the cipher rc2 is not allowed", KEPT, "\"rc2\"]");
-    let key = drill.expect("encrypted for another key", KEPT, "add a retired or another bridge's key");
+    let key = drill.expect("encrypted for another key", KEPT, "add that key to keys.former_key_files");
     let page = http(&drill.http, "/set-aside.json").1;
     assert!(page.contains(r#"\"rc2\"]"#) && !page.contains('…'), "{page}");
 
     drill.correct("routes/orders.toml", "[to]", "ciphers = ['aes256', 'rc2']\n[to]");
     let shown = drill.command(&["status", "--config", "mqbridge.toml"]);
     assert!(!shown.contains("from.ciphers") && shown.contains("another key"), "{shown}");
-    drill.recovers(cipher, "reloaded");
+    drill.replay(cipher);
 
     let state = |setup: &Setup, file| Path::new(setup.path()).join("state").join(file);
     std::fs::copy(state(&former, "qm.pem"), state(&drill.setup, "qm-key.former-1.pem")).unwrap();
     drill.command(&["reload", "--config", "mqbridge.toml"]);
-    drill.recovers(key, "reloaded");
+    drill.replay(key);
 }

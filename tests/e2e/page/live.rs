@@ -123,7 +123,7 @@ fn the_page_and_the_command_show_the_same_problems() {
     deliver(running.bridge.address, &[message("nowhere", 101)]);
     browser.hurry(10);
     browser.open(&format!("http://{}/", running.http), DESKTOP).unwrap();
-    wait(&mut browser, "document.querySelectorAll('#attention li').length === 3");
+    wait(&mut browser, "document.querySelectorAll('#attention li').length === 2");
     let page = browser.evaluate("[...document.querySelectorAll('#attention li')].map(it => it.innerText).join('\\n')");
     // The refused message and the dead letter count once, under one name.
     let figures = browser.evaluate("document.getElementById('figures').textContent").unwrap().to_string();
@@ -141,8 +141,7 @@ fn the_page_and_the_command_show_the_same_problems() {
     let replay = |queue: &str| format!("mqbridge queue replay {queue} --config {}", config.display());
     let expected = [
         "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 failed (can be replayed) → add a \
-         route, or correct the sender's queue name",
-        "1 failed message that did not pass the checks on arrival → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
+         route, or correct the sender's queue name; then replay the failed messages, or use mqbridge queue move or purge for those that still fail",
         &replay("refused"),
         "1 failed message that the bridge could not deliver → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
         &replay("deadletter"),

@@ -304,8 +304,7 @@ fn status(scene: StatusScenario, passed: Duration) -> PageStatus {
 }
 
 fn problems(scene: StatusScenario, status: &Value) -> Value {
-    let problem =
-        |kind: &str, text: &str, remedy: Option<&str>| json!({ "kind": kind, "text": text, "remedy": remedy });
+    let problem = |kind: &str, text: &str, remedy: Option<&str>| json!({ "kind": kind, "text": text, "remedy": remedy, "routes": [], "sending_routes": [], "replay": [] });
     let stock = &status["outgoing"][2];
     let stalled = format!(
         "destination {} has made no progress for 7 min (since 2026-11-30T03:05:41Z), {} messages waiting: {}",
@@ -330,6 +329,7 @@ fn problems(scene: StatusScenario, status: &Value) -> Value {
         problem("set-aside", "3 failed messages that the bridge could not forward", Some(replay_them)),
         problem("dead-letters", "2 failed messages that the bridge could not deliver", Some(replay_them)),
     ];
+    problems[1]["sending_routes"] = json!(["stock"]);
     problems[3]["replay"] = json!([replay(r"private$\audit;failed")]);
     problems[4]["replay"] = json!([replay("system$;deadletter")]);
     match scene {

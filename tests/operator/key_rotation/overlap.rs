@@ -226,7 +226,7 @@ fn a_second_bridge_decrypts_with_a_copy_of_the_key_of_the_first() {
     let third = setup("");
     let bridge = third.spawn();
     let reason = fate(&bridge, &message)["reason"].to_string();
-    assert!(reason.contains("another bridge's key to keys.former_key_files"), "{reason}");
+    assert!(reason.contains("another bridge's key, add that key to keys.former_key_files"), "{reason}");
     copy_key(&third);
     third.append("[keys]\nformer_key_files = ['shop.pem']\n");
     done(&third, &["reload"]);

@@ -138,7 +138,7 @@ async fn each_bad_input_logs_one_line_and_affects_no_other_message() {
         ] {
             assert!(line.contains(expected), "{what}: {expected} is not in {line}");
         }
-        assert!(line.len() < 1000, "{what}: an attacker fills the log: {} bytes", line.len());
+        assert!(line.len() < 1500, "{what}: an attacker fills the log: {} bytes", line.len());
     }
     setup.system.reconnect();
     let arrived = setup.wait_for(good).await;

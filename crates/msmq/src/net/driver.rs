@@ -344,7 +344,8 @@ impl SessionDriver {
         if let Some(twin) = twin {
             tracing::warn!(
                 event = "duplicate_queue_manager", peer = %self.peer, source_machine = %remote, other = %twin,
-                "two addresses use the same queue manager identifier; check for a cloned machine"
+                "two addresses use the same queue manager identifier, so the messages of one can be dropped as \
+                 duplicates"
             );
         }
     }

@@ -432,7 +432,8 @@ impl Gate {
 
 pub(crate) fn no_acknowledgment() -> Fault {
     let cause = "the destination does not acknowledge messages";
-    Fault::new(FaultKind::Destination, cause, "check its disk and quotas").because(cause)
+    Fault::new(FaultKind::Destination, cause, "check the disk and the MSMQ quotas of that Windows machine")
+        .because(cause)
 }
 
 fn paused(last_end: Option<&CloseReason>, pause: Duration) -> Fault {

@@ -123,8 +123,9 @@ impl ConsumerTask {
         if *jwe == JweHandling::ForOtherKey {
             tracing::warn!(
                 event = "jwe_not_decrypted", route = %route, queue = %destination, message_id = %message.id(), foreign_id,
-                "a JWE is for none of the bridge's keys, and is sent as it is; if it is for a retired key, restore that key, \
-                 and if it is for the receiver, set security.mode = \"transparent\""
+                "none of the bridge's keys decrypts a JWE, so it is sent still encrypted -> if it is for a retired \
+                 key, add that key to keys.former_key_files, and if it is for the receiver, set security.mode = \
+                 \"transparent\""
             );
         }
         if self.route.config.protection != Protection::Transparent {
@@ -352,7 +353,10 @@ pub(super) fn unsendable(why: &Unsendable) -> ProtectError {
             let with_details = |given: &str| fault.clone().because(Unsendable::NoDestination(given.to_owned()));
             return ProtectError::Refused(Fault::quoting(given, with_details));
         }
-        Unsendable::Label(_) => "set to.label unless it is signed, or let the publisher shorten it",
+        Unsendable::Label(_) => {
+            "let the publisher shorten the label, or set to.label to a fixed text, which would invalidate a sender's \
+             signature"
+        }
         Unsendable::Header { .. } => "let the publisher correct that header",
         Unsendable::TooLarge { .. } => "let the publisher send smaller messages",
         Unsendable::Wire(_) => "let the publisher correct the message's headers",

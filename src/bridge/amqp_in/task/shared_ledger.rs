@@ -185,7 +185,8 @@ impl ConsumerTask {
             sharing.catch_up(&entry, self.services.clock.now()).map_err(unusable)?;
         }
         if !self.deliveries.with(|tracker, _| tracker.check_ledger(self.fingerprinter.source(), sharing.ledger())) {
-            let cause = format!("the shared ledger {name:?} has lost its entries, so it was deleted");
+            let cause =
+                format!("the shared ledger {name:?} has lost its entries, so somebody must have deleted its stream");
             return Err(Fault::new(FaultKind::Other, cause, NEW_LEDGER));
         }
         Ok((sharing, link))

@@ -114,7 +114,11 @@ impl ConsumerTask {
             .clone()
             .map(|remedy| RefusalAdvice { cause: format!("cannot send a message: {}", public.cause), remedy });
         let cause = RefusalCause { outcome: word, advice, setting: None, dependency: Dependency::ReturnRoute };
-        let fate = if matches!(copy, CopyOutcome::NotStored(_)) { Fate::Discarded } else { Fate::Kept };
+        let fate = if matches!(copy, CopyOutcome::NotStored(_)) {
+            Fate::Discarded
+        } else {
+            Fate::Kept { queue: Some(UNSENDABLE), reason }
+        };
         services.counters.refusal_causes.note(&config.name, &cause, None, fate);
         services.counters.rejected(&config.name, word, class);
         let kept_in = (!matches!(copy, CopyOutcome::NotStored(_))).then_some(UNSENDABLE);

@@ -125,7 +125,8 @@ impl OutgoingQueues {
                 }
                 Err(error) => tracing::error!(
                     event = "outgoing_queue_unreadable", queue = %name, reason = %error,
-                    "cannot parse the name of a stored outgoing queue; its messages stay in the store"
+                    "cannot parse the name of a stored outgoing queue; its messages stay in the store -> report this \
+                     as a bug"
                 ),
             }
         }

@@ -1,5 +1,6 @@
 //! Reports the outgoing queues for `status` and the metrics.
 
+use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
 use connector_api::Fault;
@@ -77,6 +78,12 @@ impl OutgoingQueues {
         report.retain(|(queue, fault)| fault.is_some() || also(&queue.destination));
         report.sort_by_cached_key(|(queue, _)| queue.destination.to_lowercase());
         report
+    }
+
+    /// Returns the format names of the failing queues in lower case, without reading the store.
+    pub(crate) fn failing_destinations(&self) -> HashSet<String> {
+        let failing = self.all().into_iter().filter(|queue| matches!(queue.state.get(), OutgoingState::Failing { .. }));
+        failing.map(|queue| queue.name.to_string().to_lowercase()).collect()
     }
 
     /// Returns why undeliverable messages can't leave their queues, if there are any.

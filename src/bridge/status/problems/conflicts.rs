@@ -37,13 +37,14 @@ pub(super) fn problem((conflict, routes): (&Conflict, &Vec<String>)) -> Problem 
         Conflict::Stranger => (
             "the queue has a consumer that does not show itself in the ledger".to_owned(),
             "it can take or delay messages",
-            "see rabbitmqctl list_consumers: restart its RabbitMQ node if that is down, or stop it, or give that bridge \
-             this version and the same ledger",
+            "find the consumer with rabbitmqctl list_consumers; restart its RabbitMQ node if that is down; if it is \
+             another bridge, give it this version and the same ledger; otherwise stop the consumer",
         ),
         Conflict::SameIdentity(bridge) => (
             format!("bridge {bridge} has the GUID of this one, so its state directory is a copy"),
             "Windows can drop the messages of one of them",
-            "stop the copy, and start it with an empty state directory",
+            "find out which bridge was cloned from the other; let the clone deliver its messages, stop it, move its \
+             state directory aside, and start it again",
         ),
         Conflict::Setting { bridge, key, theirs, own } => (
             format!("{key} is {theirs} on bridge {bridge}, but {own} here"),
@@ -53,7 +54,7 @@ pub(super) fn problem((conflict, routes): (&Conflict, &Vec<String>)) -> Problem 
         Conflict::MissingIds => (
             "messages without a message-id have arrived in the last hour".to_owned(),
             "they can arrive twice after a failure",
-            "let their publisher give each message a unique message-id",
+            "let their publisher give each message a unique message-id, and then run mqbridge reload",
         ),
         Conflict::NearDeliveryLimit => (
             "messages have gone back to the broker many times".to_owned(),

@@ -24,7 +24,7 @@ impl Diagnosis {
             FaultKind::Machine | FaultKind::Destination => {
                 "check the machine, its Message Queuing service and TCP port 1801"
             }
-            _ => "see the troubleshooting guide",
+            _ => "run mqbridge check --online, and read the log of the broker or machine concerned",
         };
         Self { cause, effect, remedy: remedy.unwrap_or_else(|| general.to_owned()), reason }
     }

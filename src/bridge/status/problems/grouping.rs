@@ -18,8 +18,9 @@ use crate::bridge::status::report::QueueStatus;
 use crate::bridge::status::route_health::Obstacle;
 use crate::mqqb::Moment;
 use crate::store::StoreError;
-use crate::telemetry::ReloadFailure;
 use crate::telemetry::text::{counted, span, without_numbers};
+use crate::telemetry::warnings::RESTORE_STATE;
+use crate::telemetry::{LostState, ReloadFailure};
 
 /// The most replay commands that one problem shows. `mqbridge queue failed` has all routes.
 const MAX_COMMANDS: usize = 10;
@@ -36,6 +37,7 @@ const RAISE_QUOTA: &str = "raise from.quota to accept more meanwhile";
 /// Lists the problems, those that block messages first.
 pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     let mut problems = Vec::new();
+    problems.extend(seen.lost_state.as_ref().map(lost_state));
     problems.extend(seen.is_damaged.then(damaged_store));
     problems.extend(seen.discarded.and_then(|discarded| discarded_messages(discarded, seen.now)));
     problems.extend(seen.store.as_ref().map(store));
@@ -52,7 +54,7 @@ pub(super) fn problems(seen: &Observations) -> Vec<Problem> {
     problems.extend(seen.conflicts.iter().map(conflicts::problem));
     problems.extend(seen.reload.as_ref().map(reload));
     problems.extend(seen.queues.iter().filter(|queue| queue.has_no_route()).map(queue_without_route));
-    problems.extend(seen.refusals.iter().map(|group| refusals::problem(group, seen.now)));
+    problems.extend(seen.refusals.iter().map(|group| refusals::problem(group, seen)));
     problems
         .extend(seen.reviews.iter().flat_map(|(connector, review)| broker_settings::problems(connector, review, seen)));
     problems.extend(["refused-kept", "set-aside", "dead-letters"].into_iter().filter_map(|kind| kept(kind, seen)));
@@ -67,18 +69,25 @@ fn grouped<'a, T>(items: impl IntoIterator<Item = &'a T>, key: impl Fn(&T) -> St
     groups
 }
 
+fn lost_state(LostState { parts, file }: &LostState) -> Problem {
+    let cause = format!("the bridge has lost its {}", parts.join(" and its "));
+    let effect = "it runs with new files, so acknowledged messages can be missing, and new ones can fail";
+    let remedy = format!("{RESTORE_STATE}; to accept the loss instead, delete {}", file.display());
+    Problem::new("state-lost", &cause, effect, &remedy).at_error_level()
+}
+
 fn damaged_store() -> Problem {
     let remedy = "stop the bridge, check the disk, and run mqbridge store verify, then mqbridge store salvage";
     Problem::new("store-damaged", "the store is damaged", "some messages may be unreadable", remedy).at_error_level()
 }
 
-/// Reports messages that were lost to a full quota, for as long as refusals are reported.
+/// Reports messages that were lost to a full quota, until an operator makes room, or for an hour.
 fn discarded_messages((messages, ago): (u64, Duration), now: Moment) -> Option<Problem> {
     let left = RECENT.checked_sub(ago).filter(|left| !left.is_zero())?;
     let effect = format!("{} discarded", counted(messages, "failed message"));
     let cause = "[store] refused_quota had no room";
-    let remedy = "replay or purge the failed messages, or raise the quota and restart; message_discarded in the log \
-                  names the messages that must be sent again";
+    let remedy = "replay the failed messages, or export and purge them, or raise the quota and restart; \
+        message_discarded in the log names the messages that must be sent again";
     let text = format!("{effect}, the last {} ago: {cause}", span(ago.as_secs()));
     let mut problem = Problem::new("discarded", cause, &effect, remedy).worded(&text).counting(messages);
     problem.facts.lapses_at = Some(now + left);
@@ -118,7 +127,13 @@ fn store(fault: &StoreFault) -> Problem {
 }
 
 fn process(reason: &str) -> Problem {
-    Problem::new("not-ready", reason, SENDERS_KEEP, "stop the program that has the port").identified_by(&["process"])
+    Problem::new(
+        "not-ready",
+        reason,
+        SENDERS_KEEP,
+        "find the program that has the port with ss -lntup, and stop it if it should not run",
+    )
+    .identified_by(&["process"])
 }
 
 fn connector(ConnectorFault { name, is_blocked, fault }: &ConnectorFault, seen: &Observations) -> Problem {
@@ -151,7 +166,7 @@ fn stranded(error: &StoreError, seen: &Observations) -> Option<Problem> {
         StoreError::QueueFull { .. } => Fault::new(
             FaultKind::Other,
             "dead_letter_quota is full",
-            "replay or purge the failed messages, or raise the quota and restart",
+            "replay the failed messages, or export and purge them, or raise the quota and restart",
         ),
         error => store_fault(error),
     };
@@ -241,7 +256,11 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
             "the bridge is not sending them",
             "look for message_unreadable in the log",
         ),
-        0 => Fault::new(FaultKind::Destination, "the machine acknowledges nothing", "check its disk and quotas"),
+        0 => Fault::new(
+            FaultKind::Destination,
+            "the machine acknowledges nothing",
+            "check the disk and the MSMQ quotas of that Windows machine",
+        ),
         _ => Fault::new(
             FaultKind::Destination,
             "transactional messages were sent, but no order acknowledgment came back",
@@ -321,7 +340,7 @@ fn queue_without_route(queue: &QueueStatus) -> Problem {
 }
 
 /// Returns the kind of problem that the messages in a queue are, if they are kept for an operator.
-fn kept_as(queue: &QueueStatus) -> Option<&'static str> {
+pub(super) fn kept_as(queue: &QueueStatus) -> Option<&'static str> {
     match queue.name.as_str() {
         REFUSED | UNSENDABLE => Some("refused-kept"),
         _ if queue.kind == QueueKind::SubQueue.word() => Some("set-aside"),
@@ -330,11 +349,15 @@ fn kept_as(queue: &QueueStatus) -> Option<&'static str> {
     }
 }
 
-/// Reports the refused messages that are kept, the set-aside messages, or the dead letters.
+/// Reports the refused messages that are kept, the set-aside messages, or the dead letters, unless the problems
+/// of their causes have them all.
 fn kept(kind: &str, seen: &Observations) -> Option<Problem> {
-    let queues = seen.queues.iter().filter(|queue| kept_as(queue) == Some(kind));
-    let total =
-        Some(queues.clone().fold(0, |sum, queue| queue.messages.saturating_add(sum))).filter(|total| *total > 0)?;
+    let explained = |queue: &QueueStatus| -> u64 {
+        seen.refusals.iter().filter(|group| group.queues.contains(&queue.name)).map(|group| group.kept).sum()
+    };
+    let queues = seen.queues.iter().filter(|queue| kept_as(queue) == Some(kind) && queue.messages > explained(queue));
+    let total = Some(queues.clone().fold(0, |sum, queue| (queue.messages - explained(queue)).saturating_add(sum)))
+        .filter(|total| *total > 0)?;
     let (cause, failure) = match kind {
         "refused-kept" => ("messages were not accepted", "did not pass the checks on arrival"),
         "set-aside" => ("messages could not be forwarded", "the bridge could not forward"),
@@ -344,10 +367,10 @@ fn kept(kind: &str, seen: &Observations) -> Option<Problem> {
     let text = format!("{effect} that {failure}");
     let remedy = "mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good";
     let commands: BTreeSet<_> = queues.filter_map(|queue| seen.replay.get(&queue.name)).collect();
-    Some(Problem {
-        replay: commands.into_iter().take(MAX_COMMANDS).cloned().collect(),
-        ..Problem::new(kind, cause, &effect, remedy).worded(&text).counting(total)
-    })
+    let mut problem = Problem::new(kind, cause, &effect, remedy).worded(&text).counting(total);
+    problem.replay = commands.into_iter().take(MAX_COMMANDS).cloned().collect();
+    problem.facts.has_kept_messages = true;
+    Some(problem)
 }
 
 fn timestamp(seconds: u64) -> jiff::Timestamp {

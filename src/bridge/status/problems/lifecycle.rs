@@ -22,6 +22,8 @@ const SOON: Duration = Duration::from_mins(5);
 const REMINDERS: [Duration; 4] =
     [Duration::from_mins(2), Duration::from_mins(15), Duration::from_hours(1), Duration::from_hours(4)];
 const LATER_REMINDERS: Duration = Duration::from_hours(12);
+/// Failed messages are not urgent, so the operator gets this long to repair them without a reminder.
+const REPAIR_TIME: Duration = Duration::from_hours(1);
 
 /// How often a problem is repeated early because it has a new remedy.
 const MAX_REMEDIES: usize = 8;
@@ -206,7 +208,7 @@ impl ProblemTracker {
                 && after.delivered == before.delivered
             {
                 Ending::Emptied
-            } else if reloads == reloads_before {
+            } else if reloads == reloads_before || problem.facts.has_kept_messages {
                 Ending::Resolved
             } else {
                 Ending::Reloaded
@@ -260,6 +262,7 @@ impl Tracked {
         let remedy = without_numbers(problem.remedy.as_deref().unwrap_or_default());
         let step = match &self.open {
             None if duration >= self.open_after => Step::Opened,
+            Some(_) if problem.facts.has_kept_messages && duration < REPAIR_TIME => return None,
             Some(open) if duration >= open.next_reminder => Step::Continues,
             Some(open) if open.remedies.len() < MAX_REMEDIES && !open.remedies.contains(&remedy) => Step::Continues,
             _ => return None,

@@ -85,7 +85,7 @@ pub(super) struct Facts {
     pub(super) connector: Option<String>,
     /// The number of messages that were refused, discarded or kept.
     pub(super) count: Option<u64>,
-    /// Whether its messages need a replay once the cause is gone.
+    /// Whether it is about failed messages, which are safe and block no others.
     pub(super) has_kept_messages: bool,
     /// When the problem ends because nothing more has happened.
     pub(super) lapses_at: Option<Moment>,

@@ -21,15 +21,16 @@ use crate::bridge::status::route_health::{Obstacle, RouteHealth};
 use crate::config::{Acknowledge, Destination};
 use crate::mqqb::Moment;
 use crate::store::{Store, StoreError, VolumeSpace};
-use crate::telemetry::ReloadFailure;
 use crate::telemetry::refusal_causes::RefusalGroup;
 use crate::telemetry::wait::{Awaited, STALL_THRESHOLD};
+use crate::telemetry::{LostState, ReloadFailure};
 
 #[derive(Debug, Default)]
 pub(super) struct Observations {
     pub(super) now: Moment,
     pub(super) audience: Audience,
     pub(super) is_damaged: bool,
+    pub(super) lost_state: Option<LostState>,
     pub(super) store: Option<StoreFault>,
     /// How many refused messages found no room, and how long ago the last one.
     pub(super) discarded: Option<(u64, Duration)>,
@@ -137,6 +138,7 @@ impl BridgeView {
             now,
             audience,
             is_damaged: self.store.is_damaged(),
+            lost_state: self.counters.lost_state().filter(|lost| !disk_works || lost.file.exists()),
             store: self.store_fault(),
             discarded: self.internal.services.balances.overflow(),
             // Ports that are closed for want of a broker are a symptom.

@@ -1,22 +1,33 @@
-//! The problems that refused messages show. Each lasts until a reload changes what refused them, or for an hour.
+//! The problems that refused messages show. Each lasts until an operator has taken the last of its messages. If the bridge
+//! keeps none, it lasts until a reload changes what refused them, or for an hour.
 
 use super::Problem;
+use super::grouping::kept_as;
+use super::observations::Observations;
 use crate::bridge::routes::active_routes::ActiveRoutes;
 use crate::bridge::status::BridgeView;
 use crate::bridge::status::refusals::RECENT;
-use crate::mqqb::Moment;
-use crate::telemetry::refusal_causes::{Dependency, RefusalGroup};
+use crate::telemetry::refusal_causes::{Dependency, EXPIRED, RefusalGroup};
 use crate::telemetry::text::{counted, span};
 
 impl BridgeView {
-    /// Returns the refusals whose cause is still there, the latest first.
+    /// Returns the refusals that need attention, the latest first.
     pub(crate) fn open_refusals(&self) -> Vec<RefusalGroup> {
         let (active, now) = (self.active_routes.now(), self.clock.now());
         let mut groups = self.counters.refusal_causes.sample(|group| {
-            // One cause can cover several destinations, so not every message that leaves finds its group.
+            // A repeated message is counted twice, and one whose stored reason has changed does not find its group.
             group.limit_kept(self.kept_by(&group.route).unwrap_or(group.kept));
-            let last = *group.last.get_or_insert(now);
-            now.saturating_since(last) < RECENT && self.still_applies(group, &active)
+            let is_empty =
+                |name: &String| self.store.find(name).is_none_or(|queue| self.store.depth(queue).messages == 0);
+            if group.needs_replay() && group.queues.iter().all(is_empty) {
+                group.limit_kept(0);
+            }
+            // A reload can be undone, but a sender's clock stays right until its next message expires.
+            group.is_corrected =
+                group.is_corrected && group.cause.outcome == EXPIRED || !self.still_applies(group, &active);
+            let is_recent = now.saturating_since(*group.last.get_or_insert(now)) < RECENT;
+            let is_handled = group.released > 0 && group.left_with_sender == 0;
+            group.needs_replay() || is_recent && !group.is_corrected && !is_handled
         });
         groups.sort_by_key(|group| std::cmp::Reverse(group.last));
         groups
@@ -55,7 +66,7 @@ impl BridgeView {
     }
 }
 
-pub(super) fn problem(group: &RefusalGroup, now: Moment) -> Problem {
+pub(super) fn problem(group: &RefusalGroup, seen: &Observations) -> Problem {
     let RefusalGroup { route, cause, kept, released, discarded, left_with_sender, .. } = group;
     let (why, remedy) = cause.in_words();
     let from = group.sender_address().map_or_else(String::new, |address| {
@@ -63,22 +74,36 @@ pub(super) fn problem(group: &RefusalGroup, now: Moment) -> Problem {
     });
     let failed = format!("{}{from} failed", counted(kept + released + discarded, "message"));
     let mut effect = match (*kept, *discarded) {
-        (0, 0) if *released > 0 => format!("{failed} (since replayed or removed)"),
+        (0, 0) => format!("transactional messages{from} wait on the sending machine"),
         (kept, 0) if *released > 0 => format!("{failed} ({kept} can still be replayed)"),
-        (0, 0) => format!("they stay with their sender{}", from.replacen(" from", "", 1)),
         (_, 0) => format!("{failed} (can be replayed)"),
         (0, _) if *released == 0 => format!("{failed} (discarded)"),
         (kept, discarded) => format!("{failed} ({kept} to replay, {discarded} discarded)"),
     };
-    let last = group.last.unwrap_or(now);
-    let ago = now.saturating_since(last).as_secs();
+    let last = group.last.unwrap_or(seen.now);
+    let ago = seen.now.saturating_since(last).as_secs();
     if ago >= 60 {
         effect = format!("{effect}, the last {} ago", span(ago));
     }
     let routes = if route.is_empty() { Vec::new() } else { vec![route.clone()] };
-    let mut problem = Problem::new("refused", why, &effect, remedy).of_routes(routes).identified_by(&[route, why]);
+    let remedy = match (group.is_corrected, group.needs_replay()) {
+        (true, _) => "the cause may be corrected by now, so replay the failed messages; the replay says why any of \
+            them still fails"
+            .to_owned(),
+        (false, true) => format!(
+            "{remedy}; then replay the failed messages, or use mqbridge queue move or purge for those that still fail"
+        ),
+        (false, false) => remedy.to_owned(),
+    };
+    let mut problem = Problem::new("refused", why, &effect, &remedy).of_routes(routes).identified_by(&[route, why]);
+    let mut queues = seen.queues.iter().filter(|queue| group.needs_replay() && group.queues.contains(&queue.name));
+    problem.replay = queues.clone().filter_map(|queue| seen.replay.get(&queue.name).cloned()).collect();
+    // It stays the same problem when only its messages are left.
+    if let Some(kind) = queues.find_map(kept_as).filter(|_| group.is_corrected || seen.now >= last + RECENT) {
+        kind.clone_into(&mut problem.kind);
+    }
     problem.facts.count = Some(kept + released + discarded + left_with_sender);
-    problem.facts.has_kept_messages = *kept > 0;
-    problem.facts.lapses_at = Some(last + RECENT);
+    problem.facts.has_kept_messages = group.needs_replay();
+    problem.facts.lapses_at = (!group.needs_replay()).then_some(last + RECENT);
     problem
 }

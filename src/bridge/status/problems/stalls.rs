@@ -44,7 +44,7 @@ impl BridgeView {
 
 pub(super) fn problem(awaited: Awaited, routes: &[String], takeovers: &BTreeMap<String, String>) -> Problem {
     let (cause, remedy) = match awaited {
-        Awaited::Answer => ("the broker does not answer", "check the broker, and that the queue has a leader"),
+        Awaited::Answer => ("the broker does not answer", "check the broker, and that the route's queue has a leader"),
         Awaited::Confirm => ("the broker confirms nothing", "check its disk, and the leaders of its quorum queues"),
         Awaited::Delivery(_) => (
             "the broker delivers only to another consumer, which takes no more messages",
@@ -56,12 +56,13 @@ pub(super) fn problem(awaited: Awaited, routes: &[String], takeovers: &BTreeMap<
         ),
         Awaited::Takeover => (
             "the destination does not acknowledge the messages that another bridge has left in doubt",
-            "check that the machine can reach this bridge on TCP port 1801, or start that bridge; mqbridge route resend \
-             sends them as new ones",
+            "check that the machine can reach this bridge on TCP port 1801, or start that bridge; as a last resort, \
+             mqbridge route resend sends them as new ones, which may arrive twice",
         ),
         Awaited::Resend => (
             "this bridge can't resend the messages that another bridge has left in doubt",
-            "start that bridge, or use its settings; mqbridge route resend sends them as new ones",
+            "start that bridge, or use its settings; as a last resort, mqbridge route resend sends them as new ones, \
+             which may arrive twice",
         ),
         Awaited::Preparation => (
             "the bridge does not finish preparing the next message",

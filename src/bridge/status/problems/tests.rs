@@ -142,7 +142,10 @@ fn a_text_of_unknown_origin_is_shown_whole_to_operators_and_not_at_all_to_others
     let [operator, anyone] = [Audience::Operator, Audience::Anyone].map(|audience| Diagnosis::of(&fault, audience));
     assert_eq!(
         (&*operator.cause, &*operator.remedy),
-        ("no queue for Mr Smith; ask (him)", "see the troubleshooting guide")
+        (
+            "no queue for Mr Smith; ask (him)",
+            "run mqbridge check --online, and read the log of the broker or machine concerned"
+        )
     );
     assert!(!format!("{anyone:?}").contains("Smith"));
 }

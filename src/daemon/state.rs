@@ -1,0 +1,167 @@
+//! Opens the identity and the store, and tells a lost state from a first start.
+//!
+//! A start creates what is missing, so the next one would find nothing wrong. The file `state.lost` therefore names the
+//! replacements, and the loss is a problem until they are replaced in turn, or the operator deletes that file.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use super::{DaemonError, STORE_FILE, store_options};
+use crate::config::Config;
+use crate::config::files::{MAX_FILE_SIZE, read_any};
+use crate::identity::{CreatedParts, Identity};
+use crate::mqqb::wire::Guid;
+use crate::store::{Store, watermark};
+use crate::telemetry::LostState;
+use crate::version::VERSION;
+
+pub(crate) const LOST_FILE: &str = "state.lost";
+
+/// Has no private key, so that a key that the bridge retires later is really gone from memory.
+pub(super) struct State {
+    pub(super) guid: Guid,
+    pub(super) store: Store,
+    pub(super) lost: Option<LostState>,
+}
+
+/// Which parts an earlier run had, and this start has not found.
+#[derive(Clone, Copy)]
+struct Missing {
+    identity: bool,
+    key: bool,
+    store: bool,
+}
+
+impl State {
+    /// `cache_dir` is a folder of this service outside the state's volume, if there is one.
+    pub(super) async fn open(config: &Config, cache_dir: Option<PathBuf>) -> Result<Self, DaemonError> {
+        let state_dir = &config.queue_manager.state_dir;
+        let store_file = state_dir.join(STORE_FILE);
+        let has_store = fs::metadata(&store_file).is_ok_and(|file| file.len() > 0);
+        let key_file = config.keys.private_key_file.as_deref();
+        let (identity, made) = Identity::open_or_create(state_dir, key_file, &mut rand::rng(), jiff::Timestamp::now())?;
+        log_start(config, identity.guid, made.identity);
+
+        let record = cache_dir.map(|folder| folder.join("started"));
+        let has_run = !made.identity
+            || has_store
+            || watermark::path_beside(&store_file).exists()
+            || record.as_deref().is_some_and(Path::exists);
+        let missing =
+            Missing { identity: has_run && made.identity, key: has_run && made.key, store: has_run && !has_store };
+        missing.log(&identity, &store_file);
+
+        let store = Store::open(&store_file, store_options(config))?;
+        if !made.identity {
+            // Only a new identity may start at the first message id. An old one may have had another store.
+            store.take_ordinals(1).await?;
+        }
+        let lost = missing.remember(state_dir.join(LOST_FILE), &identity, store.has_earlier_contents());
+        let lost =
+            lost.map_err(|source| DaemonError::System { what: "cannot update state.lost in state_dir", source })?;
+        if let Some(record) = record.filter(|record| !record.exists())
+            && let Err(error) = fs::write(&record, "This bridge has run, so an empty state directory is a lost one.\n")
+        {
+            let reason = format!("cannot write {}: {error}", record.display());
+            tracing::warn!(
+                event = "config_warning",
+                reason,
+                "messages are not affected, but the bridge cannot write the file by which it detects a lost state \
+                 directory -> make CacheDirectory= of its unit writable"
+            );
+        }
+        Ok(Self { guid: identity.guid, store, lost })
+    }
+}
+
+/// Records an identity or key that `mqbridge init` has replaced, so that the next start reports it. An empty store is
+/// what the operator has asked for.
+pub(crate) fn note_replaced(state_dir: &Path, identity: &Identity, made: CreatedParts) -> io::Result<()> {
+    let has_run = watermark::path_beside(&state_dir.join(STORE_FILE)).exists();
+    if has_run && made != CreatedParts::default() {
+        Missing { identity: made.identity, key: made.key, store: false }.remember(
+            state_dir.join(LOST_FILE),
+            identity,
+            false,
+        )?;
+    }
+    Ok(())
+}
+
+impl Missing {
+    fn log(self, identity: &Identity, store_file: &Path) {
+        if self.identity {
+            tracing::warn!(
+                event = "identity_made", guid = %identity.guid,
+                "the bridge has run before, but its identity is missing, so it has created a new one; Windows takes it \
+                 for another machine"
+            );
+        }
+        if self.key {
+            tracing::warn!(
+                event = "key_made", file = %identity.key_file.display(),
+                "the bridge's private key is missing, so it has created a new one; messages that are encrypted for the \
+                 old key cannot be decrypted"
+            );
+        }
+        if self.store {
+            tracing::warn!(
+                event = "store_made", file = %store_file.display(),
+                "the bridge's store is missing, so it has created an empty one; the messages that waited in the old \
+                 store are lost unless it comes back"
+            );
+        }
+    }
+
+    /// Adds the missing parts to `file`, removes those that are back, and returns what remains.
+    fn remember(self, file: PathBuf, identity: &Identity, is_store_back: bool) -> io::Result<Option<LostState>> {
+        let before = if file.exists() { read_any(&file, MAX_FILE_SIZE)? } else { Vec::new() };
+        let before = String::from_utf8_lossy(&before);
+        let fingerprint = identity.key.public().fingerprint().map_err(io::Error::other)?;
+        let mut text = String::new();
+        let mut parts = Vec::new();
+        for (part, is_missing, is_back, replacement) in [
+            ("identity", self.identity, false, identity.guid.to_string()),
+            ("private key", self.key, false, fingerprint),
+            ("store", self.store, is_store_back, "an empty one".to_owned()),
+        ] {
+            // A GUID or key that is back no longer matches its line.
+            let line = format!("The lost {part} was replaced with {replacement}.\n");
+            if is_missing || !is_back && before.contains(&line) {
+                text.push_str(&line);
+                parts.push(part);
+            }
+        }
+        if text != before {
+            // Root runs `init` in a folder of the bridge's user, so never write through a link.
+            if file.symlink_metadata().is_ok() {
+                fs::remove_file(&file)?;
+            }
+            if !parts.is_empty() {
+                fs::File::create_new(&file)?.write_all(text.as_bytes())?;
+            }
+        }
+        Ok((!parts.is_empty()).then_some(LostState { parts, file }))
+    }
+}
+
+fn log_start(config: &Config, guid: Guid, new_identity: bool) {
+    let manager = &config.queue_manager;
+    // The alerts mail this line, and it can be the only sign of a volume that is not mounted.
+    let news = " with a new identity; unless this is its first start, stop it and check the volume of state_dir";
+    tracing::info!(
+        event = "starting",
+        version = VERSION,
+        queue_manager = %manager.name,
+        guid = %guid,
+        state_dir = %manager.state_dir.display(),
+        new_identity,
+        routes = config.routes.len() + config.return_routes.len(),
+        "mqbridge is starting{}",
+        if new_identity { news } else { "" }
+    );
+    for warning in config.inspect().warnings() {
+        tracing::warn!(event = "config_warning", reason = %warning, "{warning}");
+    }
+}

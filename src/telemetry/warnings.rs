@@ -1,0 +1,259 @@
+//! Every warning, with what it has lost and what to do about it. A test fails for a warning that has no row here.
+//!
+//! The alert rules that sites have copied match a few events, and every line at the level ERROR. The level of a released
+//! event cannot change, so the warning of a loss is followed by a second line at that level.
+
+use tracing::Level;
+
+use super::line::{LogLine, Value};
+
+#[derive(Clone, Copy, Debug)]
+enum Loss {
+    /// The sender, the broker or the bridge still has the message, an operator has purged it, or `message_discarded`
+    /// follows.
+    Nothing,
+    /// A message is lost, and the alert rules match the warning itself.
+    Discarded,
+    Message,
+    /// A message can be lost where the bridge does not see it.
+    Possible,
+    /// A journal copy or an acknowledgment that somebody has asked for.
+    Copy,
+    /// The GUID or the private key.
+    Identity,
+}
+
+/// The remedy depends on the cause, so the code that logs the warning states it.
+const IN_SENTENCE: &str = "";
+const CHECK_DISK: &str = "check that the disk of state_dir works, is writable and has free space";
+const KEEP_SIGNED_FIELDS: &str = "configure the route and the publisher to leave the signed fields unchanged, and \
+    publish the messages again if Windows has refused them";
+const REPLAY: &str = "fix the error in the field reason, and then replay the message";
+pub(crate) const RESTORE_STATE: &str = "stop the bridge, and copy state_dir, because it may hold new messages; then \
+    mount its volume, put the missing files back, or restore a backup with mqbridge store restore, and start the \
+    bridge";
+
+/// Event, loss and remedy, sorted by event.
+#[rustfmt::skip]
+const WARNINGS: &[(&str, Loss, &str)] = &[
+    ("accept_failed", Loss::Nothing,
+        "if too many files are open, raise LimitNOFILE= in the systemd unit and restart the bridge"),
+    ("acknowledgment_from_elsewhere", Loss::Nothing,
+        "if the peer's address belongs to the destination machine, add it to that machine's entry in directory.toml \
+         or DNS; otherwise find out who has that address"),
+    ("acknowledgment_not_sent", Loss::Copy,
+        "correct the administration queue in the sending program, or make its machine known to the bridge; the \
+         message itself is not affected"),
+    ("acknowledgments_overdue", Loss::Nothing,
+        "check that the bridge can reach the machine of this queue on TCP port 1801"),
+    ("address_is_topic", Loss::Possible,
+        "make sure that the topic has a subscription and write topic:// before to.address, or name a queue there"),
+    ("address_untranslated", Loss::Nothing, "add the route that the field reason gives"),
+    ("backout_failed", Loss::Nothing,
+        "create the backout queue in IBM MQ, or permit the bridge to put messages into it"),
+    ("bodies_slowed", Loss::Nothing,
+        "give the sender at this address the bridge's current public key (mqbridge id), or block the address if you \
+         do not know it"),
+    ("body_not_restored", Loss::Nothing, IN_SENTENCE),
+    ("body_unread", Loss::Nothing, "correct the body in the sending program, or change to.body in the route"),
+    ("body_unwritten", Loss::Nothing, "correct the body in the publisher, or change to.body in the route"),
+    ("certificate_made", Loss::Nothing,
+        "register the certificate in the receivers' directory, for Active Directory with mqbridge directory register \
+         --apply"),
+    ("change_waits_for_restart", Loss::Nothing, "restart the bridge when it suits you"),
+    ("charset_undeclared", Loss::Nothing, IN_SENTENCE),
+    ("companion_not_stored", Loss::Copy,
+        "run mqbridge status, and repair the unreachable machine or the full disk that it shows"),
+    ("config_warning", Loss::Nothing, IN_SENTENCE),
+    ("connector_blocked", Loss::Nothing, IN_SENTENCE),
+    ("connector_down", Loss::Nothing, IN_SENTENCE),
+    ("connector_not_closed", Loss::Nothing, "nothing is lost; check the broker only if this recurs"),
+    ("connector_retry", Loss::Nothing, IN_SENTENCE),
+    ("control_failed", Loss::Nothing,
+        "messages are not affected; if mqbridge status fails too, raise LimitNOFILE= in the systemd unit and restart \
+         the bridge"),
+    ("copies_discarded", Loss::Nothing, "no action is needed; this is expected after another bridge has taken over"),
+    ("correlation_id_dropped", Loss::Nothing,
+        "if the reader on Windows needs the correlation id, let the publisher use a GUID"),
+    ("crash_detected", Loss::Nothing,
+        "the bridge recovers by itself; read the log before this start to learn why it ended"),
+    ("dead_letter_failed", Loss::Nothing,
+        "if a quota is full, correct and replay the messages that mqbridge queue failed lists; if the disk of \
+         state_dir is full, free space on it"),
+    ("declare_failed", Loss::Nothing, IN_SENTENCE),
+    ("deliveries_returned", Loss::Nothing, "nothing is lost; if this recurs, raise to.quota or lower from.prefetch"),
+    ("delivery_records_damaged", Loss::Nothing,
+        "check the disk of state_dir, run mqbridge store verify, and look for duplicates on Windows"),
+    ("delivery_records_not_written", Loss::Nothing, CHECK_DISK),
+    ("delivery_refused", Loss::Nothing, IN_SENTENCE),
+    ("delivery_unreadable", Loss::Message,
+        "look for the message in the broker's dead letters, and let its publisher correct and send it again"),
+    ("directory_ambiguous", Loss::Nothing,
+        "in Active Directory, delete or correct one of the objects that the field reason gives"),
+    ("directory_damaged", Loss::Nothing, "register the certificate or key of this object in Active Directory again"),
+    ("directory_lost", Loss::Nothing,
+        "no action is needed, because the next lookup reconnects; check the domain controllers if this recurs"),
+    ("directory_password_kept", Loss::Nothing, "repair the file that bind_password_file names before the next restart"),
+    ("directory_unavailable", Loss::Nothing,
+        "check the domain controllers, and run mqbridge reload when they answer again"),
+    ("directory_unreachable", Loss::Nothing, IN_SENTENCE),
+    ("duplicate_queue_manager", Loss::Possible,
+        "if the addresses belong to two machines, one is a clone; ask its administrator to give Message Queuing a \
+         new QMId once its queues are empty"),
+    ("expiry_check_failed", Loss::Nothing, CHECK_DISK),
+    ("expiry_unprotected", Loss::Possible,
+        "give the queue a dead-letter exchange if it has none, or set from.ignore_expiry = true in the route to \
+         publish without the time limit"),
+    ("final_ack_not_sent", Loss::Nothing,
+        "make the sending machine reachable for the bridge on TCP port 1801, or fix the error in the field reason"),
+    ("former_key_used", Loss::Nothing, IN_SENTENCE),
+    ("guid_differs", Loss::Identity, IN_SENTENCE),
+    ("header_lost", Loss::Nothing,
+        "if the reader on Windows needs this header, forward such messages only with programs that keep binary \
+         headers"),
+    ("headers_unparsed", Loss::Nothing,
+        "if the consumer needs the headers, check that the route names the framework that the sender uses"),
+    ("health_failed", Loss::Nothing, "messages are not affected; if this recurs, fix the error in the field reason"),
+    ("history_not_expired", Loss::Nothing, CHECK_DISK),
+    ("identity_made", Loss::Identity, RESTORE_STATE),
+    ("inlet_failed", Loss::Nothing, IN_SENTENCE),
+    ("journal_full", Loss::Copy,
+        "export and purge the route's journal with mqbridge queue, or raise from.journal_quota"),
+    ("jwe_key_short", Loss::Nothing, IN_SENTENCE),
+    ("jwe_not_decrypted", Loss::Nothing, IN_SENTENCE),
+    ("keepsakes_full", Loss::Copy, IN_SENTENCE),
+    ("key_cache_too_small", Loss::Nothing, IN_SENTENCE),
+    ("key_made", Loss::Identity, RESTORE_STATE),
+    ("keys_slowed", Loss::Nothing,
+        "nothing is lost; let the program at this address reuse its key, or block the address if you do not know it"),
+    ("lock_renewal_failed", Loss::Nothing,
+        "nothing is lost; if this recurs, check the broker or raise the queue's lock duration"),
+    ("log_lines_lost", Loss::Nothing, IN_SENTENCE),
+    ("management_incomplete", Loss::Nothing,
+        "messages are not affected; fix the error in the field reason, or check those settings yourself"),
+    ("memory_unshielded", Loss::Nothing, "permit the system calls prctl and setrlimit for the bridge, and restart it"),
+    ("message_dead_lettered", Loss::Nothing, REPLAY),
+    ("message_discarded", Loss::Discarded, IN_SENTENCE),
+    ("message_held", Loss::Nothing, "fix the error in the field reason; the sender then resends the message by itself"),
+    ("message_in_doubt", Loss::Nothing, IN_SENTENCE),
+    ("message_left_with_sender", Loss::Nothing,
+        "if the sender means this bridge, add the host name to accept_as and run mqbridge reload; otherwise correct \
+         the sender's queue name"),
+    ("message_not_delivered", Loss::Message,
+        "find out on Windows why that happened, as the field class indicates; then replay the message if mqbridge \
+         queue failed lists it, and otherwise publish it again"),
+    ("message_not_sent", Loss::Nothing, IN_SENTENCE),
+    ("message_refused", Loss::Nothing, IN_SENTENCE),
+    ("message_set_aside", Loss::Nothing, REPLAY),
+    ("messages_not_written", Loss::Nothing, CHECK_DISK),
+    ("messages_sent_again", Loss::Nothing,
+        "if this recurs, check that the destination can reach the bridge on TCP port 1801, and that its queue exists \
+         and is transactional"),
+    ("modes_not_repaired", Loss::Nothing,
+        "make the bridge's user the owner of the files that the field reason gives, and remove the access of others"),
+    ("modes_repaired", Loss::Nothing, "if another user may have read the key, replace it with mqbridge key rotate"),
+    ("notify_failed", Loss::Nothing,
+        "check Type= and NotifyAccess= in the systemd unit, or systemd may restart the bridge"),
+    ("number_taken", Loss::Nothing, "give one of the two routes another from.private_id"),
+    ("order_ack_not_stored", Loss::Nothing, CHECK_DISK),
+    ("outgoing_failing", Loss::Nothing, IN_SENTENCE),
+    ("outlet_failed", Loss::Nothing, IN_SENTENCE),
+    ("packet_unreadable", Loss::Nothing, IN_SENTENCE),
+    ("ports_closed", Loss::Nothing, IN_SENTENCE),
+    ("possible_duplicate", Loss::Nothing,
+        "check on Windows whether the message has arrived twice, and let the publisher set a unique message-id"),
+    ("problem_closed", Loss::Nothing, IN_SENTENCE),
+    ("problem_continues", Loss::Nothing, IN_SENTENCE),
+    ("problem_opened", Loss::Nothing, IN_SENTENCE),
+    ("pull_failed", Loss::Nothing, IN_SENTENCE),
+    ("pull_given_back", Loss::Nothing, "fix the error in the field reason; the route then pulls the messages again \
+        by itself"),
+    ("pull_one_lock", Loss::Nothing, "no action is needed; set from.prefetch = 1 to avoid this warning"),
+    ("queue_not_in_directory", Loss::Nothing,
+        "register the queue with mqbridge directory register --apply, or permit the bridge's account to read its \
+         object"),
+    ("queue_purged", Loss::Nothing, "no action is needed if that was intended"),
+    ("queue_without_route", Loss::Nothing,
+        "restore the route and run mqbridge reload, or move the messages with mqbridge queue move"),
+    ("removal_failed", Loss::Nothing, CHECK_DISK),
+    ("reply_to_dropped", Loss::Nothing, "fix the error in the field reason, and let the client repeat its request"),
+    ("reply_unmatched", Loss::Nothing, IN_SENTENCE),
+    ("requester_unchecked", Loss::Nothing,
+        "replies to connected clients still arrive; if this recurs, fix the error in the field reason"),
+    ("requests_forgotten", Loss::Nothing, "check that the service on Windows answers its requests"),
+    ("route_failing", Loss::Nothing, IN_SENTENCE),
+    ("sequence_gap", Loss::Nothing,
+        "no action is needed; if this recurs, check whether the sending machine is a clone of another"),
+    ("sequence_resumed", Loss::Nothing,
+        "no action is needed after a failover or restore of the bridge; otherwise look for the skipped messages in \
+         the sender's dead-letter queue"),
+    ("sequence_stale", Loss::Possible,
+        "if the sending machine was restored or its clock was set back, correct the clock and restart its Message \
+         Queuing service; then check that the message arrives"),
+    ("session_closed", Loss::Nothing,
+        "no action is needed, because unacknowledged messages are sent again; if this recurs, check the peer for the \
+         error in the field reason"),
+    ("sessions_limited", Loss::Nothing, IN_SENTENCE),
+    ("signature_at_risk", Loss::Possible, KEEP_SIGNED_FIELDS),
+    ("signature_invalidated", Loss::Possible, KEEP_SIGNED_FIELDS),
+    ("signature_unproven", Loss::Nothing,
+        "if the consumer needs a proven sender, register the sender's certificate in the directory"),
+    ("signature_unread", Loss::Nothing,
+        "if the consumer needs a proven sender, find out which program has signed the message, and report this as a \
+         bug"),
+    ("stopped", Loss::Nothing,
+        "no action is needed; nothing acknowledged is lost, but the broker may get some messages again"),
+    ("store_converting", Loss::Nothing, "no action is needed; keep your backup if you may return to the older version"),
+    ("store_made", Loss::Message, RESTORE_STATE),
+    ("store_restored", Loss::Possible,
+        "unless you have only moved the files of a stopped bridge, compare with the senders which messages are \
+         missing, and let them send those again"),
+    ("store_spare_not_filled", Loss::Nothing, CHECK_DISK),
+    ("stream_without_replica", Loss::Nothing, IN_SENTENCE),
+    ("takeover_failed", Loss::Nothing, "check the queue on Windows for duplicates"),
+    ("tap_attached", Loss::Nothing, "no action is needed if the user with this uid may read messages"),
+    ("text_not_ascii", Loss::Nothing, IN_SENTENCE),
+    ("token_renewal_failed", Loss::Nothing, IN_SENTENCE),
+    ("watermark_not_written", Loss::Nothing, CHECK_DISK),
+];
+
+/// The fields that an alert takes from its warning, because a mail shows the alert alone.
+const ALERT_FIELDS: [&str; 9] = ["route", "queue", "address", "peer", "other", "message_id", "class", "file", "reason"];
+
+fn row(line: &LogLine) -> Option<(Loss, &'static str)> {
+    if line.level != Level::WARN {
+        return None;
+    }
+    let index = WARNINGS.binary_search_by_key(&line.event.as_str(), |(event, ..)| event).ok()?;
+    let (_, loss, remedy) = WARNINGS[index];
+    Some((loss, remedy))
+}
+
+pub(super) fn add_remedy(line: &mut LogLine) {
+    if let Some((_, remedy)) = row(line).filter(|(_, remedy)| *remedy != IN_SENTENCE) {
+        line.message.extend([" -> ", remedy]);
+    }
+}
+
+/// Returns the alert for a warning that reports a loss. `is_shown` is whether the log's level includes the warning.
+pub(super) fn alert_for(warning: &LogLine, is_shown: bool) -> Option<LogLine> {
+    let event = match row(warning)?.0 {
+        Loss::Nothing => return None,
+        // What can be replayed is not lost, and is a problem until then.
+        _ if warning.text("replay").is_some() => return None,
+        Loss::Discarded if is_shown => return None,
+        Loss::Discarded | Loss::Message => "message_lost",
+        Loss::Possible => "message_at_risk",
+        Loss::Copy => "copy_lost",
+        // The GUID of a route's queue is not the bridge's identity.
+        Loss::Identity if warning.text("route").is_some() => return None,
+        Loss::Identity => "identity_lost",
+    };
+    Some(alert(event, warning))
+}
+
+pub(super) fn alert(event: &str, warning: &LogLine) -> LogLine {
+    let mut fields = vec![("warning".to_owned(), Value::Text(warning.event.clone()))];
+    fields.extend(warning.fields.iter().filter(|(name, _)| ALERT_FIELDS.contains(&name.as_str())).cloned());
+    LogLine { level: Level::ERROR, event: event.to_owned(), fields, message: warning.message.clone() }
+}
