@@ -73,7 +73,7 @@ pub struct CreatedParts {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The state directory has no identity yet.
-    #[error("{} holds no identity yet; create it with: mqbridge init", .0.display())]
+    #[error("{} holds no identity yet; restore it if the bridge has run before, and otherwise create it with: mqbridge init", .0.display())]
     Absent(PathBuf),
     /// The state directory cannot be created.
     #[error("the state directory {} can't be created: {why}; create it and make the user that runs mqbridge its owner", path.display())]
@@ -149,7 +149,7 @@ pub enum IdentityError {
     #[error("another mqbridge process is using the keys in {}; try again", .0.display())]
     Busy(PathBuf),
     /// The signing certificate is unusable.
-    #[error("the certificate {} cannot be used: {why}; create a new one with: mqbridge key new-cert", path.display())]
+    #[error("the certificate {} cannot be used: {why}; restore the key or the certificate if one was lost, and otherwise create a new certificate with: mqbridge key new-cert", path.display())]
     Certificate {
         /// Path of the certificate file.
         path: PathBuf,

@@ -53,8 +53,7 @@ impl KeySource {
         if made {
             tracing::warn!(
                 event = "certificate_made", file = %Identity::certificate_file(state_dir).display(),
-                "created a signing certificate; receivers that require signatures need it registered for this \
-                 machine in their directory"
+                "the bridge had no signing certificate for its key, so it has created one, which no receiver knows yet"
             );
         }
         Ok(Some(Credentials { key: identity.key.clone(), certificate }))

@@ -43,13 +43,18 @@ impl State {
         let (identity, made) = Identity::open_or_create(state_dir, key_file, &mut rand::rng(), jiff::Timestamp::now())?;
         log_start(config, identity.guid, made.identity);
 
-        let record = cache_dir.map(|folder| folder.join("started"));
-        let has_run = !made.identity
-            || has_store
-            || watermark::path_beside(&store_file).exists()
-            || record.as_deref().is_some_and(Path::exists);
-        let missing =
-            Missing { identity: has_run && made.identity, key: has_run && made.key, store: has_run && !has_store };
+        let record = cache_dir.map(|folder| folder.join("guid"));
+        let guid = identity.guid.to_string();
+        let last_guid = record.as_ref().and_then(|record| read_any(record, MAX_FILE_SIZE).ok());
+        let is_other_guid = last_guid.as_ref().is_some_and(|last| last.trim_ascii() != guid.as_bytes());
+        let is_used = watermark::path_beside(&store_file).exists();
+        let missing = if is_other_guid && !is_used {
+            // The whole directory is new, even if `mqbridge init` has filled it.
+            Missing { identity: true, key: made.key || key_file.is_none(), store: true }
+        } else {
+            let has_run = is_used || has_store || !made.identity;
+            Missing { identity: has_run && made.identity, key: has_run && made.key, store: has_run && !has_store }
+        };
         missing.log(&identity, &store_file);
 
         let store = Store::open(&store_file, store_options(config))?;
@@ -60,8 +65,8 @@ impl State {
         let lost = missing.remember(state_dir.join(LOST_FILE), &identity, store.has_earlier_contents());
         let lost =
             lost.map_err(|source| DaemonError::System { what: "cannot update state.lost in state_dir", source })?;
-        if let Some(record) = record.filter(|record| !record.exists())
-            && let Err(error) = fs::write(&record, "This bridge has run, so an empty state directory is a lost one.\n")
+        if let Some(record) = record.filter(|_| is_other_guid || last_guid.is_none())
+            && let Err(error) = fs::write(&record, guid + "\n")
         {
             let reason = format!("cannot write {}: {error}", record.display());
             tracing::warn!(
@@ -94,22 +99,22 @@ impl Missing {
         if self.identity {
             tracing::warn!(
                 event = "identity_made", guid = %identity.guid,
-                "the bridge has run before, but its identity is missing, so it has created a new one; Windows takes it \
-                 for another machine"
+                "the bridge has run before, but its identity is missing, so it now has a new one; Windows takes it for \
+                 another machine"
             );
         }
         if self.key {
             tracing::warn!(
                 event = "key_made", file = %identity.key_file.display(),
-                "the bridge's private key is missing, so it has created a new one; messages that are encrypted for the \
-                 old key cannot be decrypted"
+                "the bridge's private key is missing, so it now has a new one; messages that are encrypted for the old \
+                 key cannot be decrypted"
             );
         }
         if self.store {
             tracing::warn!(
                 event = "store_made", file = %store_file.display(),
-                "the bridge's store is missing, so it has created an empty one; the messages that waited in the old \
-                 store are lost unless it comes back"
+                "the bridge's store is missing, so it now has an empty one; the messages that waited in the old store \
+                 are lost unless it comes back"
             );
         }
     }
@@ -118,31 +123,38 @@ impl Missing {
     fn remember(self, file: PathBuf, identity: &Identity, is_store_back: bool) -> io::Result<Option<LostState>> {
         let before = if file.exists() { read_any(&file, MAX_FILE_SIZE)? } else { Vec::new() };
         let before = String::from_utf8_lossy(&before);
+        let before: Vec<_> = before.trim_start_matches('\u{feff}').trim().lines().map(str::trim).collect();
         let fingerprint = identity.key.public().fingerprint().map_err(io::Error::other)?;
-        let mut text = String::new();
+        let mut lines: Vec<_> = before.iter().copied().map(str::to_owned).collect();
         let mut parts = Vec::new();
         for (part, is_missing, is_back, replacement) in [
             ("identity", self.identity, false, identity.guid.to_string()),
             ("private key", self.key, false, fingerprint),
             ("store", self.store, is_store_back, "an empty one".to_owned()),
         ] {
+            let beginning = format!("The lost {part} was replaced with");
             // A GUID or key that is back no longer matches its line.
-            let line = format!("The lost {part} was replaced with {replacement}.\n");
-            if is_missing || !is_back && before.contains(&line) {
-                text.push_str(&line);
+            let line = format!("{beginning} {replacement}.");
+            lines.retain(|other| !other.starts_with(&beginning));
+            if is_missing || !is_back && before.contains(&line.as_str()) {
+                lines.push(line);
                 parts.push(part);
             }
         }
-        if text != before {
+        if lines != before {
             // Root runs `init` in a folder of the bridge's user, so never write through a link.
             if file.symlink_metadata().is_ok() {
                 fs::remove_file(&file)?;
             }
-            if !parts.is_empty() {
-                fs::File::create_new(&file)?.write_all(text.as_bytes())?;
+            if !lines.is_empty() {
+                writeln!(fs::File::create_new(&file)?, "{}", lines.join("\n"))?;
             }
         }
-        Ok((!parts.is_empty()).then_some(LostState { parts, file }))
+        if parts.is_empty() {
+            // A file that a crash or an editor has damaged is no proof that the loss is over.
+            parts.push("state");
+        }
+        Ok(file.exists().then_some(LostState { parts, file }))
     }
 }
 

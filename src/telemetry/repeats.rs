@@ -106,8 +106,8 @@ impl Repeats {
     /// Returns whether a line tells nothing new.
     pub(super) fn is_repeat(&mut self, line: &LogLine, now: Timestamp) -> bool {
         let event = line.event.as_str();
-        if event == "problem_closed" {
-            // The same fault after a recovery is news.
+        if ["problem_closed", "queue_purged"].contains(&event) {
+            // The same fault after a recovery, or after an operator has made room, is news.
             self.episodes.clear();
             self.held.clear();
         }

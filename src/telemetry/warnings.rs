@@ -29,6 +29,8 @@ const CHECK_DISK: &str = "check that the disk of state_dir works, is writable an
 const KEEP_SIGNED_FIELDS: &str = "configure the route and the publisher to leave the signed fields unchanged, and \
     publish the messages again if Windows has refused them";
 const REPLAY: &str = "fix the error in the field reason, and then replay the message";
+pub(crate) const NO_COPY: &str =
+    "this bridge has no copy of it -> correct that cause, and let the publisher send the message again";
 pub(crate) const RESTORE_STATE: &str = "stop the bridge, and copy state_dir, because it may hold new messages; then \
     mount its volume, put the missing files back, or restore a backup with mqbridge store restore, and start the \
     bridge";
@@ -58,8 +60,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("body_unread", Loss::Nothing, "correct the body in the sending program, or change to.body in the route"),
     ("body_unwritten", Loss::Nothing, "correct the body in the publisher, or change to.body in the route"),
     ("certificate_made", Loss::Nothing,
-        "register the certificate in the receivers' directory, for Active Directory with mqbridge directory register \
-         --apply"),
+        "if an earlier certificate was lost, restore it and restart the bridge; otherwise register the new one with \
+         the receivers that check the sender, in Active Directory with mqbridge directory register --apply"),
     ("change_waits_for_restart", Loss::Nothing, "restart the bridge when it suits you"),
     ("charset_undeclared", Loss::Nothing, IN_SENTENCE),
     ("companion_not_stored", Loss::Copy,
@@ -101,9 +103,7 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
         "if the addresses belong to two machines, one is a clone; ask its administrator to give Message Queuing a \
          new QMId once its queues are empty"),
     ("expiry_check_failed", Loss::Nothing, CHECK_DISK),
-    ("expiry_unprotected", Loss::Possible,
-        "give the queue a dead-letter exchange if it has none, or set from.ignore_expiry = true in the route to \
-         publish without the time limit"),
+    ("expiry_unprotected", Loss::Possible, IN_SENTENCE),
     ("final_ack_not_sent", Loss::Nothing,
         "make the sending machine reachable for the bridge on TCP port 1801, or fix the error in the field reason"),
     ("former_key_used", Loss::Nothing, IN_SENTENCE),
@@ -139,9 +139,7 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("message_left_with_sender", Loss::Nothing,
         "if the sender means this bridge, add the host name to accept_as and run mqbridge reload; otherwise correct \
          the sender's queue name"),
-    ("message_not_delivered", Loss::Message,
-        "find out on Windows why that happened, as the field class indicates; then replay the message if mqbridge \
-         queue failed lists it, and otherwise publish it again"),
+    ("message_not_delivered", Loss::Message, IN_SENTENCE),
     ("message_not_sent", Loss::Nothing, IN_SENTENCE),
     ("message_refused", Loss::Nothing, IN_SENTENCE),
     ("message_set_aside", Loss::Nothing, REPLAY),
@@ -178,7 +176,7 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("removal_failed", Loss::Nothing, CHECK_DISK),
     ("reply_to_dropped", Loss::Nothing, "fix the error in the field reason, and let the client repeat its request"),
     ("reply_unmatched", Loss::Nothing, IN_SENTENCE),
-    ("requester_unchecked", Loss::Nothing,
+    ("requester_unchecked", Loss::Possible,
         "replies to connected clients still arrive; if this recurs, fix the error in the field reason"),
     ("requests_forgotten", Loss::Nothing, "check that the service on Windows answers its requests"),
     ("route_failing", Loss::Nothing, IN_SENTENCE),

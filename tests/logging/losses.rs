@@ -26,6 +26,7 @@ fn a_loss_raises_its_alert_at_every_level_and_in_both_styles() {
             ("message_not_delivered", "message_lost"),
             ("signature_invalidated", "message_at_risk"),
             ("store_restored", "message_at_risk"),
+            ("requester_unchecked", "message_at_risk"),
             ("keepsakes_full", "copy_lost"),
             ("companion_not_stored", "copy_lost"),
             ("guid_differs", "identity_lost"),
@@ -60,4 +61,14 @@ fn a_lasting_loss_of_copies_raises_one_alert_for_each_route_and_cause() {
         }
     });
     assert_eq!(found, ["copy_lost"; 3]);
+}
+
+#[test]
+fn a_journal_that_fills_again_after_a_purge_raises_another_alert() {
+    let found = alerts("", || {
+        for event in ["journal_full", "journal_full", "queue_purged", "journal_full"] {
+            tracing::warn!(event, route = "orders", "text");
+        }
+    });
+    assert_eq!(found, ["copy_lost"; 2]);
 }

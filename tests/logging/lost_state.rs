@@ -79,9 +79,24 @@ fn the_operator_accepts_a_loss_as_the_remedy_says() {
 }
 
 #[test]
-fn init_does_not_hide_a_lost_key() {
+fn init_does_not_hide_a_loss() {
+    for (name, lost) in [("state/qm.pem", "private key"), ("state", "identity and its private key and its store")] {
+        let setup = setup();
+        fs::rename(setup.path().join(name), setup.path().join("away")).unwrap();
+        assert!(mqbridge(&["init", "--config"]).arg(setup.config()).output().unwrap().status.success());
+        assert_eq!(problems_of_a_run(&setup), format!("the bridge has lost its {lost}"));
+    }
+}
+
+#[test]
+fn an_edited_record_does_not_end_the_problem() {
     let setup = setup();
-    fs::remove_file(setup.path().join("state/qm.pem")).unwrap();
-    assert!(mqbridge(&["init", "--config"]).arg(setup.config()).output().unwrap().status.success());
-    assert_eq!(problems_of_a_run(&setup), "the bridge has lost its private key");
+    fs::remove_file(setup.path().join("state/identity")).unwrap();
+    problems_of_a_run(&setup);
+    let file = setup.path().join("state/state.lost");
+    let from_notepad = format!("\u{feff}{}", fs::read_to_string(&file).unwrap().replace('\n', "\r\n"));
+    for (text, lost) in [(from_notepad.as_str(), "identity"), ("", "state"), ("see ticket 4711", "state")] {
+        fs::write(&file, text).unwrap();
+        assert_eq!(problems_of_a_run(&setup), format!("the bridge has lost its {lost}"));
+    }
 }

@@ -224,7 +224,7 @@ fn commands_make_and_show_the_identity() {
 
     let (exit, out, err) = run(|surroundings| cli::id(&show(false), surroundings));
     assert_eq!((exit, out.as_str()), (Exit::Failed, ""));
-    assert!(err.ends_with("state holds no identity yet; create it with: mqbridge init\n"), "{err}");
+    assert!(err.ends_with("state holds no identity yet; restore it if the bridge has run before, and otherwise create it with: mqbridge init\n"), "{err}");
 
     let (exit, out, _) = run(|surroundings| cli::init(&make, surroundings));
     let identity = Identity::open(&dir.path().join("state"), None).unwrap();
@@ -355,7 +355,7 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
 
     let (exit, _, err) = run(key(KeyCommand::NewCert(JsonArgs { config: args.clone(), json: false })));
     assert_eq!(exit, Exit::Failed);
-    assert!(err.ends_with("state holds no identity yet; create it with: mqbridge init\n"), "{err}");
+    assert!(err.ends_with("state holds no identity yet; restore it if the bridge has run before, and otherwise create it with: mqbridge init\n"), "{err}");
 
     let (identity, _) = open_or_create(&state).unwrap();
     let (exit, out, _) = run(key(show(false)));
@@ -383,7 +383,7 @@ fn the_certificate_is_made_once_from_the_key_and_renewed_on_demand() {
     let other = Identity::open(&state, Some(&other)).unwrap();
     let error = other.certificate_or_create(&state, "bridge01", &mut rand::rng(), NOW).unwrap_err().to_string();
     assert!(
-        error.ends_with("it does not match this queue manager's key; create a new one with: mqbridge key new-cert")
+        error.ends_with("it does not match this queue manager's key; restore the key or the certificate if one was lost, and otherwise create a new certificate with: mqbridge key new-cert")
     );
     fs::write(state.join("qm-cert.der"), "damaged").unwrap();
     assert!(matches!(identity.certificate(&state), Err(IdentityError::Certificate { .. })));

@@ -17,6 +17,7 @@ use crate::bridge::services::stored::{read_id, read_packet, read_user_flags, unt
 use crate::mqqb::wire::{FinalAckBody, MessageClass, TxSequenceId, UserHeader, UserMessage};
 use crate::net::Peer;
 use crate::store::{Position, QueueId, Reason, SetAside, StoreError, TransferItem};
+use crate::telemetry::warnings::NO_COPY;
 
 /// The number of messages that are moved to `sent:` in one commit, so that other writes are not delayed for long.
 const SHIFT_BATCH: usize = 2048;
@@ -304,7 +305,9 @@ impl AckReceiver {
             tracing::warn!(
                 event = "message_not_delivered", route, queue = %queue.name, message_id = %body.message, class = %class, peer = %peer,
                 source_machine = %peer.queue_manager, outcome = fate.word(), replay,
-                "the destination has refused or lost a transactional message"
+                "a transactional message has failed on Windows, because {}; {}",
+                class.meaning(),
+                if is_kept { "the bridge has kept it -> correct that cause, and replay the message" } else { NO_COPY }
             );
         }
         verdict.stored();
@@ -384,7 +387,8 @@ pub(super) fn warn_if_negative(body: FinalAckBody, class: MessageClass, peer: Pe
         tracing::warn!(
             event = "message_not_delivered", message_id = %body.message, class = %class, peer = %peer,
             source_machine = %peer.queue_manager, outcome = "no-copy",
-            "the destination has refused or lost a transactional message of which this bridge has no copy"
+            "a transactional message has failed on Windows, because {}; {NO_COPY}",
+            class.meaning()
         );
     }
 }

@@ -26,6 +26,7 @@ use crate::config::{Acknowledge, OnQuota};
 use crate::mqqb::wire::{AckRequest, Guid, MessageClass, MessageId, UserMessage};
 use crate::net::{MessageHandler, Peer, ReceivedMessage, SessionHandler, SettlementHandle};
 use crate::store::{InSequence, NewMessage, Offer, OverflowAction, SetAside, Stream, WritePolicy};
+use crate::telemetry::warnings::NO_COPY;
 
 /// Entry point for incoming messages: runs the admission checks, stores admitted messages and acknowledges them.
 #[derive(Clone)]
@@ -281,7 +282,9 @@ impl Ingress {
         if class.is_negative() {
             tracing::warn!(
                 event = "message_not_delivered", message_id = %about, class = %class, peer = %peer,
-                source_machine = %message.id().source, "Windows reports that a message from the bridge was not delivered"
+                source_machine = %message.id().source,
+                "a message has failed on Windows, because {}; {NO_COPY}",
+                class.meaning()
             );
         } else {
             tracing::debug!(

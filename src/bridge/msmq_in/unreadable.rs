@@ -169,15 +169,19 @@ impl UnreadablePacket {
 
     fn note_kept(&self) {
         let Self { packet, peer, .. } = self;
-        // The sender keeps such a packet, and later messages to the same queue wait behind it.
         let stays = packet.is_transactional() && self.sequence.is_none();
+        let consequence = if stays {
+            "the sender keeps the packet too, and its later messages to that queue wait until it is removed there"
+        } else {
+            "it is acknowledged, so that the sender can continue"
+        };
         tracing::warn!(
             event = "packet_unreadable", route = self.route_name(), queue = UNREADABLE, peer = %peer,
             source_machine = %peer.queue_manager, message_id = self.message_id(), bytes = packet.frame().bytes().len(),
             outcome = if stays { "stays-with-sender" } else { "acknowledged" }, reason = %packet.why(),
-            "an unparsable packet arrived repeatedly and was stored and acknowledged so that the sender can \
-             continue; its message is not delivered: inspect it with mqbridge queue peek, export it for a bug \
-             report, and have the message sent in another way"
+            "an unparsable packet has arrived repeatedly, so the bridge has stored it without delivering its message; \
+             {consequence} -> inspect the packet with mqbridge queue peek, export it for a bug report, and have the \
+             message sent in another way"
         );
     }
 

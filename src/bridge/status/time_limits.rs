@@ -16,6 +16,12 @@ use crate::net::Stop;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(30);
 
+const DISCARDS: &str = "their queue in the broker discards those that expire, and nobody is told -> give the queue a \
+    dead-letter exchange that leads to another queue";
+const CANNOT_SEE: &str = "the bridge cannot see whether their queue in the broker keeps those that expire, so they can \
+    be lost without notice -> give the queue a dead-letter exchange, and let the bridge read the broker's management \
+    API, so that it can check this";
+
 pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
     let watch = async {
         loop {
@@ -31,7 +37,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
     let active = view.active_routes.now();
     for route in active.routes.entries().iter().filter(|route| is_due(route)) {
         if !route.options.declare && !active.management.contains_key(&route.config.to.connector) {
-            warn(route);
+            warn(route, CANNOT_SEE);
         }
     }
 }
@@ -51,31 +57,31 @@ async fn check_new_routes(view: &BridgeView) {
             None => None,
         };
         for route in routes {
-            let keeps_expired = match review.as_ref().and_then(|it| it.keeps_expired.get(&route.config.name)) {
-                Some(keeps_expired) => *keeps_expired,
-                None => has_created_queue(route, connector.as_ref()).await,
-            };
-            if !keeps_expired {
-                warn(route);
+            match review.as_ref().and_then(|it| it.keeps_expired.get(&route.config.name)) {
+                Some(false) => warn(route, DISCARDS),
+                None if !has_created_queue(route, connector.as_ref()).await => warn(route, CANNOT_SEE),
+                _ => {}
             }
             route.is_expiry_checked.store(true, Ordering::Relaxed);
         }
     }
 }
 
-/// AMQP does not show a queue's arguments. But a route creates the queue for dead letters only together with its own.
+/// AMQP does not show a queue's arguments. But a route creates the exchange and the queue for dead letters only together
+/// with its own queue.
 async fn has_created_queue(route: &RouteEntry, connector: &dyn Connector) -> bool {
     let declared = route.config.declarations(&route.options).into_iter().flatten().next();
     let Some(name) = declared.and_then(|queue| queue.dead_letters) else { return false };
-    connector.missing(&[BrokerEntity::Queue(name)], BROKER_TIMEOUT).await.is_ok_and(|missing| missing.is_empty())
+    let entities = [BrokerEntity::Exchange(name.clone()), BrokerEntity::Queue(name)];
+    connector.missing(&entities, BROKER_TIMEOUT).await.is_ok_and(|missing| missing.is_empty())
 }
 
-fn warn(route: &RouteEntry) {
+fn warn(route: &RouteEntry, finding: &str) {
     tracing::warn!(
         event = "expiry_unprotected",
         route = %route.config.name,
         message_id = route.first_expiring.get().map(tracing::field::display),
-        "messages have a time limit and ask for dead letters, but their queue in the broker is not known to keep \
-         expired messages; those that no consumer takes in time can be lost without notice"
+        "messages have a time limit and ask for dead letters, but {finding}; or set from.ignore_expiry = true in \
+         the route, which then publishes them without the time limit"
     );
 }

@@ -58,7 +58,8 @@ fn expire(arguments: Option<&serde_json::Value>, declares: bool, has_api: bool, 
     site.admin.queue("z", &json!({}));
     if let Some(arguments) = arguments {
         site.admin.queue("q", arguments);
-        end.filter(|end| *end != "q").inspect(|end| site.admin.queue(end, &json!({})));
+        // A queue of this name alone keeps no dead letters.
+        site.admin.queue("q.dead", &json!({}));
     }
     let orders = format!("declare = {declares}\n{}", route("orders", "", "q", from, ""));
     let api = if has_api { section(&site.admin.url()) } else { String::new() };
@@ -87,6 +88,7 @@ fn expire(arguments: Option<&serde_json::Value>, declares: bool, has_api: bool, 
     until("the message is at its end", || end.map_or_else(|| depth("q") == 0, |queue| depth(queue) > 0));
     assert_eq!(exceptions(&promise, "lost").contains(EXPIRY), end.is_none(), "{arguments:?}: {promise}");
     assert_eq!(bridge.count("expiry_unprotected"), 1 + usize::from(end.is_none()), "{arguments:?}");
+    bridge.wait_for_words("expiry_unprotected", &[if has_api { "discards those" } else { "cannot see" }]);
     site.delete();
 }
 

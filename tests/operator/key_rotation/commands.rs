@@ -35,7 +35,7 @@ fn a_new_key_is_private_to_its_owner_and_overwrites_nothing() {
 fn former_keys_are_numbered_shown_limited_and_retired() {
     let setup = setup("");
     let (code, _, err) = run(&setup, &["key", "rotate"]);
-    assert!(code == 1 && err.contains("holds no identity yet; create it with: mqbridge init"), "{err}");
+    assert!(code == 1 && err.contains("holds no identity yet; restore it if the bridge has run before, and otherwise create it with: mqbridge init"), "{err}");
     done(&setup, &["init"]);
     let mut keys = vec![key(&state(&setup, "qm.pem"))];
     for number in 1..=3 {
@@ -282,7 +282,9 @@ fn check_validates_the_existing_keys() {
     done(&setup, &["key", "new-cert"]);
     done(&setup, &["check"]);
     with_keys("private_key_file = \"b.pem\"\nformer_key_files = [\"state/qm.pem\"]");
-    faulty(&["it does not match this queue manager's key; create a new one with: mqbridge key new-cert"]);
+    faulty(&[
+        "it does not match this queue manager's key; restore the key or the certificate if one was lost, and otherwise create a new certificate with: mqbridge key new-cert",
+    ]);
 }
 
 #[test]
