@@ -340,7 +340,7 @@ pub enum StoreError {
         quota: u64,
     },
     /// The queue's quota would be exceeded.
-    #[error("the queue is full: {used} of {quota} bytes are in use")]
+    #[error("the queue is full: {used} of {quota} bytes are in use, and the message does not fit into the rest")]
     QueueFull {
         /// Bytes in use.
         used: u64,

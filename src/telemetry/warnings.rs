@@ -26,14 +26,14 @@ enum Loss {
 /// The remedy depends on the cause, so the code that logs the warning states it.
 const IN_SENTENCE: &str = "";
 const CHECK_DISK: &str = "check that the disk of state_dir works, is writable and has free space";
-const KEEP_SIGNED_FIELDS: &str = "configure the route and the publisher to leave the signed fields unchanged, and \
-    publish the messages again if Windows has refused them";
-const REPLAY: &str = "fix the error in the field reason, and then replay the message";
-pub(crate) const NO_COPY: &str =
-    "this bridge has no copy of it -> correct that cause, and let the publisher send the message again";
-pub(crate) const RESTORE_STATE: &str = "stop the bridge, and copy state_dir, because it may hold new messages; then \
-    mount its volume, put the missing files back, or restore a backup with mqbridge store restore, and start the \
-    bridge";
+const KEEP_SIGNED_FIELDS: &str = "change the route or the publisher to keep the signed value that the field \"reason\" \
+    names, and then publish the refused messages again";
+const REPLAY: &str = "if the message is still needed, fix what the field \"reason\" describes, and replay the message";
+pub(crate) const NO_COPY: &str = "this bridge has no copy of it -> if the message is still needed, correct that cause \
+    on Windows, and let the publisher send the message again";
+pub(crate) const RESTORE_STATE: &str = "let the bridge deliver the new messages that mqbridge queue list shows, stop it, \
+    and keep a copy of state_dir; then do one of three things, and start the bridge: mount the volume of state_dir, put \
+    the missing files back, or, if they are gone for good, restore a backup with mqbridge store restore";
 
 /// Event, loss and remedy, sorted by event.
 #[rustfmt::skip]
@@ -41,21 +41,21 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("accept_failed", Loss::Nothing,
         "if too many files are open, raise LimitNOFILE= in the systemd unit and restart the bridge"),
     ("acknowledgment_from_elsewhere", Loss::Nothing,
-        "if the peer's address belongs to the destination machine, add it to that machine's entry in directory.toml \
-         or DNS; otherwise find out who has that address"),
+        "if the peer's address belongs to the destination machine, add it to that machine's entry in DNS or in the \
+         bridge's file directory.toml; otherwise find out who has that address"),
     ("acknowledgment_not_sent", Loss::Copy,
-        "correct the administration queue in the sending program, or make its machine known to the bridge; the \
-         message itself is not affected"),
+        "the message itself is not affected; let the sending program name an administration queue on a Windows \
+         machine that the bridge can find"),
     ("acknowledgments_overdue", Loss::Nothing,
         "check that the bridge can reach the machine of this queue on TCP port 1801"),
     ("address_is_topic", Loss::Possible,
         "make sure that the topic has a subscription and write topic:// before to.address, or name a queue there"),
-    ("address_untranslated", Loss::Nothing, "add the route that the field reason gives"),
+    ("address_untranslated", Loss::Nothing, "add the route to MSMQ that the field \"reason\" describes"),
     ("backout_failed", Loss::Nothing,
         "create the backout queue in IBM MQ, or permit the bridge to put messages into it"),
     ("bodies_slowed", Loss::Nothing,
-        "give the sender at this address the bridge's current public key (mqbridge id), or block the address if you \
-         do not know it"),
+        "give the sender at this address the bridge's current public key (mqbridge id) and replay its failed \
+         messages, or block the address if you do not know it"),
     ("body_not_restored", Loss::Nothing, IN_SENTENCE),
     ("body_unread", Loss::Nothing, "correct the body in the sending program, or change to.body in the route"),
     ("body_unwritten", Loss::Nothing, "correct the body in the publisher, or change to.body in the route"),
@@ -65,7 +65,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("change_waits_for_restart", Loss::Nothing, "restart the bridge when it suits you"),
     ("charset_undeclared", Loss::Nothing, IN_SENTENCE),
     ("companion_not_stored", Loss::Copy,
-        "run mqbridge status, and repair the unreachable machine or the full disk that it shows"),
+        "run mqbridge status; if acknowledgments wait for a machine, make it reachable, and if the disk is full, free \
+         space on it"),
     ("config_warning", Loss::Nothing, IN_SENTENCE),
     ("connector_blocked", Loss::Nothing, IN_SENTENCE),
     ("connector_down", Loss::Nothing, IN_SENTENCE),
@@ -91,8 +92,10 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("delivery_unreadable", Loss::Message,
         "look for the message in the broker's dead letters, and let its publisher correct and send it again"),
     ("directory_ambiguous", Loss::Nothing,
-        "in Active Directory, delete or correct one of the objects that the field reason gives"),
-    ("directory_damaged", Loss::Nothing, "register the certificate or key of this object in Active Directory again"),
+        "ask the administrator of Active Directory to resolve the conflict that the field \"reason\" describes"),
+    ("directory_damaged", Loss::Nothing,
+        "ask the administrator of that user or machine to register its MSMQ certificate or keys in Active Directory \
+         again"),
     ("directory_lost", Loss::Nothing,
         "no action is needed, because the next lookup reconnects; check the domain controllers if this recurs"),
     ("directory_password_kept", Loss::Nothing, "repair the file that bind_password_file names before the next restart"),
@@ -100,12 +103,13 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
         "check the domain controllers, and run mqbridge reload when they answer again"),
     ("directory_unreachable", Loss::Nothing, IN_SENTENCE),
     ("duplicate_queue_manager", Loss::Possible,
-        "if the addresses belong to two machines, one is a clone; ask its administrator to give Message Queuing a \
-         new QMId once its queues are empty"),
+        "if the addresses belong to two machines, one is a clone; stop the programs that send from the clone, and ask \
+         its administrator to give Message Queuing a new QMId once its queues are empty"),
     ("expiry_check_failed", Loss::Nothing, CHECK_DISK),
     ("expiry_unprotected", Loss::Possible, IN_SENTENCE),
     ("final_ack_not_sent", Loss::Nothing,
-        "make the sending machine reachable for the bridge on TCP port 1801, or fix the error in the field reason"),
+        "make the sending machine reachable for the bridge on TCP port 1801, or fix the error that the field \
+         \"reason\" gives"),
     ("former_key_used", Loss::Nothing, IN_SENTENCE),
     ("guid_differs", Loss::Identity, IN_SENTENCE),
     ("header_lost", Loss::Nothing,
@@ -113,7 +117,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
          headers"),
     ("headers_unparsed", Loss::Nothing,
         "if the consumer needs the headers, check that the route names the framework that the sender uses"),
-    ("health_failed", Loss::Nothing, "messages are not affected; if this recurs, fix the error in the field reason"),
+    ("health_failed", Loss::Nothing,
+        "messages are not affected; if this recurs, fix the error that the field \"reason\" gives"),
     ("history_not_expired", Loss::Nothing, CHECK_DISK),
     ("identity_made", Loss::Identity, RESTORE_STATE),
     ("inlet_failed", Loss::Nothing, IN_SENTENCE),
@@ -130,11 +135,12 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
         "nothing is lost; if this recurs, check the broker or raise the queue's lock duration"),
     ("log_lines_lost", Loss::Nothing, IN_SENTENCE),
     ("management_incomplete", Loss::Nothing,
-        "messages are not affected; fix the error in the field reason, or check those settings yourself"),
+        "messages are not affected; fix the error that the field \"reason\" gives, or check those settings yourself"),
     ("memory_unshielded", Loss::Nothing, "permit the system calls prctl and setrlimit for the bridge, and restart it"),
     ("message_dead_lettered", Loss::Nothing, REPLAY),
     ("message_discarded", Loss::Discarded, IN_SENTENCE),
-    ("message_held", Loss::Nothing, "fix the error in the field reason; the sender then resends the message by itself"),
+    ("message_held", Loss::Nothing,
+        "fix the error that the field \"reason\" gives; the sender then resends the message by itself"),
     ("message_in_doubt", Loss::Nothing, IN_SENTENCE),
     ("message_left_with_sender", Loss::Nothing,
         "if the sender means this bridge, add the host name to accept_as and run mqbridge reload; otherwise correct \
@@ -148,7 +154,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
         "if this recurs, check that the destination can reach the bridge on TCP port 1801, and that its queue exists \
          and is transactional"),
     ("modes_not_repaired", Loss::Nothing,
-        "make the bridge's user the owner of the files that the field reason gives, and remove the access of others"),
+        "make the bridge's user the owner of the files that the field \"reason\" names, and remove the access of \
+         others; for a read-only volume, do that where its files come from"),
     ("modes_repaired", Loss::Nothing, "if another user may have read the key, replace it with mqbridge key rotate"),
     ("notify_failed", Loss::Nothing,
         "check Type= and NotifyAccess= in the systemd unit, or systemd may restart the bridge"),
@@ -164,8 +171,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("problem_continues", Loss::Nothing, IN_SENTENCE),
     ("problem_opened", Loss::Nothing, IN_SENTENCE),
     ("pull_failed", Loss::Nothing, IN_SENTENCE),
-    ("pull_given_back", Loss::Nothing, "fix the error in the field reason; the route then pulls the messages again \
-        by itself"),
+    ("pull_given_back", Loss::Nothing,
+        "the route pulls them again by itself; if this recurs, fix the error that the field \"reason\" gives"),
     ("pull_one_lock", Loss::Nothing, "no action is needed; set from.prefetch = 1 to avoid this warning"),
     ("queue_not_in_directory", Loss::Nothing,
         "register the queue with mqbridge directory register --apply, or permit the bridge's account to read its \
@@ -174,23 +181,25 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("queue_without_route", Loss::Nothing,
         "restore the route and run mqbridge reload, or move the messages with mqbridge queue move"),
     ("removal_failed", Loss::Nothing, CHECK_DISK),
-    ("reply_to_dropped", Loss::Nothing, "fix the error in the field reason, and let the client repeat its request"),
+    ("reply_to_dropped", Loss::Nothing,
+        "fix the error that the field \"reason\" gives; let the client repeat its request only if it is safe to \
+         process twice"),
     ("reply_unmatched", Loss::Nothing, IN_SENTENCE),
     ("requester_unchecked", Loss::Possible,
-        "replies to connected clients still arrive; if this recurs, fix the error in the field reason"),
+        "replies to connected clients still arrive; if this recurs, fix the error that the field \"reason\" gives"),
     ("requests_forgotten", Loss::Nothing, "check that the service on Windows answers its requests"),
     ("route_failing", Loss::Nothing, IN_SENTENCE),
     ("sequence_gap", Loss::Nothing,
         "no action is needed; if this recurs, check whether the sending machine is a clone of another"),
     ("sequence_resumed", Loss::Nothing,
-        "no action is needed after a failover or restore of the bridge; otherwise look for the skipped messages in \
-         the sender's dead-letter queue"),
+        "no action is needed after a failover or restore of the bridge, because a bridge has accepted them before; \
+         otherwise look for them in the sender's dead-letter queue"),
     ("sequence_stale", Loss::Possible,
         "if the sending machine was restored or its clock was set back, correct the clock and restart its Message \
-         Queuing service; then check that the message arrives"),
+         Queuing service; if the message does not arrive then, let its program send it again"),
     ("session_closed", Loss::Nothing,
-        "no action is needed, because unacknowledged messages are sent again; if this recurs, check the peer for the \
-         error in the field reason"),
+        "no action is needed, because unacknowledged messages are sent again; if this recurs, fix the error that the \
+         field \"reason\" gives"),
     ("sessions_limited", Loss::Nothing, IN_SENTENCE),
     ("signature_at_risk", Loss::Possible, KEEP_SIGNED_FIELDS),
     ("signature_invalidated", Loss::Possible, KEEP_SIGNED_FIELDS),
@@ -204,8 +213,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("store_converting", Loss::Nothing, "no action is needed; keep your backup if you may return to the older version"),
     ("store_made", Loss::Message, RESTORE_STATE),
     ("store_restored", Loss::Possible,
-        "unless you have only moved the files of a stopped bridge, compare with the senders which messages are \
-         missing, and let them send those again"),
+        "unless you have only moved the files of a stopped bridge, let the senders send again what they sent after \
+         the copy was made and consumers have not received"),
     ("store_spare_not_filled", Loss::Nothing, CHECK_DISK),
     ("stream_without_replica", Loss::Nothing, IN_SENTENCE),
     ("takeover_failed", Loss::Nothing, "check the queue on Windows for duplicates"),

@@ -97,7 +97,7 @@ fn accepted_messages_can_be_checked_again_as_the_reload_advises() {
     wait_for_three(&setup, "route");
     setup.write("routes/orders.toml", route("orders", "x", "x", "privacy = 'required'", ""));
     let said = run(&setup, "reload");
-    assert!(said.contains("will publish 3 messages"), "{said}");
+    assert!(said.contains("already accepted 3 messages"), "{said}");
     let done = follow(&setup, &said);
     assert!(done.contains("the body is not encrypted"), "{done}");
     wait_for_three(&setup, "sub-queue");

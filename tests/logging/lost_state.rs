@@ -73,7 +73,7 @@ fn the_operator_accepts_a_loss_as_the_remedy_says() {
     }
     let problem = bridge.wait_for_event("problem_opened");
     fs::remove_file(problem["remedy"].as_str().unwrap().split_once("delete ").unwrap().1).unwrap();
-    assert_eq!(bridge.wait_for_event("problem_closed")["kind"], "state-lost");
+    bridge.wait_for_words("problem_closed", &["state-lost", "has accepted the loss"]);
     assert!(bridge.stop().success());
     assert_eq!(problems_of_a_run(&setup), "");
 }

@@ -162,7 +162,7 @@ impl ConnectError {
                 let hint = match (uri.is_tls(), with_certificate) {
                     (true, false) => "set tls.cert_file and tls.key_file if the broker requires a client certificate",
                     (true, true) => {
-                        "use a tls.cert_file from a CA that it trusts, and check that this port serves AMQP 0-9-1"
+                        "use a tls.cert_file from a CA that the broker trusts, and check that this port serves AMQP 0-9-1"
                     }
                     (false, _) => {
                         "use a port that serves AMQP 0-9-1 without TLS, usually 5672, or write amqps:// if this one expects TLS"
@@ -263,6 +263,8 @@ pub(crate) fn fault_of(error: &lapin::Error) -> Fault {
         let fault =
             Fault::new(FaultKind::Other, format!("the broker has no queue {name}"), "create it, or correct from.queue");
         fault.edit(|it| it.effect = Some("the broker may drop what is published for it".to_owned()))
+    } else if text.starts_with("PRECONDITION_FAILED - message size") {
+        Fault::new(FaultKind::Other, "a message is too large for the broker", "raise max_message_size in rabbitmq.conf")
     } else if let Some(access) = named("ACCESS_REFUSED - ").filter(|_| text.contains("refused")) {
         if is_about_message(error) {
             let denied = |access: &str| {

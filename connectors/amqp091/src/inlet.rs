@@ -207,7 +207,10 @@ impl Inlet for AmqpInlet {
                         ", or a delivery may have exceeded the broker's consumer_timeout"
                     };
                     let cause = format!("the broker cancelled the consumer of queue {:?}", self.queue);
-                    Err(self.fail(Fault::new(FaultKind::Other, cause, format!("the queue may have been deleted{or}"))))
+                    let remedy = format!(
+                        "the route tries again; check the broker's log, because the queue may have been deleted{or}"
+                    );
+                    Err(self.fail(Fault::new(FaultKind::Other, cause, remedy)))
                 }
                 Err(SubscriptionEnd::Connection(reason)) => {
                     let fault = reason.map_or_else(closed_channel, |reason| self.reporter.fault(&reason));

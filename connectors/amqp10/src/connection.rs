@@ -203,7 +203,7 @@ pub(crate) async fn within<T>(
 ) -> Result<T, BrokerError> {
     timeout(limit, work).await.unwrap_or_else(|_| {
         let cause = format!("no answer within {} s", limit.as_secs_f32());
-        let remedy = "the broker may be overloaded, or another service may be listening on this port";
+        let remedy = "check whether the broker is overloaded, or another service listens on this port";
         Err(BrokerError::with_remedy(FaultKind::Connection, cause, remedy))
     })
 }

@@ -68,7 +68,7 @@ impl ReloadError {
         fault.edit(|it| {
             it.reason = format!("{}; {self}", it.reason);
             if is_refused {
-                it.remedy = Some(format!("correct the file of the login; {self}"));
+                it.remedy = Some(format!("correct the file that holds the login, which the bridge cannot use; {self}"));
             }
         })
     }

@@ -16,7 +16,7 @@ impl Secret {
         let (cause, remedy) = match fault.kind() {
             _ if !self.is_token() => return fault,
             FaultKind::Login | FaultKind::Permission if self.expiry().is_some_and(|at| at <= now / 1000) => {
-                let remedy = "put a new one in its place, and find out why it was not renewed";
+                let remedy = "put a new token into the connector's login, and find out why the old one was not renewed";
                 return Fault::new(FaultKind::Login, "the OAuth 2 token has expired", remedy);
             }
             FaultKind::Login => (

@@ -273,7 +273,8 @@ impl BrokerUri {
             "frame_max" => {
                 let asked = number("frame_max", FRAME_MIN_SIZE, u32::MAX.into())?;
                 if asked < LEAST_FRAME_MAX {
-                    self.replaced.push("frame_max is raised to 8192, the minimum since RabbitMQ 4.1");
+                    self.replaced
+                        .push("frame_max is raised to 8192, the minimum since RabbitMQ 4.1; no action is needed");
                 }
                 self.frame_max = Some(asked.max(LEAST_FRAME_MAX) as u32);
             }

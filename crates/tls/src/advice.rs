@@ -56,7 +56,7 @@ impl Advice {
                 | Alert::CertificateRevoked,
             ) => (
                 format!("{peer} does not accept the client certificate"),
-                format!("use a {section}.cert_file from a CA that it trusts"),
+                format!("use a {section}.cert_file from a CA that the server trusts"),
             ),
             _ => (
                 format!("TLS with {peer} fails"),
@@ -112,7 +112,7 @@ fn of_certificate(error: &CertificateError, section: &str) -> (String, String) {
             return ("is not trusted".to_owned(), remedy);
         }
         Error::NotValidForName | Error::NotValidForNameContext { .. } => {
-            ("is for another host", "connect by a name that it has, or reissue it")
+            ("is for another host", "connect by a host name that is in the certificate, or reissue the certificate")
         }
         Error::Expired | Error::ExpiredContext { .. } => ("has expired", "renew it, or correct this machine's clock"),
         Error::NotValidYet | Error::NotValidYetContext { .. } => ("is not valid yet", "correct this machine's clock"),

@@ -19,6 +19,8 @@ use crate::net::Peer;
 use crate::store::{Position, QueueId, Reason, SetAside, StoreError, TransferItem};
 use crate::telemetry::warnings::NO_COPY;
 
+const KEPT: &str = "the bridge has kept it -> if it is still needed, correct that cause, and replay it";
+
 /// The number of messages that are moved to `sent:` in one commit, so that other writes are not delayed for long.
 const SHIFT_BATCH: usize = 2048;
 
@@ -307,7 +309,7 @@ impl AckReceiver {
                 source_machine = %peer.queue_manager, outcome = fate.word(), replay,
                 "a transactional message has failed on Windows, because {}; {}",
                 class.meaning(),
-                if is_kept { "the bridge has kept it -> correct that cause, and replay the message" } else { NO_COPY }
+                if is_kept { KEPT } else { NO_COPY }
             );
         }
         verdict.stored();

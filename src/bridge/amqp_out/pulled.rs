@@ -78,7 +78,7 @@ impl PulledRefusal {
         tracing::warn!(
             event = "message_refused", route = %route.config.name, queue = %route.queue_name, source_machine = %id.source,
             message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
-            reason = %diagnosis.reason, "pulled message failed: {cause} -> {remedy}"
+            reason = %diagnosis.reason, "pulled message failed, and is kept: {cause} -> {remedy}"
         );
     }
 }

@@ -146,8 +146,8 @@ impl SetAsideHandler {
         tracing::error!(
             event = "refusal_exchange_failed", route = %self.route.config.name, exchange = %exchange,
             source_machine = machine(undeliverable.id), message_id = shown(undeliverable.id), reason = %why,
-            "the exchange for failed messages did not accept a message; it is in the local store only -> check that \
-             the exchange exists and has a bound queue; mqbridge queue failed shows the message"
+            "the exchange for failed messages did not accept a message; it is in the local store only -> fix the \
+             error that the field \"reason\" gives; mqbridge queue failed shows the message"
         );
         undeliverable.reason = format!("{}; exchange {exchange:?} did not accept it: {why}", undeliverable.reason);
     }
@@ -196,7 +196,7 @@ impl SetAsideHandler {
             StoreError::QueueFull { .. } => Fault::new(
                 FaultKind::Other,
                 format!("{name} has no room for a failed message"),
-                "replay or purge its messages, or raise its quota",
+                "replay its messages, or export and purge them, or raise its quota",
             ),
             error => store_fault(error),
         };

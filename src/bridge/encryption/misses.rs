@@ -49,11 +49,12 @@ impl KeyCacheMisses {
             return;
         }
         *next_report = now + REPORT_INTERVAL;
+        let remedy = format!("raise {setting} in [key_cache], and restart the bridge");
         tracing::warn!(
             event = "key_cache_too_small",
             source_machine = %machine,
-            remedy = %format_args!("raise {setting} in [key_cache], and restart the bridge"),
-            "the key cache has evicted a key that is still in use, which costs an RSA operation each time"
+            remedy,
+            "the key cache has evicted a key that is still in use, which costs an RSA operation each time -> {remedy}"
         );
     }
 

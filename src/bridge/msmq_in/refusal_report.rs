@@ -69,7 +69,7 @@ impl RefusalReport {
             event = "message_refused", route, queue = %destination, peer = %peer, source_machine = %id.source,
             message_id = %id, sender_id = sender.as_deref(), class = %terms.class, outcome = terms.reason,
             reason = %diagnosis.reason, kept_in, replay,
-            "message failed{}: {cause} -> {remedy}", if kept_in.is_some() { "" } else { " (discarded)" }
+            "message failed ({}): {cause} -> {remedy}", if kept_in.is_some() { "can be replayed" } else { "discarded" }
         );
         match letter {
             LetterOutcome::NotStored => services.balances.discard(account, route, &self.identity, keeping.otherwise),

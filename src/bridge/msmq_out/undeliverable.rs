@@ -270,7 +270,7 @@ impl SenderContext {
                     outcome = if keep { "dead-letter" } else { "dropped" }, replay,
                     "a message was not sent, because {reason}; {}",
                     kept_in.map_or_else(
-                        || "it is discarded, as no copy was requested".to_owned(),
+                        || "it is discarded, because no copy was requested -> send it again if it is needed".to_owned(),
                         |name| format!("it is now in {name} -> replay it if it is still needed")
                     )
                 );

@@ -103,7 +103,7 @@ impl ForeignComputerTable {
         };
         if computer.reported.lock().unwrap_or_else(PoisonError::into_inner).replace(guid) != Some(guid) {
             tracing::warn!(event = "guid_differs", reason = %reason, "the directory lists a different GUID for a \
-                foreign computer than the bridge uses for it -> follow the field reason");
+                foreign computer than the bridge uses for it -> do what the field \"reason\" says");
         }
     }
 }

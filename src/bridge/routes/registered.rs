@@ -88,7 +88,7 @@ impl QueueObject {
             ),
             RegistrationStatus::Agrees | RegistrationStatus::Differs(_) => tracing::warn!(
                 event = "guid_differs", route = %route, queue = %self.path, reason = %complaint,
-                "the directory lists a different GUID for a queue than its route uses -> follow the field reason"
+                "the directory lists a different GUID for a queue than its route uses -> do what the field \"reason\" says"
             ),
         }
     }
@@ -278,7 +278,7 @@ impl DirectoryPoller {
                 tracing::warn!(
                     event = "guid_differs", reason = %reason,
                     "the directory lists a different GUID for this bridge, so senders that look it up are refused -> \
-                     restore the bridge's state directory if it was lost, and otherwise follow the field reason"
+                     restore the bridge's state directory if it was lost, and otherwise do what the field \"reason\" says"
                 );
             }
             *before = standing;

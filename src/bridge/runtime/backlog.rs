@@ -55,8 +55,8 @@ impl BacklogWarnings<'_> {
         }
         let name = &route.config.name;
         let text = format!(
-            "the new security checks apply to new and replayed messages. Without them, the route will publish {} \
-             that it has already accepted. To check those, run \"mqbridge queue move {} {}\" and \"mqbridge queue \
+            "the new security checks apply to new and replayed messages. The route has already accepted {}, \
+             which it will publish unchecked. To check those, run \"mqbridge queue move {} {}\" and \"mqbridge queue \
              replay {name}\"",
             counted(waiting, "message"),
             shell_quoted(&route.path()),

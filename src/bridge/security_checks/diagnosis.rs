@@ -59,7 +59,10 @@ fn brief(rejection: &Rejection, advice: Option<RefusalAdvice>, route: Option<&Ro
         {
             (
                 format!("the cipher {cipher} is not allowed"),
-                format!("let the sender use AES, or set {}", ciphers_with(route, CipherChoice::of(*cipher))),
+                format!(
+                    "let the sender use a cipher of from.ciphers, or set {}",
+                    ciphers_with(route, CipherChoice::of(*cipher))
+                ),
             )
         }
         (_, advice) => return advice,
@@ -178,8 +181,11 @@ fn advise(rejection: &Rejection, message: &UserMessage, route: &Route) -> Option
         }
         Rejection::AccessDenied { .. } if rejection.account_denial().is_some() => {
             return Some(RefusalAdvice {
-                cause: "the sender's account may not log on".into(),
-                remedy: "if it should send, lift that restriction in Active Directory, and run mqbridge reload".into(),
+                cause: "the sender's account is not permitted to log on".into(),
+                remedy:
+                    "if it should send, enable or unlock the account, or extend its expiry or logon hours, in Active \
+                         Directory, and run mqbridge reload"
+                        .into(),
             });
         }
         Rejection::Unproven { .. }

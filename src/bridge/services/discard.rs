@@ -47,8 +47,8 @@ impl DiscardReason {
                  again, and set to.dead_letter = true to keep such messages"
             }
             Self::KeepingOff => {
-                "it failed, and the configuration allows no copy -> correct the cause that mqbridge status shows, let \
-                 the sender send it again, and raise [store] refused_quota to keep such messages"
+                "it failed, and the configuration allows no copy -> raise [store] refused_quota to keep such \
+                 messages, correct the cause that mqbridge status shows, and let the sender send this message again"
             }
             Self::QuotaFull => {
                 "it failed, and [store] refused_quota has no room for it -> replay the failed messages, or export \

@@ -253,6 +253,10 @@ fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s
     let Identity { number, kind, subject, route } = identity;
     let (prefix, cause, duration) = (&problem.facts.prefix, &problem.cause, exact_span(duration_s));
     let (outcome, how) = match ending {
+        // The old state can return only with a restart.
+        Ending::Resolved | Ending::Reloaded if kind == "state-lost" => {
+            ("resolved", format!("closed after {duration}, because an operator has accepted the loss"))
+        }
         Ending::Resolved => ("resolved", format!("resolved after {duration}")),
         // Only the next message shows whether the new setting admits it.
         Ending::Reloaded if problem.facts.lapses_at.is_some() => {
@@ -262,7 +266,7 @@ fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s
         Ending::Emptied => (
             "emptied",
             format!(
-                "closed after {duration}, because its messages no longer wait in the bridge, but its cause may remain"
+                "closed after {duration}, because its messages have expired or were removed, but its cause may remain"
             ),
         ),
         Ending::Quiet => ("quiet", format!("closed after {duration}, because it has not recurred for an hour")),

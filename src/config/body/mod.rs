@@ -14,8 +14,8 @@ use super::route::SecurityMode;
 use super::{Brokers, Config, Options, ReturnRoute, Route};
 
 /// What to do about converted bodies on a route to MSMQ that does not convert them back.
-pub(crate) const CONVERTED_BODY_REMEDY: &str = "send the originals from the journal of the converting route, if it \
-    keeps one (mqbridge queue move JOURNAL ROUTE), or set to.body on the route to MSMQ";
+pub(crate) const CONVERTED_BODY_REMEDY: &str = "set to.body of the route to MSMQ to the format that the reader \
+    expects; or, if the converting route keeps a journal, send the original messages from there with mqbridge queue move";
 
 /// How a route converts bodies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -342,7 +342,8 @@ impl ServerPool {
             Err(_) => self.domain.as_deref().map(|domain| {
                 (
                     format!("no controller of domain {} is reachable", Escaped(domain)),
-                    "check them and the firewall, or add one that is reachable to directory.uris".to_owned(),
+                    "check its controllers and the firewall, or add a reachable controller to directory.uris"
+                        .to_owned(),
                 )
             }),
             Ok(_) => None,

@@ -13,7 +13,7 @@ use super::{Drill, HTTP, WAIT};
 use crate::credentials::tokens_on_rabbitmq4::{BROKER, LIFETIME, uri_with_token};
 
 const EXPIRED: &str = "the OAuth 2 token has expired";
-const RENEW: &str = "put a new one in its place";
+const RENEW: &str = "put a new token into";
 
 fn with_token(name: &'static str, uri: &str) -> Drill {
     let exchange = unique("shop");

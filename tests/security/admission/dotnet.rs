@@ -129,7 +129,7 @@ async fn a_wcf_call_with_default_security_is_refused_and_kept_without_a_director
     let call = signed_wcf_call(26_201, HashAlgorithm::Sha256);
     bridge::send_as(call.id().source, running.address, [call]).await;
     let logged = logged_refusal(26_201).await;
-    for expected in ["message failed: ", "wrong-owner", "add [directory]"] {
+    for expected in ["message failed (can be replayed): ", "wrong-owner", "add [directory]"] {
         assert!(logged.contains(expected), "{logged}");
     }
     assert!(setup.system.arrived().is_empty());

@@ -123,9 +123,9 @@ impl ConsumerTask {
         if *jwe == JweHandling::ForOtherKey {
             tracing::warn!(
                 event = "jwe_not_decrypted", route = %route, queue = %destination, message_id = %message.id(), foreign_id,
-                "none of the bridge's keys decrypts a JWE, so it is sent still encrypted -> if it is for a retired \
-                 key, add that key to keys.former_key_files, and if it is for the receiver, set security.mode = \
-                 \"transparent\""
+                "none of the bridge's keys decrypts an encrypted body (a JWE), so it is sent still encrypted -> if it is \
+                 for a retired key, add that key to keys.former_key_files and publish the message again; if it is for \
+                 the receiver, set security.mode = \"transparent\""
             );
         }
         if self.route.config.protection != Protection::Transparent {

@@ -200,8 +200,8 @@ impl ConsumerTask {
                 event = "reply_unmatched", route = %self.route.config.name, message_id = %message.id(),
                 foreign_id = incoming.message_id.as_deref(), correlation_id = incoming.correlation_id.as_deref(),
                 "a message has the GUID of a request as its correlation-id, but this bridge does not know the request's \
-                 sender, so Windows gets the GUID in place of the request's id; let the service copy the request's \
-                 header msmq-message-id instead"
+                 sender, so Windows gets the GUID in place of the request's id -> let the replying service use the \
+                 request's header msmq-message-id as the correlation-id"
             );
         }
         Ok(())

@@ -37,8 +37,9 @@ pub(super) fn problem((conflict, routes): (&Conflict, &Vec<String>)) -> Problem 
         Conflict::Stranger => (
             "the queue has a consumer that does not show itself in the ledger".to_owned(),
             "it can take or delay messages",
-            "find the consumer with rabbitmqctl list_consumers; restart its RabbitMQ node if that is down; if it is \
-             another bridge, give it this version and the same ledger; otherwise stop the consumer",
+            "find the consumer with rabbitmqctl list_consumers; if it is listed on a RabbitMQ node that is down, start \
+             that node; if it is another bridge, give it the same version of mqbridge and the same ledger; otherwise \
+             stop the consumer",
         ),
         Conflict::SameIdentity(bridge) => (
             format!("bridge {bridge} has the GUID of this one, so its state directory is a copy"),
@@ -64,7 +65,8 @@ pub(super) fn problem((conflict, routes): (&Conflict, &Vec<String>)) -> Problem 
         Conflict::AtDeliveryLimit => (
             "messages have gone back to the broker 21 times".to_owned(),
             "the default delivery limit of RabbitMQ 4 removes such messages",
-            "look for them in the queue's dead letters, set its delivery-limit to 2147483647, and run mqbridge reload",
+            "set the queue's delivery-limit to 2147483647; publish the removed messages again, from the queue's dead \
+             letters if it keeps any; then run mqbridge reload, which closes this problem",
         ),
     };
     let is_about_limit = matches!(conflict, Conflict::NearDeliveryLimit | Conflict::AtDeliveryLimit);

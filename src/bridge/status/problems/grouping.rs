@@ -273,7 +273,7 @@ fn destination(key: &str, faults: &[&DestinationFault], seen: &Observations) -> 
         "its route now has another to.queue; replay the messages to send them there".clone_into(&mut remedy);
         replay.extend(seen.replay.get(&queue.queue).cloned());
     } else if queue.reason.is_some() {
-        remedy.push_str("; if the machine is gone for good, purge its outgoing queues");
+        remedy.push_str("; if the machine is gone for good, export its messages from the bridge, and then purge them");
     }
     let messages = faults.iter().fold(0, |sum, fault| fault.queue.queue_messages.saturating_add(sum));
     let is_explained = |route: &&RouteFault| faults.iter().any(|fault| explains(fault, route));

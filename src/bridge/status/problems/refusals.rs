@@ -91,8 +91,10 @@ pub(super) fn problem(group: &RefusalGroup, seen: &Observations) -> Problem {
             them still fails"
             .to_owned(),
         (false, true) => format!(
-            "{remedy}; then replay the failed messages, or use mqbridge queue move or purge for those that still fail"
+            "{remedy}; then replay the failed messages; mqbridge queue failed lists those that fail again, which you \
+             can move to the right route, or have sent again before you purge them"
         ),
+        (false, false) if *discarded > 0 => format!("{remedy}; then have the discarded messages sent again"),
         (false, false) => remedy.to_owned(),
     };
     let mut problem = Problem::new("refused", why, &effect, &remedy).of_routes(routes).identified_by(&[route, why]);

@@ -48,7 +48,8 @@ pub(super) fn problem(awaited: Awaited, routes: &[String], takeovers: &BTreeMap<
         Awaited::Confirm => ("the broker confirms nothing", "check its disk, and the leaders of its quorum queues"),
         Awaited::Delivery(_) => (
             "the broker delivers only to another consumer, which takes no more messages",
-            "rabbitmqctl list_consumers shows it; stop that program, or see the problems of that bridge",
+            "find that consumer with rabbitmqctl list_consumers; if it is another bridge, run mqbridge status there, \
+             and otherwise stop it",
         ),
         Awaited::Ledger => (
             "the next message for the destination waits for a shared ledger",
