@@ -107,7 +107,7 @@ impl Missing {
             tracing::warn!(
                 event = "key_made", file = %identity.key_file.display(),
                 "the bridge's private key is missing, so it now has a new one; messages that are encrypted for the old \
-                 key cannot be decrypted"
+                 key fail until that key is back"
             );
         }
         if self.store {

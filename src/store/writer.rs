@@ -47,8 +47,8 @@ pub(super) fn fill_spare(place: &StoreLocation) {
     if let Err(error) = place.fill_spare() {
         tracing::warn!(
             event = "store_spare_not_filled", reason = %error,
-            "cannot reserve disk space for removals; if the volume fills up, delivered messages may stay in the \
-             store until space is freed"
+            "cannot write store.spare, the file in state_dir that reserves disk space; if the volume fills up, \
+             delivered messages may stay in the store until space is freed"
         );
     }
 }

@@ -27,7 +27,7 @@ enum Loss {
 const IN_SENTENCE: &str = "";
 const CHECK_DISK: &str = "check that the disk of state_dir works, is writable and has free space";
 const KEEP_SIGNED_FIELDS: &str = "change the route or the publisher to keep the signed value that the field \"reason\" \
-    names, and then publish the refused messages again";
+    names, and then publish again what Windows has refused";
 const REPLAY: &str = "if the message is still needed, fix what the field \"reason\" describes, and replay the message";
 pub(crate) const NO_COPY: &str = "this bridge has no copy of it -> if the message is still needed, correct that cause \
     on Windows, and let the publisher send the message again";
@@ -215,7 +215,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("store_restored", Loss::Possible,
         "unless you have only moved the files of a stopped bridge, let the senders send again what they sent after \
          the copy was made and consumers have not received"),
-    ("store_spare_not_filled", Loss::Nothing, CHECK_DISK),
+    ("store_spare_not_filled", Loss::Nothing,
+        "free space on that disk; if it has space, delete store.spare, which holds no data, and restart the bridge"),
     ("stream_without_replica", Loss::Nothing, IN_SENTENCE),
     ("takeover_failed", Loss::Nothing, "check the queue on Windows for duplicates"),
     ("tap_attached", Loss::Nothing, "no action is needed if the user with this uid may read messages"),

@@ -277,8 +277,9 @@ impl DirectoryPoller {
             if let Some(reason) = complaint.filter(|_| standing != *before) {
                 tracing::warn!(
                     event = "guid_differs", reason = %reason,
-                    "the directory lists a different GUID for this bridge, so senders that look it up are refused -> \
-                     restore the bridge's state directory if it was lost, and otherwise do what the field \"reason\" says"
+                    "the directory lists a different GUID for this bridge, so messages from senders that look it up \
+                     fail -> restore the bridge's state directory if it was lost, and otherwise do what the field \
+                     \"reason\" says"
                 );
             }
             *before = standing;

@@ -259,9 +259,13 @@ fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s
         }
         Ending::Resolved => ("resolved", format!("resolved after {duration}")),
         // Only the next message shows whether the new setting admits it.
-        Ending::Reloaded if problem.facts.lapses_at.is_some() => {
-            ("reloaded", format!("closed after {duration}, because a reload has changed the setting that caused it"))
-        }
+        Ending::Reloaded if problem.facts.lapses_at.is_some() => (
+            "reloaded",
+            format!(
+                "closed after {duration}, because a reload has changed the setting that caused it, and the bridge has \
+                 no message to replay"
+            ),
+        ),
         Ending::Reloaded => ("reloaded", format!("resolved by a reload after {duration}")),
         Ending::Emptied => (
             "emptied",

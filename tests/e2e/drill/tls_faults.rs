@@ -144,7 +144,13 @@ fn defects_of_the_servers_certificate(site: &Site) {
         // OpenSSL 3.2 and later need `-x509v1` for that, and otherwise give the first defect again.
         ("certificate-version-1", 9, "", "the certificate of localhost", "reissue it with"),
         ("expired-certificate", -1, named, "has expired", "renew it"),
-        ("certificate-for-another-host", 9, "subjectAltName=DNS:other", "is for another host", "connect by a name"),
+        (
+            "certificate-for-another-host",
+            9,
+            "subjectAltName=DNS:other",
+            "is for another host",
+            "connect by a host name",
+        ),
     ] {
         site.issue(days, extension);
         let drill = site.drill(name, CLIENT, CLIENT);

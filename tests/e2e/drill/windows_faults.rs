@@ -152,7 +152,7 @@ fn a_message_without_a_transaction() {
 fn a_sender_without_permission() {
     let drill = orders("sender-denied", "senders = ['S-1-5-21-1-2-3-1104']");
     drill.send("orders", 1);
-    let problem = drill.expect("the sender has no permission", KEPT, "add its SID to from.senders");
+    let problem = drill.expect("the sender has no permission", KEPT, "add that SID to from.senders");
     drill.correct("routes/orders.toml", "S-1-5-21-1-2-3-1104", "everyone");
     drill.replay(problem);
 }
