@@ -81,8 +81,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
     ("crash_detected", Loss::Nothing,
         "the bridge recovers by itself; read the log before this start to learn why it ended"),
     ("dead_letter_failed", Loss::Nothing,
-        "if a quota is full, correct and replay the messages that mqbridge queue failed lists; if the disk of \
-         state_dir is full, free space on it"),
+        "if a queue is full, correct and replay the messages that mqbridge queue failed lists, or raise [store] \
+         dead_letter_quota, or from.quota for a sub-queue; if the disk of state_dir is full, free space on it"),
     ("declare_failed", Loss::Nothing, IN_SENTENCE),
     ("deliveries_returned", Loss::Nothing, "nothing is lost; if this recurs, raise to.quota or lower from.prefetch"),
     ("delivery_records_damaged", Loss::Nothing,

@@ -280,10 +280,12 @@ impl Ingress {
         }
         let about = MessageId::from_wire(message.properties.correlation_id);
         if class.is_negative() {
+            // An acknowledgment names the original destination as its response queue.
+            let queue = message.response_queue().map(|queue| format!(" for {queue}")).unwrap_or_default();
             tracing::warn!(
                 event = "message_not_delivered", message_id = %about, class = %class, peer = %peer,
                 source_machine = %message.id().source,
-                "a message has failed on Windows, because {}; {NO_COPY}",
+                "a message{queue} has failed on Windows, because {}; {NO_COPY}",
                 class.meaning()
             );
         } else {

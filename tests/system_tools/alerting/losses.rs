@@ -56,8 +56,9 @@ fn the_released_alerts_report_each_loss_and_no_silence_after_a_start() {
 
     let mut refusal = message("acks", 4);
     refusal.properties.class = MessageClass::NACK_ACCESS_DENIED;
+    refusal.user.response = message("invoices", 0).user.destination;
     deliver(address, &[refusal]);
-    expect("EVENT message_lost", "its sender may not write to the queue; this bridge has no copy");
+    expect("EVENT message_lost", "invoices has failed on Windows, because its sender may not write to the queue");
 
     assert!(bridge.stop().success());
     for file in ["state/store.redb", "state/qm.pem"] {
