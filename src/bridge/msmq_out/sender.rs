@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::SenderContext;
 use super::expiry::ExpiryScanSchedule;
-use super::transmitter::{Action, AfterAck, MAX_IN_FLIGHT, PollContext, Transmission, Transmitter, Undeliverable};
+use super::transmitter::{Action, AfterAck, PollContext, Transmission, Transmitter, Undeliverable};
 use super::undeliverable::Stranded;
 use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::ids::rollback::EpochWatch;
@@ -218,7 +218,7 @@ impl OutgoingSender {
         while !self.stop.is_requested() && session.as_ref().is_none_or(|session| session.waiting.is_none()) {
             match (self.poll(), &mut session) {
                 (None, _) => break,
-                (Some(Action::Read { from_start }), _) => self.read(from_start).await,
+                (Some(Action::Read { from_start, limit }), _) => self.read(from_start, limit).await,
                 (Some(Action::Send(transmission)), Some(session)) => self.send(transmission, session).await,
                 (Some(Action::Connect | Action::Send(_)), _) => return true,
                 (Some(Action::GiveUp(rows)), _) => self.give_up(rows).await,
@@ -263,13 +263,13 @@ impl OutgoingSender {
         }
     }
 
-    async fn read(&mut self, from_start: bool) {
+    async fn read(&mut self, from_start: bool, limit: usize) {
         let clock = self.context.clock;
         if from_start {
             self.reader.rewind();
         }
         while !self.stop.is_requested() {
-            match self.reader.read(MAX_IN_FLIGHT, READ_BYTES).await {
+            match self.reader.read(limit, READ_BYTES).await {
                 Ok(rows) => return self.transmitter.on_read(rows, &mut self.queue.sequence(), clock.now()),
                 Err(StoreError::Unreadable { position, reason }) => {
                     tracing::error!(

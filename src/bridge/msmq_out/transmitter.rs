@@ -19,9 +19,10 @@ use crate::mqqb::wire::{MessageClass, MessageId, UserHeader, UserMessage};
 use crate::store::{Position, QueueId, StoredMessage};
 
 /// The most unacknowledged messages passed to a session. It exceeds the session window, so that the session never runs
-/// dry.
+/// dry. Their size does not count: a session keeps no packet that it has written, and accepts no more than it can write.
 pub(super) const MAX_IN_FLIGHT: usize = 128;
-const MAX_BYTES_IN_FLIGHT: usize = 16 << 20;
+/// The most rows in one read. Those of a shared ledger are recorded together, and wait for one round trip to the broker.
+const MAX_READ: usize = 1024;
 /// How long restored messages may delay later ones for lack of an order acknowledgment.
 const RESTORED_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the resend timer (30 s) may expire for a restored row when no later row waits. A limit is needed because
@@ -47,9 +48,10 @@ pub(crate) struct PollContext<'a> {
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "the large variant is the common one")]
 pub(crate) enum Action {
-    /// Read the next rows and call [`Transmitter::on_read`] before polling again.
+    /// Read the next rows, at most `limit`, and call [`Transmitter::on_read`] before polling again.
     Read {
         from_start: bool,
+        limit: usize,
     },
     /// Open a session.
     Connect,
@@ -91,7 +93,6 @@ pub(crate) struct InFlightMessage {
     pub(crate) id: MessageId,
     pub(crate) sent_at: Moment,
     pub(crate) disposal: AfterAck,
-    bytes: usize,
 }
 
 /// What to do with a row once the session has acknowledged it.
@@ -121,7 +122,6 @@ pub(crate) struct Transmitter {
     pending: VecDeque<StoredMessage>,
     has_session: bool,
     in_flight: HashMap<u64, InFlightMessage>,
-    bytes_in_flight: usize,
     next_token: u64,
     /// Acknowledged rows whose removal is not committed.
     removing: usize,
@@ -204,7 +204,6 @@ impl Transmitter {
             pending: VecDeque::new(),
             has_session: false,
             in_flight: HashMap::default(),
-            bytes_in_flight: 0,
             next_token: 0,
             removing: 0,
             skip: HashSet::new(),
@@ -238,7 +237,7 @@ impl Transmitter {
             }
             context.sequence.abandon_unacknowledged();
         }
-        while self.in_flight.len() < MAX_IN_FLIGHT && self.bytes_in_flight < MAX_BYTES_IN_FLIGHT {
+        while self.in_flight.len() < MAX_IN_FLIGHT {
             let Some(stored) = self.pending.pop_front() else { return self.poll_read(context) };
             if self.skip.remove(&stored.position) {
                 continue;
@@ -315,7 +314,7 @@ impl Transmitter {
         let has_work = sequence.unacknowledged() > 0 || !self.pending.is_empty() && !self.waits_for_tracker();
         let has_failed = !self.in_flight.is_empty() || has_work && !orderly;
         self.in_flight.clear();
-        (self.has_session, self.bytes_in_flight) = (false, 0);
+        self.has_session = false;
         if has_failed {
             sequence.on_session_end();
             self.rewind();
@@ -332,9 +331,7 @@ impl Transmitter {
 
     /// Removes a transmission from those in flight, for example because it could not be encoded.
     pub(crate) fn cancel(&mut self, token: u64) -> Option<InFlightMessage> {
-        let ticket = self.in_flight.remove(&token)?;
-        self.bytes_in_flight -= ticket.bytes;
-        Some(ticket)
+        self.in_flight.remove(&token)
     }
 
     pub(crate) const fn on_removed(&mut self, count: usize) {
@@ -359,7 +356,9 @@ impl Transmitter {
             self.skip = plain.map(|ticket| ticket.position).collect();
         }
         context.tracker.on_read(self.queue);
-        Some(Action::Read { from_start })
+        // A stop has to send every recorded row, so only a destination that is fast gets many at once.
+        let limit = context.sequence.unacknowledged().clamp(MAX_IN_FLIGHT, MAX_READ);
+        Some(Action::Read { from_start, limit })
     }
 
     fn decide(&mut self, stored: &StoredMessage, message: &UserMessage, context: &mut PollContext<'_>) -> SendDecision {
@@ -496,7 +495,7 @@ impl Transmitter {
         place: Option<SequencePosition>,
         context: &mut PollContext<'_>,
     ) -> Action {
-        let (position, bytes) = (stored.position, stored.frame.len());
+        let position = stored.position;
         let is_journaled = message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL);
         let source = context.tracker.on_sent((self.queue, position), context.now);
         let disposal = match place {
@@ -511,11 +510,8 @@ impl Transmitter {
             None => AfterAck::Remove,
         };
         self.next_token += 1;
-        self.bytes_in_flight += bytes;
-        self.in_flight.insert(
-            self.next_token,
-            InFlightMessage { position, id: message.id(), sent_at: context.now, disposal, bytes },
-        );
+        self.in_flight
+            .insert(self.next_token, InFlightMessage { position, id: message.id(), sent_at: context.now, disposal });
         Action::Send(Transmission { token: self.next_token, stored, message, place })
     }
 }

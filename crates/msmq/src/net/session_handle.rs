@@ -3,7 +3,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::Peer;
 use crate::wire::Guid;
@@ -12,7 +12,9 @@ use crate::wire::Guid;
 /// window.
 #[derive(Clone)]
 pub struct SessionHandle {
-    to: mpsc::Sender<SendRequest>,
+    to: mpsc::Sender<QueuedRequest>,
+    /// The bytes that the queue can still take.
+    room: Arc<Semaphore>,
     peer: Peer,
     /// The queue manager that this side represents in the session.
     local: Guid,
@@ -34,6 +36,9 @@ pub struct SendRequest {
     pub acknowledged: mpsc::UnboundedSender<u64>,
 }
 
+/// A request, and the room that it takes in its session's queue.
+pub(super) type QueuedRequest = (SendRequest, OwnedSemaphorePermit);
+
 /// The shared cell for a session's close reason; empty while the session is open.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CloseReasonCell(Arc<OnceLock<CloseReason>>);
@@ -52,14 +57,16 @@ impl CloseReasonCell {
     }
 }
 
-/// The number of messages that can queue for a session's window.
+/// The number of messages that can queue for a session's window, and their total size. A larger one queues alone.
 pub(super) const WAITING: usize = 16;
+const WAITING_BYTES: usize = 4 << 20;
 
 impl SessionHandle {
     /// Creates a send handle and the receiver for the connection's task.
-    pub(super) fn new(peer: Peer, end: CloseReasonCell) -> (Self, mpsc::Receiver<SendRequest>) {
+    pub(super) fn new(peer: Peer, end: CloseReasonCell) -> (Self, mpsc::Receiver<QueuedRequest>) {
         let (to, from) = mpsc::channel(WAITING);
-        (Self { to, peer, local: Guid::NULL, end }, from)
+        let room = Arc::new(Semaphore::new(WAITING_BYTES));
+        (Self { to, room, peer, local: Guid::NULL, end }, from)
     }
 
     /// Returns a copy with the queue manager identities from the handshake.
@@ -104,7 +111,10 @@ impl SessionHandle {
     /// Queues a message in order, waiting for capacity. Returns the message if the session has ended. Cancel safe: a
     /// cancelled call queues nothing.
     pub async fn send(&self, send_request: SendRequest) -> Result<(), SendRequest> {
-        self.to.send(send_request).await.map_err(|refused| refused.0)
+        let bytes = send_request.packet.len().min(WAITING_BYTES) as u32;
+        // The end of the session drops its queue, which frees all room.
+        let Ok(room) = Arc::clone(&self.room).acquire_many_owned(bytes).await else { return Err(send_request) };
+        self.to.send((send_request, room)).await.map_err(|refused| refused.0.0)
     }
 }
 

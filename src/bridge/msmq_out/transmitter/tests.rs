@@ -7,6 +7,8 @@ struct Rig {
     sequence: OutgoingSequence,
     rows: Vec<StoredMessage>,
     now: Moment,
+    /// The limit of the last read.
+    read_limit: usize,
 }
 
 impl Rig {
@@ -15,7 +17,8 @@ impl Rig {
         let (mut transmitter, now) = (Transmitter::new(QueueId(1), 0), Moment::default());
         let mut sequence = OutgoingSequence::new(SequenceNumbering::new(Epochs::new([(0, 1)]), 1));
         transmitter.on_session_opened(&mut sequence, now);
-        Self { transmitter, sequence, rows: (1..).zip(rows).map(|(number, flag)| row(number, *flag)).collect(), now }
+        let rows = (1..).zip(rows).map(|(number, flag)| row(number, *flag)).collect();
+        Self { transmitter, sequence, rows, now, read_limit: 0 }
     }
 
     /// Polls to the end, and returns the numbers of the rows that are sent.
@@ -23,7 +26,8 @@ impl Rig {
         let (tracker, now, mut sent) = (&mut DeliveryTracker::default(), self.now, Vec::new());
         loop {
             match self.transmitter.poll(&mut PollContext { tracker, sequence: &mut self.sequence, now, unix_now: 1 }) {
-                Some(Action::Read { from_start }) => {
+                Some(Action::Read { from_start, limit }) => {
+                    self.read_limit = limit;
                     let rows = if from_start { self.rows.clone() } else { Vec::new() };
                     self.transmitter.on_read(rows, &mut self.sequence, now);
                 }
@@ -62,6 +66,29 @@ fn the_window_is_bounded_and_an_invalid_row_does_not_block_it() {
     assert_eq!(rig.sent(), (2..130).collect::<Vec<_>>());
     rig.transmitter.on_acknowledged(1);
     assert_eq!(rig.sent(), [130]);
+}
+
+/// A destination waits half a second with its acknowledgment until it has 32 messages.
+#[test]
+fn large_messages_do_not_narrow_the_window() {
+    let mut rig = Rig::new(&[false; 40]);
+    let mut message = read_packet(&rig.rows[0].frame).unwrap();
+    message.properties.set_body(vec![0; 4_000_000].into(), 0);
+    let frame = message.to_packet().unwrap();
+    rig.rows.iter_mut().for_each(|row| row.frame = frame.clone());
+    assert_eq!(rig.sent().len(), 40);
+}
+
+#[test]
+fn reads_grow_with_the_messages_that_await_their_order_acknowledgment() {
+    for (rows, is_transactional, limit) in [(10, true, 128), (300, true, 300), (2000, true, 1024), (300, false, 128)] {
+        let mut rig = Rig::new(&vec![is_transactional; rows]);
+        for token in 1..=rows as u64 {
+            rig.sent();
+            rig.transmitter.on_acknowledged(token);
+        }
+        assert_eq!(rig.read_limit, limit);
+    }
 }
 
 #[test]

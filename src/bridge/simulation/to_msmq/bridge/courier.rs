@@ -96,7 +96,7 @@ impl Courier {
                 now,
                 unix_now,
             }) {
-                Some(Action::Read { from_start }) => {
+                Some(Action::Read { from_start, .. }) => {
                     let from = if from_start { 0 } else { self.read_from };
                     let rows: Vec<_> = io.disk.read(self.queue, from).take(2 * WINDOW).cloned().collect();
                     self.read_from = rows.last().map_or(from, |last| last.position.arrival() + 1);
