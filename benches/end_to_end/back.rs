@@ -17,13 +17,18 @@ use super::flow::Flow;
 use super::program::Program;
 use super::publisher::publish;
 use super::queues::{Queue, channel};
-use super::{BODY, BURST, TIMEOUT, WINDOW_BYTES};
+use super::{BODY, BURST, TIMEOUT, WINDOW_BYTES, text};
 
 /// The relay has the default prefetch of the routes that it is compared with.
 const PREFETCH: u16 = 256;
 const TRANSACTIONAL_PREFETCH: u16 = 2048;
 
-const ORDER_ACKS: [(&str, OrderAckMode); 2] = [("at once", OrderAckMode::AtOnce), ("500 ms", OrderAckMode::Timer)];
+/// The rows of `back-transactional`: when the order acknowledgments come, and whether the route has a shared ledger.
+const TRANSACTIONAL_CASES: [(&str, OrderAckMode, bool); 3] = [
+    ("at once", OrderAckMode::AtOnce, false),
+    ("500 ms", OrderAckMode::Timer, false),
+    ("shared", OrderAckMode::Timer, true),
+];
 
 pub(super) async fn recoverable(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     let bare = relay_row(queue, messages, PREFETCH, table).await;
@@ -33,38 +38,19 @@ pub(super) async fn recoverable(queue: &Queue<'_>, messages: usize, table: &mut 
     }
 }
 
-/// With default settings.
+/// With default settings, on one bridge and with a shared ledger.
 pub(super) async fn transactional(queue: &Queue<'_>, messages: usize, table: &mut Table) {
     let bare = relay_row(queue, messages, TRANSACTIONAL_PREFETCH, table).await;
-    for (timing, order_acks) in ORDER_ACKS {
-        let case = Case { from: "", to: "delivery = 'transactional'", order_acks, has_final_acks: true };
+    let chosen = text("MQBRIDGE_BENCH_CASES", "at once,500 ms,shared");
+    for (name, order_acks, is_shared) in TRANSACTIONAL_CASES.into_iter().filter(|case| chosen.contains(case.0)) {
         // A route needs one window to measure the delay, and the last acknowledgment comes late too.
         let is_long = order_acks == OrderAckMode::Timer && BODY.len() <= 1024;
         for program in Program::all() {
+            let ledger = format!("acknowledge = 'confirmed'\nledger = '{}.{}'", queue.name, rand::random::<u32>());
+            let from = if is_shared { &ledger } else { "" };
+            let case = Case { from, to: "delivery = 'transactional'", order_acks, has_final_acks: true };
             let cells = bridge(&program, queue, if is_long { 5 * messages } else { messages }, case, bare).await;
-            table.add(format!("acks {timing}{}", program.suffix), cells);
-        }
-    }
-}
-
-/// Transactional routes with other settings.
-pub(super) async fn settings(queue: &Queue<'_>, messages: usize, table: &mut Table) {
-    let (bare, program) = (relay_row(queue, messages, TRANSACTIONAL_PREFETCH, table).await, Program::under_test());
-    for (timing, order_acks) in ORDER_ACKS {
-        let ledger = format!("acknowledge = 'confirmed'\nledger = '{}.{}'", queue.name, rand::random::<u32>());
-        let wide = format!("{}\nprefetch = 20000", ledger.replace('.', ".wide."));
-        let cases = [
-            ("dead_letter = false", "prefetch = 2048", "dead_letter = false"),
-            ("confirmed", "acknowledge = 'confirmed'", ""),
-            ("shared ledger", &ledger, ""),
-            ("shared ledger, prefetch 20000", &wide, ""),
-        ];
-        for (name, from, setting) in cases {
-            let to = format!("delivery = 'transactional'\n{setting}");
-            let case = Case { from, to: &to, order_acks, has_final_acks: setting.is_empty() };
-            // The last acknowledgment comes late too, which must not dominate a large window.
-            let count = if from == wide { 2 * messages } else { messages / 2 };
-            table.add(format!("{name}, acks {timing}"), bridge(&program, queue, count, case, bare).await);
+            table.add(format!("{name}{}", program.suffix), cells);
         }
     }
 }

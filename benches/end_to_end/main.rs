@@ -66,7 +66,7 @@ const SETTINGS: [&str; 3] = ["safe", "confirmed", "stored"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The sections, each with its default queue types.
-const SECTIONS: [(&str, &str); 29] = [
+const SECTIONS: [(&str, &str); 28] = [
     ("there", "quorum,classic"),
     ("instructions", "quorum"),
     ("costs", "quorum"),
@@ -79,7 +79,6 @@ const SECTIONS: [(&str, &str); 29] = [
     ("latency", "quorum"),
     ("back", "quorum,classic"),
     ("back-transactional", "quorum,classic"),
-    ("back-settings", "quorum"),
     ("signed", "quorum"),
     ("back-signed", "quorum"),
     ("pull", "quorum"),
@@ -146,7 +145,6 @@ async fn round(section: &str, queue: &Queue<'_>, messages: usize, table: &mut Ta
         "costs" => costs::check(queue, table).await,
         "machines" => machines::in_turn(queue, table).await,
         "final-acks" => transactional::final_acks(queue, messages, table).await,
-        "back-settings" => back::settings(queue, messages, table).await,
         "shovel" => there::beside_shovel(queue, messages, table).await,
         "windows" => there::windows(queue, table).await,
         "transactional" => transactional::compare(queue, messages, table).await,

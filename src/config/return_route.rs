@@ -201,9 +201,6 @@ pub(super) fn read(
         to.key_error("priority", "MSMQ gives transactional messages priority 0; remove this line".to_owned());
     }
     let prefetch = if is_transactional { TRANSACTIONAL_PREFETCH } else { PREFETCH };
-    // A "confirmed" route may have several bridges, which need the same prefetch, and no `settle_after` keeps its
-    // deliveries below the broker's `consumer_timeout`.
-    let adapts_prefetch = is_transactional && !is_confirmed && !from.has("prefetch");
     let ledger = from.text("ledger");
     let source = read_from_amqp(&from, surroundings.connectors, prefetch);
     if is_confirmed && target.as_ref().is_some_and(|target| target.queue == Destination::ReplyTo) {
@@ -226,6 +223,8 @@ pub(super) fn read(
     let ledger = ledger.map(|it| ((&from, "ledger"), it)).or(implied.map(|it| ((root, "shared"), it)));
     let ledger =
         ledger.map(|(key, ledger)| super::ledger::check(key, ledger, (&route, acknowledge), surroundings.connectors));
+    // A "confirmed" route may have several bridges. They need the same prefetch, and only a ledger can pass one on.
+    let adapts_prefetch = is_transactional && (!is_confirmed || ledger.is_some()) && !from.has("prefetch");
     let keep_expired = route.to.dead_letter || !to.has("dead_letter");
     Some((
         route,

@@ -71,7 +71,7 @@ pub(crate) struct ReturnOptions {
     pub(crate) keep_message_id: bool,
     /// A message that expires on the bridge becomes a dead letter. Cleared by `to.dead_letter = false`.
     pub(crate) keep_expired: bool,
-    /// The route is transactional and `"safe"`, and does not set `from.prefetch`.
+    /// The route is transactional, is `"safe"` or has a ledger, and does not set `from.prefetch`.
     pub(crate) adapts_prefetch: bool,
     /// `declare = true`: the route creates its missing queue in the broker.
     pub(crate) declare: bool,

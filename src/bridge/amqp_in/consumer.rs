@@ -66,8 +66,6 @@ pub(crate) struct ConsumerOptions {
     pub(crate) blocked_timeout: Duration,
     /// How long to wait for the acknowledgment of sent messages before closing the channel.
     pub(crate) drain_timeout: Duration,
-    /// `None` if the prefetch is fixed.
-    pub(crate) window: Option<WindowLimits>,
     /// Jitter for retries, from 0 to 1.
     pub(crate) jitter: f64,
 }
@@ -228,6 +226,7 @@ pub(crate) struct Consumer<P> {
     channel: ChannelId,
     backlog: Backlog,
     blockage: Blockage<P>,
+    /// `None` while the prefetch is fixed, and before the channel consumes.
     window: Option<Window>,
     sharing: Option<Sharing>,
     is_in_round_trip: bool,
@@ -276,7 +275,7 @@ impl<P> Consumer<P> {
                 retry_at: None,
                 since: None,
             },
-            window: options.window.map(|limits| Window::new(limits, options.channel.prefetch, now)),
+            window: None,
             sharing,
             is_in_round_trip: false,
             is_reopening: false,
@@ -427,12 +426,13 @@ impl<P> Consumer<P> {
         }
     }
 
-    /// `quota` is the size of the largest message that the route can store.
-    fn on_subscribed(&mut self, quota: u64, now: Moment) {
+    /// `prefetch` is that without a lack of space. `quota` is the size of the largest message that the route can store.
+    fn on_subscribed(&mut self, prefetch: u16, quota: u64, tracker: &mut DeliveryTracker, now: Moment) {
+        tracker.set_prefetch(self.channel, prefetch);
         self.backlog.inflow = Inflow::Since(now);
         self.tally.on_subscribed(quota);
         if let Some(sharing) = &mut self.sharing {
-            sharing.roster.on_subscribed();
+            sharing.roster.on_subscribed(prefetch);
         }
     }
 
@@ -520,7 +520,8 @@ impl<P> Consumer<P> {
         }
         if !self.blockage.exists() && self.overflow.is_none() {
             let is_idle = self.backlog.deliveries.is_empty();
-            return self.window.as_mut()?.poll(tracker, self.channel, is_idle, now).map(CloseReason::Resized);
+            let max = self.sharing.as_ref().map_or(Some(u16::MAX), Sharing::max_prefetch);
+            return self.window.as_mut()?.poll(tracker, self.channel, is_idle, max, now).map(CloseReason::Resized);
         }
         if !self.blockage.exists() {
             // Closing earlier would discard what is stored, and the route would fetch the same messages again and again.
@@ -599,6 +600,9 @@ impl<P> Consumer<P> {
         let (end, _) = self.end.take_if(|(_, deadline)| *deadline <= now || tracker.is_drained(self.channel))?;
         tracker.close_channel(self.channel, now);
         self.is_closed = true;
+        if let (CloseReason::Resized(prefetch), Some(sharing)) = (&end, &mut self.sharing) {
+            sharing.roster.next_prefetch = Some(*prefetch);
+        }
         Some(Action::Close(end))
     }
 

@@ -26,9 +26,7 @@ pub(crate) use self::factory::ConsumerFactory;
 use self::preparation::Packet;
 use self::resending::TakeoverSession;
 use self::shared_ledger::LedgerLink;
-use super::consumer::{
-    CloseReason, ConsumerOptions, Event, Gate, Hold, Rivals, Sharing, WindowLimits, no_acknowledgment,
-};
+use super::consumer::{CloseReason, ConsumerOptions, Event, Gate, Hold, Rivals, Sharing, no_acknowledgment};
 use crate::bridge::acks::received::AckReceiver;
 use crate::bridge::deliveries::tracker::ChannelOptions;
 use crate::bridge::deliveries::{Deliveries, Fingerprinter};
@@ -91,7 +89,7 @@ pub(crate) struct ConsumerTask {
 
 /// What a channel begins with. A route with a shared ledger opens its inlet when it is its turn.
 enum OpenChannel {
-    Alone(Box<dyn Inlet>, Option<WindowLimits>),
+    Alone(Box<dyn Inlet>),
     Shared(Box<(Sharing, LedgerLink)>),
 }
 
@@ -165,9 +163,8 @@ impl ConsumerTask {
                 continue;
             }
             let queue = self.ask_broker(has_broker_failed, self.queue_state(&run.gate)).await;
-            let (history, prefetch) = self.take(run, queue, None);
-            match self.ask_broker(has_broker_failed, self.subscribe((history, prefetch))).await {
-                Ok(inlet) => return OpenChannel::Alone(inlet, prefetch.window),
+            match self.ask_broker(has_broker_failed, self.subscribe(self.take(run, queue, None))).await {
+                Ok(inlet) => return OpenChannel::Alone(inlet),
                 Err(fault) => {
                     self.fail(fault.clone());
                     run.gate.on_not_consumed(fault, clock.now());
@@ -213,7 +210,7 @@ impl ConsumerTask {
         request.await
     }
 
-    fn options(&self, prefetch: u16, window: Option<WindowLimits>, has_round_trips: bool) -> ConsumerOptions {
+    fn options(&self, prefetch: u16, has_round_trips: bool) -> ConsumerOptions {
         let from = &self.route.config.from;
         ConsumerOptions {
             channel: ChannelOptions {
@@ -226,7 +223,6 @@ impl ConsumerTask {
             },
             blocked_timeout: from.settle_after,
             drain_timeout: self.shutdown_timeout.min(MAX_ACK_DELAY),
-            window,
             jitter: (self.services.chance)(),
         }
     }

@@ -353,6 +353,14 @@ impl DeliveryTracker {
         id
     }
 
+    /// Notes the prefetch with which a channel begins to consume. One with a shared ledger learns it only then.
+    pub(crate) fn set_prefetch(&mut self, id: ChannelId, prefetch: u16) {
+        let Some(channel) = self.channels.get_mut(&id) else { return };
+        channel.options.prefetch = prefetch;
+        let source = self.sources.entry(channel.options.source).or_default();
+        source.prefetch = source.prefetch.max(prefetch);
+    }
+
     /// Stops sending a channel's messages.
     pub(crate) fn drain_channel(&mut self, id: ChannelId) {
         self.channels.entry(id).and_modify(|channel| channel.is_draining = true);

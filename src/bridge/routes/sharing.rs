@@ -32,6 +32,8 @@ pub(crate) enum Conflict {
         theirs: String,
         own: String,
     },
+    /// The bridge of this name would take over with a smaller prefetch than the one that the route has raised.
+    FixedPrefetch(String),
     MissingIds,
     NearDeliveryLimit,
     AtDeliveryLimit,

@@ -20,6 +20,7 @@ use self::bridge::Bridge;
 use self::broker::Broker;
 use self::stream::LedgerStream;
 use self::windows::Windows;
+use crate::bridge::amqp_in::consumer::WindowLimits;
 use crate::mqqb::Moment;
 
 const SEEDS: u64 = 24;
@@ -28,6 +29,8 @@ const MESSAGES: u32 = 120;
 const QUEUES: usize = 2;
 const STEP: Duration = Duration::from_millis(50);
 const STEPS_WITH_FAULTS: u32 = 900;
+/// With this quota, a window holds about 24 deliveries.
+const GROWING: WindowLimits = WindowLimits { base: 4, quota: 16 * 24 * 24 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -246,11 +249,27 @@ fn simulate(scenario: Scenario) -> usize {
         }
         audit::check_outcome(&world, &bridges, ids);
         world.streams.iter().for_each(LedgerStream::check_sequences);
+        if scenario.adapts_prefetch {
+            wait_for_base_prefetch(&mut world, &mut bridges);
+        }
         taken_over += world.audit.taken_over;
         prefetch_changes += world.audit.prefetch_changes;
     }
     assert_eq!(prefetch_changes > 0, scenario.adapts_prefetch);
     taken_over
+}
+
+/// Routes with little traffic give up a raised prefetch, unless another bridge waits as a consumer.
+fn wait_for_base_prefetch(world: &mut World, bridges: &mut [Bridge]) {
+    const BASE: u16 = GROWING.base;
+    for minute in 0..30 {
+        world.publish(MESSAGES + minute, Ids::Reused);
+        (0..120).for_each(|_| world.step(Duration::from_millis(500), bridges));
+        if (0..QUEUES).all(|queue| matches!(world.broker.prefetches(queue)[..], [BASE] | [_, _, ..])) {
+            return;
+        }
+    }
+    panic!("the prefetch stays raised");
 }
 
 const ONE_BRIDGE: Scenario = Scenario {
@@ -318,6 +337,14 @@ fn a_prefetch_that_grows_causes_no_further_duplicates() {
     simulate(growing);
     let faults = &[PowerLoss, UnnoticedCut, Stall, Severed, Crash];
     simulate(Scenario { faults, duplicates: Duplicates::ReportedWithoutId, ..growing });
+}
+
+#[test]
+fn a_takeover_follows_a_prefetch_that_has_grown() {
+    let growing = Scenario { adapts_prefetch: true, takes_turns: true, ..SHARED_LEDGER };
+    for bridges in [3, 1] {
+        simulate(Scenario { bridges, ..growing });
+    }
 }
 
 #[test]

@@ -25,6 +25,7 @@ use std::time::Duration;
 use connector_api::{Fault, FaultKind};
 
 use super::history::{DELIVERY_LIMIT, History, Shortage};
+use super::window::Window;
 use super::{CloseReason, Consumer, Event, MAX_BACKLOG_BYTES, Sharing, TranslationJob, WindowLimits};
 use crate::bridge::deliveries::tracker::DeliveryTracker;
 use crate::bridge::deliveries::{Attempt, Source};
@@ -109,7 +110,7 @@ pub(crate) struct Prefetch {
     pub(crate) count: u16,
     pub(crate) is_lowered: bool,
     /// `None` if it is fixed.
-    pub(crate) window: Option<WindowLimits>,
+    window: Option<WindowLimits>,
 }
 
 #[derive(Debug)]
@@ -302,16 +303,21 @@ impl Gate {
         {
             self.history.prefetch = (wanted > self.options.limits.base).then_some(wanted);
         }
+        if let Some(sharing) = sharing {
+            self.history.prefetch = sharing.ledger().prefetch().filter(|named| *named > self.options.limits.base);
+        }
         let full = self.full_prefetch();
         // A takeover sends again as new what is not among its deliveries.
         let may_lower = !sharing.is_some_and(|it| it.has_records_to_resend(tracker));
         let count = self.fitting_prefetch().filter(|_| may_lower).map_or(full, |fitting| fitting.min(full));
         let is_lowered = count < full;
         let limits = self.options.limits;
-        let window = match unconsumed {
-            _ if is_lowered => None,
-            Some(_) => Some(limits),
-            None => (count > limits.base).then_some(WindowLimits { quota: 0, ..limits }),
+        // The bridges of a ledger consume in turn.
+        let is_alone = unconsumed.is_some() || sharing.is_some();
+        let window = match is_alone {
+            _ if is_lowered || !self.options.adapts_prefetch => None,
+            true => Some(limits),
+            false => (count > limits.base).then_some(WindowLimits { quota: 0, ..limits }),
         };
         let prefetch = Prefetch { count, is_lowered, window };
         self.history.on_take(is_empty);
@@ -352,11 +358,14 @@ impl Gate {
         }
     }
 
-    pub(crate) fn on_subscribed<P>(&self, consumer: &mut Consumer<P>, now: Moment) {
-        if self.taken.is_some_and(|(_, prefetch)| prefetch.is_lowered) {
-            consumer.options.blocked_timeout = Duration::MAX;
+    pub(crate) fn on_subscribed<P>(&self, consumer: &mut Consumer<P>, tracker: &mut DeliveryTracker, now: Moment) {
+        if let Some((_, prefetch)) = self.taken {
+            consumer.window = prefetch.window.map(|limits| Window::new(limits, prefetch.count, now));
+            if prefetch.is_lowered {
+                consumer.options.blocked_timeout = Duration::MAX;
+            }
         }
-        consumer.on_subscribed(self.options.limits.quota, now);
+        consumer.on_subscribed(self.full_prefetch(), self.options.limits.quota, tracker, now);
     }
 
     pub(crate) const fn on_healthy(&mut self) {

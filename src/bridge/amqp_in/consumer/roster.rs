@@ -12,7 +12,7 @@ use std::time::Duration;
 use connector_api::QueueCounts;
 
 use super::LEDGER_TIMEOUT;
-use crate::bridge::deliveries::ledger::{Ledger, Presence, Role};
+use crate::bridge::deliveries::ledger::{Ledger, MIN_SETTLED, Presence, Role};
 use crate::bridge::routes::sharing::{BridgeStatus, Conflict};
 use crate::mqqb::Moment;
 
@@ -27,6 +27,8 @@ const CLAIM_LIFETIME: Duration = Duration::from_secs(20);
 /// How long the queue's counts must contradict the ledger before they are believed.
 const CONTRADICTION: Duration = Duration::from_secs(5);
 const MAX_PEERS: usize = 64;
+/// The records of this many messages fit into the 10 MB that a stream must keep, even with an entry for each.
+const MAX_PREFETCH: u16 = 30_000;
 
 #[derive(Debug)]
 struct Peer {
@@ -67,6 +69,8 @@ pub(crate) struct Roster {
     is_contested: bool,
     counts: Option<Consumers>,
     has_changed: bool,
+    /// The prefetch that the farewell names for the next consumer.
+    pub(super) next_prefetch: Option<u16>,
 }
 
 impl Roster {
@@ -145,7 +149,15 @@ impl Roster {
         self.peers.values().any(|peer| peer.presence.role != Role::Standby)
     }
 
-    pub(super) fn on_subscribed(&mut self) {
+    /// Returns how far the prefetch may grow, which every bridge has to follow. Returns `None` if it must not change at all,
+    /// because another bridge waits as a consumer, with the prefetch that it has.
+    pub(super) fn max_prefetch(&self) -> Option<u16> {
+        let do_all_follow = self.peers.values().all(|peer| peer.presence.prefetch.is_some());
+        (!self.has_active_peer()).then_some(if do_all_follow { MAX_PREFETCH } else { 0 })
+    }
+
+    pub(super) fn on_subscribed(&mut self, prefetch: u16) {
+        self.own.prefetch = self.own.prefetch.and(Some(prefetch));
         self.subscribe_by = None;
         self.counts = None;
         self.forget_consumers();
@@ -163,16 +175,20 @@ impl Roster {
             self.heartbeat_at = now + HEARTBEAT;
             self.is_note_due |= ledger.notes_in_a_row() < MAX_NOTES_WHILE_OPEN || ledger.is_idle();
         }
-        if self.timeout_at.is_some() || !std::mem::take(&mut self.is_note_due) {
+        let prefetch = self.own.prefetch.and(self.own.prefetch.max(ledger.prefetch()));
+        let must_repeat = prefetch.is_some()
+            && self.own.role == Role::Consuming
+            && ledger.records_since_prefetch() >= MIN_SETTLED / 2;
+        if self.timeout_at.is_some() || !(std::mem::take(&mut self.is_note_due) || must_repeat) {
             return None;
         }
         self.timeout_at = Some(now + LEDGER_TIMEOUT);
-        Some(Presence { term: ledger.term_writer(), is_idle: ledger.is_idle(), ..self.own.clone() })
+        Some(Presence { term: ledger.term_writer(), is_idle: ledger.is_idle(), prefetch, ..self.own.clone() })
     }
 
     /// It names no term, because the channel may have ended with its stream, and a new stream must not look used.
     pub(super) fn farewell(&self) -> Presence {
-        Presence { role: Role::Gone, ..self.own.clone() }
+        Presence { role: Role::Gone, prefetch: self.next_prefetch, ..self.own.clone() }
     }
 
     /// Returns when the broker's answer is overdue.
@@ -192,7 +208,10 @@ impl Roster {
         let peers = self.peers.values().map(|peer| &peer.presence);
         let has_stranger = self.counts.is_some_and(|it| it.in_queue > it.in_ledger && it.have_lasted(CONTRADICTION));
         let mut conflicts = Vec::from_iter(has_stranger.then_some(Conflict::Stranger));
-        for Presence { guid, name, settings, .. } in peers.clone() {
+        for Presence { guid, name, settings, prefetch, .. } in peers.clone() {
+            let fixed = settings.get("from.prefetch").and_then(|it| it.parse().ok()).filter(|_| prefetch.is_none());
+            let cannot_follow = fixed.is_some() && fixed < self.own.prefetch && self.own.role == Role::Consuming;
+            conflicts.extend(cannot_follow.then(|| Conflict::FixedPrefetch(name.clone())));
             conflicts.extend((*guid == self.own.guid).then(|| Conflict::SameIdentity(name.clone())));
             for (key, own) in &self.own.settings {
                 if let Some(theirs) = settings.get(key).filter(|theirs| !theirs.eq_ignore_ascii_case(own)) {
@@ -225,6 +244,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+    use crate::bridge::deliveries::ledger::{Note, sends};
 
     /// Returns the second in which a standby claims a queue that always counts one consumer.
     fn claims_at(peer: Role, ready: u32) -> Option<u64> {
@@ -243,6 +263,45 @@ mod tests {
         assert_eq!(claims_at(Role::Standby, 1), Some(65));
         assert_eq!(claims_at(Role::Standby, 0), None);
         assert_eq!(claims_at(Role::Consuming, 1), None);
+    }
+
+    fn consuming_with(prefetch: u16) -> Roster {
+        let mut roster = Roster::new(Presence { prefetch: Some(2048), ..Presence::default() });
+        roster.on_subscribed(prefetch);
+        roster
+    }
+
+    #[test]
+    fn the_prefetch_grows_only_if_every_bridge_follows() {
+        let beside = |own, role, prefetch| {
+            let mut roster = consuming_with(own);
+            let settings = [("from.prefetch".to_owned(), "2048".to_owned())].into();
+            let peer =
+                Presence { guid: "peer".to_owned(), process: 1, role, prefetch, settings, ..Presence::default() };
+            roster.on_presence(peer, 1, Moment::ZERO);
+            (roster.max_prefetch(), roster.take_changes().unwrap().1)
+        };
+        assert_eq!(beside(9000, Role::Standby, Some(2048)), (Some(MAX_PREFETCH), Vec::new()));
+        assert_eq!(beside(2048, Role::Standby, None), (Some(0), Vec::new()));
+        assert_eq!(beside(9000, Role::Standby, None), (Some(0), vec![Conflict::FixedPrefetch(String::new())]));
+        assert_eq!(beside(2048, Role::Consuming, Some(2048)), (None, Vec::new()));
+    }
+
+    #[test]
+    fn each_tail_has_a_note_with_the_prefetch() {
+        let mut roster = consuming_with(9000);
+        let mut ledger = Ledger::default();
+        let mut notes = 0;
+        for number in 0..2 * MIN_SETTLED as u32 {
+            if let Some(presence) = roster.poll(&ledger, Moment::ZERO) {
+                assert_eq!(presence.prefetch, Some(9000));
+                roster.on_own_presence(presence.role, Moment::ZERO);
+                ledger.apply_note(&Note::Presence(presence), 1);
+                notes += 1;
+            }
+            ledger.apply(&sends(1, number));
+        }
+        assert_eq!(notes, 4);
     }
 
     /// Three bridges ask, write, read and subscribe with random delays, and the consumer leaves now and then.
@@ -279,7 +338,7 @@ mod tests {
                     }
                     (4, _) if roster.take_turn() => {
                         assert_eq!(consumer.replace(index), None, "seed {seed}");
-                        roster.on_subscribed();
+                        roster.on_subscribed(1);
                         turns += 1;
                     }
                     (5, _) if consumer == Some(index) && random.random_ratio(1, 8) => {

@@ -228,6 +228,11 @@ impl Sharing {
         self.phase == Phase::Active
     }
 
+    /// See [`Roster::max_prefetch`]. Before the first delivery, a former consumer may still hold a whole window.
+    pub(super) fn max_prefetch(&self) -> Option<u16> {
+        self.roster.max_prefetch().filter(|_| self.is_active())
+    }
+
     pub(super) const fn is_first(&self) -> bool {
         self.is_first
     }
@@ -458,7 +463,11 @@ impl Sharing {
 
     fn on_note(&mut self, bytes: &[u8], writer: u64, now: Moment) {
         let Some(note) = Note::decode(bytes) else { return };
-        let own = self.ledger.apply_note(&note).into_iter().filter(|record| record.sent.id.source == self.hello.bridge);
+        let own = self
+            .ledger
+            .apply_note(&note, writer)
+            .into_iter()
+            .filter(|record| record.sent.id.source == self.hello.bridge);
         self.to_apply.extend(own.filter_map(|ListedMessage { sent, final_ack, .. }| {
             let (sequence_id, sequence_number) = (sent.sequence, sent.number);
             let body = FinalAckBody { sequence_id, sequence_number, previous_sequence_number: 0, message: sent.id };

@@ -27,8 +27,10 @@ impl Rig {
     fn with(prefetch: u16, window: Option<WindowLimits>) -> Self {
         let (mut tracker, now, minute) = (DeliveryTracker::default(), Moment::default(), Duration::from_mins(1));
         let channel = ChannelOptions { settle_after: Some(minute), prefetch, ..ChannelOptions::default() };
-        let options = ConsumerOptions { channel, blocked_timeout: minute, drain_timeout: minute, window, jitter: 1.0 };
-        Self { consumer: Consumer::new(options, None, &mut tracker, now), tracker, now }
+        let options = ConsumerOptions { channel, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
+        let mut consumer = Consumer::new(options, None, &mut tracker, now);
+        consumer.window = window.map(|limits| Window::new(limits, prefetch, now));
+        Self { tracker, consumer, now }
     }
 
     fn after(&mut self, event: Event<()>) -> Option<Action<()>> {
@@ -236,6 +238,15 @@ fn an_unused_prefetch_is_given_up_once_nothing_is_open() {
     let position = rig.send();
     assert!(rig.at_deadline().is_none() && rig.consumer.waits_for_tracker());
     assert_eq!(rig.acknowledge(&[position], Duration::ZERO), Some(4));
+}
+
+/// A dead consumer can still hold deliveries whose acknowledgments were lost. A smaller window would not recognise them all.
+#[test]
+fn a_shared_route_keeps_its_prefetch_before_its_first_delivery() {
+    let (mut sharing, _) = Sharing::new(0, Guid::NULL, 1, 1, Presence::default());
+    sharing.roster.on_subscribed(64);
+    assert!(sharing.roster.max_prefetch().is_some());
+    assert_eq!(sharing.max_prefetch(), None);
 }
 
 #[test]

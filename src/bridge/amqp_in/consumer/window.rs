@@ -2,7 +2,7 @@
 //!
 //! A broker fixes the prefetch when a consumer starts, so a change needs a new channel. A quorum queue keeps the order of
 //! returned messages only if the next consumer takes them all. The prefetch therefore falls only while nothing is open,
-//! and the route stores it for its next start.
+//! and the route stores it for its next start, or names it in its shared ledger for the next bridge.
 
 use std::time::Duration;
 
@@ -60,17 +60,21 @@ impl Window {
         }
     }
 
-    /// Returns the prefetch to change to, if any. `is_idle` means that no delivery waits to be admitted.
+    /// Returns the prefetch to change to, if any. `is_idle` means that no delivery waits to be admitted. It grows to `max`
+    /// at most, and stays as it is without one.
     pub(super) fn poll(
         &mut self,
         tracker: &mut DeliveryTracker,
         channel: ChannelId,
         is_idle: bool,
+        max: Option<u16>,
         now: Moment,
     ) -> Option<u16> {
         self.is_shrinking |= self.deadline().is_some_and(|at| at <= now);
-        if let Some(stall) = tracker.take_stall(channel) {
-            return self.widened(stall);
+        let stall = tracker.take_stall(channel);
+        let max = max?;
+        if let Some(stall) = stall {
+            return self.widened(stall, max);
         }
         (self.is_shrinking && is_idle && tracker.is_settled(channel)).then_some(self.limits.base)
     }
@@ -84,7 +88,7 @@ impl Window {
     }
 
     /// A new channel costs a pause and a redelivery of each prefetched message, so the window at least doubles.
-    fn widened(&self, Stall { sending, waiting }: Stall) -> Option<u16> {
+    fn widened(&self, Stall { sending, waiting }: Stall, max: u16) -> Option<u16> {
         if !ORDER_ACK_DELAY.contains(&waiting) {
             return None;
         }
@@ -92,7 +96,7 @@ impl Window {
         let by_delay = prefetch * (waiting * SENDING_PER_WAITING).as_micros() / sending.as_micros().max(1);
         let max_bytes = MAX_BYTES.min(self.limits.quota / QUOTA_DIVISOR);
         let by_size = max_bytes * self.deliveries / self.bytes.max(1);
-        let wanted = by_delay.min(by_size.into()).min(u16::MAX.into());
+        let wanted = by_delay.min(by_size.into()).min(max.into());
         (wanted >= 2 * prefetch).then_some(wanted as u16)
     }
 }
@@ -106,7 +110,8 @@ mod tests {
         // Earlier messages of another size count less and less.
         (0..2048).for_each(|open| window.on_delivery(0, open, Moment::ZERO));
         (0..100_000).for_each(|open| window.on_delivery(size, open, Moment::ZERO));
-        window.widened(Stall { sending: Duration::from_millis(sending_ms), waiting: Duration::from_millis(waiting_ms) })
+        let stall = Stall { sending: Duration::from_millis(sending_ms), waiting: Duration::from_millis(waiting_ms) };
+        window.widened(stall, u16::MAX)
     }
 
     #[test]

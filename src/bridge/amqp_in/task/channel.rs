@@ -93,13 +93,13 @@ impl ConsumerTask {
 impl<'a> Channel<'a> {
     fn new(task: &'a ConsumerTask, opened: OpenChannel, run: &'a mut RouteRun) -> Self {
         let now = task.services.clock.now();
-        let (inlet, window, shared) = match opened {
-            OpenChannel::Alone(inlet, window) => (Some(inlet), window, None),
-            OpenChannel::Shared(shared) => (None, None, Some(*shared)),
+        let (inlet, shared) = match opened {
+            OpenChannel::Alone(inlet) => (Some(inlet), None),
+            OpenChannel::Shared(shared) => (None, Some(*shared)),
         };
         let (sharing, link) = shared.unzip();
         let has_round_trips = inlet.as_ref().is_none_or(|inlet| inlet.round_trip().is_some());
-        let options = task.options(run.gate.full_prefetch(), window, has_round_trips);
+        let options = task.options(run.gate.full_prefetch(), has_round_trips);
         let (mut consumer, has_former_records, copies) = task.deliveries.with(|tracker, now| {
             let consumer = Consumer::new(options, sharing, tracker, now);
             (consumer, tracker.has_records_of(options.channel.former_source), tracker.take_copies())
@@ -107,7 +107,7 @@ impl<'a> Channel<'a> {
         task.ack_receiver.keep_copies(copies);
         let mut watch = QueueWatch::of_standby(now);
         if inlet.is_some() {
-            run.gate.on_subscribed(&mut consumer, now);
+            task.deliveries.with(|tracker, now| run.gate.on_subscribed(&mut consumer, tracker, now));
             watch = QueueWatch::new(now);
         }
         let wait = &task.route.counters.wait;
@@ -274,11 +274,10 @@ impl<'a> Channel<'a> {
                 }
             }
             Answer::Subscribed(Ok(inlet)) => {
-                let now = task.services.clock.now();
                 self.inlet = Some(inlet);
-                self.watch = QueueWatch::new(now);
+                self.watch = QueueWatch::new(task.services.clock.now());
                 self.connection.mark_unchanged();
-                self.run.gate.on_subscribed(&mut self.consumer, now);
+                task.deliveries.with(|tracker, now| self.run.gate.on_subscribed(&mut self.consumer, tracker, now));
             }
             Answer::Subscribed(Err(fault)) => {
                 self.run.gate.on_not_consumed(fault.clone(), task.services.clock.now());

@@ -37,6 +37,10 @@ pub(crate) struct Presence {
     pub(crate) term: Option<u64>,
     /// See [`Ledger::is_idle`](super::Ledger::is_idle).
     pub(crate) is_idle: bool,
+    /// See [`Ledger::prefetch`](super::Ledger::prefetch). `None` from a bridge that would not use it, because it has
+    /// `from.prefetch` or a version before 0.6, and in a farewell that changes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) prefetch: Option<u16>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -96,6 +96,10 @@ impl Broker {
         QueueCounts { ready, consumers: self.channels.values().any(|channel| channel.queue == queue).into() }
     }
 
+    pub(super) fn prefetches(&self, queue: usize) -> Vec<u16> {
+        self.channels.values().filter(|channel| channel.queue == queue).map(|channel| channel.prefetch).collect()
+    }
+
     pub(super) fn open(&mut self, queue: usize, prefetch: u16) -> u64 {
         let (settle, in_transit) = mpsc::channel();
         self.next_channel += 1;

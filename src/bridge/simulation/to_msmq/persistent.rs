@@ -72,6 +72,7 @@ const SHARED: Scenario =
 fn draw_scenario(rng: &mut StdRng) -> Scenario {
     let route = pick(rng, &[SAFE, SAFE, Scenario { settle_after: None, ..SAFE }, SHARED, SHARED]);
     let transactional = route.has_shared_ledger || rng.random();
+    let may_adapt = route.has_shared_ledger || transactional && route.settle_after.is_some();
     Scenario {
         bridges: rng.random_range(1..=if route.has_shared_ledger { 3 } else { 2 }),
         transactional,
@@ -79,7 +80,7 @@ fn draw_scenario(rng: &mut StdRng) -> Scenario {
         quota: pick(rng, &[2, 7, 200, 200]),
         link_speed: pick(rng, &[0.05, 0.6, 0.6]),
         has_priorities: rng.random_ratio(1, 4),
-        adapts_prefetch: transactional && route.settle_after.is_some() && rng.random_ratio(1, 4),
+        adapts_prefetch: may_adapt && rng.random_ratio(1, 4),
         ..route
     }
 }

@@ -52,6 +52,11 @@ pub(super) fn problem((conflict, routes): (&Conflict, &Vec<String>)) -> Problem 
             "a takeover can stall or change the order",
             "give all bridges the same route file, and reload them",
         ),
+        Conflict::FixedPrefetch(bridge) => (
+            format!("bridge {bridge} would take over with a smaller prefetch than the one in use here"),
+            "a takeover can repeat messages or change their order",
+            "upgrade that bridge, or remove from.prefetch from its route file",
+        ),
         Conflict::MissingIds => (
             "messages without a message-id have arrived in the last hour".to_owned(),
             "they can arrive twice after a failure",

@@ -57,8 +57,7 @@ impl Rig {
         let sharing = restored_after(3);
         let minute = Duration::from_mins(1);
         let channel = ChannelOptions { prefetch: 256, is_shared: true, ..ChannelOptions::default() };
-        let options =
-            ConsumerOptions { channel, blocked_timeout: minute, drain_timeout: minute, window: None, jitter: 1.0 };
+        let options = ConsumerOptions { channel, blocked_timeout: minute, drain_timeout: minute, jitter: 1.0 };
         let mut tracker = DeliveryTracker::default();
         Self { consumer: Consumer::new(options, Some(sharing), &mut tracker, now), tracker, now, appended: Vec::new() }
     }

@@ -56,7 +56,7 @@ impl RouteGate {
     }
 
     pub(super) fn take(&mut self, sharing: Option<&Sharing>, io: &mut Io<'_>) -> Prefetch {
-        let unconsumed = io.world.scenario.adapts_prefetch.then_some(1);
+        let unconsumed = (io.world.scenario.adapts_prefetch && sharing.is_none()).then_some(1);
         let counts = io.world.broker.counts(self.queue.0 as usize);
         let is_empty = counts.ready == 0 && counts.consumers == 0;
         let (history, prefetch) =

@@ -17,15 +17,12 @@ use crate::bridge::routes::authentication_flags::AuthenticationFlags;
 use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::simulation::to_msmq::broker::place;
 use crate::bridge::simulation::to_msmq::disk::{Disk, MESSAGE_BYTES};
-use crate::bridge::simulation::to_msmq::{World, number};
+use crate::bridge::simulation::to_msmq::{GROWING, World, number};
 use crate::bridge::translate::{TranslationContext, encode, to_msmq};
 use crate::config::{ReturnOptions, ReturnRoute};
 use crate::mqqb::Moment;
 use crate::mqqb::wire::{FormatName, Guid, MessageId, UserMessage};
 use crate::store::{DeliveryRecord, QueueId, RowKey, Stream};
-
-/// With this quota, a window holds about 24 deliveries.
-const GROWING: WindowLimits = WindowLimits { base: 4, quota: 16 * 24 * 24 };
 
 pub(super) struct Intake {
     queue: QueueId,
@@ -280,17 +277,18 @@ impl Intake {
     fn subscribe(&mut self, consumer: &mut Consumer<Box<UserMessage>>, io: &mut Io<'_>) {
         if !consumer.is_draining() {
             let prefetch = self.gate.take(consumer.sharing().as_deref(), io);
-            self.open_channel(prefetch, consumer, io.world);
+            self.open_channel(prefetch, consumer, io);
         }
     }
 
-    fn open_channel(&mut self, prefetch: Prefetch, consumer: &mut Consumer<Box<UserMessage>>, world: &mut World) {
+    fn open_channel(&mut self, prefetch: Prefetch, consumer: &mut Consumer<Box<UserMessage>>, io: &mut Io<'_>) {
+        let Io { world, tracker, .. } = io;
         let channel = *self.channel.insert(world.broker.open(self.queue.0 as usize, prefetch.count));
         self.is_refused = world.broker.refuses_consumers;
         if self.is_refused {
             world.broker.cut(channel, &mut world.audit);
         }
-        self.gate.gate.on_subscribed(consumer, world.now);
+        self.gate.gate.on_subscribed(consumer, tracker, world.now);
     }
 
     fn end(&mut self, mut consumer: Consumer<Box<UserMessage>>, reason: CloseReason, io: &mut Io<'_>) {
@@ -343,12 +341,11 @@ impl Intake {
             },
             blocked_timeout: settle_after.unwrap_or(Duration::from_mins(1)),
             drain_timeout: Duration::from_secs(5),
-            window: prefetch.and_then(|prefetch| prefetch.window),
             jitter: io.world.rng.random(),
         };
         let mut consumer = Consumer::new(options, sharing, io.tracker, io.world.now);
         if let Some(prefetch) = prefetch {
-            self.open_channel(prefetch, &mut consumer, io.world);
+            self.open_channel(prefetch, &mut consumer, io);
         }
         self.consumer = Some(consumer);
         let copies = io.tracker.take_copies();

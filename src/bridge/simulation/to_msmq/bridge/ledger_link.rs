@@ -8,7 +8,7 @@ use super::Io;
 use crate::bridge::amqp_in::consumer::{REPEAT_INTERVAL, Retransmission, Sharing, SharingAction, SharingEvent};
 use crate::bridge::deliveries::Fingerprinter;
 use crate::bridge::deliveries::ledger::Presence;
-use crate::bridge::simulation::to_msmq::{World, number};
+use crate::bridge::simulation::to_msmq::{GROWING, World, number};
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::SequencePosition;
 use crate::mqqb::wire::{Guid, MessageClass, TxSequenceId, UserMessage};
@@ -74,13 +74,9 @@ impl TakeoverSession {
 impl LedgerLink {
     pub(super) fn open(queue: usize, fingerprinter: Fingerprinter, io: &mut Io<'_>) -> Self {
         let writer = io.world.rng.random();
-        let (sharing, hello) = Sharing::new(
-            fingerprinter.queue(),
-            io.disk.guid,
-            writer,
-            io.disk.stamp(),
-            Presence { guid: io.disk.guid.to_string(), process: writer, ..Presence::default() },
-        );
+        let prefetch = io.world.scenario.adapts_prefetch.then_some(GROWING.base);
+        let presence = Presence { guid: io.disk.guid.to_string(), process: writer, prefetch, ..Presence::default() };
+        let (sharing, hello) = Sharing::new(fingerprinter.queue(), io.disk.guid, writer, io.disk.stamp(), presence);
         io.world.streams[queue].append(writer, hello);
         Self { queue, writer, offset: 0, greeting: Some(sharing), takeover: None }
     }
