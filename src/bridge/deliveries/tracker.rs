@@ -21,7 +21,7 @@ mod stall;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
 use connector_api::Receipt;
@@ -176,8 +176,8 @@ struct RouteRecord {
     entries: BTreeSet<EntryNumber>,
     /// The latest settlements that the broker has not confirmed. It can have missed no more than `prefetch`.
     unconfirmed: VecDeque<EntryNumber>,
-    /// The fingerprints of deliveries that were requeued and have left no entry.
-    requeued: HashSet<[u8; 16]>,
+    /// The fingerprints of deliveries that were requeued and have left no entry, and whether each was unique.
+    requeued: HashMap<[u8; 16], bool>,
     routes: usize,
     channels: usize,
     prefetch: u16,
@@ -523,8 +523,9 @@ impl DeliveryTracker {
 
     /// Removes the entry of a delivery that returns to the broker unsent.
     fn remove_requeued(&mut self, number: EntryNumber) {
-        if let Some(entry) = self.entries.get(&number).filter(|it| it.is_unique() && it.attempt.redelivered.is_some()) {
-            self.sources.entry(entry.source()).or_default().requeued.insert(entry.record.fingerprint);
+        if let Some(entry) = self.entries.get(&number).filter(|it| it.attempt.redelivered.is_some()) {
+            let requeued = &mut self.sources.entry(entry.source()).or_default().requeued;
+            *requeued.entry(entry.record.fingerprint).or_insert(true) &= entry.is_unique();
         }
         self.remove(number);
     }

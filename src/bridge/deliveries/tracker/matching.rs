@@ -70,7 +70,9 @@ impl DeliveryTracker {
         }
         let awaited = self.equal(&self.awaited, source, delivery).next().map(|entry| entry.record.number);
         let is_flagged = redelivered == Some(true);
-        match latest.filter(|entry| entry.is_unique()) {
+        let requeued = self.sources.get(&source).and_then(|source| source.requeued.get(&delivery.fingerprint)).copied();
+        // An entry from the shared ledger does not show that an equal message has come after it, and gone back.
+        match latest.filter(|entry| entry.is_unique() && requeued != Some(false)) {
             Some(entry) if delivery.has_id && entry.channel == Some(id) => {
                 if delivery.attempt.follows(entry.attempt) {
                     repeat(entry)
@@ -82,7 +84,7 @@ impl DeliveryTracker {
             Some(entry) if is_flagged && awaited == Some(entry.record.number) => {
                 Evidence::Candidate(entry.record.number)
             }
-            None if is_flagged && awaited.is_none() && self.was_requeued(source, delivery) => Evidence::Requeued,
+            None if is_flagged && awaited.is_none() && requeued == Some(true) => Evidence::Requeued,
             _ => awaited.map_or(Evidence::New, Evidence::Doubt),
         }
     }
@@ -125,10 +127,12 @@ impl DeliveryTracker {
             Evidence::New | Evidence::Requeued => false,
         };
         let options = self.channels.get(&id).map(|channel| channel.options).unwrap_or_default();
+        // What a draining channel has removed is still to come again.
+        let is_consuming = self.is_consuming(Some(id));
         let requeued = &mut self.sources.entry(options.source).or_default().requeued;
-        if delivery.attempt.redelivered == Some(false) {
+        if is_consuming && delivery.attempt.redelivered == Some(false) {
             requeued.clear();
-        } else {
+        } else if is_consuming {
             requeued.remove(&delivery.fingerprint);
         }
         let twin = self.equal(&self.by_fingerprint, options.source, &delivery).next_back().map(|it| it.record.number);
@@ -180,10 +184,6 @@ impl DeliveryTracker {
             move |fingerprint| numbers(index, fingerprint_key(fingerprint)).filter_map(|number| self.entry(number));
         let current = entries(delivery.fingerprint).filter(move |entry| self.is_predecessor(entry.source(), source));
         delivery.former_fingerprint.into_iter().flat_map(entries).chain(current)
-    }
-
-    fn was_requeued(&self, source: Source, delivery: &DeliveryIdentity) -> bool {
-        self.sources.get(&source).is_some_and(|source| source.requeued.contains(&delivery.fingerprint))
     }
 
     /// Notes that an entry has had the delivery that it was waiting for.

@@ -1,6 +1,7 @@
 use super::retention::{HISTORY, MAX_WAIT};
 use super::*;
 use crate::bridge::deliveries::DeliveryIdentity;
+use crate::bridge::deliveries::ledger::{Change, Entry as LedgerEntry, EntryKind, Ledger, sends};
 use crate::mqqb::wire::Guid;
 use crate::store::Position;
 
@@ -297,4 +298,36 @@ fn a_busy_route_does_not_evict_the_records_of_another() {
     assert_eq!(tracker.entries.len(), HISTORY);
     let channel = open(tracker);
     assert!(!deliver(tracker, channel, with_id(again(0))));
+}
+
+/// The ledger lists the first of two equal messages as unique, and the second has gone back without a record.
+#[test]
+fn a_shared_route_does_not_take_a_requeued_twin_for_a_repeat() {
+    for has_id in [false, true] {
+        let tracker = &mut DeliveryTracker::default();
+        let options = ChannelOptions { source: SOURCE, prefetch: 9, is_shared: true, ..ChannelOptions::default() };
+        let mut recorded = sends(1, 1);
+        recorded.sent[0].fingerprint = first(1).fingerprint;
+        recorded.sent[0].flags = if has_id { DeliveryRecord::HAS_ID } else { 0 };
+        let changes = [Change::Finished(SendOutcome::Delivered), Change::Settled];
+        recorded.changes.extend(changes.map(|change| (recorded.sent[0].id, change)));
+        let mut ledger = Ledger::default();
+        ledger.apply(&LedgerEntry { kind: EntryKind::Join, ..recorded });
+        let join = |tracker: &mut DeliveryTracker| {
+            let channel = tracker.open_channel(options, START);
+            tracker.reconcile(channel, &ledger, Guid::NULL);
+            tracker.import(channel, &ledger, START);
+            channel
+        };
+        let channel = join(tracker);
+        store(tracker, channel, DeliveryIdentity { has_id, ..first(1) });
+        tracker.drain_channel(channel);
+        tracker.discard_unsent(channel);
+        tracker.admit(channel, (first(2), Evidence::New), Receipt::new(drop), START);
+        tracker.close_channel(channel, START);
+        let channel = join(tracker);
+        assert_eq!(tracker.evidence(channel, &again(2)), Evidence::Requeued, "it would prove a candidate");
+        let evidence = tracker.evidence(channel, &DeliveryIdentity { has_id, ..again(1) });
+        assert!(matches!(evidence, Evidence::Doubt(_)), "{evidence:?}");
+    }
 }
