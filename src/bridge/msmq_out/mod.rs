@@ -4,6 +4,7 @@ mod expiry;
 mod sender;
 pub(super) mod transmitter;
 mod undeliverable;
+mod write_budget;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -12,6 +12,7 @@ use super::SenderContext;
 use super::expiry::ExpiryScanSchedule;
 use super::transmitter::{Action, AfterAck, PollContext, Transmission, Transmitter, Undeliverable};
 use super::undeliverable::Stranded;
+use super::write_budget::WriteBudget;
 use crate::bridge::deliveries::tracker::SendOutcome;
 use crate::bridge::ids::rollback::EpochWatch;
 use crate::bridge::peers::addressing::addressed;
@@ -62,6 +63,7 @@ struct Session {
     session_handle: SessionHandle,
     /// A message for which the session has no capacity yet.
     waiting: Option<SendRequest>,
+    budget: WriteBudget,
     acknowledge: mpsc::UnboundedSender<u64>,
     acknowledgments: mpsc::UnboundedReceiver<u64>,
 }
@@ -153,7 +155,8 @@ impl OutgoingSender {
         queue.session_handle().set(session_handle.clone(), last_ip);
         self.transmitter.on_session_opened(&mut queue.sequence(), context.clock.now());
         let (acknowledge, acknowledgments) = mpsc::unbounded_channel();
-        let mut session = Session { session_handle, waiting: None, acknowledge, acknowledgments };
+        let mut session =
+            Session { session_handle, waiting: None, budget: WriteBudget::new(), acknowledge, acknowledgments };
         let pause = loop {
             let _lock = tokio::select! {
                 lock = queue.reader_lock.enter() => lock,
@@ -305,7 +308,7 @@ impl OutgoingSender {
         }
         let (recoverable, alone) = (message.is_recoverable(), message.kind() != UserKind::Message);
         let send_request = SendRequest { token, packet, recoverable, alone, acknowledged: session.acknowledge.clone() };
-        if hand_over(&session.session_handle, Some(&send_request)).now_or_never() != Some(true) {
+        if hand_over(&session.session_handle, &session.budget, Some(&send_request)).now_or_never() != Some(true) {
             session.waiting = Some(send_request);
         }
     }
@@ -431,7 +434,7 @@ impl Session {
         tokio::select! {
             biased;
             Some(token) = self.acknowledgments.recv() => SessionEvent::Acknowledged(token),
-            true = hand_over(&self.session_handle, self.waiting.as_ref()) => {
+            true = hand_over(&self.session_handle, &self.budget, self.waiting.as_ref()) => {
                 self.waiting = None;
                 SessionEvent::Writable
             }
@@ -441,10 +444,8 @@ impl Session {
 }
 
 /// Passes a message to the session, and returns whether the session accepted it. Cancel safe.
-async fn hand_over(session_handle: &SessionHandle, send_request: Option<&SendRequest>) -> bool {
+async fn hand_over(session_handle: &SessionHandle, budget: &WriteBudget, send_request: Option<&SendRequest>) -> bool {
     let Some(next) = send_request else { return false };
-    session_handle
-        .send(SendRequest { packet: next.packet.clone(), acknowledged: next.acknowledged.clone(), ..*next })
-        .await
-        .is_ok()
+    let packet = budget.charge(next.packet.clone()).await;
+    session_handle.send(SendRequest { packet, acknowledged: next.acknowledged.clone(), ..*next }).await.is_ok()
 }

@@ -19,7 +19,7 @@ use crate::mqqb::wire::{MessageClass, MessageId, UserHeader, UserMessage};
 use crate::store::{Position, QueueId, StoredMessage};
 
 /// The most unacknowledged messages passed to a session. It exceeds the session window, so that the session never runs
-/// dry. Their size does not count: a session keeps no packet that it has written, and accepts no more than it can write.
+/// dry. Their size does not count, because a session keeps no packet that it has written.
 pub(super) const MAX_IN_FLIGHT: usize = 128;
 /// The most rows in one read. Those of a shared ledger are recorded together, and wait for one round trip to the broker.
 const MAX_READ: usize = 1024;

@@ -14,7 +14,7 @@ use super::buffers::{Input, Output};
 use super::counters::cause;
 use super::handler::{MessageHandler, SessionHandler, SettlementHandle, SettlementNotice};
 use super::ports::canonical;
-use super::session_handle::{CloseReasonCell, QueuedRequest, SendRequest, SessionHandle, WAITING};
+use super::session_handle::{CloseReasonCell, SendRequest, SessionHandle, WAITING};
 use super::sessions::{SessionPermit, SessionRole};
 use super::unsettled::Unsettled;
 use super::{Clock, Peer, ReceivedMessage, Sessions, Stop};
@@ -73,7 +73,7 @@ pub(super) struct SessionDriver {
     received: u64,
     progress: HandshakeProgress,
     /// Messages waiting to be sent. They move to `sent`, keyed by the session's token, until they are acknowledged.
-    outbox: mpsc::Receiver<QueuedRequest>,
+    outbox: mpsc::Receiver<SendRequest>,
     session_handle: SessionHandle,
     end: CloseReasonCell,
     sent: HashMap<u64, SentMessage>,
@@ -195,7 +195,6 @@ impl SessionDriver {
         // Notify the session's senders before the final flush, which may take a while.
         self.end.set(ended.to_string(), matches!(ended, DisconnectReason::Session(CloseCause::Idle(_))));
         self.outbox.close();
-        while self.outbox.try_recv().is_ok() {}
         if let Some(caller) = self.caller.take() {
             // The caller may be gone during shutdown.
             let _ = caller.send(Err(ended.to_string()));
@@ -231,7 +230,7 @@ impl SessionDriver {
                 }
                 // Send before reading, so that continuous input cannot starve sending. The window bounds how much is
                 // sent.
-                Some((send_request, _)) = self.outbox.recv(), if may_send => {
+                Some(send_request) = self.outbox.recv(), if may_send => {
                     if self.send(send_request) >= WAITING && self.session.window_left() > 0 {
                         // Let the sender refill the queue, so that one write carries the whole window.
                         tokio::task::yield_now().await;
@@ -367,7 +366,7 @@ impl SessionDriver {
                 }
             }
             let room = self.session.window_left() > 0 && unwritten < MAX_OUTPUT;
-            next = if room { self.outbox.try_recv().ok().map(|(queued, _)| queued) } else { None };
+            next = if room { self.outbox.try_recv().ok() } else { None };
         }
         (self.next_token - first) as usize
     }

@@ -3,7 +3,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use super::Peer;
 use crate::wire::Guid;
@@ -12,9 +12,7 @@ use crate::wire::Guid;
 /// window.
 #[derive(Clone)]
 pub struct SessionHandle {
-    to: mpsc::Sender<QueuedRequest>,
-    /// The bytes that the queue can still take.
-    room: Arc<Semaphore>,
+    to: mpsc::Sender<SendRequest>,
     peer: Peer,
     /// The queue manager that this side represents in the session.
     local: Guid,
@@ -36,9 +34,6 @@ pub struct SendRequest {
     pub acknowledged: mpsc::UnboundedSender<u64>,
 }
 
-/// A request, and the room that it takes in its session's queue.
-pub(super) type QueuedRequest = (SendRequest, OwnedSemaphorePermit);
-
 /// The shared cell for a session's close reason; empty while the session is open.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CloseReasonCell(Arc<OnceLock<CloseReason>>);
@@ -57,16 +52,14 @@ impl CloseReasonCell {
     }
 }
 
-/// The number of messages that can queue for a session's window, and their total size. A larger one queues alone.
+/// The number of messages that can queue for a session's window.
 pub(super) const WAITING: usize = 16;
-const WAITING_BYTES: usize = 4 << 20;
 
 impl SessionHandle {
     /// Creates a send handle and the receiver for the connection's task.
-    pub(super) fn new(peer: Peer, end: CloseReasonCell) -> (Self, mpsc::Receiver<QueuedRequest>) {
+    pub(super) fn new(peer: Peer, end: CloseReasonCell) -> (Self, mpsc::Receiver<SendRequest>) {
         let (to, from) = mpsc::channel(WAITING);
-        let room = Arc::new(Semaphore::new(WAITING_BYTES));
-        (Self { to, room, peer, local: Guid::NULL, end }, from)
+        (Self { to, peer, local: Guid::NULL, end }, from)
     }
 
     /// Returns a copy with the queue manager identities from the handshake.
@@ -111,10 +104,7 @@ impl SessionHandle {
     /// Queues a message in order, waiting for capacity. Returns the message if the session has ended. Cancel safe: a
     /// cancelled call queues nothing.
     pub async fn send(&self, send_request: SendRequest) -> Result<(), SendRequest> {
-        let bytes = send_request.packet.len().min(WAITING_BYTES) as u32;
-        // The end of the session drops its queue, which frees all room.
-        let Ok(room) = Arc::clone(&self.room).acquire_many_owned(bytes).await else { return Err(send_request) };
-        self.to.send((send_request, room)).await.map_err(|refused| refused.0.0)
+        self.to.send(send_request).await.map_err(|refused| refused.0)
     }
 }
 

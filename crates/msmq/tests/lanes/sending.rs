@@ -135,8 +135,8 @@ async fn a_peer_that_does_not_read_fills_its_own_buffers_and_not_our_memory() {
         .collect();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let taken_over = tasks.iter().filter(|task| task.is_finished()).count();
-    // The session queues one such message, the socket writer has one or two, and the kernel a few more.
-    assert!((2..10).contains(&taken_over), "{taken_over} messages of 3 MiB are taken over");
+    // The session buffers 16 messages, the socket writer one or two, and the kernel a few more.
+    assert!((17..25).contains(&taken_over), "{taken_over} messages of 3 MiB are taken over");
     drop(peer);
 }
 
