@@ -247,7 +247,7 @@ fn a_bridge_with_a_fixed_prefetch_that_joins_later_is_reported_and_takes_over_in
     let active = first.spawn();
     backlog.widen_window();
     let _standby = second.spawn();
-    until("it is a problem", || status(&first)["problems"].to_string().contains("with a smaller prefetch"));
+    until("it is a problem", || status(&first)["problems"].to_string().contains("would take over with a smaller"));
     active.kill();
     backlog.assert_all_arrive_once_and_in_order();
 }

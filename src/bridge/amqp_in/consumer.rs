@@ -520,7 +520,7 @@ impl<P> Consumer<P> {
         }
         if !self.blockage.exists() && self.overflow.is_none() {
             let is_idle = self.backlog.deliveries.is_empty();
-            let max = self.sharing.as_ref().map_or(Some(u16::MAX), Sharing::max_prefetch);
+            let max = self.sharing.as_ref().map_or(Some(u16::MAX), |sharing| sharing.max_prefetch(now));
             return self.window.as_mut()?.poll(tracker, self.channel, is_idle, max, now).map(CloseReason::Resized);
         }
         if !self.blockage.exists() {

@@ -29,6 +29,8 @@ const CONTRADICTION: Duration = Duration::from_secs(5);
 const MAX_PEERS: usize = 64;
 /// The records of this many messages fit into the 10 MB that a stream must keep, even with an entry for each.
 const MAX_PREFETCH: u16 = 30_000;
+/// How long a bridge with a fixed prefetch counts after its last note. It may only be restarting.
+const FIXED_PREFETCH_MEMORY: Duration = Duration::from_mins(10);
 
 #[derive(Debug)]
 struct Peer {
@@ -69,6 +71,8 @@ pub(crate) struct Roster {
     is_contested: bool,
     counts: Option<Consumers>,
     has_changed: bool,
+    /// Until then, a bridge may take over that does not follow the ledger's prefetch.
+    fixed_until: Moment,
     /// The prefetch that the farewell names for the next consumer.
     pub(super) next_prefetch: Option<u16>,
 }
@@ -86,6 +90,9 @@ impl Roster {
     pub(super) fn on_presence(&mut self, presence: Presence, writer: u64, now: Moment) {
         if presence.process == self.own.process {
             return;
+        }
+        if presence.prefetch.is_none() && presence.role != Role::Gone {
+            self.fixed_until = now + FIXED_PREFETCH_MEMORY;
         }
         let before = self.peers.remove(&presence.guid);
         self.has_changed = true;
@@ -151,9 +158,8 @@ impl Roster {
 
     /// Returns how far the prefetch may grow, which every bridge has to follow. Returns `None` if it must not change at all,
     /// because another bridge waits as a consumer, with the prefetch that it has.
-    pub(super) fn max_prefetch(&self) -> Option<u16> {
-        let do_all_follow = self.peers.values().all(|peer| peer.presence.prefetch.is_some());
-        (!self.has_active_peer()).then_some(if do_all_follow { MAX_PREFETCH } else { 0 })
+    pub(super) fn max_prefetch(&self, now: Moment) -> Option<u16> {
+        (!self.has_active_peer()).then_some(if now < self.fixed_until { 0 } else { MAX_PREFETCH })
     }
 
     pub(super) fn on_subscribed(&mut self, prefetch: u16) {
@@ -279,12 +285,22 @@ mod tests {
             let peer =
                 Presence { guid: "peer".to_owned(), process: 1, role, prefetch, settings, ..Presence::default() };
             roster.on_presence(peer, 1, Moment::ZERO);
-            (roster.max_prefetch(), roster.take_changes().unwrap().1)
+            (roster.max_prefetch(Moment::ZERO), roster.take_changes().unwrap().1)
         };
         assert_eq!(beside(9000, Role::Standby, Some(2048)), (Some(MAX_PREFETCH), Vec::new()));
         assert_eq!(beside(2048, Role::Standby, None), (Some(0), Vec::new()));
         assert_eq!(beside(9000, Role::Standby, None), (Some(0), vec![Conflict::FixedPrefetch(String::new())]));
         assert_eq!(beside(2048, Role::Consuming, Some(2048)), (None, Vec::new()));
+    }
+
+    #[test]
+    fn a_bridge_with_a_fixed_prefetch_still_counts_while_it_restarts() {
+        let mut roster = consuming_with(2048);
+        for role in [Role::Standby, Role::Gone] {
+            roster.on_presence(Presence { process: 1, role, ..Presence::default() }, 1, Moment::ZERO);
+        }
+        let after = |minutes| roster.max_prefetch(Moment::from_start(Duration::from_mins(minutes)));
+        assert_eq!([after(9), after(10)], [Some(0), Some(MAX_PREFETCH)]);
     }
 
     #[test]

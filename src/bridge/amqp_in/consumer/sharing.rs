@@ -19,7 +19,7 @@ use crate::telemetry::wait::Awaited;
 
 /// How long the broker may take to deliver an entry that was appended.
 pub(crate) const LEDGER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most changes in one entry, which keeps it below 100 KB.
+/// The most changes in one entry, which keeps it below 150 KB.
 const MAX_CHANGES: usize = 4096;
 const MAX_FINAL_ACKS: usize = 1024;
 
@@ -229,8 +229,8 @@ impl Sharing {
     }
 
     /// See [`Roster::max_prefetch`]. Before the first delivery, a former consumer may still hold a whole window.
-    pub(super) fn max_prefetch(&self) -> Option<u16> {
-        self.roster.max_prefetch().filter(|_| self.is_active())
+    pub(super) fn max_prefetch(&self, now: Moment) -> Option<u16> {
+        self.roster.max_prefetch(now).filter(|_| self.is_active())
     }
 
     pub(super) const fn is_first(&self) -> bool {

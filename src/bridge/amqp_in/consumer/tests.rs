@@ -245,8 +245,8 @@ fn an_unused_prefetch_is_given_up_once_nothing_is_open() {
 fn a_shared_route_keeps_its_prefetch_before_its_first_delivery() {
     let (mut sharing, _) = Sharing::new(0, Guid::NULL, 1, 1, Presence::default());
     sharing.roster.on_subscribed(64);
-    assert!(sharing.roster.max_prefetch().is_some());
-    assert_eq!(sharing.max_prefetch(), None);
+    assert!(sharing.roster.max_prefetch(Moment::ZERO).is_some());
+    assert_eq!(sharing.max_prefetch(Moment::ZERO), None);
 }
 
 #[test]

@@ -53,9 +53,11 @@ pub(super) fn problem((conflict, routes): (&Conflict, &Vec<String>)) -> Problem 
             "give all bridges the same route file, and reload them",
         ),
         Conflict::FixedPrefetch(bridge) => (
-            format!("bridge {bridge} would take over with a smaller prefetch than the one in use here"),
+            format!(
+                "the route has raised its prefetch for a backlog, but bridge {bridge} would take over with a smaller one"
+            ),
             "a takeover can repeat messages or change their order",
-            "upgrade that bridge, or remove from.prefetch from its route file",
+            "give that bridge mqbridge 0.6 or later and the same route file, without from.prefetch, and reload it",
         ),
         Conflict::MissingIds => (
             "messages without a message-id have arrived in the last hour".to_owned(),
