@@ -61,11 +61,11 @@ impl DeliveryTracker {
         let returned = self.returned.iter().filter_map(|(_, number)| self.entry(*number));
         let records: Vec<_> = returned.map(|entry| entry.record).collect();
         for record in records.into_iter().filter(|record| !record.has(DeliveryRecord::SHARED)) {
-            // A record without an id lacks its flag only if version 0.2 has written it.
-            let has_id = record.has(DeliveryRecord::HAS_ID);
+            // Any other record lacks its flag only if version 0.2 has written it.
+            let looks_settled = record.has(DeliveryRecord::HAS_ID) || record.has(DeliveryRecord::OWNED);
             self.set_flag(
                 record.number,
-                if has_id { DeliveryRecord::AWAITED } else { DeliveryRecord::OPEN_UNTIL_OWNED },
+                if looks_settled { DeliveryRecord::AWAITED } else { DeliveryRecord::OPEN_UNTIL_OWNED },
             );
         }
     }

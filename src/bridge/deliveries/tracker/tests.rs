@@ -331,3 +331,17 @@ fn a_shared_route_does_not_take_a_requeued_twin_for_a_repeat() {
         assert!(matches!(evidence, Evidence::Doubt(_)), "{evidence:?}");
     }
 }
+
+#[test]
+fn a_delivery_that_returns_while_it_is_being_settled_stays_in_doubt_after_a_crash() {
+    let tracker = &mut DeliveryTracker::default();
+    let channel = open(tracker);
+    send(tracker, channel, first(0));
+    tracker.on_tick(START + MINUTE);
+    let channel = reconnect(tracker, channel);
+    // More than a prefetch, so that it is not among the latest settlements.
+    (1..20).for_each(|content| _ = deliver(tracker, channel, first(content)));
+    let tracker = &mut restart(tracker);
+    let channel = open(tracker);
+    assert_eq!(tracker.evidence(channel, &again(0)), Evidence::Candidate(0));
+}
