@@ -214,9 +214,9 @@ impl Roster {
         let peers = self.peers.values().map(|peer| &peer.presence);
         let has_stranger = self.counts.is_some_and(|it| it.in_queue > it.in_ledger && it.have_lasted(CONTRADICTION));
         let mut conflicts = Vec::from_iter(has_stranger.then_some(Conflict::Stranger));
-        for Presence { guid, name, settings, prefetch, .. } in peers.clone() {
-            let fixed = settings.get("from.prefetch").and_then(|it| it.parse().ok()).filter(|_| prefetch.is_none());
-            let cannot_follow = fixed.is_some() && fixed < self.own.prefetch && self.own.role == Role::Consuming;
+        let is_raised = self.own.role == Role::Consuming && self.own.prefetch > self.own.configured_prefetch();
+        for peer @ Presence { guid, name, settings, .. } in peers.clone() {
+            let cannot_follow = is_raised && peer.prefetch.is_none() && peer.configured_prefetch() < self.own.prefetch;
             conflicts.extend(cannot_follow.then(|| Conflict::FixedPrefetch(name.clone())));
             conflicts.extend((*guid == self.own.guid).then(|| Conflict::SameIdentity(name.clone())));
             for (key, own) in &self.own.settings {
@@ -272,7 +272,8 @@ mod tests {
     }
 
     fn consuming_with(prefetch: u16) -> Roster {
-        let mut roster = Roster::new(Presence { prefetch: Some(2048), ..Presence::default() });
+        let settings = [("from.prefetch".to_owned(), "2048".to_owned())].into();
+        let mut roster = Roster::new(Presence { prefetch: Some(2048), settings, ..Presence::default() });
         roster.on_subscribed(prefetch);
         roster
     }
