@@ -1,9 +1,15 @@
 //! `docs/configuration.md` is generated from the commented files in `config/`, and has every key that the bridge reads.
 
+mod commented_file;
+mod defaults;
+
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 
 use mqbridge::config::Settings;
+
+use self::commented_file::{CommentedFile, Entry, Key, Section};
 
 const DOCUMENT: &str = "docs/configuration.md";
 const BEGIN: &str = "<!-- generated from the files in config/ -->\n";
@@ -22,7 +28,7 @@ const NAMED: [&str; 3] = ["connectors", "machines", "foreign_computers"];
 fn the_reference_is_what_the_commented_files_say() {
     let document = fs::read_to_string(DOCUMENT).unwrap();
     let (introduction, written) = document.split_once(BEGIN).unwrap();
-    let generated: String = FILES.iter().map(|(file, heading)| section(file, heading)).collect();
+    let generated: String = FILES.iter().map(|(file, heading)| chapter(file, heading)).collect();
     if std::env::var_os("MQBRIDGE_WRITE_REFERENCE").is_some() {
         return fs::write(DOCUMENT, [introduction, BEGIN, &generated].concat()).unwrap();
     }
@@ -66,94 +72,50 @@ fn every_key_that_the_bridge_reads_is_in_the_reference() {
     let lists = problems.lines().filter_map(|line| Some(line.split_once(" may have ")?.1));
     let keys: Vec<_> = lists.flat_map(|list| list.split(", ")).collect();
     assert!(keys.len() > 200, "{problems}");
-    let document = fs::read_to_string(DOCUMENT).unwrap();
-    let is_described = |key: &&str| {
-        [
-            format!("`{key} ="),
-            format!(".{key} ="),
-            format!("`{key}."),
-            format!(".{key}]"),
-            format!("[{key}]"),
-            format!("[{key}."),
-        ]
-        .iter()
-        .any(|form| document.contains(form))
-    };
-    let missing: Vec<_> = keys.into_iter().filter(|key| !is_described(key)).collect();
+    let mut described = BTreeSet::new();
+    for (file, _) in FILES {
+        for (path, _) in CommentedFile::read(file).keys() {
+            described.extend(path.split('.').map(str::to_owned));
+        }
+    }
+    let missing: Vec<_> = keys.into_iter().filter(|key| !described.contains(*key)).collect();
     assert!(missing.is_empty(), "not in the commented files: {missing:?}");
 }
 
-/// A line of a commented file.
-enum Line<'a> {
-    Blank,
-    Table(&'a str),
-    /// `KEY = VALUE`, whether or not it is commented out, and the comment beside it.
-    Key(&'a str, &'a str),
-    Comment(&'a str),
-    /// More of the comment beside the last key.
-    Continuation(&'a str),
-}
-
-impl<'a> Line<'a> {
-    fn parse(line: &'a str) -> Self {
-        let text = line.trim_start().trim_start_matches('#').trim();
-        let (code, beside) = text.split_once(" # ").map_or((text, ""), |(code, beside)| (code.trim(), beside));
-        if line.is_empty() {
-            Self::Blank
-        } else if line.starts_with(' ') {
-            Self::Continuation(text)
-        } else if !code.parse::<toml::Table>().is_ok_and(|table| !table.is_empty()) {
-            Self::Comment(text)
-        } else if code.starts_with('[') {
-            Self::Table(code)
-        } else {
-            Self::Key(code, beside)
-        }
+fn chapter(file: &str, heading: &str) -> String {
+    let CommentedFile { introduction, active_lines, mut sections } = CommentedFile::read(file);
+    let mut text = format!("\n## {heading}\n\n{}\n", markdown(&introduction));
+    if !active_lines.is_empty() {
+        write!(text, "\nFor example:\n\n```toml\n{}\n```\n", active_lines.join("\n").replace("\n[", "\n\n[")).unwrap();
     }
+    write!(text, "\nThe commented file [{file}](../{file}) also has all of the following keys.\n").unwrap();
+    // TOML needs the keys without a section first, but fewer readers need them.
+    sections.rotate_left(1);
+    text.extend(sections.iter().filter(|section| !section.entries.is_empty()).map(section));
+    text
 }
 
-/// Keys that share a description.
-#[derive(Default)]
-struct Row {
-    keys: Vec<String>,
-    description: String,
-}
-
-struct Table {
-    header: String,
-    description: String,
-    rows: Vec<Row>,
-}
-
-fn parse(text: &str) -> Vec<Table> {
-    let mut tables = vec![Table { header: String::new(), description: String::new(), rows: Vec::new() }];
-    let (mut comment, mut shares_description) = (String::new(), false);
-    // The first paragraph describes the file, as the introduction of the reference does.
-    for line in text.lines().skip_while(|line| !line.is_empty()).map(Line::parse) {
-        let table = tables.last_mut().unwrap();
-        match line {
-            Line::Blank => {
-                assert!(comment.is_empty(), "this comment belongs to no key: {comment}");
-                shares_description = false;
-            }
-            Line::Comment(text) => comment.extend([text, " "]),
-            Line::Continuation(text) => table.rows.last_mut().unwrap().description.extend([text, " "]),
-            Line::Table(header) => {
-                let description = std::mem::take(&mut comment);
-                tables.push(Table { header: general(header), description, rows: Vec::new() });
-                shares_description = false;
-            }
-            Line::Key(code, beside) => {
-                if !(shares_description && comment.is_empty() && beside.is_empty()) {
-                    let description = format!("{}{beside} ", std::mem::take(&mut comment));
-                    table.rows.push(Row { description, ..Row::default() });
+fn section(Section { header, description, entries }: &Section) -> String {
+    let mut text = if header.is_empty() {
+        "\n### Keys before the first section\n".to_owned()
+    } else {
+        format!("\n### `{}`\n", general(header))
+    };
+    if !description.is_empty() {
+        write!(text, "\n{}\n", markdown(description)).unwrap();
+    }
+    for entry in entries {
+        match entry {
+            Entry::Heading(heading) => write!(text, "\n#### {heading}\n").unwrap(),
+            Entry::Key(key) => {
+                if !text.ends_with("|\n") {
+                    text += "\n| Key | Default | Meaning |\n| --- | --- | --- |\n";
                 }
-                table.rows.last_mut().unwrap().keys.push(format!("`{code}`"));
-                shares_description = beside.is_empty();
+                text += &row(header, key);
             }
         }
     }
-    tables
+    text
 }
 
 /// Replaces the example's name in a header such as `[connectors.rabbit]`.
@@ -165,26 +127,18 @@ fn general(header: &str) -> String {
     format!("[{}]", parts.join("."))
 }
 
-fn section(file: &str, heading: &str) -> String {
-    let mut text = format!("\n## {heading}\n\nThe commented file is [{file}](../{file}).\n");
-    for Table { header, description, rows } in parse(&fs::read_to_string(file).unwrap()) {
-        if !header.is_empty() {
-            write!(text, "\n### `{header}`\n").unwrap();
-        }
-        if !description.is_empty() {
-            write!(text, "\n{}\n", markdown(&description)).unwrap();
-        }
-        if !rows.is_empty() {
-            text += "\n| Key, with its default or an example | Meaning |\n| --- | --- |\n";
-        }
-        for Row { keys, description } in rows {
-            writeln!(text, "| {} | {} |", keys.join("<br>"), markdown(&description)).unwrap();
-        }
-    }
-    text
+fn row(header: &str, key: &Key) -> String {
+    let name = if header == "[addresses]" { "NAME" } else { &key.name };
+    let default = match key.literal_default() {
+        Some(value) if key.default == format!("`{value}`.") => format!("`{value}`"),
+        _ if key.default == "Required." => "**Required**".to_owned(),
+        _ => markdown(&key.default).replacen("Required", "**Required**", 1),
+    };
+    let example = if key.is_example { format!(" Example: `{} = {}`", key.name, key.value) } else { String::new() };
+    format!("| `{name}` | {default} | {}{example} |\n", markdown(&key.description))
 }
 
-/// Escapes a comment, and turns the names of pages into links.
+/// Escapes a comment outside its code spans, and turns the names of pages into links.
 fn markdown(comment: &str) -> String {
     let word = |word: &str| {
         if let Some((before, rest)) = word.split_once("docs/")
@@ -196,5 +150,8 @@ fn markdown(comment: &str) -> String {
         }
         word.chars().flat_map(|letter| "\\|<*$".contains(letter).then_some('\\').into_iter().chain([letter])).collect()
     };
-    comment.split_whitespace().map(word).collect::<Vec<_>>().join(" ")
+    let piece = |(index, piece): (usize, &str)| {
+        if index % 2 == 1 { piece.to_owned() } else { piece.split(' ').map(word).collect::<Vec<_>>().join(" ") }
+    };
+    comment.split('`').enumerate().map(piece).collect::<Vec<_>>().join("`")
 }

@@ -1,11 +1,11 @@
-//! The shipped configuration files are valid and show the real defaults.
+//! The shipped configuration files are valid. `tests/documentation` checks the defaults that they state.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use mqbridge::config::{self, Config};
+use mqbridge::config;
 
-use super::ConfigFiles;
+use super::{ConfigFiles, ROUTE};
 
 fn shipped() -> Vec<PathBuf> {
     let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
@@ -34,6 +34,16 @@ fn every_shipped_configuration_is_valid() {
     }
 }
 
+/// Only systemd creates `/run/mqbridge`, so a socket there would keep `mqbridge run` from starting in a terminal.
+#[test]
+fn the_main_files_for_an_installation_are_valid_and_have_the_socket_in_the_state_directory() {
+    for file in ["packaging/debian/mqbridge.toml", "config/mqbridge.toml"] {
+        let main = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap();
+        let config = ConfigFiles::new(&main).with("routes/orders.toml", ROUTE).with_nothing_wrong();
+        assert_eq!(config.admin.socket, config.queue_manager.state_dir.join("admin.sock"), "{file}");
+    }
+}
+
 /// An upgrade needs no configuration change: keys keep their names, and valid files stay valid.
 #[test]
 fn the_files_of_the_first_version_are_still_valid() {
@@ -52,69 +62,4 @@ fn the_files_of_the_first_version_are_still_valid() {
     let problems = ConfigFiles::new(&main).with("routes/orders.toml", &route).problems();
     let renamed: Vec<_> = problems.iter().filter(|problem| problem.contains("unknown key")).collect();
     assert!(renamed.is_empty(), "{renamed:#?}");
-}
-
-#[test]
-fn the_defaults_in_the_shipped_files_are_the_defaults() {
-    /// Keys that have no default, so their values are examples, and keys that need one of those.
-    const EXAMPLES: [&str; 30] = [
-        "schema",
-        "management.",
-        "type =",
-        "headers =",
-        "log_level",
-        "machine =",
-        "exclusive",
-        "prefetch",
-        "refused_quota",
-        "key_salt",
-        "rc2_effective_bits",
-        "private_key_file",
-        "former_key_files",
-        "[keys.base]",
-        "[keys.enhanced]",
-        "[keys.aes]",
-        "uri_file",
-        "tls.ca_file",
-        "tls.cert_file",
-        "tls.key_file",
-        "[http]",
-        "private_id",
-        "guid",
-        "trust",
-        "content_type",
-        "code_page",
-        "unpack",
-        "reseal_for",
-        "reseal_as",
-        "public_key_file",
-    ];
-    let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
-    let with_defaults = |name: &str| {
-        let text = fs::read_to_string(config.join(name)).unwrap();
-        let mut skipping = false;
-        let lines = text.lines().map(|line| {
-            let key = line.strip_prefix('#').filter(|key| !key.is_empty() && !key.starts_with(' ')).unwrap_or("");
-            // These sections are examples in their entirety.
-            skipping = ["[addresses]", "[directory]", "[foreign_computers.", "[machines.", "[http]"]
-                .iter()
-                .any(|section| key.starts_with(section))
-                || (skipping && !line.is_empty());
-            let is_example = skipping || EXAMPLES.iter().any(|example| key.starts_with(example));
-            if key.is_empty() || is_example { line } else { key }
-        });
-        lines.collect::<Vec<_>>().join("\n")
-    };
-    let (main, route) = (with_defaults("mqbridge.toml"), with_defaults("routes/orders.toml"));
-    assert!(
-        main.contains("\nmax_sessions = ") && main.contains("\nlifetime = ") && !main.contains("\nbase_dn"),
-        "{main}"
-    );
-    assert!(route.contains("\nmax_in_flight = ") && route.contains("\nrequired = "), "{route}");
-    let bare_route = fs::read_to_string(config.join("routes/orders.toml")).unwrap();
-    let bare_main = fs::read_to_string(config.join("mqbridge.toml")).unwrap();
-    let bare = ConfigFiles::new(&bare_main).with("routes/orders.toml", &bare_route).with_nothing_wrong();
-    let written = ConfigFiles::new(&main).with("routes/orders.toml", &route).with_nothing_wrong();
-    let without_place = |config: Config| Config { source_files: Vec::new(), ..config };
-    assert_eq!(without_place(written), without_place(bare));
 }
