@@ -2,6 +2,7 @@
 
 mod labels;
 mod live;
+mod many_routes;
 mod mock_server;
 mod pulling;
 
@@ -32,6 +33,12 @@ fn text(browser: &mut Browser, selector: &str) -> String {
     text.as_str().unwrap().to_owned()
 }
 
+/// Returns the names in the table rows that `selector` matches.
+fn names(browser: &mut Browser, selector: &str) -> Vec<String> {
+    let names = format!("[...document.querySelectorAll('{selector} > th > .in > bdi')].map(it => it.innerText)");
+    serde_json::from_value(browser.evaluate(&names).unwrap()).unwrap()
+}
+
 /// If `MQBRIDGE_SCREENSHOT` is set, the screenshot for the manual is written to that path.
 #[test]
 fn the_page_fits_all_screen_sizes() {
@@ -52,13 +59,15 @@ fn the_page_fits_all_screen_sizes() {
         assert!(overflow.as_i64().unwrap() <= 0, "{screen:?}: {overflow} pixels wider than the screen");
         let tables = "[...document.querySelectorAll('.table')].filter(it => it.scrollWidth > it.clientWidth + 1).map(it => it.getAttribute('aria-label')).join()";
         assert_eq!(browser.evaluate(tables).unwrap(), "", "{screen:?}: wider than their place");
+        // A few routes are never folded.
+        assert_eq!(names(&mut browser, "#routes tr"), ["audit", "shipping", "invoices", "orders", "prices"]);
     }
     // Each problem is shown with its remedy.
     let attention = text(&mut browser, "#attention");
     let refused = r"12 messages from 10.20.0.12 failed (can be replayed) → add a route, or did the sender mean";
     assert!(attention.contains(refused), "{attention}");
     let aside = text(&mut browser, "#set-aside");
-    for command in ["mqbridge queue replay audit", "mqbridge queue replay deadletter"] {
+    for command in ["mqbridge queue replay audit", "mqbridge queue replay failed"] {
         assert!(aside.contains(command), "{aside}");
     }
     assert!(text(&mut browser, "#figures").contains(" total"));

@@ -14,17 +14,33 @@ const RATE_WINDOW_MS = 10000;
 // The rows shown until the user clicks "Show all".
 const FIRST_ROWS = 25;
 const FIRST_PROBLEMS = 12;
+// On a phone each row is a card, so a table with more rows than this shows only the troubled ones at first.
+const FEW_ROWS = 5;
+const PHONE = matchMedia('(max-width: 56rem)');
+// A row keeps its place this long after it has recovered, so that one that fails repeatedly does not jump about.
+const SETTLE_MS = 60000;
+// A destination can take no messages without failing, so it is also troubled once one has waited this long.
+const OVERDUE_S = 60;
 
 const byId = (id) => document.getElementById(id);
 
-// ---- DOM: nodes are described as data first, so that unchanged nodes, and text selected in them, are kept
+// ---- DOM: nodes are described as data first, so that unchanged nodes keep their focus and selected text
 
 const el = (name, props, ...children) => ({ name, props: props || {}, children: children.flat(9).filter((c) => c !== null && c !== '') });
 const SVG = 'http://www.w3.org/2000/svg';
 const OF_SVG = new Set(['svg', 'path', 'line', 'title']);
 
+// What each node was built from, without its children.
+const shapes = new WeakMap();
+const shapeOf = (piece) => JSON.stringify(typeof piece === 'object' ? [piece.name, piece.props] : String(piece));
+
 function build(piece) {
-  if (typeof piece !== 'object') return document.createTextNode(String(piece));
+  const node = typeof piece === 'object' ? buildElement(piece) : document.createTextNode(String(piece));
+  shapes.set(node, shapeOf(piece));
+  return node;
+}
+
+function buildElement(piece) {
   const node = OF_SVG.has(piece.name) && piece.name !== 'title' || piece.props.svg
     ? document.createElementNS(SVG, piece.name)
     : document.createElement(piece.name);
@@ -35,15 +51,16 @@ function build(piece) {
   return node;
 }
 
-const shown = new WeakMap();
-
-// Replaces the children of `node` with `pieces`, unless they are unchanged.
+// Makes `pieces` the children of `node`, and replaces only the nodes that differ.
 function fill(node, ...pieces) {
   const wanted = pieces.flat(9).filter((piece) => piece !== null && piece !== '');
-  const key = JSON.stringify(wanted);
-  if (shown.get(node) === key) return;
-  shown.set(node, key);
-  node.replaceChildren(...wanted.map(build));
+  wanted.forEach((piece, index) => {
+    const old = node.childNodes[index];
+    if (!old) node.append(build(piece));
+    else if (shapes.get(old) !== shapeOf(piece)) old.replaceWith(build(piece));
+    else if (typeof piece === 'object') fill(old, piece.children);
+  });
+  while (node.childNodes.length > wanted.length) node.lastChild.remove();
 }
 
 // ---- formatting
@@ -118,10 +135,43 @@ const flow = (now, total) => [perSecond(now), el('span', { class: 'sub' }, count
 
 // ---- tables
 
-const opened = new Set();
+// The ids of the sections that the user has unfolded.
+const unfolded = new Set();
+
+// Returns the first `limit` items, or all if the user has asked for them, and draws the button for that above `list`.
+function fold(list, caption, items, limit, summary) {
+  const section = list.parentNode;
+  if (!section.querySelector(':scope > .more')) list.before(build(el('p', { class: 'more' }, el('span'), el('button', { type: 'button' }))));
+  const more = section.querySelector(':scope > .more');
+  const [note, button] = more.children;
+  const isOpen = unfolded.has(section.id);
+  const label = isOpen ? 'Show fewer' : `Show all ${count(items.length)}`;
+  more.hidden = items.length <= limit;
+  fill(note, summary);
+  fill(button, label);
+  button.setAttribute('aria-label', `${label}: ${caption}`);
+  button.setAttribute('aria-expanded', isOpen);
+  button.onclick = () => {
+    if (!unfolded.delete(section.id)) unfolded.add(section.id);
+    draw();
+  };
+  return isOpen ? items : items.slice(0, limit);
+}
+
+// When each row was last troubled.
+const troubledAt = new Map();
+
+// Splits rows into those that are or have just been troubled, and the others. Both keep their order.
+function byTrouble(rows, key, troubled) {
+  const now = Date.now();
+  for (const [id, at] of troubledAt) if (now - at > SETTLE_MS) troubledAt.delete(id);
+  for (const row of troubled) troubledAt.set(key(row), now);
+  return [true, false].map((isFirst) => rows.filter((row) => troubledAt.has(key(row)) === isFirst));
+}
 
 // Renders a table. A column is { head, title, cls, cell(row) }; `why(row)` returns an optional detail line below a row.
-function table(section, caption, columns, rows, key, why) {
+// The rows for which `isTroubled(row)` holds are marked, and come first.
+function table(section, caption, columns, rows, key, { why, isTroubled } = {}) {
   let place = section.querySelector(':scope > .table');
   if (!place) {
     place = build(el('div', { class: 'table', tabindex: '0', role: 'region', 'aria-label': caption },
@@ -129,12 +179,18 @@ function table(section, caption, columns, rows, key, why) {
         el('caption', null, caption),
         el('thead', { role: 'rowgroup' }, el('tr', { role: 'row' })),
         el('tbody', { role: 'rowgroup' }))));
-    section.append(place, build(el('p', { class: 'more' })));
+    section.append(place);
   }
   const head = columns.map((column) => el('th', { scope: 'col', role: 'columnheader', class: column.cls, title: column.title }, column.head, column.below ? el('span', { class: 'sub' }, column.below) : null));
   fill(place.querySelector('thead tr'), head);
 
-  const all = opened.has(section.id) ? rows : rows.slice(0, FIRST_ROWS);
+  const troubled = new Set(isTroubled ? rows.filter(isTroubled) : []);
+  const [first, others] = byTrouble(rows, (row) => `${section.id} ${key(row)}`, troubled);
+  const limit = Math.min(FIRST_ROWS, PHONE.matches && rows.length > FEW_ROWS ? first.length : rows.length);
+  const summary = `${troubled.size ? count(troubled.size) : 'None'} of ${count(rows.length)} ${troubled.size > 1 ? 'need' : 'needs'} attention.`;
+  const drawn = fold(place, caption, first.concat(others), limit, isTroubled ? summary : null);
+  place.hidden = drawn.length === 0;
+
   const body = place.querySelector('tbody');
   const before = new Map([...body.children].map((row) => [row.dataset.key, row]));
   const wanted = [];
@@ -145,14 +201,15 @@ function table(section, caption, columns, rows, key, why) {
     return row;
   };
   const taken = new Map();
-  for (const row of all) {
+  for (const row of drawn) {
     // Keys are not unique: two messages may share an id, and two sessions an address.
     const times = taken.get(key(row)) || 0;
     taken.set(key(row), times + 1);
     const id = `${times} ${key(row)}`;
+    const mark = troubled.has(row) ? el('span', { class: 'sign mark', role: 'img', 'aria-label': 'needs attention:' }) : null;
     const cells = columns.map((column, index) => el(index === 0 ? 'th' : 'td', {
       role: index === 0 ? 'rowheader' : 'cell', scope: index === 0 ? 'row' : null, class: column.cls, 'data-label': column.head,
-    }, el('span', { class: 'in' }, column.cell(row))));
+    }, index === 0 ? mark : null, el('span', { class: 'in' }, column.cell(row))));
     const reason = why && why(row);
     fill(take(id, reason ? 'has-why' : 'plain'), cells);
     if (reason) {
@@ -161,23 +218,13 @@ function table(section, caption, columns, rows, key, why) {
   }
   const same = wanted.length === body.children.length && wanted.every((row, index) => body.children[index] === row);
   if (!same) body.replaceChildren(...wanted);
-  more(section, rows.length, all.length);
   section.hidden = false;
 }
 
-function more(section, total, drawn) {
-  const place = section.querySelector(':scope > .more');
-  fill(place, total > drawn ? el('button', { type: 'button' }, `Show all ${count(total)}`) : null);
-  const button = place.querySelector('button');
-  if (button) {
-    button.onclick = () => {
-      opened.add(section.id);
-      draw();
-    };
-  }
-}
-
 const reasonLine = (...pieces) => el('p', null, el('span', { class: 'sign', 'aria-hidden': 'true' }, '↳ '), ...pieces);
+const ownReason = (row) => (row.reason ? reasonLine(row.reason) : null);
+// Lists are sorted by name, because an order by traffic would change with every refresh.
+const byName = new Intl.Collator('en-US', { numeric: true }).compare;
 
 // ---- charts
 
@@ -390,15 +437,14 @@ const failedTotal = () => total(status.queues.filter((queue) => ['sub-queue', 'd
 function drawAttention() {
   const section = byId('attention');
   const { problems } = status;
-  const drawn = opened.has(section.id) ? problems : problems.slice(0, FIRST_PROBLEMS);
-  fill(section.querySelector('ul'), drawn.map((problem) => {
+  const list = section.querySelector('ul');
+  fill(list, fold(list, 'Problems', problems, FIRST_PROBLEMS, null).map((problem) => {
     const text = el('bdi', { dir: 'ltr' }, problem.text);
     const isLinked = ['set-aside', 'dead-letters', 'refused-kept'].includes(problem.kind) || (problem.kind === 'refused' && problem.replay?.length > 0);
     const remedy = problem.remedy ? el('span', { class: 'remedy' }, ` → ${problem.remedy}`) : null;
     const commands = (problem.replay || []).map((command) => el('span', { class: 'sub' }, el('code', null, command)));
     return el('li', null, el('span', null, isLinked ? el('a', { href: '#set-aside' }, text) : text, remedy, commands));
   }));
-  more(section, problems.length, drawn.length);
   section.hidden = problems.length === 0;
 }
 
@@ -414,7 +460,7 @@ function sumOf(rates) {
 }
 
 function drawFigures() {
-  const { routes, return_routes: returning, outgoing, sessions } = status;
+  const { routes, outgoing, sessions } = status;
   const into = sumOf(routes.map((route) => ratesOf('route', route.name)[1]));
   const back = sumOf(outgoing.map((queue) => ratesOf('destination', queue.destination)[1]));
   const waiting = routes.concat(outgoing);
@@ -422,7 +468,7 @@ function drawFigures() {
   const oldest = Math.max(0, ...waiting.map((queue) => queue.queue_oldest_seconds));
   const failed = failedTotal();
   fill(byId('figures'),
-    figure('To the broker', rate(into), into === null ? '' : '/s', false, total(routes, 'confirmed_messages')),
+    figure('From MSMQ', rate(into), into === null ? '' : '/s', false, total(routes, 'confirmed_messages')),
     figure('To MSMQ', rate(back), back === null ? '' : '/s', false, total(outgoing, 'sent_messages')),
     figure('Waiting', count(messages)),
     figure('Oldest waiting', messages ? span(oldest) : '–'),
@@ -432,10 +478,10 @@ function drawFigures() {
 }
 
 // The same words and figures as in the route's line of mqbridge status.
-const ofBalance = (route, term) => better0(status.balances.find((balance) => balance.route === route.name)?.[term] ?? 0);
+const ofBalance = (route, term) => status.balances.find((balance) => balance.route === route.name)?.[term] ?? 0;
 const failureColumns = [
-  { head: 'Failed', title: 'failed messages since startup that can be replayed', cls: 'num', cell: (route) => ofBalance(route, 'kept') },
-  { head: 'Discarded', title: 'since startup', cls: 'num', cell: (route) => ofBalance(route, 'discarded') },
+  { head: 'Failed', title: 'failed messages since startup that can be replayed', cls: 'num', cell: (route) => better0(ofBalance(route, 'kept')) },
+  { head: 'Discarded', title: 'since startup', cls: 'num', cell: (route) => better0(ofBalance(route, 'discarded')) },
 ];
 
 const named = (title, ...below) => [name(title), el('span', { class: 'sub' }, below)];
@@ -462,20 +508,26 @@ function routeState(route) {
   return state(word, pull && pull.state !== word ? pull.state : null);
 }
 
+// Whether mqbridge status marks the route with "!". src/commands/status/routes.rs has the same rule, and its reasons.
+function needsAttention(route) {
+  const concerns = (problem) => (problem.kind !== 'broker-setting' && problem.routes?.includes(route.name)) || problem.sending_routes?.includes(route.name);
+  return route.state !== 'forwarding' || Boolean(route.reason) || status.problems.some(concerns) || (ofBalance(route, 'kept') > 0 && failedTotal() > 0);
+}
+
 function drawRoutes() {
   const columns = [
     { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' → ', name(route.connector)) },
     { head: 'State', cls: 'state-column', cell: routeState },
-    { head: 'In', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[0], route.received_messages) },
-    { head: 'Out', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[1], route.confirmed_messages) },
-    { head: 'In (area) and out (line)', cls: 'chart', cell: (route) => curve(hourOf('route', route.name, 0), hourOf('route', route.name, 1), 'messages in and out per second', '/s') },
+    { head: 'Accepted', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[0], ofBalance(route, 'accepted')) },
+    { head: 'Delivered', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('route', route.name)[1], ofBalance(route, 'delivered')) },
+    { head: 'Accepted (area), delivered (line)', cls: 'chart', cell: (route) => curve(hourOf('route', route.name, 0), hourOf('route', route.name, 1), 'messages accepted and delivered per second', '/s') },
     { head: 'Waiting', cls: 'num', cell: (route) => [count(route.queue_messages), el('span', { class: 'sub' }, route.queue_messages ? bytes(route.queue_bytes) : '')] },
     { head: 'Oldest', cls: 'num', cell: (route) => (route.queue_messages ? span(route.queue_oldest_seconds) : '–') },
     { head: 'Backlog', cls: 'chart backlog', cell: (route) => curve(hourOf('route', route.name, 2), null, 'messages waiting', '') },
     ...failureColumns,
   ];
   if (status.routes.length) {
-    table(byId('routes'), 'Routes from MSMQ to the broker', columns, status.routes, (route) => route.name, (route) => (route.reason ? reasonLine(route.reason) : null));
+    table(byId('routes'), 'Table of routes from MSMQ', columns, status.routes, (route) => route.name, { why: ownReason, isTroubled: needsAttention });
   }
   byId('routes').hidden = status.routes.length === 0;
 }
@@ -487,14 +539,14 @@ function drawReturnRoutes() {
   const columns = [
     { head: 'Route', cls: 'name', cell: (route) => named(route.name, code(route.queue), ' on ', name(route.connector)) },
     { head: 'State', cls: 'state-column', cell: routeState },
-    { head: 'Received', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('return-route', route.name)[0], route.received_messages) },
-    { head: 'Received per second', cls: 'chart', cell: (route) => curve(hourOf('return-route', route.name, 0), null, 'messages received per second', '/s') },
+    { head: 'Accepted', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (route) => flow(ratesOf('return-route', route.name)[0], ofBalance(route, 'accepted')) },
+    { head: 'Accepted per second', cls: 'chart', cell: (route) => curve(hourOf('return-route', route.name, 0), null, 'messages accepted per second', '/s') },
     { head: 'Destination', cls: 'text', cell: (route) => code(route.destination === '{reply_to}' ? 'reply-to of each message' : route.destination) },
     { head: 'Duplicates', title: 'duplicate deliveries since startup', cls: 'num', cell: (route) => count(route.duplicates) },
     ...failureColumns,
   ];
   if (status.return_routes.length) {
-    table(byId('return-routes'), 'Routes from the broker to MSMQ', columns, status.return_routes, (route) => route.name, (route) => (route.reason ? reasonLine(route.reason) : null));
+    table(byId('return-routes'), 'Table of routes to MSMQ', columns, status.return_routes, (route) => route.name, { why: ownReason, isTroubled: needsAttention });
   }
   byId('return-routes').hidden = status.return_routes.length === 0;
 }
@@ -503,8 +555,8 @@ function drawDestinations() {
   const columns = [
     { head: 'Queue', cls: 'name', cell: (queue) => code(queue.destination) },
     { head: 'State', cls: 'state-column', cell: (queue) => state(queue.state) },
-    { head: 'Out', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (queue) => flow(ratesOf('destination', queue.destination)[1], queue.sent_messages) },
-    { head: 'Out per second', cls: 'chart', cell: (queue) => curve(hourOf('destination', queue.destination, 1), null, 'messages sent per second', '/s') },
+    { head: 'Sent', below: 'total', title: RATE_AND_TOTAL, cls: 'num', cell: (queue) => flow(ratesOf('destination', queue.destination)[1], queue.sent_messages) },
+    { head: 'Sent per second', cls: 'chart', cell: (queue) => curve(hourOf('destination', queue.destination, 1), null, 'messages sent per second', '/s') },
     { head: 'Waiting', cls: 'num', cell: (queue) => [count(queue.queue_messages), el('span', { class: 'sub' }, queue.queue_messages ? bytes(queue.queue_bytes) : '')] },
     { head: 'Oldest', cls: 'num', cell: (queue) => (queue.queue_messages ? span(queue.queue_oldest_seconds) : '–') },
     { head: 'Backlog', cls: 'chart backlog', cell: (queue) => curve(hourOf('destination', queue.destination, 2), null, 'messages waiting', '') },
@@ -512,13 +564,10 @@ function drawDestinations() {
     { head: 'Final ack due', title: 'transactional messages that wait for their final acknowledgment', cls: 'num', cell: (queue) => count(queue.final_acks_awaited) },
     { head: 'Expired', title: 'messages that expired or could not be sent, since startup', cls: 'num', cell: (queue) => count(queue.expired_messages) },
   ];
-  const urgency = (queue) => [queue.state === 'failing' ? 0 : 1, -queue.queue_messages];
-  const rows = [...status.outgoing].sort((a, b) => {
-    const [x, y] = [urgency(a), urgency(b)];
-    return x[0] - y[0] || x[1] - y[1] || (a.destination < b.destination ? -1 : 1);
-  });
+  const rows = [...status.outgoing].sort((a, b) => byName(a.destination, b.destination));
+  const isTroubled = (queue) => queue.state === 'failing' || (queue.queue_messages > 0 && queue.queue_oldest_seconds >= OVERDUE_S);
   const why = (queue) => (queue.reason ? reasonLine(queue.reason, el('span', { class: 'quiet' }, ` · for ${span(queue.failing_for_s || 0)}, attempt ${count(queue.attempt)}`)) : null);
-  if (rows.length) table(byId('destinations'), 'Outgoing queues to other machines', columns, rows, (queue) => queue.destination, why);
+  if (rows.length) table(byId('destinations'), 'Outgoing queues to other machines', columns, rows, (queue) => queue.destination, { why, isTroubled });
   byId('destinations').hidden = rows.length === 0;
 }
 
@@ -595,7 +644,8 @@ function drawConnectors() {
   if (directory) {
     rows.push({ name: `directory (${directory.kind})`, state: directory.state, peer: directory.server, reason: directory.reason, attempt: 0 });
   }
-  if (rows.length) table(byId('connectors'), 'Connections to brokers and the directory', columns, rows, (row) => row.name, (row) => (row.reason ? reasonLine(row.reason) : null));
+  const isTroubled = (row) => Boolean(row.reason) || !['up', 'reachable', 'untried'].includes(row.state);
+  if (rows.length) table(byId('connectors'), 'Connections to brokers and the directory', columns, rows, (row) => row.name, { why: ownReason, isTroubled });
   byId('connectors').hidden = rows.length === 0;
 }
 
@@ -624,7 +674,7 @@ function drawQueues() {
   ];
   const elsewhere = new Set(['route', 'outgoing', 'sub-queue', 'dead-letter']);
   const rows = status.queues.filter((queue) => !elsewhere.has(queue.kind) && queue.messages > 0);
-  if (rows.length) table(byId('queues'), 'Journals, sent messages and queues without a route', columns, rows, (queue) => queue.name);
+  if (rows.length) table(byId('queues'), 'Journals, sent messages and queues without a route', columns, rows, (queue) => queue.name, { isTroubled: (queue) => queue.kind === 'no-route' });
   byId('queues').hidden = rows.length === 0;
 }
 
@@ -636,7 +686,7 @@ function drawSessions() {
     { head: 'Open for', cls: 'num', cell: (session) => span(session.age_s) },
     { head: 'Messages received', cls: 'num', cell: (session) => count(session.received_messages) },
   ];
-  const rows = [...status.sessions].sort((a, b) => b.received_messages - a.received_messages);
+  const rows = [...status.sessions].sort((a, b) => byName(a.peer, b.peer));
   if (rows.length) table(byId('sessions'), 'Open sessions with other machines', columns, rows, (session) => session.peer);
   byId('sessions').hidden = rows.length === 0;
 }
@@ -690,3 +740,4 @@ async function askSetAside() {
 
 askStatus().finally(askHistory);
 setInterval(drawAge, 1000);
+PHONE.addEventListener('change', draw);

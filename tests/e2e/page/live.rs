@@ -13,7 +13,7 @@ use test_support::terminal::words;
 use testkit::{PortBlock, SharedBroker};
 
 use super::mock_server::HOSTILE;
-use super::{DESKTOP, browser, text, wait};
+use super::{DESKTOP, browser, names, text, wait};
 
 /// A bridge with two routes: `orders`, which has a bound broker queue, and `aside`, which has none.
 struct StatusPageFixture {
@@ -61,10 +61,10 @@ fn the_page_shows_live_activity() {
     assert_eq!(text(&mut browser, "#name"), "bridge01");
 
     // The counters update.
-    let in_column = "[...document.querySelectorAll('#routes tbody tr')].find(it => it.innerText.startsWith('orders')).children[2].innerText";
-    wait(&mut browser, &format!("{in_column} === '0/s\\n0'"));
+    let accepted = "[...document.querySelectorAll('#routes tbody tr')].find(it => it.innerText.startsWith('orders')).children[2].innerText";
+    wait(&mut browser, &format!("{accepted} === '0/s\\n0'"));
     // The rate covers only the last ten seconds, so keep sending until the page shows it.
-    let is_moving = format!("parseFloat({in_column}) > 1");
+    let is_moving = format!("parseFloat({accepted}) > 1");
     let mut sent = 1000;
     eventually(&is_moving, || {
         deliver(
@@ -98,7 +98,7 @@ fn the_page_shows_live_activity() {
     let curves = browser
         .evaluate("[...document.querySelectorAll('#routes svg')].map(it => it.getAttribute('aria-label')).join()")
         .unwrap();
-    assert!(curves.as_str().unwrap().contains("messages in and out per second, last hour: "), "{curves}");
+    assert!(curves.as_str().unwrap().contains("messages accepted and delivered per second, last hour: "), "{curves}");
 
     let elsewhere: Vec<_> = browser.requests().into_iter().filter(|url| !url.starts_with(&base)).collect();
     assert_eq!(elsewhere, [""; 0]);
@@ -112,7 +112,8 @@ fn the_page_shows_live_activity() {
     assert!(browser.evaluate("document.title").unwrap().as_str().unwrap().contains("no answer"));
     let _bridge = setup.spawn();
     wait(&mut browser, "document.getElementById('stale').hidden");
-    wait(&mut browser, &format!("{in_column} === '0/s\\n0'"));
+    // The total includes any message that was still in the route's queue.
+    wait(&mut browser, &format!("{accepted}.startsWith('0/s')"));
 }
 
 #[test]
@@ -138,17 +139,20 @@ fn the_page_and_the_command_show_the_same_problems() {
         before.to_owned() + rest.split_once(" ago").unwrap().1
     };
     let config = running.setup.config();
-    let replay = |queue: &str| format!("mqbridge queue replay {queue} --config {}", config.display());
+    let replay = format!("mqbridge queue replay failed --config {}", config.display());
     let expected = [
         "no route has the queue DIRECT=OS:bridge01\\private$\\nowhere; 1 message from 127.0.0.1 failed (can be replayed) → add a \
          route, or correct the sender's queue name; then replay the failed messages; mqbridge queue failed lists those that fail again, which you can move to the right route, or have sent again before you purge them",
-        &replay("refused"),
+        &replay,
         "1 failed message that the bridge could not deliver → mqbridge queue failed shows why; fix the cause, then replay them, or purge them for good",
-        &replay("deadletter"),
+        &replay,
     ]
     .join("\n");
     assert_eq!(without_age(page.unwrap().as_str().unwrap()), expected);
     assert_eq!(without_age(&words(&command)), words(&expected));
+    // Both mark the same routes. The page has no row for messages without a route.
+    assert!(output.contains("marked \"!\": aside, (no route)\n"), "{output}");
+    assert_eq!(names(&mut browser, "#routes tr:has(.mark)"), ["aside"]);
     assert!(!output.contains("onerror"), "the label stays hidden: {output}");
 }
 

@@ -34,6 +34,10 @@ pub(crate) enum StatusScenario {
     Unreadable,
     /// Like `Night`, with more problems than the page shows initially.
     Crowded,
+    /// Like `Night`, with 20 routes from MSMQ, 10 to MSMQ, and more destinations and sessions.
+    ThirtyRoutes,
+    /// Like `ThirtyRoutes`, but the route `shipping` works again.
+    Recovered,
 }
 
 impl MockStatusServer {
@@ -81,7 +85,7 @@ fn answer(mut stream: TcpStream, scene: &Mutex<StatusScenario>, passed: Duration
             let mut status = serde_json::to_value(status(scene, passed)).unwrap();
             status["problems"] = problems(scene, &status);
             status["pulls"] = json!([]);
-            status["balances"] = json!([{ "route": "audit", "kept": 5, "discarded": 0 }]);
+            status["balances"] = balances(&status);
             status["refusal_causes"] =
                 json!({ "unknown-queue": "no route has the queue", "expired": "expired before arrival" });
             if scene == StatusScenario::Garbled {
@@ -294,6 +298,12 @@ fn status(scene: StatusScenario, passed: Duration) -> PageStatus {
     if scene == StatusScenario::Unreadable {
         report.queues.iter_mut().find(|queue| queue.kind == "sub-queue").unwrap().messages += 1;
     }
+    if matches!(scene, StatusScenario::ThirtyRoutes | StatusScenario::Recovered) {
+        add_busy_routes(&mut report);
+    }
+    if scene == StatusScenario::Recovered {
+        (report.routes[4].state, report.routes[4].reason) = ("forwarding".to_owned(), None);
+    }
     (report.ready, report.not_ready) = (false, not_ready);
     let at = 1_796_008_365 + passed.as_secs();
     PageStatus {
@@ -301,6 +311,42 @@ fn status(scene: StatusScenario, passed: Duration) -> PageStatus {
         uptime_ms: UPTIME * 1000 + passed.as_millis() as u64,
         report,
     }
+}
+
+fn add_busy_routes(report: &mut StatusReport) {
+    for number in 1..=15 {
+        let mut route = report.routes[2].clone();
+        route.name = format!("shop-{number:02}");
+        report.routes.push(route);
+        let mut session = report.sessions[0].clone();
+        session.peer = format!("10.20.1.{number}:49731");
+        report.sessions.push(session);
+    }
+    for number in 1..=8 {
+        let mut destination = report.outgoing[0].clone();
+        destination.destination = format!(r"DIRECT=OS:depot{number}\private$\in");
+        let mut route = report.return_routes[0].clone();
+        route.name = format!("depot-{number}");
+        route.destination.clone_from(&destination.destination);
+        report.return_routes.push(route);
+        report.outgoing.push(destination);
+    }
+}
+
+fn balances(status: &Value) -> Value {
+    let routes = ["routes", "return_routes"].into_iter().flat_map(|direction| status[direction].as_array().unwrap());
+    let balance = |route: &Value| {
+        let outgoing = status["outgoing"].as_array().unwrap();
+        let queue = outgoing.iter().find(|queue| queue["destination"] == route["destination"]).unwrap_or(route);
+        let waiting = queue["queue_messages"].as_u64().unwrap_or(0);
+        let kept = route["set_aside_messages"].as_u64().unwrap_or(0);
+        let accepted = route["received_messages"].as_u64().unwrap();
+        json!({
+            "route": route["name"], "accepted": accepted, "delivered": accepted - waiting - kept, "waiting": waiting,
+            "kept": kept, "discarded": 0
+        })
+    };
+    routes.map(balance).collect()
 }
 
 fn problems(scene: StatusScenario, status: &Value) -> Value {
@@ -329,6 +375,7 @@ fn problems(scene: StatusScenario, status: &Value) -> Value {
         problem("set-aside", "3 failed messages that the bridge could not forward", Some(replay_them)),
         problem("dead-letters", "2 failed messages that the bridge could not deliver", Some(replay_them)),
     ];
+    problems[0]["routes"] = json!(["shipping"]);
     problems[1]["sending_routes"] = json!(["stock"]);
     problems[3]["replay"] = json!([replay(r"private$\audit;failed")]);
     problems[4]["replay"] = json!([replay("system$;deadletter")]);
@@ -338,13 +385,25 @@ fn problems(scene: StatusScenario, status: &Value) -> Value {
             problems[5]["replay"] = json!([replay(HOSTILE)]);
         }
         StatusScenario::Crowded => problems.resize(20, problem("connector", "connector rabbit is closed", None)),
+        StatusScenario::ThirtyRoutes | StatusScenario::Recovered => {
+            // The text changes with every sample.
+            problems[3]["text"] = json!(format!("3 failed messages after {} ms", status["uptime_ms"]));
+            problems.push(problem("route-stalled", "route shop-09 has made no progress", None));
+            problems[5]["routes"] = json!(["shop-09"]);
+            problems.push(problem("broker-setting", "a policy limits the length of queues", None));
+            problems[6]["routes"] = json!(["orders", "replies"]);
+        }
         _ => {}
+    }
+    if scene == StatusScenario::Recovered {
+        problems.remove(0);
     }
     problems.into()
 }
 
 fn replay(queue: &str) -> String {
-    let name = queue.strip_prefix("system$;").or_else(|| queue.strip_prefix(r"private$\")?.split(';').next());
+    let route = queue.strip_prefix(r"private$\").and_then(|name| name.split(';').next());
+    let name = if queue.starts_with("system$;") { Some("failed") } else { route };
     format!("mqbridge queue replay {}", name.unwrap_or(queue))
 }
 
