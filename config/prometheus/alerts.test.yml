@@ -326,7 +326,7 @@ tests:
             exp_annotations:
               summary: '3 failed messages in private$\orders;failed on bridge01:9180'
               description: >-
-                They could not be forwarded, or an operator put them there. mqbridge queue peek shows the reason of
+                They could not be forwarded, or an operator put them there. mqbridge queue failed shows the reason of
                 each. Remove the cause, then run mqbridge queue replay. If no route has the queue any more, restore the route
                 first.
               runbook_url: docs/monitoring.md#mqbridgemessagessetaside
@@ -374,7 +374,7 @@ tests:
             exp_annotations:
               summary: '2 failed messages in system$;deadxact on bridge01:9180'
               description: >-
-                mqbridge queue peek shows the reason of each. Run mqbridge queue replay, or export and purge them.
+                mqbridge queue failed shows why. Fix the cause and run mqbridge queue replay failed, or purge them.
               runbook_url: docs/monitoring.md#mqbridgedeadletters
 
   - name: 'MqbridgePossibleDuplicates fires'
@@ -466,7 +466,7 @@ tests:
             exp_annotations:
               summary: 'Messages for route orders on bridge01:9180 fail on arrival: expired'
               description: >-
-                message_refused in the log (delivery_refused for messages from the broker) names the message and the
+                message_refused in the log (delivery_refused for a route to MSMQ) names the message and the
                 reason. Senders are notified only if they requested acknowledgments.
               runbook_url: docs/monitoring.md#mqbridgemessagesrefused
 

@@ -119,7 +119,7 @@ groups:
         annotations:
           summary: '{{ $value }} failed messages in {{ $labels.queue }} on {{ $labels.instance }}'
           description: >-
-            They could not be forwarded, or an operator put them there. mqbridge queue peek shows the reason of each.
+            They could not be forwarded, or an operator put them there. mqbridge queue failed shows the reason of each.
             Remove the cause, then run mqbridge queue replay. If no route has the queue any more, restore the route first.
           runbook_url: docs/monitoring.md#mqbridgemessagessetaside
 
@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: '{{ $value }} failed messages in {{ $labels.queue }} on {{ $labels.instance }}'
           description: >-
-            mqbridge queue peek shows the reason of each. Run mqbridge queue replay, or export and purge them.
+            mqbridge queue failed shows why. Fix the cause and run mqbridge queue replay failed, or purge them.
           runbook_url: docs/monitoring.md#mqbridgedeadletters
 
       - alert: MqbridgeMessagesDiscarded
@@ -163,7 +163,7 @@ groups:
         annotations:
           summary: 'Messages for route {{ $labels.route }} on {{ $labels.instance }} fail on arrival: {{ $labels.reason }}'
           description: >-
-            message_refused in the log (delivery_refused for messages from the broker) names the message and the reason.
+            message_refused in the log (delivery_refused for a route to MSMQ) names the message and the reason.
             Senders are notified only if they requested acknowledgments.
           runbook_url: docs/monitoring.md#mqbridgemessagesrefused
 
