@@ -67,8 +67,7 @@ impl Site {
         let logged = self.bridge.wait_for(|line| line["kept_in"] == queue);
         let output = mqbridge(&["status", "--config", self.setup.config().to_str().unwrap()]).output().unwrap();
         let output = String::from_utf8(output.stdout).unwrap();
-        let command = format!("mqbridge queue replay {} ", queue.trim_start_matches("system$;"));
-        let in_status = output.lines().find(|line| line.trim().starts_with(&command));
+        let in_status = output.lines().find(|line| line.trim().starts_with("mqbridge queue replay "));
         let on_page = eventually("the page lists the queue", || {
             let page: Value = serde_json::from_str(&self.get("/set-aside.json").1).unwrap();
             page["replay"][queue].as_str().map(str::to_owned)
@@ -114,8 +113,9 @@ fn the_printed_commands_replay_messages_for_a_new_host_name() {
     deliver(site.bridge.address, &(1..=6).map(to_linuxbox).collect::<Vec<_>>());
     let commands = ["system$;refused", "system$;deadletter"].map(|queue| site.printed_commands(queue));
     for command in commands.as_flattened() {
+        assert!(command.trim().starts_with("mqbridge queue replay failed --config "), "{command}");
         let (code, output) = paste(command);
-        assert!(code == 1 && output.contains("3 because") && output.contains("accept_as"), "{command}: {output}");
+        assert!(code == 1 && output.contains("6 because") && output.contains("accept_as"), "{command}: {output}");
     }
 
     site.edit_and_reload("mqbridge.toml", |text| text.replace("state_dir", "accept_as = [\"linuxbox\"]\nstate_dir"));
@@ -138,7 +138,8 @@ fn a_body_with_a_forbidden_cipher_is_published_only_once_the_cipher_is_allowed()
     body_key.unwrap().seal(&mut encrypted).unwrap();
     deliver(site.bridge.address, &[encrypted]);
     wait_for_balance(&site.setup, "orders", [1, 0, 0, 1, 0]);
-    let [command, ..] = site.printed_commands("system$;refused");
+    let [command, in_status, _] = site.printed_commands("system$;refused");
+    assert_eq!(in_status.trim(), command);
     let (code, output) = paste(&command);
     assert!(code == 1 && output.contains("ciphers"), "{output}");
 

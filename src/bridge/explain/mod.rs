@@ -704,7 +704,7 @@ fn elsewhere(
     let warnings: Vec<_> = warnings.map(|(_, warning)| warning.text.clone()).collect();
     NameExplanation {
         verdict: Verdict::LeadsElsewhere,
-        because: "the queue is on another machine, and a route from a broker sends to it".to_owned(),
+        because: "the queue is on another machine, and a route to MSMQ sends to it".to_owned(),
         way: Some(way),
         example: None,
         notes: std::iter::once(format!(

@@ -59,7 +59,7 @@ impl Explainer {
         Ok(NameExplanation {
             format_name,
             verdict: Verdict::LeadsElsewhere,
-            because: "a route from a broker sends to this queue".to_owned(),
+            because: "a route to MSMQ sends to this queue".to_owned(),
             route: None,
             admits: Vec::new(),
             example: None,

@@ -28,10 +28,10 @@ pub(crate) struct Review {
     pub(crate) findings: Vec<Finding>,
     /// What the API does not show, as sentences.
     pub(crate) unseen: Vec<String>,
-    /// For each route to the broker, why it must wait for each confirm to keep its order, if it must.
+    /// For each route from MSMQ, why it must wait for each confirm to keep its order, if it must.
     pub(crate) waits: BTreeMap<String, Option<String>>,
     pub(crate) promises: BTreeMap<String, Promise>,
-    /// For each route to the broker, whether its queues keep expired messages, if the API shows that.
+    /// For each route from MSMQ, whether its queues keep expired messages, if the API shows that.
     pub(crate) keeps_expired: BTreeMap<String, bool>,
 }
 

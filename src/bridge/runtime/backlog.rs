@@ -119,15 +119,16 @@ impl BacklogWarnings<'_> {
 }
 
 fn remedy(message: &UserMessage, queue: &str, route: &str) -> String {
-    let failed = short_name(if message.transaction().is_some() { TRANSACTIONAL_DEAD_LETTERS } else { DEAD_LETTERS });
-    let withdraw = format!("\"mqbridge queue move {} {failed} --where route={route}\"", shell_quoted(queue));
+    let dead_letters =
+        short_name(if message.transaction().is_some() { TRANSACTIONAL_DEAD_LETTERS } else { DEAD_LETTERS });
+    let withdraw = format!("\"mqbridge queue move {} {dead_letters} --where route={route}\"", shell_quoted(queue));
     if message.is_encrypted() {
         format!(
             "They are already encrypted, so the bridge cannot change them. If they must not be sent, run {withdraw}"
         )
     } else {
         format!(
-            "To protect them, run {withdraw} and \"mqbridge queue replay {failed} --where route={route} \
+            "To protect them, run {withdraw} and \"mqbridge queue replay failed --where route={route} \
              --where reason=operator\""
         )
     }

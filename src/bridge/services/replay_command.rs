@@ -24,7 +24,8 @@ impl ReplayCommand {
         Self { config: config.unwrap_or_default().into() }
     }
 
-    /// Returns the command for the failed messages of a route, or without one for those of the queue.
+    /// Returns the command for the failed messages of a route. Without a route, it names the queue, or `failed` in place
+    /// of a system queue, so that an operator needs only the word that the guide teaches.
     pub(crate) fn of(&self, route: Option<&str>, queue: &str) -> String {
         let selection = match route {
             // These words have their own meaning.
@@ -34,7 +35,8 @@ impl ReplayCommand {
                 format!("{FAILED} --where route={route}")
             }
             Some(route) => route.to_owned(),
-            None => shell_quoted(short_name(queue)),
+            None if system_queue(short_name(queue)).is_some() => FAILED.to_owned(),
+            None => shell_quoted(queue),
         };
         format!("mqbridge queue replay {selection}{}", self.config)
     }
@@ -54,7 +56,7 @@ mod tests {
     #[test]
     fn the_command_names_every_configuration_but_the_default() {
         let command = |file, queue| ReplayCommand::new(Some(Path::new(file))).of(None, queue);
-        assert_eq!(command(SYSTEM_FILE, "system$;refused"), "mqbridge queue replay refused");
+        assert_eq!(command(SYSTEM_FILE, "system$;refused"), "mqbridge queue replay failed");
         assert_eq!(command("/srv/a.toml", "orders"), "mqbridge queue replay orders --config /srv/a.toml");
         assert_eq!(
             command("/srv/my site/a.toml", r"private$\it's;failed"),

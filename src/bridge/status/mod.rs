@@ -42,7 +42,7 @@ use crate::directory::Directory;
 use crate::mqqb::Moment;
 use crate::mqqb::wire::Guid;
 use crate::net::{Clock, Sessions, Stop};
-use crate::store::{QueueId, Store, WriterLiveness};
+use crate::store::{Store, WriterLiveness};
 use crate::telemetry::Counters;
 use crate::telemetry::tap::{TapReader, TooManyTaps};
 
@@ -164,8 +164,16 @@ impl BridgeView {
 
     /// Returns the status of all queues, sorted by name.
     pub fn queues(&self) -> Vec<QueueStatus> {
-        let now = self.clock.unix_now();
-        self.store.queues().into_iter().map(|(name, queue)| self.queue_status(name, queue, now)).collect()
+        let queues = self.store.queues();
+        let backlogs = self.store.backlogs(queues.iter().map(|(_, queue)| *queue), self.clock.unix_now());
+        let statuses = queues.into_iter().zip(backlogs).map(|((name, _), (depth, oldest_age_s))| QueueStatus {
+            kind: QueueKind::of(&name, &self.admission).word().to_owned(),
+            messages: depth.messages,
+            bytes: depth.bytes,
+            oldest_age_s,
+            name,
+        });
+        statuses.collect()
     }
 
     /// Checks that the event loop runs, no lock is stuck and the store's writer thread is alive. Brokers, disks and the
@@ -251,26 +259,5 @@ impl BridgeView {
     /// Returns the report that `mqbridge status` shows.
     pub fn report(&self) -> StatusReport {
         self.figures().into()
-    }
-
-    /// Returns the age of a queue's first message, in seconds.
-    fn oldest_age(&self, queue: QueueId, now: u64) -> Option<u64> {
-        // Read the disk only if the queue has a message whose age is needed.
-        if self.store.depth(queue).messages == 0 {
-            return None;
-        }
-        let came = self.store.read_for_report(move |store| store.oldest(queue))?.ok()??;
-        Some(now.saturating_sub(came))
-    }
-
-    fn queue_status(&self, name: String, queue: QueueId, now: u64) -> QueueStatus {
-        let depth = self.store.depth(queue);
-        QueueStatus {
-            kind: QueueKind::of(&name, &self.admission).word().to_owned(),
-            messages: depth.messages,
-            bytes: depth.bytes,
-            oldest_age_s: self.oldest_age(queue, now),
-            name,
-        }
     }
 }

@@ -125,10 +125,10 @@ impl BridgeView {
     }
 
     fn backlog(&self, queues: impl Iterator<Item = QueueId>) -> Backlog {
-        let now = self.clock.unix_now();
-        queues.fold(Backlog::default(), |sum, queue| Backlog {
-            messages: sum.messages + self.store.depth(queue).messages,
-            oldest_seconds: sum.oldest_seconds.max(self.oldest_age(queue, now).unwrap_or(0)),
+        let backlogs = self.store.backlogs(queues, self.clock.unix_now());
+        backlogs.into_iter().fold(Backlog::default(), |sum, (depth, age)| Backlog {
+            messages: sum.messages + depth.messages,
+            oldest_seconds: sum.oldest_seconds.max(age.unwrap_or(0)),
         })
     }
 

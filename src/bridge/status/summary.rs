@@ -147,7 +147,6 @@ impl Summaries {
         self.log_unrouted(refused.get("").copied().unwrap_or(0));
         let stopped = blocking().flat_map(|problem| &problem.routes).collect();
         self.log_routes(view, is_classic, &refused, &stopped);
-        self.log_longest_stopped_route(view, &stopped);
         self.log_destinations(view, &blocking().flat_map(|problem| &problem.facts.destinations).collect());
         self.log_keys(view);
         self.is_prompt = false;
@@ -169,16 +168,17 @@ impl Summaries {
         }
     }
 
-    fn log_longest_stopped_route(&mut self, view: &BridgeView, stopped: &HashSet<&String>) {
-        let active = view.active_routes.now();
-        let routes = stopped.iter().filter_map(|name| active.routes.by_name(name));
-        let waiting = routes.filter(|route| view.store.depth(route.queue).messages > 0);
-        let longest = waiting.map(|route| (route, view.queue_of(route))).max_by_key(|(_, queue)| queue.oldest_seconds);
+    fn log_longest_stopped_route(
+        &mut self,
+        view: &BridgeView,
+        active: &ActiveRoutes,
+        longest: Option<(&RouteEntry, RouteQueue)>,
+    ) {
         let is_due = self.stopped_route.is_due(longest.map_or(0, |(_, queue)| queue.oldest_seconds));
         if let Some((route, queue)) = longest.filter(|_| is_due) {
             let name = &route.config.name;
             let totals = self.routes.get(name).map(|schedule| schedule.reported).unwrap_or_default();
-            log_route(name, &view.health_of(&active, route).state, &totals, Some(queue), Progress::NONE);
+            log_route(name, &view.health_of(active, route).state, &totals, Some(queue), Progress::NONE);
         }
     }
 
@@ -224,9 +224,10 @@ impl Summaries {
             }
             Some((totals, Progress { messages, seconds: seconds? }))
         };
-        for route in active.routes.entries() {
+        let queues = view.route_queues(active);
+        for &(route, queue) in &queues {
             let name = &route.config.name;
-            let queue = Some(view.queue_of(route));
+            let queue = Some(queue);
             if let Some((totals, progress)) = advance(name, route.counters.read(), queue) {
                 log_route(name, &view.health_of(active, route).state, &totals, queue, progress);
             }
@@ -237,6 +238,9 @@ impl Summaries {
                 log_route(name, &view.states.of(name), &totals, None, progress);
             }
         }
+        let waiting =
+            queues.into_iter().filter(|(route, queue)| queue.depth.messages > 0 && stopped.contains(&route.config.name));
+        self.log_longest_stopped_route(view, active, waiting.max_by_key(|(_, queue)| queue.oldest_seconds));
     }
 
     fn log_destinations(&mut self, view: &BridgeView, stopped: &HashSet<&String>) {
@@ -286,12 +290,14 @@ impl Summaries {
 }
 
 impl BridgeView {
-    fn queue_of(&self, route: &RouteEntry) -> RouteQueue {
-        RouteQueue {
-            depth: self.store.depth(route.queue),
-            set_aside: self.store.sub_queue_depth(route.queue).messages,
-            oldest_seconds: self.oldest_age(route.queue, self.clock.unix_now()).unwrap_or(0),
-        }
+    fn route_queues<'a>(&self, active: &'a ActiveRoutes) -> Vec<(&'a RouteEntry, RouteQueue)> {
+        let routes = active.routes.entries();
+        let backlogs = self.store.backlogs(routes.iter().map(|route| route.queue), self.clock.unix_now());
+        let queues = routes.iter().zip(backlogs).map(|(route, (depth, age))| {
+            let set_aside = self.store.sub_queue_depth(route.queue).messages;
+            (&**route, RouteQueue { depth, set_aside, oldest_seconds: age.unwrap_or(0) })
+        });
+        queues.collect()
     }
 }
 

@@ -12,7 +12,7 @@ use crate::bridge::queues::outgoing::NO_CALLED_ADDRESS;
 use crate::bridge::routes::RouteEntry;
 use crate::bridge::routes::rejection::Rejection;
 use crate::bridge::services::pulled::PulledPacket;
-use crate::bridge::services::queue_names::{REFUSED, short_name};
+use crate::bridge::services::queue_names::REFUSED;
 use crate::bridge::services::stored_packet::StoredPacket;
 use crate::mqqb::wire::{FormatName, UserMessage};
 use crate::store::{Change, Requeue, StoredMessage};
@@ -73,8 +73,7 @@ impl QueueAdmin {
                 MoveRefusal::Other(format!("it is larger than queue_manager.max_message, {limit} bytes"))
             }
             Rejection::UnknownQueue { .. } => MoveRefusal::Other(format!(
-                "{why} (to choose a route yourself: mqbridge queue move {} ROUTE --where origin={})",
-                shell_quoted(short_name(&from.name)),
+                "{why} (to choose a route yourself: mqbridge queue move failed ROUTE --where origin={})",
                 shell_quoted(origin)
             )),
             why => MoveRefusal::other(why),

@@ -1,6 +1,7 @@
 //! Reports the outgoing queues for `status` and the metrics.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use connector_api::Fault;
@@ -11,7 +12,7 @@ use super::queue::OutgoingQueue;
 use super::state::OutgoingState;
 use crate::bridge::peers::order_queue::is_order_queue;
 use crate::bridge::services::queue_names::PREFIX;
-use crate::store::{QueueId, StoreError};
+use crate::store::{Depth, StoreError};
 
 /// The status of one outgoing queue.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -56,8 +57,7 @@ pub struct OutgoingStatus {
 impl OutgoingQueues {
     /// Returns the status of each outgoing queue, sorted by destination.
     pub(crate) fn report(&self, now: u64) -> Vec<OutgoingStatus> {
-        let queues = self.all();
-        let mut report: Vec<_> = queues.iter().map(|queue| self.status_of(queue, now)).collect();
+        let mut report = self.statuses(&self.all(), now);
         report.sort_by_cached_key(|queue| queue.destination.to_lowercase());
         report
     }
@@ -68,12 +68,11 @@ impl OutgoingQueues {
         queues.retain(|queue| {
             matches!(queue.state.get(), OutgoingState::Failing { .. }) || also(&queue.name.to_string())
         });
-        let with_fault = |queue: &OutgoingQueue| {
-            let status = self.status_of(queue, now);
+        let with_fault = |(status, queue): (OutgoingStatus, Arc<OutgoingQueue>)| {
             let fault = queue.state.last_fault().filter(|_| status.reason.is_some());
             (status, fault)
         };
-        let mut report: Vec<_> = queues.iter().map(|queue| with_fault(queue)).collect();
+        let mut report: Vec<_> = self.statuses(&queues, now).into_iter().zip(queues).map(with_fault).collect();
         // A queue may have recovered meanwhile.
         report.retain(|(queue, fault)| fault.is_some() || also(&queue.destination));
         report.sort_by_cached_key(|(queue, _)| queue.destination.to_lowercase());
@@ -98,8 +97,12 @@ impl OutgoingQueues {
         owed.map(|queue| self.0.store.depth(queue.id).messages).sum()
     }
 
-    fn status_of(&self, queue: &OutgoingQueue, now: u64) -> OutgoingStatus {
-        let depth = self.0.store.depth(queue.id);
+    fn statuses(&self, queues: &[Arc<OutgoingQueue>], now: u64) -> Vec<OutgoingStatus> {
+        let backlogs = self.0.store.backlogs(queues.iter().map(|queue| queue.id), now);
+        queues.iter().zip(backlogs).map(|(queue, (depth, age))| self.status_of(queue, depth, age, now)).collect()
+    }
+
+    fn status_of(&self, queue: &OutgoingQueue, depth: Depth, age: Option<u64>, now: u64) -> OutgoingStatus {
         let state = queue.state.get();
         let (reason, since, attempt) = match &state {
             OutgoingState::Failing { reason, since, attempt } => (Some(reason.clone()), Some(*since), *attempt),
@@ -123,21 +126,7 @@ impl OutgoingQueues {
             expired_messages: queue.expired.load(Ordering::Relaxed),
             queue_messages: depth.messages,
             queue_bytes: depth.bytes,
-            queue_oldest_seconds: self.oldest(queue.id).map_or(0, |came| now.saturating_sub(came)),
-        }
-    }
-
-    fn oldest(&self, queue: QueueId) -> Option<u64> {
-        if self.0.store.depth(queue).messages == 0 {
-            return None;
-        }
-        match self.0.store.read_for_report(move |store| store.oldest(queue))? {
-            Ok(oldest) => oldest,
-            Err(StoreError::Closed) => None,
-            Err(error) => {
-                tracing::debug!(event = "queue_unreadable", reason = %error, "cannot read the head of a queue");
-                None
-            }
+            queue_oldest_seconds: age.unwrap_or(0),
         }
     }
 }

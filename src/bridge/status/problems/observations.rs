@@ -13,7 +13,7 @@ use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::queues::outgoing::stall::Stall;
 use crate::bridge::queues::outgoing::status::OutgoingStatus;
 use crate::bridge::routes::active_routes::ActiveRoutes;
-use crate::bridge::services::queue_names::PREFIX;
+use crate::bridge::services::queue_names::{FAILED, PREFIX};
 use crate::bridge::status::BridgeView;
 use crate::bridge::status::brokers::BrokerReview;
 use crate::bridge::status::report::{ConnectorStatus, DirectoryStatus, QueueStatus};
@@ -56,6 +56,8 @@ pub(super) struct Observations {
     pub(super) queues: Vec<QueueStatus>,
     /// The commands that replay those queues, by their names.
     pub(super) replay: BTreeMap<String, String>,
+    /// The commands that replay the failed messages of one route, for the running routes that have refused some.
+    pub(super) route_replay: BTreeMap<String, String>,
 }
 
 #[derive(Debug)]
@@ -134,6 +136,7 @@ impl BridgeView {
             }
         }
         let queues = self.occupied_queues();
+        let refusals = self.open_refusals();
         Observations {
             now,
             audience,
@@ -156,10 +159,17 @@ impl BridgeView {
                 .as_ref()
                 .and_then(|it| unreachable(&DirectoryStatus::new(it.condition(), now), it.advice())),
             reload,
-            refusals: self.open_refusals(),
+            route_replay: refusals.iter().filter_map(|group| self.route_replay(&group.route, &active)).collect(),
+            refusals,
             replay: queues.iter().map(|queue| (queue.name.clone(), self.replay_command(&queue.name))).collect(),
             queues,
         }
+    }
+
+    fn route_replay(&self, route: &str, active: &ActiveRoutes) -> Option<(String, String)> {
+        let is_running =
+            active.routes.by_name(route).is_some() || active.return_routes.iter().any(|it| it.config.name == route);
+        is_running.then(|| (route.to_owned(), self.internal.services.replay.of(Some(route), FAILED)))
     }
 
     fn store_fault(&self) -> Option<StoreFault> {

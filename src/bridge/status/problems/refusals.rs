@@ -99,7 +99,8 @@ pub(super) fn problem(group: &RefusalGroup, seen: &Observations) -> Problem {
     };
     let mut problem = Problem::new("refused", why, &effect, &remedy).of_routes(routes).identified_by(&[route, why]);
     let mut queues = seen.queues.iter().filter(|queue| group.needs_replay() && group.queues.contains(&queue.name));
-    problem.replay = queues.clone().filter_map(|queue| seen.replay.get(&queue.name).cloned()).collect();
+    let command = queues.clone().find_map(|queue| seen.route_replay.get(route).or(seen.replay.get(&queue.name)));
+    problem.replay.extend(command.cloned());
     // It stays the same problem when only its messages are left.
     if let Some(kind) = queues.find_map(kept_as).filter(|_| group.is_corrected || seen.now >= last + RECENT) {
         kind.clone_into(&mut problem.kind);
