@@ -85,7 +85,7 @@ build_archive() {
     cp crates/msmq/README.md "$tree/crates/msmq"
     cp -r packaging/compose.yaml packaging/compose packaging/kubernetes "$tree/packaging"
     cp packaging/README-packaged.md "$tree/README.md"
-    cp packaging/mqbridge.service "$tree/systemd"
+    cp packaging/mqbridge.service packaging/debian/mqbridge.toml "$tree/systemd"
     if grep --recursive --files-with-matches --fixed-strings "${local_paths[@]}" "$tree"; then
         fail "the files above contain paths of this machine"
     fi

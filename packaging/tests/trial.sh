@@ -104,9 +104,10 @@ is "the list of configuration files" "/etc/default/mqbridge /etc/mqbridge/mqbrid
 is "the user" "$state:/usr/sbin/nologin" "$(getent passwd mqbridge | cut -d : -f 6,7)"
 is "the user's password status" "L" "$(passwd --status mqbridge | cut -d ' ' -f 2)"
 ok as_bridge mqbridge version
-ok as_bridge mqbridge check
+ok as_bridge mqbridge check --verbose
 says "keeps at most 10 GiB in $state"
-says "is controlled by /run/mqbridge/admin.sock"
+says "is controlled by $state/admin.sock"
+(($(wc --lines <$config) < 20)) || wrong "$config is not short"
 ok systemd-analyze verify /usr/lib/systemd/system/mqbridge.service
 is "the output of systemd-analyze verify" "" "$(cat $said)"
 # The threshold is ten times the exposure score, which ranges from 0 to 10.
@@ -152,13 +153,22 @@ is "the unit" "enabled" "$(systemctl is-enabled mqbridge)"
 ok systemctl start mqbridge
 is "a bridge without routes" "inactive" "$(systemctl is-active mqbridge)"
 
+part "run in a terminal: it needs no folder of systemd, and leaves no file that the service cannot use"
+printf '[from]\nqueue = '"'"'private$\\orders'"'"'\n\n[to]\nconnector = "rabbit"\nexchange = "orders"\n' >$routes/orders.toml
+for user in root mqbridge; do
+    setpriv --reuid $user --regid $user --init-groups mqbridge run >/tmp/terminal 2>&1 &
+    terminal=$!
+    eventually mqbridge status
+    kill -TERM $terminal
+    wait $terminal || { wrong "mqbridge run as $user failed:" && cat /tmp/terminal; }
+    is "the files of other users after a run as $user" "" "$(find $state ! -user mqbridge)"
+done
+
 part "configure: the bridge runs in its sandbox"
 mkdir /run/systemd/system/mqbridge.service.d
 printf '[Service]\nRestartSec=100ms\nWatchdogSec=4s\n' >/run/systemd/system/mqbridge.service.d/trial.conf
 ok systemctl daemon-reload
 sed --in-place 's|^uris = .*|uris = ["${RABBIT_URI}"]|; s|^name *= "bridge01"|name = "warehouse"|' $config
-printf '[from]\nqueue = '"'"'private$\\orders'"'"'\n\n[to]\nconnector = "rabbit"\nexchange = "orders"\nrouting_key = "orders"\n' \
-    >$routes/orders.toml
 since=$(date +%s)
 fails systemctl start mqbridge
 eventually printed "connectors.rabbit.uris: the environment variable RABBIT_URI is not set"
@@ -216,7 +226,7 @@ part "upgrade: the bridge restarts, and keeps the edited configuration and the m
 identity=$(guid)
 [[ -n $identity ]] || wrong "$state/identity shows no guid"
 running=$(pid)
-repacked 2 's/^# The process configuration of mqbridge.*/&\n# With a further line./'
+repacked 2 '1a # With a further line.'
 since=$(date +%s)
 ok install /tmp/mqbridge-2.deb
 ok cmp $config /tmp/right

@@ -181,7 +181,14 @@ impl ControlSocket {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
             _ => {}
         }
-        let listener = UnixListener::bind(path).map_err(failed)?;
+        let listener = UnixListener::bind(path).map_err(|error| match error.kind() {
+            // An older package's file names a folder that only systemd creates.
+            kind @ io::ErrorKind::NotFound => failed(io::Error::new(
+                kind,
+                "its folder does not exist; create it, or remove the key admin.socket to have the socket in state_dir",
+            )),
+            _ => failed(error),
+        })?;
         std::fs::set_permissions(path, Permissions::from_mode(0o600)).map_err(failed)?;
         Ok(Self { listener, path: path.to_owned() })
     }

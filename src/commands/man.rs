@@ -125,12 +125,7 @@ fn files(roff: &mut Roff) {
         ),
         (
             "/var/lib/mqbridge",
-            "The identity, the keys and the queues, unless queue_manager.state_dir names another folder.",
-        ),
-        (
-            "/run/mqbridge/admin.sock",
-            "The control socket of the running bridge in the packaged configuration. If admin.socket is not set, \
-             it is admin.sock in queue_manager.state_dir.",
+            "The identity, the keys, the queues and the control socket, unless queue_manager.state_dir names another folder.",
         ),
     ];
     roff.control("SH", ["FILES"]);

@@ -5,12 +5,13 @@
 
 use std::fs;
 use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 use super::{DaemonError, STORE_FILE, store_options};
 use crate::config::Config;
 use crate::config::files::{MAX_FILE_SIZE, read_any};
-use crate::identity::{CreatedParts, Identity};
+use crate::identity::{CreatedParts, IDENTITY_FILE, Identity};
 use crate::mqqb::wire::Guid;
 use crate::store::{Store, watermark};
 use crate::telemetry::LostState;
@@ -65,6 +66,14 @@ impl State {
         let lost = missing.remember(state_dir.join(LOST_FILE), &identity, store.has_earlier_contents());
         let lost =
             lost.map_err(|source| DaemonError::System { what: "cannot update state.lost in state_dir", source })?;
+        if let Err(error) = give_store_to_bridge(state_dir) {
+            tracing::warn!(
+                event = "config_warning",
+                reason = %error,
+                "the bridge runs as root, and cannot give its store to the owner of its identity, who then cannot \
+                 start it -> change the owner of the files in state_dir"
+            );
+        }
         if let Some(record) = record.filter(|_| is_other_guid || last_guid.is_none())
             && let Err(error) = fs::write(&record, guid + "\n")
         {
@@ -78,6 +87,22 @@ impl State {
         }
         Ok(Self { guid: identity.guid, store, lost })
     }
+}
+
+/// If root created the store or the record of a loss, changes its owner to the owner of the identity file.
+pub(crate) fn give_store_to_bridge(state_dir: &Path) -> io::Result<()> {
+    let identity = fs::metadata(state_dir.join(IDENTITY_FILE))?;
+    for entry in fs::read_dir(state_dir)? {
+        let entry = entry?;
+        if (entry.path().file_stem().is_some_and(|stem| stem == "store") || entry.file_name() == LOST_FILE)
+            && entry.metadata()?.uid() == 0
+            && identity.uid() != 0
+            && rustix::process::geteuid().is_root()
+        {
+            lchown(entry.path(), Some(identity.uid()), Some(identity.gid()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Records an identity or key that `mqbridge init` has replaced, so that the next start reports it. An empty store is

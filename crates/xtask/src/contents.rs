@@ -12,11 +12,12 @@ use crate::package::files;
 /// A dependency that the SBOM must list.
 const LIBRARY: &str = "redb";
 /// The files that the archive must contain besides the manual.
-const IN_ARCHIVE: [&str; 8] = [
+const IN_ARCHIVE: [&str; 9] = [
     "mqbridge",
     "man/mqbridge.1",
     "completions/mqbridge.bash",
     "systemd/mqbridge.service",
+    "systemd/mqbridge.toml",
     "CHANGELOG.md",
     "LICENSE-MIT",
     "LICENSE-APACHE",

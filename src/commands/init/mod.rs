@@ -2,10 +2,6 @@
 
 mod first_start;
 
-use std::os::unix::fs::{MetadataExt, lchown};
-use std::path::Path;
-use std::{fs, io};
-
 use clap::Args;
 use jiff::Timestamp;
 use serde_json::json;
@@ -15,9 +11,9 @@ use super::configuration::{ConfigArgs, load_for_keys as load};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use crate::config::Config;
-use crate::daemon::state::{LOST_FILE, note_replaced};
+use crate::daemon::state::{LOST_FILE, give_store_to_bridge, note_replaced};
 use crate::daemon::{STORE_FILE, require_finished_restore, store_options};
-use crate::identity::{CreatedParts, IDENTITY_FILE, Identity, KeyLock, configured_keys, repair_modes};
+use crate::identity::{CreatedParts, Identity, KeyLock, configured_keys, repair_modes};
 use crate::mqqb::wire::Guid;
 use crate::store::Store;
 use crate::telemetry::text::counted;
@@ -107,22 +103,6 @@ fn make(config: &Config, now: Timestamp) -> Result<CommandOutput, String> {
         "store": done(new_store),
     });
     Ok(CommandOutput::new(text, json))
-}
-
-/// If root created the store or the record of a loss, changes its owner to the owner of the identity file.
-fn give_store_to_bridge(state_dir: &Path) -> io::Result<()> {
-    let identity = fs::metadata(state_dir.join(IDENTITY_FILE))?;
-    for entry in fs::read_dir(state_dir)? {
-        let entry = entry?;
-        if (entry.path().file_stem().is_some_and(|stem| stem == "store") || entry.file_name() == LOST_FILE)
-            && entry.metadata()?.uid() == 0
-            && identity.uid() != 0
-            && rustix::process::geteuid().is_root()
-        {
-            lchown(entry.path(), Some(identity.uid()), Some(identity.gid()))?;
-        }
-    }
-    Ok(())
 }
 
 /// Changes this queue manager's GUID. Returns `false` if it already has that GUID.
