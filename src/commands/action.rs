@@ -7,7 +7,7 @@ use std::io;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser};
 
-use super::check::ReportingCheckArgs;
+use super::check::DetailedCheckArgs;
 use super::context::{CommandContext, Exit, report_failure};
 use super::directory::public_key::PublicKeyArgs;
 use super::init::FirstStartArgs;
@@ -58,7 +58,7 @@ pub(super) enum Action {
     #[command(skip)]
     Resend(ResendArgs),
     #[command(skip)]
-    ReportingCheck(ReportingCheckArgs),
+    DetailedCheck(DetailedCheckArgs),
 }
 
 /// Flags or a subcommand that are added to a released command.
@@ -72,8 +72,8 @@ struct Extension {
 const EXTENSIONS: &[Extension] = &[
     Extension {
         command: "check",
-        augment: ReportingCheckArgs::augment,
-        parse: |check| ReportingCheckArgs::of(check).map(Action::ReportingCheck),
+        augment: DetailedCheckArgs::augment,
+        parse: |check| DetailedCheckArgs::of(check).map(Action::DetailedCheck),
     },
     Extension {
         command: "init",
@@ -162,7 +162,7 @@ impl Action {
             Self::QueueJob(args) => wait_for(async |world| args.run(world).await, context),
             Self::Rehearse(args) => wait_for(async |world| args.run(world).await, context),
             Self::Resend(args) => wait_for(async |world| args.run(world).await, context),
-            Self::ReportingCheck(args) => {
+            Self::DetailedCheck(args) => {
                 wait_for(async |world| args.run(built_in.make_connector, world).await, context)
             }
         }

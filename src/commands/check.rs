@@ -50,39 +50,48 @@ pub struct CheckArgs {
     pub json: bool,
 }
 
-/// Arguments of `check --online --report`.
-#[derive(Debug)]
-pub(super) struct ReportingCheckArgs {
-    check: CheckArgs,
+// The flags for which the released arguments have no fields. A doc comment would replace the command's own help.
+#[derive(Args, Debug, Default)]
+struct DetailArgs {
+    /// Also print the settings in effect, and the promise of each route with its exceptions
+    #[arg(short, long)]
+    verbose: bool,
+    #[command(flatten)]
     report: ReportArgs,
 }
 
-impl ReportingCheckArgs {
-    /// Adds the flags to the command `check`, whose released arguments have no fields for them.
+/// Arguments of `check` with `--verbose` or `--report`.
+#[derive(Debug)]
+pub(super) struct DetailedCheckArgs {
+    check: CheckArgs,
+    detail: DetailArgs,
+}
+
+impl DetailedCheckArgs {
     pub(super) fn augment(check: Command) -> Command {
-        ReportArgs::augment_args(check).mut_arg("report", |report| report.requires("online"))
+        DetailArgs::augment_args(check).mut_arg("report", |report| report.requires("online"))
     }
 
-    /// Returns the arguments if the command has `--report`.
+    /// Returns the arguments if the command has one of the flags.
     pub(super) fn of(check: &ArgMatches) -> Option<Self> {
-        let report = ReportArgs::from_arg_matches(check).ok().filter(ReportArgs::is_wanted)?;
-        Some(Self { check: CheckArgs::from_arg_matches(check).ok()?, report })
+        let detail = DetailArgs::from_arg_matches(check).ok().filter(|it| it.verbose || it.report.is_wanted())?;
+        Some(Self { check: CheckArgs::from_arg_matches(check).ok()?, detail })
     }
 
     pub(super) async fn run(&self, make_connector: MakeConnector, context: &mut CommandContext<'_>) -> Exit {
-        match self.report.check(context) {
-            Ok(()) => run_with(&self.check, &self.report, make_connector, context).await,
+        match self.detail.report.check(context) {
+            Ok(()) => run_with(&self.check, &self.detail, make_connector, context).await,
             Err(exit) => exit,
         }
     }
 }
 
-/// Runs the offline checks and prints either all problems or a summary of the configuration.
+/// Runs the offline checks and prints the problems. With a `scope`, it also summarises a usable configuration.
 ///
 /// Returns the configuration if it is usable, and the object that `--json` prints.
 pub(crate) fn check(
     args: &CheckArgs,
-    scope: SummaryScope,
+    scope: Option<SummaryScope>,
     context: &mut CommandContext<'_>,
 ) -> (Result<Settings, Exit>, Map<String, Value>) {
     let (config, snapshot, problems) = read(&args.config.config, context.environment);
@@ -97,8 +106,11 @@ pub(crate) fn check(
     if args.json {
         return (Ok(config), found);
     }
-    let mut summary = config.summary_of(scope).to_string();
-    summary.extend(snapshot.map(|snapshot| references::senders(&config, &snapshot)));
+    let mut summary = String::new();
+    if let Some(scope) = scope {
+        summary = config.summary_of(scope).to_string();
+        summary.extend(snapshot.map(|snapshot| references::senders(&config, &snapshot)));
+    }
     summary.extend(notes_for_several_bridges(&config).map(|note| format!("note: {note}\n")));
     // A closed pipe is not an error: the reader wants no more output.
     let _ = context.out.write_all(summary.lines().map(wrapped).collect::<String>().as_bytes());
@@ -176,19 +188,19 @@ pub fn add_problems(found: &mut Map<String, Value>, problems: &Problems) {
 
 /// Runs `mqbridge check`. With `--online`, also resolves names, probes ports and logs in to the brokers.
 pub async fn run(args: &CheckArgs, make_connector: MakeConnector, context: &mut CommandContext<'_>) -> Exit {
-    run_with(args, &ReportArgs::default(), make_connector, context).await
+    run_with(args, &DetailArgs::default(), make_connector, context).await
 }
 
 async fn run_with(
     args: &CheckArgs,
-    report: &ReportArgs,
+    DetailArgs { verbose, report }: &DetailArgs,
     make_connector: MakeConnector,
     context: &mut CommandContext<'_>,
 ) -> Exit {
     // The problems come last, so that they are still on the screen after many routes.
     let mut problem_lines = Vec::new();
     let deferring = &mut CommandContext { out: &mut *context.out, err: &mut problem_lines, ..*context };
-    let (config, mut found) = check(args, SummaryScope::Settings, deferring);
+    let (config, mut found) = check(args, verbose.then_some(SummaryScope::Settings), deferring);
     let mut promises: Promises =
         config.iter().flat_map(Settings::promises).map(|(route, promise)| (route.to_owned(), promise)).collect();
     let mut look = async |context: &mut CommandContext<'_>, found: &mut Map<String, Value>| match &config {
@@ -213,7 +225,7 @@ async fn run_with(
     }
     let exit = look(deferring, &mut found).await;
     if let Ok(config) = &config {
-        let _ = context.out.write_all(overview::routes(config, &promises).as_bytes());
+        let _ = context.out.write_all(overview::routes(config, &promises, *verbose).as_bytes());
     }
     let _ = context.err.write_all(&problem_lines);
     let warnings = found.get("warnings").and_then(Value::as_u64).unwrap_or_default();

@@ -8,6 +8,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 
 use crate::config::SYSTEM_FILE;
+use crate::config::problem::Escaped;
 
 pub(super) const VARIABLE: &str = "MQBRIDGE_CONFIG";
 /// Name of the main configuration file in the current folder, and in a folder created by `mqbridge new`.
@@ -64,13 +65,13 @@ impl DefaultFile {
             return None;
         }
         let local = Path::new(FILE_NAME);
-        match self {
-            Self::Variable(path) if is_absent(path) => Some(format!("the file name comes from {VARIABLE}")),
-            Self::System if !is_absent(local) && !is_same_file(local, self.path()) => {
-                Some(format!("reading {SYSTEM_FILE}; for the file in this folder, add --config {FILE_NAME}"))
-            }
-            Self::Variable(_) | Self::System | Self::Local => None,
+        let origin =
+            if matches!(self, Self::Variable(_)) { format!(", which comes from {VARIABLE}") } else { String::new() };
+        let reading = format!("reading {}{origin}", Escaped(&self.path().to_string_lossy()));
+        if *self != Self::Local && !is_absent(local) && !is_same_file(local, self.path()) {
+            return Some(format!("{reading}; for the file in this folder, add -c {FILE_NAME}"));
         }
+        matches!(self, Self::Variable(path) if is_absent(path)).then_some(reading)
     }
 }
 

@@ -91,12 +91,12 @@ pub enum Command {
     #[command(after_help = "Example:\n  mqbridge run --config /etc/mqbridge/mqbridge.toml")]
     Run(RunArgs),
 
-    /// Show all problems of a configuration, or a summary of it
+    /// Show all problems of a configuration, and list its routes
     ///
     /// The command reads the configuration, the files that it names and the state directory. It changes nothing. Ports
     /// and disks are not checked. Exits with 0 if there are no errors, and with 78 if there are.
     #[command(
-        after_help = "Examples:\n  mqbridge check\n  mqbridge check --config /etc/mqbridge/mqbridge.toml --online"
+        after_help = "Examples:\n  mqbridge check\n  mqbridge check --verbose\n  mqbridge check --config /etc/mqbridge/mqbridge.toml --online"
     )]
     Check(CheckArgs),
 

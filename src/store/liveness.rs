@@ -1,13 +1,14 @@
 //! Liveness check of the store's writer thread, and the means to stay responsive while the disk hangs.
 
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{PoisonError, mpsc};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use super::Store;
+use super::{Depth, QueueId, Store, StoreError};
 
 const REPORT_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -42,6 +43,23 @@ impl Store {
         is_at_disk.then_some(turns)
     }
 
+    /// Returns the depth of each queue, and the age in seconds of its first message if the disk answers in time.
+    pub(crate) fn backlogs(&self, queues: impl Iterator<Item = QueueId>, now: u64) -> Vec<(Depth, Option<u64>)> {
+        let depths: Vec<_> = queues.map(|queue| (queue, self.depth(queue))).collect();
+        let occupied = depths.iter().filter(|(_, depth)| depth.messages > 0);
+        let reads = occupied.map(|&(queue, _)| move |store: &Self| store.oldest(queue)).collect();
+        let mut arrivals = self.read_all_for_report(reads).into_iter();
+        let mut next_age = || match arrivals.next()? {
+            Ok(came) => Some(now.saturating_sub(came?)),
+            Err(StoreError::Closed) => None,
+            Err(error) => {
+                tracing::debug!(event = "queue_unreadable", reason = %error, "cannot read the head of a queue");
+                None
+            }
+        };
+        depths.into_iter().map(|(_, depth)| (depth, if depth.messages > 0 { next_age() } else { None })).collect()
+    }
+
     /// Runs a read that only adds detail to a report, and returns `None` if the disk does not answer in time.
     ///
     /// Even a cached page is not safe to read: redb holds the readers' lock while it syncs a file that has grown.
@@ -49,19 +67,38 @@ impl Store {
         &self,
         read: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> Option<T> {
+        self.read_all_for_report(vec![read]).pop()
+    }
+
+    /// Returns the results up to the first read that is late. The reads share a thread, because a busy machine can take
+    /// a tenth of a second to run a new one.
+    fn read_all_for_report<T: Send + 'static>(&self, reads: Vec<impl FnOnce(&Self) -> T + Send + 'static>) -> Vec<T> {
         let overdue = || self.writer.shared.overdue_read.lock().unwrap_or_else(PoisonError::into_inner);
-        if !overdue().as_ref().is_none_or(JoinHandle::is_finished) {
-            return None;
+        let mut results = Vec::new();
+        if reads.is_empty() || !overdue().as_ref().is_none_or(JoinHandle::is_finished) {
+            return results;
         }
-        let (store, (told, outcome)) = (self.clone(), mpsc::sync_channel(1));
-        let read = move || {
-            let result = read(&store);
+        let store = self.clone();
+        let (sender, receiver) = mpsc::channel();
+        let read_all = move || {
+            let _ = reads.into_iter().try_for_each(|read| sender.send(read(&store)));
             // The caller's handle must stay the last one, as dropping that closes the store.
             drop(store);
-            drop(told.send(result));
+            drop(sender);
         };
-        let reader = thread::Builder::new().name("store-report".to_owned()).spawn(read).ok()?;
-        wait_for_disk(|| outcome.recv_timeout(REPORT_READ_TIMEOUT)).inspect_err(|_| *overdue() = Some(reader)).ok()
+        let Ok(reader) = thread::Builder::new().name("store-report".to_owned()).spawn(read_all) else { return results };
+        let end = wait_for_disk(|| {
+            loop {
+                match receiver.recv_timeout(REPORT_READ_TIMEOUT) {
+                    Ok(result) => results.push(result),
+                    Err(end) => break end,
+                }
+            }
+        });
+        if end == RecvTimeoutError::Timeout {
+            *overdue() = Some(reader);
+        }
+        results
     }
 }
 

@@ -463,7 +463,7 @@ fn names_that_would_cause_refusals_are_reported() {
         assert_eq!((refused.code, refused.out.as_str()), (Some(1), ""));
         assert_contains(&refused.err, &["bridge-longer-16 has more than 15 characters"]);
     }
-    let checked = machine.run(&["check"]);
+    let checked = machine.run(&["check", "--verbose"]);
     assert_eq!(checked.code, Some(0));
     assert_contains(&checked.err, &["warning: ", "queue_manager.name", "more than 15 characters"]);
 }

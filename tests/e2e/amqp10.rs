@@ -77,7 +77,12 @@ fn a_reload_replaces_a_connector_whose_options_have_changed() {
 fn a_route_is_explained_in_the_terms_of_1_0() {
     let route = route_to("orders", "/queues/{queue}", "transactional = true", "group_id = 'g-{queue}'");
     let setup = setup("amqp://127.0.0.1", "", &[("orders", &route)]);
-    assert_command(&setup, &["check"], true, &["AMQP 1.0 at", "address \"/queues/{queue}\", group id \"g-{queue}\""]);
+    assert_command(
+        &setup,
+        &["check", "--verbose"],
+        true,
+        &["AMQP 1.0 at", "address \"/queues/{queue}\", group id \"g-{queue}\""],
+    );
     let words = ["sent to address \"/queues/orders\"", "group-id: g-orders", "durable: true", "msmq-transaction-last"];
     assert_command(&setup, &["route", "explain", r"DIRECT=OS:bridge01\private$\orders"], true, &words);
 }

@@ -41,7 +41,7 @@ fn commands_report_their_results_as_json() {
             assert!(value.get(key).is_some(), "no {key} in {value}");
         }
     };
-    let checked = told(&["check"]);
+    let checked = told(&["check", "--verbose"]);
     assert_eq!((&checked["errors"], &checked["done"]), (&0.into(), &true.into()), "{checked}");
     assert_eq!(checked["routes"], serde_json::json!(["later", "orders"]));
     let explained = told(&["route", "explain", r"DIRECT=OS:bridge01\private$\orders", "--label", "l"]);

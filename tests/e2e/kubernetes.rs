@@ -180,7 +180,7 @@ impl SimulatedPod {
 #[test]
 fn the_manifest_agrees_with_its_configuration() {
     let pod = SimulatedPod::unprivileged();
-    let text = assert_output(pod.command_as_caller(&["check"]), 0, &["orders"]);
+    let text = assert_output(pod.command_as_caller(&["check", "--verbose"]), 0, &["orders"]);
     assert!(!text.contains("warning"), "{text}");
     let settings = Settings::load(&pod.config_file(), |_| None).unwrap();
     let (manager, container) = (&settings.queue_manager, block("containers:"));

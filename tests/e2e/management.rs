@@ -171,6 +171,10 @@ fn new_writes_the_management_section() {
     let new = |url| mqbridge(&["new", "--management", url]).current_dir(folder.path()).output().unwrap().status.code();
     assert_eq!([new("rabbit1:15672"), new("https://rabbit1:15671/#/queues")], [Some(2), Some(0)]);
     assert!(!std::fs::read_to_string(folder.path().join("mqbridge.toml")).unwrap().contains("management.url"));
-    let summary = mqbridge(&["check", "--config", "mqbridge.toml"]).current_dir(folder.path()).output().unwrap().stdout;
+    let summary = mqbridge(&["check", "--verbose", "--config", "mqbridge.toml"])
+        .current_dir(folder.path())
+        .output()
+        .unwrap()
+        .stdout;
     assert!(String::from_utf8(summary).unwrap().contains("reads bindings and policies from https://rabbit1:15671"));
 }

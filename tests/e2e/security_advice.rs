@@ -47,7 +47,7 @@ fn remedies(setup: &Setup, bridge: &BridgeProcess) -> String {
 #[test]
 fn rc2_is_advised_only_after_such_a_message_has_arrived() {
     let (setup, bridge) = start();
-    let checked = output(&setup, &["check", "--config", "mqbridge.toml"]);
+    let checked = output(&setup, &["check", "--verbose", "--config", "mqbridge.toml"]);
     assert!(!checked.contains("rc2"), "{checked}");
     send(&setup, &bridge, &["--encrypt", "rc2,bridge.pem"]);
     let reason = bridge.wait_for_event("message_refused")["reason"].as_str().unwrap().to_owned();
@@ -59,7 +59,7 @@ fn rc2_is_advised_only_after_such_a_message_has_arrived() {
 #[test]
 fn a_signed_sid_is_refused_with_the_advice_to_add_a_directory() {
     let (setup, bridge) = start();
-    let checked = output(&setup, &["check", "--config", "mqbridge.toml"]);
+    let checked = output(&setup, &["check", "--verbose", "--config", "mqbridge.toml"]);
     assert!(checked.contains("without a [directory], signed messages with a sender SID"), "{checked}");
     let keys = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/vectors/keys");
     let sign = format!("{0}/user-a-1024.pem,{0}/user-a-1024-internal.der", keys.display());

@@ -47,9 +47,12 @@ fn one_line_makes_a_route_shared() {
     };
     let (plain, long) = (return_route("q", DESTINATION, "", TRANSACTIONAL), shared("q", "q.ledger"));
     let short = format!("shared = true\n{plain}");
-    assert_eq!(check(&short, &["check"]), check(&format!("required = false\n{long}"), &["check"]));
+    assert_eq!(
+        check(&short, &["check", "--verbose"]),
+        check(&format!("required = false\n{long}"), &["check", "--verbose"])
+    );
     let promise = "lost only\n       if it equals an earlier one and has no unique message-id\n    or if a limit of";
-    for command in [&["check"][..], &["route", "explain", DESTINATION]] {
+    for command in [&["check", "--verbose"][..], &["route", "explain", DESTINATION]] {
         assert!(check(&short, command).1.contains(promise), "{command:?}");
         assert!(check(&plain, command).1.contains("With shared = true"), "{command:?}");
         let json: Value = serde_json::from_str(&check(&short, &[command, &["--json"]].concat()).1).unwrap();
@@ -62,14 +65,14 @@ fn one_line_makes_a_route_shared() {
     let inbound = "shared = true\n[from]\nqueue = 'private$\\q'\n[to]\nconnector = 'rabbit'\nexchange = 'e'";
     let written_out = inbound.replace("shared = true\n[from]", "[from]\nacknowledge = 'confirmed'");
     assert_eq!(
-        check(inbound, &["check"]),
-        check(&format!("{written_out}\n[on_failure]\nrefused = 'exchange:refused'"), &["check"])
+        check(inbound, &["check", "--verbose"]),
+        check(&format!("{written_out}\n[on_failure]\nrefused = 'exchange:refused'"), &["check", "--verbose"])
     );
     for (route, expected) in [
         (short.replace("[to]", "acknowledge = 'safe'\n[to]"), "from.acknowledge: a shared route leaves each message"),
         (short.replace(DESTINATION, "{reply_to}"), "shared: a shared route consumes only while"),
     ] {
-        let (code, said) = check(&route, &["check"]);
+        let (code, said) = check(&route, &["check", "--verbose"]);
         assert!(code == 78 && said.contains(expected), "{said}");
     }
 }

@@ -35,7 +35,7 @@ fn check_says_what_several_bridges_do_not_share() {
     ] {
         let route = route("orders", "orders", "x", REQUIRED, to).replace(r"'private$\", queue);
         setup.write("routes/orders.toml", format!("shared = {shared}\n{route}"));
-        let said = done(&setup, &["check"]);
+        let said = done(&setup, &["check", "--verbose"]);
         assert_eq!(
             ["can share a public queue only", "the same private key"].map(|note| said.contains(note)),
             expected,

@@ -38,7 +38,8 @@ fn the_prefixes_of_dotnet_change_nothing_in_files_and_flags() {
         let setup = Setup::with_broker(NO_BROKER, "[machines.win01]\nuser = 'u'\npassword = 'p'", &routes);
         let list = [name("bridge01", "orders"), name("win02", "q")].join(",");
         let explained = succeeds(&setup, &["route", "explain", &list, "--response-queue", &name("win02", "q")]);
-        let lines = (succeeds(&setup, &["check"]) + &explained).replace(setup.path().to_str().unwrap(), "");
+        let lines =
+            (succeeds(&setup, &["check", "--verbose"]) + &explained).replace(setup.path().to_str().unwrap(), "");
         lines.lines().filter(|line| !line.contains("timestamp")).collect::<Vec<_>>().join("\n")
     });
     assert!(said[0].contains("reply-to: back"), "{}", said[0]);
@@ -53,7 +54,10 @@ fn the_prefixes_of_dotnet_change_nothing_in_files_and_flags() {
 /// The default template ends with this table.
 #[test]
 fn a_key_among_the_addresses_gets_a_warning() {
-    let said = succeeds(&Setup::with_broker(NO_BROKER, "[addresses]\nwin01 = 'a'\nlifetime = 'b'", &[]), &["check"]);
+    let said = succeeds(
+        &Setup::with_broker(NO_BROKER, "[addresses]\nwin01 = 'a'\nlifetime = 'b'", &[]),
+        &["check", "--verbose"],
+    );
     let hint = "lifetime: is read as a name in [addresses]; if it is a key, move it to a new section [key_cache]";
     assert!(said.contains(hint) && said.matches("is read as a name").count() == 1, "{said}");
 }
@@ -236,4 +240,17 @@ fn a_damaged_store_is_reported_without_a_panic_message() {
         }
     }
     assert!(panics > 0, "no damage made the engine panic");
+}
+
+/// The main file of version 0.5.0 puts the socket into a folder that only systemd creates.
+#[test]
+fn a_control_socket_without_its_folder_names_the_remedy() {
+    let setup = Setup::with_broker(NO_BROKER, "", &[("in", &route("orders", "x", "k", "", ""))]);
+    let text = fs::read_to_string(setup.config()).unwrap();
+    fs::write(setup.config(), text.replace("admin.sock", "missing/admin.sock")).unwrap();
+    let (code, said) = run(&setup, &["run"]);
+    assert!(
+        code != 0 && said.contains("its folder does not exist; create it, or remove the key admin.socket"),
+        "{said}"
+    );
 }

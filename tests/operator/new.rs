@@ -33,6 +33,13 @@ fn tree(folder: &Path) -> BTreeMap<PathBuf, String> {
     files
 }
 
+/// Such a command would reach the bridge of an installed package.
+fn relies_on_the_default_file(words: &[String]) -> bool {
+    let matches = Invocation::definition().try_get_matches_from(words).unwrap();
+    let innermost = std::iter::successors(Some(&matches), |it| Some(it.subcommand()?.1)).last().unwrap();
+    innermost.ids().any(|id| id == "config") && !words.iter().any(|word| word == "-c")
+}
+
 /// Creates the secrets that the "tls" template expects, in `folder` instead of `/etc/mqbridge`.
 fn supply_secrets(folder: &Path) {
     let certificates = Certificates::make(&folder.join("made"), "mqbridge").unwrap();
@@ -53,7 +60,7 @@ fn the_broker_of_the_service_bus_template_is_a_connection_string_or_a_uri() {
     for broker in [CONNECTION_STRING.replace(":1/", ":2/").as_str(), "amqps://a:s3cret@127.0.0.1:2"] {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(run_in(folder.path(), &["new", "--template", "service-bus", "--broker", broker]).0, 0);
-        let (code, said) = run_in(folder.path(), &["check"]);
+        let (code, said) = run_in(folder.path(), &["check", "--verbose"]);
         assert!(code == 0 && said.contains("at amqps://127.0.0.1:2,") && !said.contains("s3cret"), "{said}");
     }
     let (code, said) = run_in(tempfile::tempdir().unwrap().path(), &["new", "--broker", CONNECTION_STRING]);
@@ -65,11 +72,13 @@ fn every_template_is_written_completely_and_passes_check() {
     let help = finish(&mut mqbridge(&["new", "--help"])).1;
     for example in fs::read_dir("config/examples").unwrap().map(Result::unwrap) {
         let (name, folder) = (example.file_name().into_string().unwrap(), tempfile::tempdir().unwrap());
-        assert!(help.contains(&format!("- {name}: ")), "{name} has no description: {help}");
+        let is_like_the_starter = ["both-ways", "minimal", "several-routes", "tls"].contains(&name.as_str());
+        assert_eq!(help.contains(&format!("- {name}: ")), !is_like_the_starter, "{name}: {help}");
         let (code, said) = run_in(folder.path(), &["new", "--template", &name]);
         assert_eq!(code, 0, "{said}");
         let mut expected = tree(&example.path());
-        let steps = expected.remove(Path::new("next.txt")).unwrap_or_else(|| "  mqbridge run\n".to_owned());
+        let steps =
+            expected.remove(Path::new("next.txt")).unwrap_or_else(|| "  mqbridge run -c mqbridge.toml\n".to_owned());
         if name == "pilot" {
             expected.extend(
                 tree(Path::new("windows")).into_iter().map(|(path, text)| (Path::new("windows").join(path), text)),
@@ -78,8 +87,7 @@ fn every_template_is_written_completely_and_passes_check() {
         assert_eq!(tree(folder.path()), expected, "{name}");
         assert!(said.ends_with(&steps), "{said}");
         for words in said.lines().filter(|line| line.starts_with("  mqbridge ")).flat_map(shell::commands) {
-            let parsed = Invocation::definition().try_get_matches_from(&words);
-            assert!(words[0] != "mqbridge" || parsed.is_ok(), "{name}: {words:?}");
+            assert!(words[0] != "mqbridge" || !relies_on_the_default_file(&words), "{name}: {words:?}");
         }
         if name == "tls" {
             supply_secrets(folder.path());
@@ -93,7 +101,7 @@ fn every_template_is_written_completely_and_passes_check() {
 fn the_default_has_routes_each_way_on_loopback_and_no_warning() {
     let folder = tempfile::tempdir().unwrap();
     assert_eq!(run_in(folder.path(), &["new"]).0, 0);
-    let (_, said) = run_in(folder.path(), &["check"]);
+    let (_, said) = run_in(folder.path(), &["check", "--verbose"]);
     assert!(said.starts_with("queue manager bridge01\n  listens on 127.0.0.1:1801\n  answers no pings\n"), "{said}");
     for line in [r"route orders: DIRECT=OS:bridge01\private$\orders", "route to-win01: queue \"echo\" of rabbit"] {
         assert!(said.contains(line), "{said}");
@@ -134,7 +142,7 @@ fn flags_customize_the_generated_files() {
     for line in ["\n  cd 'it'\\''s here'\n", "\n  mqbridge send --host 127.0.0.2 --port 1901 --to "] {
         assert!(said.contains(line) && !said.contains("s3cret") && !said.contains("export"), "{said}");
     }
-    let (_, said) = run_in(&folder.path().join("it's here"), &["check"]);
+    let (_, said) = run_in(&folder.path().join("it's here"), &["check", "--verbose"]);
     assert!(said.contains("listens on 127.0.0.2:1901\n") && said.contains("127.0.0.1:1/sales"), "{said}");
     assert!(!said.contains("warning"), "the password is readable: {said}");
 
@@ -147,12 +155,4 @@ fn flags_customize_the_generated_files() {
         assert!(code == 2 && said.contains(expected) && !said.contains("s3cret"), "{said}");
         assert!(!folder.path().join("other").exists());
     }
-}
-
-#[test]
-fn the_next_commands_do_not_reach_another_bridge() {
-    let folder = tempfile::tempdir().unwrap();
-    let (_, said) = finish(mqbridge(&["new"]).current_dir(&folder).env("MQBRIDGE_CONFIG", "/srv/other.toml"));
-    let expected = "would read /srv/other.toml otherwise:\n  export MQBRIDGE_CONFIG=\"$PWD/mqbridge.toml\"\n";
-    assert!(said.contains(expected), "{said}");
 }

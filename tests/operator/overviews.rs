@@ -38,10 +38,11 @@ fn screen(folder: &TempDir, script: &str) -> String {
 #[test]
 fn check_with_3_routes() {
     assert_snapshot("check-3.txt", &screen(&starter(), r#""$P" check"#));
+    assert_snapshot("check-3-verbose.txt", &screen(&starter(), r#""$P" check --verbose"#));
 }
 
 #[test]
-fn check_with_30_routes_ends_with_each_route_the_warnings_and_a_verdict() {
+fn check_with_30_routes_prints_only_each_route_the_warnings_and_a_verdict() {
     let folder = starter();
     let write = |name: &str, text: String| fs::write(folder.path().join("routes").join(name), text).unwrap();
     for name in (1..=24).map(|number| format!("shop-{number:02}")) {
@@ -55,8 +56,9 @@ fn check_with_30_routes_ends_with_each_route_the_warnings_and_a_verdict() {
     write("audit.toml.txt", String::new());
     let output = screen(&folder, r#""$P" check"#);
     assert_snapshot("check-30.txt", &output);
-    assert_eq!(output.matches("\npromise ").count(), 5);
-    let last_screen: Vec<_> = output.lines().rev().take(40).collect();
+    assert_eq!(screen(&folder, r#""$P" check --verbose"#).matches("\npromise ").count(), 5);
+    let last_screen: Vec<_> = output.lines().rev().collect();
+    assert!(last_screen.len() <= 40, "{output}");
     assert!(last_screen[0].starts_with("OK: the configuration is valid, with 30 routes and 1 warning"));
     assert!(last_screen[2].starts_with("routes/audit.toml.txt: warning: "));
     assert_eq!(last_screen.iter().filter(|line| line.ends_with(", in order within a priority")).count(), 30);

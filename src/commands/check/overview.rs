@@ -1,4 +1,4 @@
-//! The end of the output of `check`: each distinct promise, one row for each route, and the verdict.
+//! The overview that `check` prints: one row for each route, and the verdict.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,7 +12,8 @@ use crate::telemetry::text::counted;
 /// The promise of each route, by its name.
 pub(super) type Promises = BTreeMap<String, Promise>;
 
-pub(super) fn routes(config: &Settings, promises: &Promises) -> String {
+/// Returns the table of routes. If `is_verbose`, each distinct promise precedes it in full.
+pub(super) fn routes(config: &Settings, promises: &Promises, is_verbose: bool) -> String {
     let from_msmq = config.routes.iter().map(|route| {
         let direction = if config.options.pull(&route.name).is_some() { "pulls MSMQ" } else { "from MSMQ" };
         (&route.name, direction, route.mode == SecurityMode::Transparent)
@@ -22,19 +23,26 @@ pub(super) fn routes(config: &Settings, promises: &Promises) -> String {
     let mut text = String::new();
     let mut numbers = BTreeMap::new();
     let mut table = Table::new(4);
-    table.heading(&["routes", "direction", "mode", "promise, with its exceptions above"]);
+    let heading =
+        if is_verbose { "promise, with its exceptions above" } else { "promise (--verbose lists exceptions)" };
+    table.heading(&["routes", "direction", "mode", heading]);
     for (name, direction, is_transparent) in from_msmq.chain(to_msmq) {
         let Some(promise) = promises.get(name) else { continue };
-        let next = numbers.len() + 1;
-        let number = *numbers.entry(promise.to_string()).or_insert(next);
-        if number == next {
-            // Writing to a string can't fail.
-            let _ = write!(text, "\npromise {number}: {promise}");
+        let mut headline = promise.headline().to_owned();
+        if is_verbose {
+            let next = numbers.len() + 1;
+            let number = *numbers.entry(promise.to_string()).or_insert(next);
+            if number == next {
+                // Writing to a string can't fail.
+                let _ = write!(text, "\npromise {number}: {promise}");
+            }
+            headline = format!("{number}: {headline}");
         }
         let mode = if is_transparent { "transparent" } else { "non-transparent" };
-        table.row(&[&format!("  {name}"), direction, mode, &format!("{number}: {}", promise.headline())]);
+        table.row(&[&format!("  {name}"), direction, mode, &headline]);
     }
-    format!("{text}{table}\n")
+    let text = format!("{text}{table}\n");
+    if is_verbose { text } else { text.trim_start().to_owned() }
 }
 
 pub(super) fn verdict(exit: Exit, routes: usize, warnings: u64, is_online: bool) -> String {

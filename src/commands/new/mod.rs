@@ -2,7 +2,6 @@
 
 mod templates;
 
-use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -18,7 +17,7 @@ use serde_json::json;
 use toml_edit::{Array, DocumentMut, Item, Table, TableLike};
 
 use self::templates::Template;
-use super::config_file::{DefaultFile, FILE_NAME, VARIABLE, is_same_file};
+use super::config_file::{FILE_NAME, is_same_file};
 use super::context::{CommandContext, Exit, report_failure};
 use super::output::CommandOutput;
 use crate::config::connection_string::{self, is_connection_string};
@@ -58,9 +57,8 @@ pub(super) struct NewArgs {
 }
 
 fn template_names() -> PossibleValuesParser {
-    PossibleValuesParser::new(
-        Template::all().map(|template| PossibleValue::new(template.name).help(template.description())),
-    )
+    let value = |template: Template| PossibleValue::new(template.name).help(template.description());
+    PossibleValuesParser::new(Template::all().map(|template| value(template).hide(!template.is_listed())))
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -100,8 +98,7 @@ pub(super) fn run(args: &NewArgs, context: &mut CommandContext<'_>) -> Exit {
         Err(error) => return report_failure(context, &error),
     };
     let paths: Vec<_> = files.iter().map(|file| file.path.to_string_lossy()).collect();
-    let steps = preamble(&args.folder, (context.environment)(VARIABLE).map(OsString::from))
-        + &adapt_steps(template.next_steps(), args.listen);
+    let steps = preamble(&args.folder) + &adapt_steps(template.next_steps(), args.listen);
     let mut text = String::new();
     for path in &paths {
         let _ = writeln!(text, "wrote {}", Escaped(path));
@@ -214,22 +211,13 @@ fn write<'a>(file: &'a NewFile, created: &mut Vec<&'a Path>) -> io::Result<()> {
     handle.write_all(file.text.as_bytes())
 }
 
-/// Returns the shell commands that make later commands find the new configuration.
-fn preamble(folder: &Path, variable: Option<OsString>) -> String {
-    let mut commands = String::new();
-    if !is_same_file(folder, Path::new(".")) {
-        let dot = if folder.to_string_lossy().starts_with('-') { "./" } else { "" };
-        let _ = writeln!(commands, "  cd {dot}{}", shell_word(&folder.to_string_lossy()));
+/// Returns the step that leads into the new folder, where the other steps find its file.
+fn preamble(folder: &Path) -> String {
+    if is_same_file(folder, Path::new(".")) {
+        return String::new();
     }
-    let default = DefaultFile::find(variable, folder);
-    let other = folder.join(default.path());
-    if is_same_file(&other, &folder.join(FILE_NAME)) {
-        return if commands.is_empty() { commands } else { format!("In each terminal:\n{commands}") };
-    }
-    format!(
-        "In each terminal, because commands would read {} otherwise:\n{commands}  export {VARIABLE}=\"$PWD/{FILE_NAME}\"\n",
-        Escaped(&default.path().to_string_lossy())
-    )
+    let dot = if folder.to_string_lossy().starts_with('-') { "./" } else { "" };
+    format!("In each terminal:\n  cd {dot}{}\n", shell_word(&folder.to_string_lossy()))
 }
 
 fn shell_word(text: &str) -> String {

@@ -279,16 +279,12 @@ pub async fn run(args: SendArgs, context: &mut CommandContext<'_>) -> Exit {
     });
     let in_order = if is_transactional { " in order" } else { "" };
     let meaning = match (waits, have_arrived) {
-        (true, _) => format!("final acknowledgment {class}: {}\n", class.meaning()),
+        (true, _) => format!("\nfinal acknowledgment {class}: {}", class.meaning()),
         (false, true) => String::new(),
         // The protocol acknowledges refused messages too.
-        (false, false) => format!(
-            "Acknowledged means stored or refused. To find out which, add --wait-final, or ask the bridge:\n  \
-             mqbridge route explain {}\n",
-            Escaped(&shell_quoted(&request.to.to_text()))
-        ),
+        (false, false) => " (stored or refused)".to_owned(),
     };
-    let text = format!("sent {what}: acknowledged{in_order} by queue manager {}\n{meaning}", sent.taken_by);
+    let text = format!("sent {what}: acknowledged{in_order} by queue manager {}{meaning}\n", sent.taken_by);
     CommandOutput::new(text, json).print(as_json, context.out);
     Exit::Done
 }

@@ -36,7 +36,7 @@ pub fn read(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> (Optio
 
 /// The offline part of `mqbridge check`. Returns the configuration if it is valid, and the output for `--json`.
 pub fn check(args: &CheckArgs, context: &mut CommandContext<'_>) -> (Result<Config, Exit>, Map<String, Value>) {
-    let (settings, mut found) = commands::check::check(args, SummaryScope::Complete, context);
+    let (settings, mut found) = commands::check::check(args, Some(SummaryScope::Complete), context);
     let config = settings.and_then(|settings| {
         settings.into_config().map_err(|problems| {
             add_problems(&mut found, &problems);

@@ -64,7 +64,7 @@ fn the_daemon_and_the_commands_use_route_options() {
         String::from_utf8(output.stdout).unwrap()
     };
     write("drop");
-    assert!(run(&["check"]).contains("unroutable messages: dropped"));
+    assert!(run(&["check", "--verbose"]).contains("unroutable messages: dropped"));
     let _bridge = setup.spawn();
     assert!(run(&["route", "explain", "events"]).contains("dropped and counted"));
     let restarts = || run(&["reload", "--json"]).replace([' ', '\n'], "").contains(r#""changed":["events"]"#);

@@ -63,11 +63,7 @@ async fn a_message_without_a_route_is_not_reported_as_a_success() {
     for queue in ["plain", "nothing"] {
         let (exit, text) = send(&bridge, queue, "").await;
         assert_eq!(exit, Exit::Done, "{text}");
-        let explain = format!(r"mqbridge route explain 'DIRECT=OS:bridge01\private$\{queue}'");
-        assert!(
-            text.contains("stored or refused") && text.contains("--wait-final") && text.contains(&explain),
-            "{text}"
-        );
+        assert!(text.ends_with(" (stored or refused)\n") && text.lines().count() == 1, "{text}");
     }
     let status = mqbridge::admin::status::render(&bridge.report());
     assert!(status.contains("\n1 message matched no route\n"), "{status}");

@@ -86,7 +86,7 @@ fn check_and_show_report_the_directory_contents() {
     let (code, text) = setup.run(&["directory", "show", "--json"]);
     let json: serde_json::Value = serde_json::from_str(&text).unwrap();
     assert_eq!((code, &json["machine"]["name"], &json["queues"]), (0, &"WIN01".into(), &2.into()));
-    let (code, text) = setup.run(&["check"]);
+    let (code, text) = setup.run(&["check", "--verbose"]);
     assert_eq!(code, 0, "{text}");
     assert!(text.contains(&format!("knows users and machines from {BASE} at {}", server.uri())), "{text}");
     let (code, text) = setup.run(&["directory", "add-cert", "S-1-5-21-1-2-3-4", "x.der"]);
@@ -123,7 +123,7 @@ fn check_reports_why_the_directory_is_unusable() {
     let (code, text) = setup.run(&["directory", "check"]);
     assert!(code == 1 && text.contains("wrong name or password") && text.contains(&server.uri().to_string()), "{text}");
     setup.write("password", "");
-    let (code, text) = setup.run(&["check"]);
+    let (code, text) = setup.run(&["check", "--verbose"]);
     assert!(code == 78 && text.contains("directory.bind_password_file") && text.contains("is empty"), "{text}");
     // The base DN does not exist on the server.
     server.say(but(|search| {

@@ -22,7 +22,7 @@ fn check_reads_the_files_of_the_login_and_opens_no_connection() {
         (&with_secret, "\r\n", false, "is empty"),
     ] {
         let fixture = Fixture::new(keys, file);
-        fixture.assert_command(&["check"], succeeds, words);
+        fixture.assert_command(&["check", "--verbose"], succeeds, words);
         assert_eq!(fixture.tokens.issuer().requests, 0);
     }
     let mut on_arc = Fixture::new(&managed, without_key);

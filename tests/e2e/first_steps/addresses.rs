@@ -46,7 +46,7 @@ fn a_reload_redirects_waiting_messages_and_an_open_session() {
     at_second.wait_for("has-moved");
     assert!(!at_first.text().contains("has-moved"));
 
-    assert!(operate(&setup, &["check"]).contains(&format!("  connects to win01 at 127.0.0.1:{second}\n")));
+    assert!(operate(&setup, &["check", "--verbose"]).contains(&format!("  connects to win01 at 127.0.0.1:{second}\n")));
     let explained = operate(&setup, &["route", "explain", r"DIRECT=OS:win01\private$\q"]);
     assert!(
         explained.contains("[addresses] lists") && explained.contains(&format!("at 127.0.0.1:{second}")),

@@ -17,8 +17,13 @@ fn the_config_flag_overrides_the_variable_which_overrides_the_current_folder() {
     let run = |arguments: &[&str], variable| {
         finish(mqbridge(arguments).current_dir(&folder).env("MQBRIDGE_CONFIG", variable))
     };
-    assert!(run(&["check", "--config", "flag.toml"], "variable.toml").1.contains("queue manager of-flag"));
-    assert!(run(&["check"], "variable.toml").1.contains("queue manager of-variable"));
+    assert!(run(&["check", "-v", "--config", "flag.toml"], "variable.toml").1.contains("queue manager of-flag"));
+    assert!(run(&["check", "-v"], "variable.toml").1.contains("queue manager of-variable"));
+    let hint =
+        "reading variable.toml, which comes from MQBRIDGE_CONFIG; for the file in this folder, add -c mqbridge.toml";
+    assert!(run(&["status"], "variable.toml").1.contains(hint));
+    assert!(!run(&["status"], "mqbridge.toml").1.contains("add -c"));
+    assert!(!run(&["status", "-c", "flag.toml"], "variable.toml").1.contains("add -c"));
     for command in [&["status"][..], &["queue", "list"], &["store", "verify"], &["key", "show"]] {
         let (code, said) = run(command, "missing.toml");
         let names_cause = said.contains("missing.toml: does not exist") && said.contains("comes from MQBRIDGE_CONFIG");
@@ -29,7 +34,7 @@ fn the_config_flag_overrides_the_variable_which_overrides_the_current_folder() {
     if !matches!(Path::new("/etc/mqbridge/mqbridge.toml").try_exists(), Ok(false)) {
         return testkit::skip("no-system-config", &"/etc/mqbridge/mqbridge.toml takes precedence over ./mqbridge.toml");
     }
-    assert!(run(&["check"], "").1.contains("queue manager of-mqbridge"));
+    assert!(run(&["check", "-v"], "").1.contains("queue manager of-mqbridge"));
     fs::remove_file(folder.path().join("mqbridge.toml")).unwrap();
     let (code, said) = run(&["run"], "");
     for place in ["MQBRIDGE_CONFIG", "/etc/mqbridge/mqbridge.toml", "./mqbridge.toml", "mqbridge new"] {

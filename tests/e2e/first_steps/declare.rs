@@ -150,7 +150,7 @@ fn existing_objects_stay_and_a_missing_permission_holds_up_only_its_route() {
     let [old, fresh] = ["old", "fresh"].map(|name| declaring(&route(name, name, "key", "", "")));
     let back = declaring(&return_route("back", MACHINE, "", ""));
     let setup = Setup::with_broker(&host.uri(), "", &[("old", &old), ("fresh", &fresh), ("back", &back)]);
-    let checked = operate(&setup, &["check", "--online"]);
+    let checked = operate(&setup, &["check", "--verbose", "--online"]);
     let line =
         r#"  creates if missing: queue "fresh", bound to exchange "fresh" with "key", dead letters in "fresh.dead""#;
     assert!(words(&checked).contains(&words(line)), "{checked}");

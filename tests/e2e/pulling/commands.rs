@@ -100,7 +100,7 @@ fn reloads_add_a_route_change_its_machine_and_remove_it() {
     push(&new, 5..=6);
     pull.edit(" oops", "");
     pull.edit(&format!("mapper_port = {}", old.mapper_port()), &format!("port = {}", new.rpc_port()));
-    assert!(pull.command(&["check"]).contains(ScapyServer::USER));
+    assert!(pull.command(&["check", "--verbose"]).contains(ScapyServer::USER));
     reload("changed");
     assert_eq!(application.ordinals(2), [5, 6]);
     until("the old machine is left", || old.open_connections() == 0);

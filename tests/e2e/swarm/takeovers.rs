@@ -114,7 +114,9 @@ fn with_a_private_format_name_a_takeover_waits_for_the_former_bridge_or_an_opera
                 world.hosts[host].write(ROUTE_FILE, &route);
                 world.command(host, &["reload"]).unwrap();
             }
-            assert!(world.command(0, &["check"]).unwrap().contains("waits until the crashed bridge is back"));
+            assert!(
+                world.command(0, &["check", "--verbose"]).unwrap().contains("waits until the crashed bridge is back")
+            );
             world.recover()?;
             assert!(world.command(0, &["route", "resend", ROUTE]).unwrap_err().contains("waits for no takeover"));
             let former = world.crash_with_messages_in_doubt(10);

@@ -151,12 +151,12 @@ fn names_in_routes_are_checked_against_the_directory() {
     route("orders", "[\"ORDERS-senders\", \"S-1-5-21-9-9-9-9\"]", "reseal_for = \"WIN01\"");
     let listed = "[[queue]]\npath = 'bridge01\\private$\\orders'\naccess = [\"orders-senders\"]\n";
     setup.write("directory.toml", std::fs::read_to_string(setup.file()).unwrap() + listed);
-    let (_, out, _) = run(&setup, &["check"]);
+    let (_, out, _) = run(&setup, &["check", "--verbose"]);
     let line = "\ndirectory: bridge01\\private$\\orders of route orders accepts messages from orders-senders;\n    the route's own list must";
     assert!(out.contains(line), "{out}");
     // The bridge ignores the directory's list then.
     route("orders", "[\"ORDERS-senders\"]\nin_directory = false", "reseal_for = \"WIN01\"");
-    let (_, out, _) = run(&setup, &["check"]);
+    let (_, out, _) = run(&setup, &["check", "--verbose"]);
     assert!(out.contains("orders") && !out.contains("accepts messages from"), "{out}");
     back("out", "DIRECT=OS:win01\\private$\\in", "aes256");
     assert_eq!(warnings(), [] as [String; 0]);

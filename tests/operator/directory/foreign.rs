@@ -17,7 +17,7 @@ fn check(sections: &str, queue: &str, more: &str) -> (i32, String, String) {
         "routes/foreign.toml",
         format!("[to]\nconnector = \"rabbit\"\nexchange = \"x\"\n[from]\nqueue = '{queue}'\n{more}\n"),
     );
-    run(&setup, &["check"])
+    run(&setup, &["check", "--verbose"])
 }
 
 #[test]

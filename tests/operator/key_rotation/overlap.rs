@@ -212,7 +212,7 @@ fn a_key_is_not_retired_while_the_store_is_unreadable() {
     );
 }
 
-/// The steps of "Encrypted messages" in docs/cluster.md, and the remedy if they were left out.
+/// The steps of "Encrypted messages" in docs/shared-routes.md, and the remedy if they were left out.
 #[test]
 fn a_second_bridge_decrypts_with_a_copy_of_the_key_of_the_first() {
     let first = setup("");
