@@ -7,6 +7,7 @@ mod conformance;
 mod containers;
 mod definitions;
 mod events;
+mod guide;
 mod identifiers;
 mod key_reference;
 mod links;

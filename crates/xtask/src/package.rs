@@ -11,6 +11,7 @@ use crate::command::{TaskError, file_error, headline, read, root, run};
 use crate::contents::{self, ReleaseFiles};
 use crate::python;
 use crate::report::Report;
+use crate::test::test_binary;
 use crate::tool::install_cargo_subcommand;
 
 /// The directory that the test machine sees as `/shared`.
@@ -105,10 +106,16 @@ fn test_files(report: &mut Report, folder: &Path, architectures: &[&'static str]
     }
     let title = "installing, upgrading and removing the package on a test machine";
     on_test_machine(report, title, &["/shared/trial.sh", "/shared/mqbridge.deb"]);
-    let titles = ["DNS, Kerberos and messages with the static program", "the image with compose.yaml"];
+    let titles = [
+        "DNS, Kerberos and messages with the static program",
+        "the image with compose.yaml",
+        "the trials of the guide with the package installed",
+    ];
     if report.require(&titles.join("; "), "rabbitmq", Release::Packaged.install_if_missing()).is_none() {
         return Ok(());
     }
+    share(&test_binary("e2e")?, "e2e")?;
+    on_test_machine(report, titles[2], &["/shared/guide.sh", "/shared/mqbridge.deb", "/shared/e2e"]);
     if report.require(titles[0], "samba", PrivateDomain::install_if_missing()).is_some() {
         on_test_machine(report, titles[0], &static_test);
     }

@@ -3,14 +3,14 @@
 //!
 //! | In the page | What happens |
 //! | --- | --- |
-//! | a block `sh` | Each command runs in `sh` and must succeed. `cd` and `export` hold for all later ones |
-//! | `mqbridge run`, `receive` or `tap` | gets a terminal of its own; the page goes on when it is ready |
+//! | a block `sh` | Each command runs in `sh` and must succeed. `cd` holds for all later ones |
+//! | `mqbridge run` | gets a terminal of its own; the page goes on when it is ready |
+//! | a link `[up to step N](getting-started.md#…)` | Getting started runs up to the end of that step |
+//! | a link `[clean up](getting-started.md#clean-up)` | That section runs. It must leave RabbitMQ without queues |
 //! | a block `text` | Its lines must appear, in this order, in the output of the last `sh` block or in one terminal |
 //! | a block `toml` after a line with ``rite `FILE` `` or ``dd this to `FILE` `` | is written to the file, or appended |
-//! | `<!-- fails -->` | The last command of the next `sh` block must fail |
 //! | `<!-- stop: TEXT -->` | Ctrl-C in the terminals whose command contains the text |
-//! | `<!-- end of the walkthrough -->` | The rest of the page is left out |
-//! | `<!-- skip -->` | The next block is left out. Blocks of other languages always are |
+//! | a block of another language, and all that follows that link | is left out |
 //!
 //! Output is compared without regard to GUIDs, times, message numbers and runs of spaces; `…` stands for any text. A last command
 //! that only shows something is repeated until its output matches.
@@ -20,57 +20,57 @@
 //! * The ports 5672, 15672, 9180 and 1801 to 1809 become free ports: in commands, in `toml` blocks, and in the files that
 //!   `mqbridge new` has written. Output is translated back.
 //! * `send` without `--port` and `receive` without `--listen` get the substitute for their default.
-//! * `sudo rabbitmqctl` addresses the private RabbitMQ. It starts with the management plugin if the page enables that.
-//! * On a machine with `/etc/mqbridge/mqbridge.toml`, `MQBRIDGE_CONFIG` is `mqbridge.toml`, so that its bridge is left alone.
+//!
+//! An installed package has a file that comes before `./mqbridge.toml`, so every command must name its own. To catch one that
+//! does not, `MQBRIDGE_CONFIG` names a missing file. `cargo xtask package` sets `MQBRIDGE_TEST_PACKAGE` instead, on a machine
+//! that has the package, whose program then runs.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use test_support::process::TIMEOUT;
-use test_support::shell;
 use test_support::terminal::{CapturedCommand, finish};
 use testkit::{BrokerOptions, PortBlock, PrivateBroker};
 
-/// Long-running commands, and the text that each prints when it is ready.
-const LONG_RUNNING: [(&str, &str); 3] =
-    [("mqbridge run", "listening for MSMQ senders"), ("mqbridge receive", "listening"), ("mqbridge tap", "\n")];
 /// Read-only commands whose output may lag, and which can therefore be retried.
-const REPEATABLE: [&str; 5] =
-    ["mqbridge status", "mqbridge queue peek", "mqbridge queue list", "rabbitmqctl list_", "ack_requeue_true"];
-const ENABLE_MANAGEMENT: &str = "sudo rabbitmq-plugins enable rabbitmq_management";
+const REPEATABLE: [&str; 4] = ["mqbridge status", "mqbridge queue peek", "mqbridge queue list", "jq '{messages}'"];
+/// Marks a command that takes messages from RabbitMQ. Each retry shows only those that have arrived since.
+const TAKES_MESSAGES: &str = "ack_requeue_false";
+const CLEAN_UP: &str = "## Clean up\n";
 
 /// Runs the page `docs/NAME`.
 pub(crate) fn run(name: &str) {
-    let page = fs::read_to_string(Path::new("docs").join(name)).unwrap();
-    let mut reader = WalkthroughRunner::new(page.contains(ENABLE_MANAGEMENT));
-    let (mut lines, mut prose) = (page.lines().take_while(|line| *line != "<!-- end of the walkthrough -->"), "");
-    let mut compared = 0;
-    while let Some(line) = lines.next() {
-        let Some(language) = line.strip_prefix("```") else {
-            if let Some(text) = line.strip_prefix("<!-- stop: ").and_then(|rest| rest.strip_suffix(" -->")) {
-                reader.stop(text);
-            }
-            prose = if line.is_empty() { prose } else { line };
-            continue;
-        };
-        let block: String = lines.by_ref().take_while(|line| *line != "```").flat_map(|line| [line, "\n"]).collect();
-        match (language, std::mem::take(&mut prose)) {
-            (_, "<!-- skip -->") => {}
-            ("sh", prose) => reader.type_block(&block, prose == "<!-- fails -->"),
-            ("toml", prose) => reader.edit(prose, &block),
-            ("text", _) => {
-                reader.expect(&block);
-                compared += 1;
-            }
-            _ => {}
-        }
-    }
-    assert!(compared > 0, "{name} shows no output");
-    reader.stop("");
+    let mut reader = WalkthroughRunner::new();
+    reader.follow(&with_steps_of_getting_started(&page(name)));
+    assert_eq!(reader.broker.rabbitmqctl(&["list_vhosts", "--silent"]).unwrap().trim(), "/");
+    assert_eq!(reader.broker.rabbitmqctl(&["list_queues", "--silent"]).unwrap().trim(), "");
+}
+
+/// Runs a text in the form of a page.
+pub(crate) fn run_text(text: &str) {
+    WalkthroughRunner::new().follow(text);
+}
+
+fn page(name: &str) -> String {
+    fs::read_to_string(Path::new("docs").join(name)).unwrap()
+}
+
+/// Returns the trial of a page, with the sections of Getting started that it links to.
+fn with_steps_of_getting_started(text: &str) -> String {
+    let first_page = page("getting-started.md");
+    let Some((_, link)) = text.split_once("[up to step ") else { return text.to_owned() };
+    let last_step: u8 = link.split_once(']').unwrap().0.parse().unwrap();
+    let (steps, _) = first_page.split_once(&format!("## {}. ", last_step + 1)).unwrap();
+    let (trial, _) = text.split_once("[clean up](getting-started.md#clean-up)").unwrap();
+    let (_, clean_up) = first_page.split_once(CLEAN_UP).unwrap();
+    format!("{steps}{trial}\n{clean_up}")
+}
+
+fn is_package_installed() -> bool {
+    std::env::var_os("MQBRIDGE_TEST_PACKAGE").is_some()
 }
 
 struct WalkthroughRunner {
@@ -79,49 +79,74 @@ struct WalkthroughRunner {
     broker: PrivateBroker,
     ports: PortBlock,
     home: TempDir,
-    /// The `cd` and `export` commands so far.
+    /// The `cd` commands so far.
     prelude: String,
     /// The finished commands of the last block, with their output.
     last_block: Vec<(String, String)>,
 }
 
 impl WalkthroughRunner {
-    fn new(has_management: bool) -> Self {
+    fn new() -> Self {
+        testkit::install_jq_if_missing().unwrap();
         let home = tempfile::tempdir().unwrap();
         assert!(!home.path().starts_with(env!("CARGO_MANIFEST_DIR")), "the temporary folder is in the checkout");
         for folder in ["bin", "empty"] {
             fs::create_dir(home.path().join(folder)).unwrap();
         }
-        // Copy with `cp`: if this process forked while it had the file open for writing, the file could not be
-        // executed.
-        let (code, text) = finish(Command::new("cp").arg(env!("CARGO_BIN_EXE_mqbridge")).arg(home.path().join("bin")));
-        assert_eq!(code, 0, "{text}");
-        let plugins = has_management.then_some("rabbitmq_management").into_iter().collect();
+        if !is_package_installed() {
+            // Copy with `cp`: if this process forked while it had the file open for writing, the file could not be
+            // executed.
+            let (code, text) =
+                finish(Command::new("cp").arg(env!("CARGO_BIN_EXE_mqbridge")).arg(home.path().join("bin")));
+            assert_eq!(code, 0, "{text}");
+        }
+        let plugins = ["rabbitmq_management"].into();
         let broker = PrivateBroker::new(BrokerOptions { plugins, ..BrokerOptions::default() }).unwrap();
         broker.start().unwrap();
         let ports = PortBlock::claim().unwrap();
         Self { terminals: Vec::new(), broker, ports, home, prelude: String::new(), last_block: Vec::new() }
     }
 
-    fn type_block(&mut self, block: &str, last_fails: bool) {
+    fn follow(&mut self, page: &str) {
+        let mut lines = page.lines();
+        let mut prose = "";
+        let mut compared = 0;
+        while let Some(line) = lines.next() {
+            let Some(language) = line.strip_prefix("```") else {
+                if let Some(text) = line.strip_prefix("<!-- stop: ").and_then(|rest| rest.strip_suffix(" -->")) {
+                    self.stop(text);
+                }
+                prose = if line.is_empty() { prose } else { line };
+                continue;
+            };
+            let block: String =
+                lines.by_ref().take_while(|line| *line != "```").flat_map(|line| [line, "\n"]).collect();
+            match (language, std::mem::take(&mut prose)) {
+                ("sh", _) => self.type_block(&block),
+                ("toml", prose) => self.edit(prose, &block),
+                ("text", _) => {
+                    self.expect(&block);
+                    compared += 1;
+                }
+                _ => {}
+            }
+        }
+        assert!(compared > 0, "the page shows no output");
+        assert!(self.terminals.is_empty(), "the page leaves a bridge running");
+    }
+
+    fn type_block(&mut self, block: &str) {
         self.last_block.clear();
-        let joined = block.replace("\\\n", "");
-        let commands: Vec<_> = joined
-            .lines()
-            .filter(|line| !line.is_empty() && !line.starts_with('#') && *line != ENABLE_MANAGEMENT)
-            .collect();
-        for (index, command) in commands.iter().copied().enumerate() {
-            if command.starts_with("cd ") || command.starts_with("export ") {
+        for command in block.replace("\\\n", "").lines() {
+            if command.starts_with("cd ") {
                 self.prelude.extend([command, "\n"]);
-            } else if let Some((_, ready)) = LONG_RUNNING.iter().find(|(start, _)| command.starts_with(start)) {
-                let mut terminal =
-                    CapturedCommand::start(&mut self.shell(&format!("exec {}", self.with_ports(command))));
-                terminal.wait_for(ready);
+            } else if command.starts_with("mqbridge run") {
+                let mut terminal = CapturedCommand::start(&mut self.shell(&format!("exec {command}")));
+                terminal.wait_for("event=ready");
                 self.terminals.push((command.to_owned(), terminal));
             } else {
-                let must_fail = last_fails && index + 1 == commands.len();
-                let (is_done, output) = if must_fail { self.execute(command) } else { self.execute_or_retry(command) };
-                assert_eq!(is_done, !must_fail, "{command}\n{output}");
+                let (is_done, output) = self.execute_or_retry(command);
+                assert!(is_done, "{command}\n{output}");
                 self.last_block.push((command.to_owned(), output));
             }
         }
@@ -141,11 +166,6 @@ impl WalkthroughRunner {
 
     /// Runs a command. Returns whether it succeeded, and its output.
     fn execute(&self, command: &str) -> (bool, String) {
-        if let Some(arguments) = command.strip_prefix("sudo rabbitmqctl ") {
-            let words = shell::commands(arguments).concat();
-            let outcome = self.broker.rabbitmqctl(&words.iter().map(String::as_str).collect::<Vec<_>>());
-            return (outcome.is_ok(), outcome.unwrap_or_else(|error| error.to_string()));
-        }
         let (code, output) = finish(&mut self.shell(&self.with_ports(command)));
         if command.starts_with("mqbridge new") {
             let written = output.lines().filter_map(|line| line.strip_prefix("wrote "));
@@ -180,19 +200,20 @@ impl WalkthroughRunner {
                 screens.join("----\n")
             );
             std::thread::sleep(Duration::from_millis(200));
-            let is_repeatable = |(command, _): &mut (String, String)| REPEATABLE.iter().any(|it| command.contains(it));
-            if let Some((command, _)) = self.last_block.pop_if(is_repeatable) {
-                let (_, output) = self.execute(&command);
-                self.last_block.push((command, output));
+            let Some((command, mut output)) = self.last_block.pop() else { continue };
+            if command.contains(TAKES_MESSAGES) {
+                output += &self.execute(&command).1;
+            } else if REPEATABLE.iter().any(|it| command.contains(it)) {
+                output = self.execute(&command).1;
             }
+            self.last_block.push((command, output));
         }
     }
 
-    /// Stops the matching terminals, newest first, so that `tap` exits before its bridge.
     fn stop(&mut self, text: &str) {
         let stopped: Vec<_> = self.terminals.extract_if(.., |(command, _)| command.contains(text)).collect();
-        assert!(text.is_empty() || !stopped.is_empty(), "no terminal runs {text}");
-        for (command, mut terminal) in stopped.into_iter().rev() {
+        assert!(!stopped.is_empty(), "no terminal runs {text}");
+        for (command, mut terminal) in stopped {
             assert!(terminal.interrupt().success(), "{command}\n{}", terminal.text());
         }
     }
@@ -202,9 +223,8 @@ impl WalkthroughRunner {
         let path = format!("{}:/usr/bin:/bin", self.home.path().join("bin").display());
         command.args(["-ec", &format!("{}{script}", self.prelude)]).current_dir(self.home.path().join("empty"));
         command.env_clear().env("PATH", path).env("HOME", self.home.path());
-        if !fs::symlink_metadata("/etc/mqbridge/mqbridge.toml").is_err_and(|error| error.kind() == ErrorKind::NotFound)
-        {
-            command.env("MQBRIDGE_CONFIG", "mqbridge.toml");
+        if !is_package_installed() {
+            command.env("MQBRIDGE_CONFIG", self.home.path().join("of-the-package.toml"));
         }
         command
     }

@@ -24,15 +24,14 @@ pub(super) struct TestBinary {
 
 impl Build {
     pub(super) fn run(scope: Scope) -> Result<Self, TaskError> {
+        // Unlike `--tests`, the pattern includes the targets with `test = false`.
+        Self::of(if scope >= Scope::Ci { &["--lib", "--bins", "--test", "*"] } else { &["--tests"] })
+    }
+
+    fn of(targets: &[&str]) -> Result<Self, TaskError> {
         let mut command =
             cargo_command(&["test", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]);
-        if scope >= Scope::Ci {
-            // Unlike `--tests`, the pattern includes the targets with `test = false`.
-            command.args(["--lib", "--bins", "--test", "*"]);
-        } else {
-            command.arg("--tests");
-        }
-        let output = step::run("build", &mut command)?;
+        let output = step::run("build", command.args(targets))?;
         let messages: Vec<Value> = output.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
         let (tests, others): (Vec<_>, Vec<_>) = messages
             .iter()
@@ -45,6 +44,11 @@ impl Build {
             _ => Err(TaskError::Other("cannot find the test binaries in cargo's JSON messages".to_owned())),
         }
     }
+}
+
+/// Builds one test target, and returns its binary.
+pub(crate) fn test_binary(target: &str) -> Result<PathBuf, TaskError> {
+    Ok(Build::of(&["--test", target])?.tests.swap_remove(0).path)
 }
 
 impl TestBinary {

@@ -12,6 +12,7 @@ mod servers;
 use testkit::Release;
 
 use self::build::Build;
+pub(crate) use self::build::test_binary;
 use self::runner::Runner;
 use self::scope::Scope;
 use self::servers::Servers;
