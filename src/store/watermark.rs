@@ -86,7 +86,7 @@ impl Store {
     pub(crate) fn write_watermark(&self, watermark: Watermark) -> io::Result<()> {
         let StoreLocation::File { path, .. } = &self.writer.shared.place else { return Ok(()) };
         let restored_below = self.restored_below();
-        write(&path_beside(path), |birth| WatermarkFile { watermark, restored_below, birth: Some(birth) })
+        write(path, |birth| WatermarkFile { watermark, restored_below, birth: Some(birth) })
     }
 }
 
@@ -97,8 +97,8 @@ pub(crate) fn path_beside(store: &Path) -> PathBuf {
 
 /// Makes the next start treat the store in the file `store` as restored.
 pub(super) fn mark_as_restored(store: &Path) -> io::Result<()> {
-    let path = path_beside(store);
-    read(&path).map_or(Ok(()), |(contents, _)| write(&path, |_| WatermarkFile { birth: None, ..contents }))
+    read(&path_beside(store))
+        .map_or(Ok(()), |(contents, _)| write(store, |_| WatermarkFile { birth: None, ..contents }))
 }
 
 /// Reads the watermark, and returns whether the file is the original rather than a copy. A damaged file counts as
@@ -113,12 +113,15 @@ fn read(path: &Path) -> Option<(WatermarkFile, bool)> {
     Some((contents, contents.birth == Some(birth(&file).ok()?)))
 }
 
-fn write(path: &Path, contents: impl FnOnce(u64) -> WatermarkFile) -> io::Result<()> {
+/// Replaces the watermark of the store file `store`. Root leaves it to the bridge's user, who could not read it otherwise.
+fn write(store: &Path, contents: impl FnOnce(u64) -> WatermarkFile) -> io::Result<()> {
+    let path = path_beside(store);
     let unfinished = path.with_extension("watermark.new");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
     let metadata = file.metadata()?;
-    if let Some(former) = fs::metadata(path).ok().filter(|former| metadata.uid() == 0 && former.uid() != 0) {
-        std::os::unix::fs::fchown(&file, Some(former.uid()), Some(former.gid()))?;
+    let owned = fs::metadata(&path).or_else(|_| fs::metadata(store));
+    if let Some(owned) = owned.ok().filter(|owned| metadata.uid() == 0 && owned.uid() != 0) {
+        std::os::unix::fs::fchown(&file, Some(owned.uid()), Some(owned.gid()))?;
     }
     let json = serde_json::to_string(&contents(birth(&file)?))?;
     file.write_all(format!("{json}\n{:08x}\n", crc32fast::hash(json.as_bytes())).as_bytes())?;
