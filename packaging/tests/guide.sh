@@ -24,5 +24,8 @@ cd "$(mktemp --directory)" || exit
 ok mqbridge new
 fails mqbridge status
 says "reading /etc/mqbridge/mqbridge.toml; for the file in this folder, add -c mqbridge.toml"
+# This user cannot look into the folder, and so must not be told of a file there.
+ok runuser -u mqbridge -- mqbridge check
+fails grep "in this folder" <<<"$(cat $said)"
 
 verdict "all checks of the guide passed"

@@ -100,7 +100,9 @@ pub enum Request {
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
     /// The connection to the socket failed.
-    #[error("no bridge answers at {socket}: {source}; is \"mqbridge run\" running, and are you its user or root?")]
+    #[error(
+        "no bridge answers at {socket}: {source}; is the service or \"mqbridge run\" running, and are you its user or root?"
+    )]
     NotRunning {
         /// The socket path.
         socket: String,

@@ -68,7 +68,7 @@ impl DefaultFile {
         let origin =
             if matches!(self, Self::Variable(_)) { format!(", which comes from {VARIABLE}") } else { String::new() };
         let reading = format!("reading {}{origin}", Escaped(&self.path().to_string_lossy()));
-        if *self != Self::Local && !is_absent(local) && !is_same_file(local, self.path()) {
+        if *self != Self::Local && local.exists() && !is_same_file(local, self.path()) {
             return Some(format!("{reading}; for the file in this folder, add -c {FILE_NAME}"));
         }
         matches!(self, Self::Variable(path) if is_absent(path)).then_some(reading)

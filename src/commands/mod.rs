@@ -67,7 +67,7 @@ const ABOUT: &str = "An MSMQ queue manager for Linux that bridges to RabbitMQ";
 const AFTER_HELP: &str = "\
 Begin with:
   mqbridge new
-  mqbridge run
+  mqbridge run -c mqbridge.toml
 
 Exit codes: 0 done, 1 failed, 2 usage, 78 configuration.";
 

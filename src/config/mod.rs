@@ -223,6 +223,7 @@ pub(crate) fn load_for(
                         "{why}; without --config, commands read the file that MQBRIDGE_CONFIG names, else this one, else \
                          ./mqbridge.toml. \"mqbridge new\" writes a configuration"
                     ),
+                    None if path.is_relative() => format!("{why}; change to its folder, or name it with --config"),
                     None => format!("{why}; use --config to name another file"),
                 };
             }
@@ -409,7 +410,7 @@ fn read_routes(
         warn_of_strays(&directory, &strays, context);
     }
     if files.is_empty() {
-        let text = format!("there is no route: {} holds no file NAME.toml", directory.display());
+        let text = format!("there is no route; write one as {}", directory.join("NAME.toml").display());
         context.report(Severity::Warning, path, None, None, text);
     }
     let surroundings = RouteContext {

@@ -364,7 +364,7 @@ pub enum StoreError {
     },
     /// Another process has locked the store file.
     #[error(
-        "{place} is in use by another process{}; each bridge needs its own state directory",
+        "{place} is in use by another process{}; this bridge is already running, or another one has the same state directory",
         .pid.map_or_else(String::new, |pid| format!(", pid {pid}"))
     )]
     InUse {

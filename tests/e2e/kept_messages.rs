@@ -123,7 +123,8 @@ fn the_printed_commands_replay_messages_for_a_new_host_name() {
         let (code, output) = paste(&format!("{command} --limit 1"));
         assert!(code == 0 && output.contains(r"1 to private$\orders"), "{command}: {output}");
     }
-    assert_eq!(site.receive(6).iter().map(ReceivedDelivery::ordinal).collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6]);
+    // `failed` goes through its queues by name, and keeps the order of each.
+    assert_eq!(site.receive(6).iter().map(ReceivedDelivery::ordinal).collect::<Vec<_>>(), [4, 5, 6, 1, 2, 3]);
     wait_for_balance(&site.setup, "orders", [6, 6, 0, 0, 0]);
     assert_eq!(paste(&commands[0][0]).0, 0, "an empty queue is no failure");
 }

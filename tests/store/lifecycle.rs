@@ -231,7 +231,7 @@ fn a_store_is_opened_once_at_a_time() {
     assert_eq!(
         error.to_string(),
         format!(
-            "{} is in use by another process, pid {pid}; each bridge needs its own state directory",
+            "{} is in use by another process, pid {pid}; this bridge is already running, or another one has the same state directory",
             path.display()
         )
     );

@@ -26,7 +26,8 @@ fn the_config_flag_overrides_the_variable_which_overrides_the_current_folder() {
     assert!(!run(&["status", "-c", "flag.toml"], "variable.toml").1.contains("add -c"));
     for command in [&["status"][..], &["queue", "list"], &["store", "verify"], &["key", "show"]] {
         let (code, said) = run(command, "missing.toml");
-        let names_cause = said.contains("missing.toml: does not exist") && said.contains("comes from MQBRIDGE_CONFIG");
+        let names_cause = said.contains("missing.toml: does not exist; change to its folder")
+            && said.contains("comes from MQBRIDGE_CONFIG");
         assert!(code == 78 && names_cause, "{command:?}: {said}");
     }
     assert!(!run(&["version"], "missing.toml").1.contains("MQBRIDGE_CONFIG"));

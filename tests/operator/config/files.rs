@@ -52,7 +52,7 @@ fn routes_are_checked_without_a_readable_main_file() {
 fn files_that_are_not_configuration_are_reported() {
     let files = ConfigFiles::new(MAIN);
     let path = files.dir.path().join("mqbridge.toml");
-    assert_eq!(files.problems(), ["mqbridge.toml: warning: there is no route: routes holds no file NAME.toml"]);
+    assert_eq!(files.problems(), ["mqbridge.toml: warning: there is no route; write one as routes/NAME.toml"]);
     fs::remove_dir(files.dir.path().join("routes")).unwrap();
     assert_eq!(files.problems(), ["mqbridge.toml: warning: routes_dir: routes does not exist"]);
     fs::write(&path, format!("routes_dir = \"ways\"\n{MAIN}")).unwrap();

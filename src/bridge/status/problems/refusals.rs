@@ -91,8 +91,8 @@ pub(super) fn problem(group: &RefusalGroup, seen: &Observations) -> Problem {
             them still fails"
             .to_owned(),
         (false, true) => format!(
-            "{remedy}; then replay the failed messages; mqbridge queue failed lists those that fail again, which you \
-             can move to the right route, or have sent again before you purge them"
+            "{remedy}; then replay the failed messages; if one fails again, move it to the right route, or let its \
+             sender send it again and purge it"
         ),
         (false, false) if *discarded > 0 => format!("{remedy}; then have the discarded messages sent again"),
         (false, false) => remedy.to_owned(),
