@@ -148,6 +148,24 @@ impl Drop for DiskWaitGuard<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::StoreOptions;
+
+    #[test]
+    fn the_reads_of_a_report_share_a_thread_and_end_at_the_first_late_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let options = StoreOptions { quota: 1 << 20, history_lifetime: Duration::from_mins(1), history_rows: 10 };
+        let store = Store::open(&folder.path().join("store.redb"), options).unwrap();
+        let (_answer, disk) = mpsc::channel::<()>();
+        let read = |disk: Option<mpsc::Receiver<()>>| {
+            move |_: &Store| {
+                let _ = disk.map(|disk| disk.recv());
+                thread::current().id()
+            }
+        };
+        let threads = store.read_all_for_report([None, None, Some(disk), None].map(read).into());
+        assert!(matches!(threads[..], [first, second] if first == second), "{threads:?}");
+        assert_eq!(store.read_for_report(|_| ()), None, "a hung disk takes only one thread");
+    }
 
     /// A completed disk operation counts as progress between two samples.
     #[test]

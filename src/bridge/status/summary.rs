@@ -238,8 +238,9 @@ impl Summaries {
                 log_route(name, &view.states.of(name), &totals, None, progress);
             }
         }
-        let waiting =
-            queues.into_iter().filter(|(route, queue)| queue.depth.messages > 0 && stopped.contains(&route.config.name));
+        let waiting = queues
+            .into_iter()
+            .filter(|(route, queue)| queue.depth.messages > 0 && stopped.contains(&route.config.name));
         self.log_longest_stopped_route(view, active, waiting.max_by_key(|(_, queue)| queue.oldest_seconds));
     }
 
