@@ -21,7 +21,8 @@ fn the_first_start_is_short_and_status_marks_the_one_route_that_cannot_deliver()
     bridge.wait_for("with 30 routes; exchanges and queues created: ");
     let log = bridge.text();
     assert!(!log.contains("event=declared") && !log.contains("crash_detected"), "{log}");
-    assert!(operate(&setup, &["status"]).ends_with("\nOK: the bridge is ready, and has no problems\n"));
+    let shown = operate(&setup, &["status"]);
+    assert!(shown.ends_with("\nOK: the bridge is ready, and has no problems\n"), "{shown}\n{}", bridge.text());
 
     let address: std::net::SocketAddr = status(&setup)["queue_manager"]["listen"][0].as_str().unwrap().parse().unwrap();
     send(address.port(), "shop0", "");

@@ -11,6 +11,7 @@ use super::summary::{self, Summaries};
 use crate::bridge::queue_admin::QueueKind;
 use crate::bridge::services::queue_names::PREFIX;
 use crate::bridge::services::route_state::RouteState;
+use crate::mqqb::Moment;
 use crate::net::Stop;
 use crate::store::QueueId;
 use crate::telemetry::text::{counted, exact_span, span};
@@ -24,6 +25,25 @@ const ROUTES_PER_SECOND: usize = 500;
 struct Backlog {
     messages: u64,
     oldest_seconds: u64,
+}
+
+/// The most routes that have started so far, and when the last one did.
+#[derive(Debug)]
+struct StartProgress {
+    started_routes: usize,
+    at: Moment,
+}
+
+impl StartProgress {
+    /// Counts from the last route, because a busy broker can take minutes to create the queues of many.
+    const TIMEOUT: Duration = Duration::from_mins(1);
+
+    fn has_stalled(&mut self, started_routes: usize, now: Moment) -> bool {
+        if started_routes > self.started_routes {
+            *self = Self { started_routes, at: now };
+        }
+        now.saturating_since(self.at) >= Self::TIMEOUT
+    }
 }
 
 pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
@@ -68,7 +88,7 @@ pub(super) async fn run(view: Arc<BridgeView>, mut shutdown: Stop) {
 impl BridgeView {
     /// Waits until the bridge is ready, and logs that.
     pub(crate) async fn announce_ready(self: Arc<Self>) {
-        const START_TIMEOUT_S: u64 = 60;
+        let mut progress = StartProgress { started_routes: 0, at: self.started };
         let mut pause = Duration::from_millis(20);
         let listen = loop {
             self.clock.sleep(pause).await;
@@ -76,10 +96,12 @@ impl BridgeView {
             if let Ok(figures) = tokio::task::spawn_blocking(move || view.figures_for(Audience::Anyone)).await {
                 // The bridge counts as ready while routes create their queues, or optional ones first connect.
                 let mut routes = figures.routes.iter().chain(&figures.return_routes);
+                let started_routes = routes.clone().filter(|route| route.state != RouteState::Waiting).count();
+                let has_stalled = progress.has_stalled(started_routes, self.clock.now());
                 let mut connectors = figures.connectors.iter().map(|connector| &connector.status);
                 let is_starting = routes.any(|route| route.is_ready && route.state == RouteState::Waiting)
                     || connectors.any(|connector| connector.peer.is_none() && connector.reason.is_none());
-                if figures.is_ready && (!is_starting || figures.queue_manager.uptime_s >= START_TIMEOUT_S) {
+                if figures.is_ready && (!is_starting || has_stalled) {
                     break figures.queue_manager.listen;
                 }
             }
@@ -293,5 +315,20 @@ fn log_closed(identity: &Identity, problem: &Problem, ending: Ending, duration_s
             cause,
             "{text}"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_stalls_only_after_a_minute_without_a_further_route() {
+        let at = |seconds| Moment::from_start(Duration::from_secs(seconds));
+        let mut progress = StartProgress { started_routes: 0, at: at(0) };
+        assert!(!progress.has_stalled(1, at(50)));
+        assert!(!progress.has_stalled(2, at(100)));
+        assert!(!progress.has_stalled(1, at(159)));
+        assert!(progress.has_stalled(2, at(160)), "a route that comes and goes is no progress");
     }
 }
