@@ -10,13 +10,17 @@ pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Polls until `ask` returns a value. Panics after the timeout.
 pub async fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
+    let began = Instant::now();
     loop {
+        let asked = Instant::now();
         if let Some(answer) = ask() {
             return answer;
         }
-        assert!(Instant::now() < deadline, "not in {TIMEOUT:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        assert!(began.elapsed() < TIMEOUT, "not in {TIMEOUT:?}: {what}");
+        // A bridge often shares this thread, which gets only a few percent of a busy processor. So a long wait asks a
+        // costly question less often.
+        let pause = (asked.elapsed() * 100).min(began.elapsed() / 10);
+        tokio::time::sleep(pause.clamp(Duration::from_millis(10), Duration::from_secs(1))).await;
     }
 }
 
