@@ -1,5 +1,7 @@
 //! How much the log grows while nothing happens, and while the broker is down.
 
+use std::time::Duration;
+
 use serde_json::Value;
 use test_support::event_docs::assert_documented;
 use test_support::orders_route::{self, send, to};
@@ -7,6 +9,7 @@ use test_support::sender::{connect, encoded, message, send_all};
 use test_support::setup::{RunningBridge, Setup, inward};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
+use tokio::time::Instant;
 
 use super::thread_log::ThreadLog;
 use super::until;
@@ -134,12 +137,15 @@ async fn an_hour_without_the_broker_takes_few_lines_and_the_alerts_still_fire() 
     setup.system.disconnect("the broker is down");
     until("the problem", || events(&log, "problem_opened").len() == 1).await;
     for round in 0..12 {
+        // Real time passes too, so the bridge's clock decides when five minutes are over.
+        let end = Instant::now() + Duration::from_mins(5);
         send(&running, (0..100).map(|route| to(&format!("r{route}"), round * 100 + route + 1))).await;
-        for _ in 0..29 {
-            log.pass(&setup, 10).await;
+        while let Some(left) = end.checked_duration_since(Instant::now()) {
+            log.pass(&setup, left.as_secs().clamp(1, 10) as u32).await;
         }
-        log.pass_until(&setup, 10, HEARTBEAT).await;
+        until("the heartbeat", || log.with(HEARTBEAT).len() > round as usize).await;
     }
+    until("the last reminder", || events(&log, "problem_continues").len() >= 3).await;
     setup.system.reconnect();
     until("the recovery", || events(&log, "problem_closed").len() == 1).await;
 

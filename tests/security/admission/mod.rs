@@ -360,21 +360,29 @@ async fn a_sender_with_a_new_key_per_message_is_throttled() {
         let sealed = |n| numbered(sealed(message(b"x"), &sealing_key("qm-local-2048", Cipher::Aes128)), n);
         ordinals.map(sealed).collect()
     };
+    let burst = with_new_keys(1..65);
+    let batches = [65, 125, 185].map(|first| (first, with_new_keys(first..first + 60)));
+    let mut refilling_since = std::time::Instant::now();
     // Use up the address's burst.
-    setup.send(&with_new_keys(1..65)).await;
+    setup.send(&burst).await;
     // Compare each batch with its own RSA time, which a busy machine lengthens too.
     let mut excess = Vec::new();
-    for first in [65, 125, 185] {
-        let messages = with_new_keys(first..first + 60);
-        let (before, began) = (setup.figures().opener.rsa_time, std::time::Instant::now());
+    for (first, messages) in batches {
+        let before = setup.figures().opener.rsa_time;
+        let began = std::time::Instant::now();
         // Measure until the arrival, because the session acknowledgment is delayed.
         let arrival = async {
             setup.wait_for(first as usize + 59).await;
-            began.elapsed()
+            std::time::Instant::now()
         };
-        let ((), took) = tokio::join!(setup.send(&messages), arrival);
+        let ((), arrived) = tokio::join!(setup.send(&messages), arrival);
         let rsa_time = setup.figures().opener.rsa_time - before;
-        excess.push(took.saturating_sub(rsa_time * 3));
+        // The address gains a key each second, which on a busy machine is much of the batch.
+        let throttled_share = (1.0 - (arrived - refilling_since).as_secs_f64() / 60.0).max(0.0);
+        refilling_since = arrived;
+        println!("{:?} for {rsa_time:?} of RSA, at least {throttled_share:.2} throttled", arrived - began);
+        // A throttled key is followed by a pause of four times its RSA time. The margin allows for unequal times.
+        excess.push((arrived - began).saturating_sub(rsa_time.mul_f64(1.0 + 2.5 * throttled_share)));
     }
     assert!(!test_support::wait::median(&excess).is_zero(), "{excess:?}");
 }
