@@ -163,6 +163,8 @@ for user in root mqbridge; do
     wait $terminal || { wrong "mqbridge run as $user failed:" && cat /tmp/terminal; }
     is "the files of other users after a run as $user" "" "$(find $state ! -user mqbridge)"
 done
+# This file holds no secret, and has got the terminal's umask. The next part checks the modes that the service gives.
+rm $state/store.pid
 
 part "configure: the bridge runs in its sandbox"
 mkdir /run/systemd/system/mqbridge.service.d
