@@ -14,4 +14,4 @@ host = '$windows'
 user = '$account'
 password = "\${WINDOWS_PASSWORD}"
 END
-"$program" check --config "$folder/mqbridge.toml"
+"$program" check --verbose --config "$folder/mqbridge.toml"

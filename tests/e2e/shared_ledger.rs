@@ -95,7 +95,7 @@ fn check_online_opens_the_ledger() {
     let declaring = |route| format!("declare = true\n{route}");
     let check = |route: &str| {
         let setup = Setup::with_broker(&uri, "[addresses]\nwin01 = '127.0.0.1:1'", &[("it", route)]);
-        finish(mqbridge(&["check", "--online", "--config"]).arg(setup.config())).1
+        finish(mqbridge(&["check", "--online", "--verbose", "--config"]).arg(setup.config())).1
     };
     let ledger = format!("{queue}.ledger");
     assert!(check(&shared(&queue, &ledger)).contains("cannot open the shared ledger"));

@@ -26,7 +26,7 @@ pub(super) struct Site {
     pub(super) uri: String,
 }
 
-/// What `check --online` says.
+/// What `check --online --verbose` says.
 #[derive(Debug)]
 pub(super) struct Report {
     pub(super) succeeds: bool,
@@ -98,7 +98,7 @@ impl Report {
     }
 
     pub(super) fn of_file(config: &Path) -> Self {
-        let output = mqbridge(&["check", "--online", "--config"]).arg(config).output().unwrap();
+        let output = mqbridge(&["check", "--online", "--verbose", "--config"]).arg(config).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         Self { succeeds: output.status.success(), text }
     }
