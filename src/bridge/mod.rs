@@ -31,7 +31,6 @@ pub mod translate;
 
 pub use crate::config::own_names::{OwnName, OwnNames};
 pub use acks::Acknowledger;
-pub(crate) use acks::consumed::ConsumedAcks;
 #[cfg(any(test, fuzzing))]
 pub use deliveries::ledger::oracle::check_ledger;
 pub use encryption::decryptor::{BodyDecryptor, DecryptionStats};

@@ -1,6 +1,7 @@
-//! A queue manager that prints the messages it receives: `cargo run --example receiver -- --help`.
+//! A stand-in for the bridge that answers `windows/pilot.ps1`: `cargo run --example receiver -- --help`.
 //!
-//! It accepts every message for every queue and stores nothing. Use it to see what the bridge or Windows sends.
+//! It shows the layer below `Receiver`, which a program needs to refuse messages or to answer on their session. It
+//! acknowledges every message at once. To receive messages, start with the example `receive` instead.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line program")]
 
 use std::collections::HashMap;
@@ -9,6 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use msmq::acks;
 use msmq::net::{
     Clock, LinkSettings, Listener, MessageHandler, ReceivedMessage, SendRequest, SessionHandler, SessionLimits,
     Sessions, SettlementHandle, StopSwitch,
@@ -16,8 +18,8 @@ use msmq::net::{
 use msmq::sequence::{IncomingSequence, OrderCheck, SequencePosition};
 use msmq::session::SessionSettings;
 use msmq::wire::{
-    AckRequest, DeliveryMode, FinalAckBody, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId, OrderAckBody,
-    QueueField, TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage, WideText,
+    AckRequest, DeliveryMode, FormatName, Guid, MAX_PACKET_SIZE, MessageClass, MessageId, QueueField,
+    TransactionHeader, TxSequenceId, UserKind, UserMessage,
 };
 use tokio::sync::mpsc;
 
@@ -139,36 +141,48 @@ impl Echo {
         let suffix = suffixes.into_iter().find(|suffix| path.eq_ignore_ascii_case(&format!("{}{suffix}", self.queue)));
         let is_known = suffix.is_some();
         let mut answers = Vec::new();
-        if let Some(header) = message.transaction() {
+        let now = message.user.sent_time;
+        if let Some(place) = message.transaction().map(SequencePosition::of) {
             let sequence = self.sequences.entry((message.id().source, destination)).or_default();
-            match sequence.turn(SequencePosition::of(header)) {
-                OrderCheck::Now => *sequence = IncomingSequence::after(SequencePosition::of(header)),
-                OrderCheck::Past => return self.order_ack(arrival, header).into_iter().collect(),
+            let turn = sequence.turn(place);
+            match turn {
+                OrderCheck::Now => *sequence = IncomingSequence::after(place),
+                OrderCheck::Past => {}
                 OrderCheck::NotYet | OrderCheck::Stale => return answers,
             }
-            answers.extend(self.order_ack(arrival, header));
-            answers.extend(self.final_ack(arrival, header, is_known));
+            let last = *sequence;
+            let sender = Some(arrival.peer.address.ip().to_canonical());
+            if turn == OrderCheck::Now && !is_known {
+                answers.extend(acks::final_ack(
+                    self.next_id(),
+                    now.into(),
+                    sender,
+                    message,
+                    MessageClass::NACK_BAD_DST_Q,
+                ));
+            }
+            answers.push(acks::order_ack(self.next_id(), now.into(), message.id().source, sender, last));
+            if turn == OrderCheck::Past {
+                return answers;
+            }
+            if is_known && acks::asks_for_final(message) {
+                answers.extend(acks::final_ack(self.next_id(), now.into(), sender, message, MessageClass::ACK_RECEIVE));
+            }
         }
-        for (applies, request, class) in [
-            (is_known, AckRequest::POSITIVE_ARRIVAL, MessageClass::ACK_REACH_QUEUE),
-            (is_known, AckRequest::POSITIVE_READ, MessageClass::ACK_RECEIVE),
-            (!is_known, AckRequest::NEGATIVE_ARRIVAL, MessageClass::NACK_BAD_DST_Q),
-        ] {
-            if applies
-                && message.properties.ack_request.asks(request)
-                && let Some(FormatName::Direct(queue)) = message.admin_queue()
-            {
-                let mut ack = self.next(message, QueueField::direct(&queue), class);
-                ack.properties.correlation_id = message.id().to_wire();
-                answers.push(ack);
+        let classes: &[_] = if is_known {
+            &[MessageClass::ACK_REACH_QUEUE, MessageClass::ACK_RECEIVE]
+        } else {
+            &[MessageClass::NACK_BAD_DST_Q]
+        };
+        if let Some(queue @ FormatName::Direct(_)) = message.admin_queue() {
+            for class in classes.iter().filter(|class| acks::is_requested(message, **class)) {
+                answers.push(acks::administration_ack(self.next_id(), now.into(), &queue, message, *class));
             }
         }
         if is_known && let Some(FormatName::Direct(queue)) = message.response_queue() {
-            let mut echo = self.next(message, QueueField::direct(&queue), MessageClass::NORMAL);
-            if suffix == Some("") {
-                // Keep the message id, as the bridge does.
-                echo = UserMessage::new(message.id(), message.user.sent_time, Guid::NULL, QueueField::direct(&queue));
-            }
+            // The bridge keeps the message id.
+            let id = if suffix == Some("") { message.id() } else { self.next_id() };
+            let mut echo = UserMessage::new(id, now, Guid::NULL, QueueField::direct(&queue));
             echo.base.set_priority(message.base.priority());
             echo.user.time_to_be_received = message.user.time_to_be_received;
             echo.properties = message.properties.clone();
@@ -198,53 +212,9 @@ impl Echo {
         answer.base.set_priority(0);
     }
 
-    fn order_ack(&mut self, arrival: &ReceivedMessage, header: &TransactionHeader) -> Option<UserMessage> {
-        let TransactionHeader { sequence_id, sequence_number, .. } = *header;
-        let previous_sequence_number = sequence_number.saturating_sub(1);
-        let body = OrderAckBody { sequence_id, sequence_number, previous_sequence_number, reserved: [0; 20] };
-        self.for_order_queue(arrival, MessageClass::ORDER_ACK, body.encode())
-    }
-
-    fn final_ack(
-        &mut self,
-        arrival: &ReceivedMessage,
-        header: &TransactionHeader,
-        is_known: bool,
-    ) -> Option<UserMessage> {
-        let keeps_copy = UserHeader::POSITIVE_SOURCE_JOURNAL | UserHeader::NEGATIVE_SOURCE_JOURNAL;
-        if is_known && !header.has(TransactionHeader::FINAL_ACK) && arrival.message.user.flags & keeps_copy == 0 {
-            return None;
-        }
-        let TransactionHeader { sequence_id, sequence_number, previous_sequence_number, .. } = *header;
-        let body =
-            FinalAckBody { sequence_id, sequence_number, previous_sequence_number, message: arrival.message.id() };
-        let class = if is_known { MessageClass::ACK_RECEIVE } else { MessageClass::NACK_BAD_DST_Q };
-        Some(UserMessage {
-            delivery: DeliveryMode::Recoverable,
-            ..self.for_order_queue(arrival, class, body.encode())?
-        })
-    }
-
-    /// Builds an `OrderAck` or `FinalAck` for the sender's order queue (MS-MQQB 2.2.4 and 2.2.5).
-    fn for_order_queue(
-        &mut self,
-        arrival: &ReceivedMessage,
-        class: MessageClass,
-        body: bytes::Bytes,
-    ) -> Option<UserMessage> {
-        let name = format!(r"TCP:{}\{}", arrival.peer.address.ip().to_canonical(), UserMessage::ORDER_QUEUE_NAME);
-        let mut ack = self.next(&arrival.message, QueueField::direct(&FormatName::parse_direct(&name).ok()?), class);
-        ack.base.set_priority(0);
-        ack.properties.label = Some(WideText::from_text(UserMessage::ORDERING_LABEL));
-        ack.properties.set_body(body, 0);
-        Some(ack)
-    }
-
-    fn next(&mut self, about: &UserMessage, queue: QueueField, class: MessageClass) -> UserMessage {
+    const fn next_id(&mut self) -> MessageId {
         self.last.ordinal = self.last.ordinal.wrapping_add(1);
-        let mut ack = UserMessage::new(self.last, about.user.sent_time, Guid::NULL, queue);
-        ack.properties.class = class;
-        ack
+        self.last
     }
 }
 

@@ -10,10 +10,12 @@
 //! * [`wire`]: encodes and decodes packets.
 //! * [`session`]: one TCP session between two queue managers: handshake, window, acknowledgments.
 //! * [`sequence`]: exactly-once, in-order delivery of transactional messages.
+//! * [`acks`]: builds acknowledgment messages.
 //! * [`timers`]: the session timers of MS-MQQB 3.1.2.
 //! * `remote`, with the feature of that name: RPC, NTLM and the calls that read a queue on Windows. It is the only
 //!   module with cryptography.
 
+pub mod acks;
 mod compat;
 mod moment;
 pub mod net;
@@ -25,4 +27,5 @@ pub mod timers;
 pub mod wire;
 
 pub use moment::Moment;
+pub use net::receiver::{Delivery, Receiver};
 pub use net::{Sender, SenderError};

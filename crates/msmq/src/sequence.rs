@@ -5,6 +5,7 @@
 //! [`ResendSchedule`] how long to wait for one.
 
 mod outgoing;
+pub(crate) mod single_session;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

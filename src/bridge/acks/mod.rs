@@ -1,6 +1,5 @@
 //! Builds the acknowledgments for senders: administration, order and final acknowledgments, and trace reports.
 
-pub(super) mod consumed;
 pub(super) mod delayed_acks;
 pub(super) mod delivery_wait;
 mod direct;
@@ -15,6 +14,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use msmq::acks;
 
 use self::order_acks::is_direct;
 use self::trace_report::{report, report_queue};
@@ -24,10 +24,7 @@ use crate::bridge::peers::return_addresses::ReturnAddresses;
 use crate::bridge::queues::outgoing::{OutgoingQueues, QueuePurpose};
 use crate::bridge::routes::admission::Admission;
 use crate::mqqb::sequence::IncomingSequence;
-use crate::mqqb::wire::{
-    AckRequest, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, TransactionHeader, UserHeader,
-    UserMessage,
-};
+use crate::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, MessageId, UserMessage};
 use crate::net::Clock;
 use crate::store::{NewMessage, QueueId, ReturnAddress};
 
@@ -86,7 +83,7 @@ impl Acknowledger {
         class: MessageClass,
         refused_from: Option<ReturnAddress>,
     ) -> Option<NewMessage> {
-        if class == MessageClass::ACK_REACH_QUEUE || !class.is_negative() && !asks_for_final(message) {
+        if class == MessageClass::ACK_REACH_QUEUE || !class.is_negative() && !acks::asks_for_final(message) {
             return None;
         }
         message.transaction()?;
@@ -99,7 +96,7 @@ impl Acknowledger {
         };
         let computer = self.admission.addressed_computer(message);
         self.to_order_queue(machine, computer, purpose, quota, |id, now| {
-            order_acks::final_ack(id, now, to, message, class)
+            acks::final_ack(id, now, direct_address(to), message, class)
         })
     }
 
@@ -112,7 +109,7 @@ impl Acknowledger {
         last: IncomingSequence,
         from: ReturnAddress,
     ) -> Option<NewMessage> {
-        let build = |id, now| Some(order_acks::order_ack(id, now, machine, from, last));
+        let build = |id, now| Some(acks::order_ack(id, now, machine, direct_address(from), last));
         self.to_order_queue(machine, computer, QueuePurpose::OrderAcknowledgments, ORDER_QUOTA, build)
     }
 
@@ -190,7 +187,7 @@ impl Acknowledger {
     /// Builds the administration acknowledgment of this class, if the sender requested it and named a usable queue.
     /// `called` is the local address that the sender connected to.
     pub fn companion(&self, message: &UserMessage, class: MessageClass, called: IpAddr) -> Option<NewMessage> {
-        if !is_wanted(message, class) || (is_insecure(class) && !self.insecure_nacks) {
+        if !acks::is_requested(message, class) || (is_insecure(class) && !self.insecure_nacks) {
             return None;
         }
         let to = message.admin_queue()?;
@@ -205,7 +202,7 @@ impl Acknowledger {
             None
         })?;
         let now = self.clock.unix_now();
-        let acknowledgment = build(message, class, &to, id, now);
+        let acknowledgment = acks::administration_ack(id, now, &to, message, class);
         let mut packet = BytesMut::new();
         if let Err(malformed) = acknowledgment.encode(&mut packet) {
             not_sent(malformed.to_string());
@@ -234,25 +231,8 @@ fn companion(queue: QueueId, packet: BytesMut, message: &UserMessage, now: u64, 
     }
 }
 
-/// Returns whether the sender requested this class. Acknowledgments are never acknowledged.
-fn is_wanted(message: &UserMessage, class: MessageClass) -> bool {
-    /// The bit that marks receive acknowledgments, as opposed to arrival ones (MS-MQMQ 2.2.18.1.6: bit R).
-    const ABOUT_READING: u16 = 0x4000;
-    let about_reading = class.0 & ABOUT_READING != 0;
-    let bit = match (class.is_negative(), about_reading) {
-        (false, false) => AckRequest::POSITIVE_ARRIVAL,
-        (false, true) => AckRequest::POSITIVE_READ,
-        (true, false) => AckRequest::NEGATIVE_ARRIVAL,
-        (true, true) => AckRequest::NEGATIVE_READ,
-    };
-    message.properties.ack_request.asks(bit) && !message.properties.class.is_acknowledgment()
-}
-
-/// Returns whether the sender keeps a transactional message until it has been received from its queue.
-fn asks_for_final(message: &UserMessage) -> bool {
-    message.user.has(UserHeader::POSITIVE_SOURCE_JOURNAL)
-        || message.user.has(UserHeader::NEGATIVE_SOURCE_JOURNAL)
-        || message.transaction().is_some_and(|header| header.has(TransactionHeader::FINAL_ACK))
+fn direct_address(to: ReturnAddress) -> Option<IpAddr> {
+    to.direct.then_some(to.ip)
 }
 
 /// Returns whether the class reveals queues or security settings. Windows withholds these by default (3.1.7.15).
@@ -265,37 +245,4 @@ const fn is_insecure(class: MessageClass) -> bool {
             | MessageClass::NACK_ACCESS_DENIED
             | MessageClass::NACK_UNSUPPORTED_CRYPTO_PROVIDER
     )
-}
-
-/// Builds an administration acknowledgment. Correlation ID, response queue, delivery mode and body follow MS-MQQB
-/// 3.1.7.15. Label, application value, extension and priority are copied from the original, as Windows documents.
-fn build(original: &UserMessage, class: MessageClass, to: &FormatName, id: MessageId, now: u64) -> UserMessage {
-    let machine = match to {
-        FormatName::Private { machine, .. } => *machine,
-        _ => Guid::NULL,
-    };
-    let destination = QueueField::naming(to, machine).unwrap_or_default();
-    let mut message = UserMessage::new(id, u32::try_from(now).unwrap_or(u32::MAX), machine, destination);
-    message.base.flags = u16::from(original.base.priority());
-    message.delivery = if original.is_recoverable() { DeliveryMode::Recoverable } else { DeliveryMode::Express };
-    if let Some(queue) = original.destination() {
-        message.user.response = QueueField::naming(&queue, machine).unwrap_or_default();
-    }
-    let properties = &mut message.properties;
-    properties.class = class;
-    properties.correlation_id = original.id().to_wire();
-    properties.label.clone_from(&original.properties.label);
-    properties.app_specific = original.properties.app_specific;
-    properties.extension = original.properties.extension.clone();
-    // Nothing else shows a sender which algorithms its machine has chosen. The pilot reports them.
-    if original.is_signed() {
-        properties.hash_algorithm = original.properties.hash_algorithm;
-    }
-    if original.is_encrypted() {
-        properties.encryption_algorithm = original.properties.encryption_algorithm;
-    }
-    if class.is_negative() && !original.is_encrypted() {
-        properties.set_body(original.properties.body.clone(), original.properties.body_type);
-    }
-    message
 }

@@ -11,10 +11,7 @@ use super::Acknowledger;
 use crate::bridge::peers::return_addresses::{LatestSessionFlag, ReturnAddresses};
 use crate::mqqb::Moment;
 use crate::mqqb::sequence::{IncomingSequence, OrderAckSchedule, SequencePosition};
-use crate::mqqb::wire::{
-    DeliveryMode, DirectField, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField, UserMessage,
-    WideText,
-};
+use crate::mqqb::wire::{DirectField, Guid, QueueField, UserMessage};
 use crate::net::{Clock, Peer, Stop};
 use crate::store::{InSequence, ReturnAddress, SequenceKey, Store, StoreError};
 use crate::telemetry::Counters;
@@ -185,65 +182,4 @@ impl OrderAcks {
     fn locked(&self) -> MutexGuard<'_, HashMap<SequenceKey, PendingOrderAck>> {
         self.0.due.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Builds an `OrderAck` packet for the sequence up to `last` (MS-MQQB 2.2.4).
-pub(crate) fn order_ack(
-    id: MessageId,
-    now: u64,
-    machine: Guid,
-    to: ReturnAddress,
-    last: IncomingSequence,
-) -> UserMessage {
-    let body = OrderAckBody {
-        sequence_id: last.id,
-        sequence_number: last.number,
-        previous_sequence_number: last.number.saturating_sub(1),
-        reserved: [0; 20],
-    };
-    // Express: all flags but two are 0 (A-12).
-    ordering(id, now, machine, to, MessageClass::ORDER_ACK, &body.encode())
-}
-
-/// Builds a `FinalAck` packet with the outcome of a transactional message (MS-MQQB 2.2.5). Returns `None` for other
-/// messages.
-pub(crate) fn final_ack(
-    id: MessageId,
-    now: u64,
-    to: ReturnAddress,
-    message: &UserMessage,
-    class: MessageClass,
-) -> Option<UserMessage> {
-    let header = message.transaction()?;
-    let body = FinalAckBody {
-        sequence_id: header.sequence_id,
-        sequence_number: header.sequence_number,
-        previous_sequence_number: header.previous_sequence_number,
-        message: message.id(),
-    };
-    let mut ack = ordering(id, now, message.id().source, to, class, &body.encode());
-    ack.delivery = DeliveryMode::Recoverable;
-    Some(ack)
-}
-
-fn ordering(
-    id: MessageId,
-    now: u64,
-    machine: Guid,
-    to: ReturnAddress,
-    class: MessageClass,
-    body: &bytes::Bytes,
-) -> UserMessage {
-    let (machine, destination) = if to.direct {
-        let name = format!(r"TCP:{}\{}", to.ip, UserMessage::ORDER_QUEUE_NAME);
-        (Guid::NULL, QueueField::Direct(DirectField { name: WideText::from_text(&name), ..DirectField::default() }))
-    } else {
-        (machine, QueueField::PrivateOnDestination(UserMessage::ORDER_QUEUE_ID))
-    };
-    let mut ack = UserMessage::new(id, u32::try_from(now).unwrap_or(u32::MAX), machine, destination);
-    ack.base.flags = 0;
-    ack.properties.class = class;
-    ack.properties.label = Some(WideText::from_text(UserMessage::ORDERING_LABEL));
-    ack.properties.set_body(body.clone(), 0);
-    ack
 }

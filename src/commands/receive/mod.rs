@@ -1,34 +1,23 @@
 //! `mqbridge receive`: a queue manager that prints messages instead of storing them.
 
-mod history;
 mod printed;
 
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::str::FromStr;
-use std::sync::Arc;
-use std::time::Duration;
 
 use clap::Args;
+use msmq::Receiver;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
 
-use self::history::DuplicateHistory;
 use self::printed::PrintedMessage;
 use super::context::{CommandContext, Exit, report_failure};
 use super::decode::inspection::DecodeOptions;
 use super::files;
 use super::output::json_line;
-use crate::bridge::ConsumedAcks;
-use crate::mqqb::sequence::OrderCheck;
-use crate::mqqb::session::SessionSettings;
-use crate::mqqb::wire::{Guid, MAX_PACKET_SIZE, MessageId, UserKind, UserMessage};
-use crate::net::{
-    Clock, LinkSettings, ListenError, Listener, MessageHandler, Peer, ReceivedMessage, SendRequest, SessionHandler,
-    SessionLimits, Sessions, SettlementHandle, StopSwitch,
-};
+use crate::mqqb::wire::Guid;
+use crate::net::ListenError;
 use crate::security::Keyring;
 use crate::telemetry::text::counted;
 
@@ -57,12 +46,6 @@ pub(super) struct ReceiveArgs {
     #[arg(long)]
     json: bool,
 }
-
-const MAX_SESSIONS: usize = 64;
-/// How long to wait for space in the session's send window for an acknowledgment.
-const SEND_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait at the end for senders to confirm final acknowledgments.
-const LINGER: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 enum ReceiveError {
@@ -97,147 +80,34 @@ async fn listen(
 ) -> Result<(), ReceiveError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ReceiveError::Signals)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(ReceiveError::Signals)?;
-    let listener = Listener::bind(args.listen).await?;
-    let (clock, guid) = (Clock::start(), args.id.unwrap_or_else(|| Guid::from_random(rand::random())));
+    let guid = args.id.unwrap_or_else(|| Guid::from_random(rand::random()));
+    let mut receiver = Receiver::bind_as(args.listen, guid).await?;
     let _ = writeln!(
         context.err,
         "listening at {} as machine {guid}; messages for any queue are printed, acknowledged and discarded",
-        listener.address()
+        receiver.address()
     );
-    let settings = LinkSettings {
-        session: SessionSettings::new(guid),
-        max_packet: MAX_PACKET_SIZE,
-        slow_sender_timeout: Duration::from_mins(1),
-    };
-    // Bounded by the sessions: each stops reading while too many of its messages have no verdict.
-    let (inbox, mut arrivals) = mpsc::unbounded_channel();
-    let (sessions, (switch, stop)) = (Sessions::new(SessionLimits::new(MAX_SESSIONS)), StopSwitch::new());
-    let listening = tokio::spawn(listener.run(clock, settings, Arc::new(Inbox(inbox)), sessions.clone(), stop));
-    let (confirm, mut confirmed) = mpsc::unbounded_channel();
-    let mut receiver = Receiver {
-        looking,
-        as_json: args.json,
-        history: DuplicateHistory::new(),
-        // Random, so that a second run with the same --id does not repeat message ids.
-        acks: ConsumedAcks::new(MessageId { source: guid, ordinal: rand::random() }, clock),
-        sessions,
-        confirm,
-        stalled: None,
-        received: 0,
-    };
+    let mut received = 0;
     let outcome = loop {
-        let received = receiver.received;
         if args.count == Some(received) {
             break Ok(());
         }
-        tokio::select! {
-            Some((arrival, verdict)) = arrivals.recv() => {
-                if let Err(error) = receiver.take(&arrival, verdict, context).await {
-                    break Err(ReceiveError::Output(error));
-                }
-                continue;
-            }
-            Some(_) = confirmed.recv() => continue,
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
+        let delivery = tokio::select! {
+            delivery = receiver.receive() => Some(delivery),
+            _ = interrupt.recv() => None,
+            _ = terminate.recv() => None,
+        };
+        let Some(delivery) = delivery else {
+            break args.count.map_or(Ok(()), |wanted| Err(ReceiveError::Interrupted { received, wanted }));
+        };
+        let printed = PrintedMessage::new(delivery.message(), delivery.peer(), &looking);
+        let text = if args.json { json_line(&printed) } else { printed.to_text() };
+        if let Err(error) = context.out.write_all(text.as_bytes()).and_then(|()| context.out.flush()) {
+            break Err(ReceiveError::Output(error));
         }
-        break args.count.map_or(Ok(()), |wanted| Err(ReceiveError::Interrupted { received, wanted }));
+        delivery.acknowledge().await;
+        received += 1;
     };
-    // The channel closes when no session holds an unconfirmed final acknowledgment.
-    drop(receiver);
-    let _ = tokio::time::timeout(LINGER, async { while confirmed.recv().await.is_some() {} }).await;
-    // Closing a session acknowledges what was printed. Messages still in `arrivals` are not acknowledged.
-    switch.stop();
-    let _ = listening.await;
+    receiver.close().await;
     outcome
-}
-
-/// Passes messages from the sessions to the [`Receiver`].
-#[derive(Clone)]
-struct Inbox(mpsc::UnboundedSender<(ReceivedMessage, SettlementHandle)>);
-
-impl SessionHandler for Inbox {
-    fn begin(&self) -> Box<dyn MessageHandler> {
-        Box::new(self.clone())
-    }
-
-    fn ready(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        Box::pin(std::future::ready(()))
-    }
-}
-
-impl MessageHandler for Inbox {
-    fn receive(&mut self, arrival: ReceivedMessage, verdict: SettlementHandle) {
-        // A dropped verdict leaves the message with its sender.
-        let _ = self.0.send((arrival, verdict));
-    }
-}
-
-struct Receiver {
-    looking: DecodeOptions,
-    as_json: bool,
-    history: DuplicateHistory,
-    acks: ConsumedAcks,
-    sessions: Sessions,
-    /// Notified when a sender confirms a recoverable acknowledgment.
-    confirm: mpsc::UnboundedSender<u64>,
-    /// The last sender that did not accept an acknowledgment in time. It is not waited for again.
-    stalled: Option<Peer>,
-    received: u64,
-}
-
-impl Receiver {
-    /// Prints a new message, and only then acknowledges it.
-    async fn take(
-        &mut self,
-        arrival: &ReceivedMessage,
-        verdict: SettlementHandle,
-        context: &mut CommandContext<'_>,
-    ) -> io::Result<()> {
-        let message = arrival.message.as_ref();
-        if message.kind() != UserKind::Message {
-            // An order or final acknowledgment, for a machine that had this address before.
-            verdict.rejected();
-            return Ok(());
-        }
-        let (turn, sequence) = self.history.admit(message);
-        let mut acks = Vec::new();
-        match turn {
-            OrderCheck::Now => {
-                let printed = PrintedMessage::new(arrival, &self.looking);
-                let text = if self.as_json { json_line(&printed) } else { printed.to_text() };
-                context.out.write_all(text.as_bytes())?;
-                context.out.flush()?;
-                self.received += 1;
-                acks = self.acks.administrative(arrival);
-            }
-            OrderCheck::Past => {}
-            OrderCheck::NotYet | OrderCheck::Stale => {
-                let _ = writeln!(context.err, "{} is out of order and stays with its sender", message.id());
-                verdict.rejected();
-                return Ok(());
-            }
-        }
-        verdict.stored();
-        acks.extend(sequence.map(|sequence| self.acks.transactional(arrival, sequence)).unwrap_or_default());
-        for ack in acks {
-            if !self.send(&ack, arrival.peer).await && self.stalled.replace(arrival.peer) != Some(arrival.peer) {
-                let _ = writeln!(context.err, "{} does not accept acknowledgment messages", arrival.peer);
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns whether the acknowledgment was handed to the session of `peer`.
-    async fn send(&self, ack: &UserMessage, peer: Peer) -> bool {
-        let lane = self.sessions.lanes_to(peer.queue_manager).into_iter().find(|lane| lane.peer() == peer);
-        let (Some(lane), Ok(packet)) = (lane, ack.to_packet()) else { return false };
-        let recoverable = ack.is_recoverable();
-        // Express messages are confirmed only after ten seconds or more, which is too long to wait for.
-        let acknowledged = if recoverable { self.confirm.clone() } else { mpsc::unbounded_channel().0 };
-        let alone = ack.kind() != UserKind::Message;
-        let sending = lane.send(SendRequest { token: 0, packet, recoverable, alone, acknowledged });
-        let timeout = if self.stalled == Some(peer) { Duration::ZERO } else { SEND_TIMEOUT };
-        matches!(tokio::time::timeout(timeout, sending).await, Ok(Ok(())))
-    }
 }

@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::commands::decode::inspection::{AMBIGUOUS, DecodeOptions, check_signature};
 use crate::commands::printed_body::PrintedBody;
 use crate::config::problem::Escaped;
-use crate::mqqb::wire::{DeliveryMode, MessageClass, MessageId, SenderId};
-use crate::net::ReceivedMessage;
+use crate::mqqb::wire::{DeliveryMode, MessageClass, MessageId, SenderId, UserMessage};
+use crate::net::Peer;
 use crate::security::Cipher;
 
 /// A received message prepared for output. The field names are those of `--json`.
@@ -45,7 +45,7 @@ struct Encryption {
 }
 
 impl PrintedMessage {
-    pub(super) fn new(ReceivedMessage { message, peer, .. }: &ReceivedMessage, looking: &DecodeOptions) -> Self {
+    pub(super) fn new(message: &UserMessage, peer: Peer, looking: &DecodeOptions) -> Self {
         let properties = &message.properties;
         let mut opened = looking.open(message);
         let signature_check = check_signature(message, &mut opened);

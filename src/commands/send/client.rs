@@ -10,9 +10,8 @@ use bytes::Bytes;
 use crate::bridge::Credentials;
 use crate::mqqb::session::SessionSettings;
 use crate::mqqb::wire::{
-    AckRequest, DeliveryMode, FinalAckBody, FormatName, Guid, Malformed, MessageClass, MessageId, MessageProperties,
-    OrderAckBody, Protocol, QueueField, Sid, TransactionHeader, TxSequenceId, UserHeader, UserKind, UserMessage,
-    WideText,
+    AckRequest, DeliveryMode, FormatName, Guid, Malformed, MessageClass, MessageId, MessageProperties, Protocol,
+    QueueField, Sid, UserHeader, UserMessage, WideText,
 };
 use crate::net::{Clock, DialError, OutgoingSession, Sender, SenderError};
 use crate::security::{
@@ -201,6 +200,7 @@ async fn converse(request: &SendRequest, clock: Clock, slot: &mut Option<Sender>
     let failed = |error| match error {
         SenderError::Session(error) => SendError::Dial(error),
         SenderError::Message(error) => SendError::Message(error),
+        SenderError::Refused(refusals) if let Some(&(id, class)) = refusals.first() => SendError::Refused { id, class },
         _ => SendError::Destination {
             name: request.to.to_string(),
             expected: "only names without a suffix are supported",
@@ -209,33 +209,25 @@ async fn converse(request: &SendRequest, clock: Clock, slot: &mut Option<Sender>
     let sender = slot.insert(Sender::connect_with(clock, &request.to, &addresses, settings).await.map_err(failed)?);
     let message = build(request, sender.message())?;
     let first = message.id();
-    let mut arrivals = (request.admin_queue == Some(own_queue(request.source))).then(|| PendingArrivals {
-        waiting: (0..request.count).map(|number| first.ordinal.wrapping_add(number)).collect(),
-        timeout: PendingArrivals::TIMEOUT.min(request.timeout / 2),
-    });
-    let mut sequence = match request.delivery {
-        Mode::Transactional { wait_final } => Some(Sequence::new(first, request.count, wait_final, clock)),
-        Mode::Express | Mode::Recoverable => None,
-    };
-    if sequence.is_some() || arrivals.is_some() {
-        sender.session().take_messages();
-    }
-    let copies = (0..request.count).map(|number| {
+    let ordinals = (0..request.count).map(|number| first.ordinal.wrapping_add(number));
+    let copies = ordinals.clone().map(|ordinal| {
         let mut copy = message.clone();
-        copy.user.message_id = first.ordinal.wrapping_add(number);
-        if let Some(sequence) = &sequence {
-            sequence.number(&mut copy, number + 1);
-        }
+        copy.user.message_id = ordinal;
         copy
     });
-    sender.send_all(copies).await.map_err(failed)?;
-    let session = sender.session();
-    let have_arrived = match (&mut sequence, &mut arrivals) {
-        (Some(sequence), _) => sequence.wait(session).await.map(|()| true)?,
-        (None, Some(arrivals)) => arrivals.wait(session).await?,
-        (None, None) => false,
+    let have_arrived = if let Mode::Transactional { .. } = request.delivery {
+        sender.send_all_transactional(copies).await.map_err(failed)?;
+        true
+    } else if request.admin_queue == Some(own_queue(request.source)) {
+        sender.session().take_messages();
+        sender.send_all(copies).await.map_err(failed)?;
+        let timeout = PendingArrivals::TIMEOUT.min(request.timeout / 2);
+        PendingArrivals { waiting: ordinals.collect(), timeout }.wait(sender.session()).await?
+    } else {
+        sender.send_all(copies).await.map_err(failed)?;
+        false
     };
-    Ok((Sent { first, count: request.count, taken_by: session.remote() }, have_arrived))
+    Ok((Sent { first, count: request.count, taken_by: sender.session().remote() }, have_arrived))
 }
 
 /// Returns a private queue of the sender itself. Acknowledgment messages for it arrive on the sending session.
@@ -270,82 +262,6 @@ impl PendingArrivals {
             }
         }
         Ok(true)
-    }
-}
-
-/// The transactional sequence of one run. It is always new, because each run uses a new queue manager GUID.
-struct Sequence {
-    id: TxSequenceId,
-    first: MessageId,
-    count: u32,
-    wait_final: bool,
-    is_in_order: bool,
-    /// Sequence numbers of the messages that have a final acknowledgment.
-    settled: BTreeSet<u32>,
-    /// The error for the first message that was not delivered.
-    refused: Option<SendError>,
-}
-
-impl Sequence {
-    fn new(first: MessageId, count: u32, wait_final: bool, clock: Clock) -> Self {
-        // Seconds fit until 2106.
-        let id = TxSequenceId { timestamp: clock.unix_now() as u32, ordinal: rand::random() };
-        Self { id, first, count, wait_final, is_in_order: false, settled: BTreeSet::new(), refused: None }
-    }
-
-    fn number(&self, message: &mut UserMessage, number: u32) {
-        let mut header = TransactionHeader {
-            flags: TransactionHeader::FIRST | TransactionHeader::LAST,
-            sequence_id: self.id,
-            sequence_number: number,
-            previous_sequence_number: number - 1,
-            connector_queue_manager: None,
-        };
-        header.set_transaction_index(number);
-        if self.wait_final {
-            // The receiver may check either this flag or the one that `build` sets.
-            header.flags |= TransactionHeader::FINAL_ACK;
-        }
-        message.delivery = DeliveryMode::Transactional(header);
-    }
-
-    /// Waits for the order acknowledgment of the last message and, if requested, for all final acknowledgments. Keeps
-    /// reading after a refusal, because unread acknowledgments would stay queued at the receiver for a sender that
-    /// never returns.
-    async fn wait(&mut self, dialed: &mut OutgoingSession) -> Result<(), SendError> {
-        while !self.is_done() {
-            for message in dialed.received().await? {
-                self.take(&message)?;
-            }
-        }
-        self.refused.take().map_or(Ok(()), Err)
-    }
-
-    fn is_done(&self) -> bool {
-        let is_settled = self.settled.len() as u64 >= u64::from(self.count);
-        self.is_in_order && (!self.wait_final || is_settled || self.refused.is_some())
-    }
-
-    fn take(&mut self, message: &UserMessage) -> Result<(), SendError> {
-        let properties = &message.properties;
-        match message.kind() {
-            UserKind::OrderAck => {
-                let body = OrderAckBody::decode(&properties.body)?;
-                self.is_in_order |= body.sequence_id == self.id && body.sequence_number >= self.count;
-            }
-            UserKind::FinalAck => {
-                let body = FinalAckBody::decode(&properties.body)?;
-                if body.sequence_id == self.id && body.message.source == self.first.source {
-                    if properties.class != MessageClass::ACK_RECEIVE {
-                        let refused = SendError::Refused { id: body.message, class: properties.class };
-                        self.refused.get_or_insert(refused);
-                    }
-                    self.settled.insert(body.sequence_number);
-                }
-            }
-            UserKind::Message => {}
-        }
-        Ok(())
     }
 }
 

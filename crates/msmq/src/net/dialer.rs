@@ -8,8 +8,9 @@ use tokio::net::TcpStream;
 
 use super::Clock;
 use super::buffers::{Input, Output};
+use crate::sequence::single_session::SingleSessionSequence;
 use crate::session::{CloseCause, Event, Outgoing, SendToken, Session, SessionSettings, Settled};
-use crate::wire::{Guid, MAX_PACKET_SIZE, Malformed, UserMessage};
+use crate::wire::{Guid, MAX_PACKET_SIZE, Malformed, TxSequenceId, UserMessage};
 
 /// An outgoing session that has completed its handshake and is ready to send (MS-MQQB 3.1.5.2).
 #[derive(Debug)]
@@ -22,6 +23,8 @@ pub struct OutgoingSession {
     acknowledged: Vec<SendToken>,
     /// The messages received on this session; `None` while receiving is not enabled.
     received: Option<Vec<UserMessage>>,
+    /// Takes the order and final acknowledgments of a `Sender`, even while receiving is not enabled.
+    pub(super) sequence: SingleSessionSequence,
     remote: Option<Guid>,
 }
 
@@ -147,6 +150,11 @@ impl OutgoingSession {
             output: Output::default(),
             acknowledged: Vec::new(),
             received: None,
+            // Seconds fit until 2106.
+            sequence: SingleSessionSequence::new(TxSequenceId {
+                timestamp: clock.unix_now() as u32,
+                ordinal: rand::random(),
+            }),
             remote: None,
         };
         while dialed.remote.is_none() {
@@ -210,7 +218,7 @@ impl OutgoingSession {
     }
 
     /// Performs one read, one write or one timer expiry. Cancel safe.
-    async fn turn(&mut self) -> Result<(), DialError> {
+    pub(super) async fn turn(&mut self) -> Result<(), DialError> {
         self.drain()?;
         let deadline = self.session.deadline();
         let (mut reader, mut writer) = self.stream.split();
@@ -243,7 +251,9 @@ impl OutgoingSession {
                 Event::Acknowledged(token) => self.acknowledged.push(token),
                 Event::Writable => {}
                 Event::Received { message, receipt, .. } => {
-                    if let Some(received) = &mut self.received {
+                    if self.sequence.take_acknowledgment(&message) {
+                        self.session.settle(self.clock.now(), receipt, Settled::Stored);
+                    } else if let Some(received) = &mut self.received {
                         received.push(*message);
                         self.session.settle(self.clock.now(), receipt, Settled::Stored);
                     } else {

@@ -1,6 +1,7 @@
 //! Sessions over TCP. The only module with sockets, a clock and tasks.
 //!
 //! * [`Sender`] sends messages to one queue. [`dial`] opens the underlying session.
+//! * [`Receiver`](crate::Receiver) passes incoming messages to a program, one at a time.
 //! * [`Listener`] accepts sessions. A [`SessionHandler`] receives each message with a [`SettlementHandle`], which it settles once the
 //!   message is safe.
 //! * [`SessionPool`] keeps one session per remote machine, reconnects after failures, and reuses incoming sessions.
@@ -20,6 +21,7 @@ mod peer;
 mod ping;
 mod pool;
 mod ports;
+pub(crate) mod receiver;
 #[cfg(feature = "remote")]
 mod remote;
 mod sender;

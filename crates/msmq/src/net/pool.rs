@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use mqbridge_backoff::Exponential;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -382,7 +381,7 @@ impl PeerLocation {
 impl RetrySchedule {
     /// Returns the delay after this many consecutive failures.
     fn wait(&self, attempt: u32) -> Duration {
-        Exponential { first: self.first, longest: self.longest }.delay(attempt)
+        self.first.saturating_mul(2_u32.saturating_pow(attempt.saturating_sub(1))).min(self.longest)
     }
 }
 

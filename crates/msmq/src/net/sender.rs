@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::{Clock, DialError, OutgoingSession, dial, resolve};
 use crate::session::{SendToken, SessionSettings};
 use crate::wire::{
-    DeliveryMode, FormatName, FormatNameError, Guid, Malformed, MessageId, Protocol, QueueField, UserMessage,
+    DeliveryMode, FormatName, FormatNameError, Guid, Malformed, MessageClass, MessageId, Protocol, QueueField,
+    UserMessage,
 };
 
 const PORT: u16 = 1801;
@@ -15,10 +16,12 @@ const STRING: u32 = 8;
 
 /// Sends messages to one queue over one session.
 ///
-/// The caller is responsible for a message until the call that sends it returns `Ok`; the remote machine has then
-/// stored or refused it. A `Sender` does not reconnect, and machines close a session after a few idle minutes. After an
-/// error, connect again and pass the same [`UserMessage`] to [`Sender::send_all`]; the receiver detects duplicates by
-/// message id.
+/// The caller is responsible for a message until the call that sends it returns `Ok`. Only a transactional send reports
+/// a refusal; the protocol acknowledges other messages alike whether the machine has stored or refused them.
+///
+/// A `Sender` does not reconnect, and machines close a session after a few idle minutes. After
+/// [`SenderError::Session`], connect again and send the same messages. The machine recognises a repeated
+/// [`UserMessage`] of [`Sender::send_all`] by its id, but it may queue a repeated transactional message twice.
 #[derive(Debug)]
 pub struct Sender {
     session: OutgoingSession,
@@ -54,6 +57,16 @@ pub enum SenderError {
     /// The session could not be opened, or has ended.
     #[error(transparent)]
     Session(#[from] DialError),
+    /// The machine has refused these transactional messages, each for the reason in its class. It has accepted the
+    /// call's other messages, and the session stays open.
+    #[error("{}", describe(.0))]
+    Refused(Vec<(MessageId, MessageClass)>),
+}
+
+fn describe(refusals: &[(MessageId, MessageClass)]) -> String {
+    let [(id, class), others @ ..] = refusals else { return "no message was refused".to_owned() };
+    let first = format!("{id} was refused: {class}, {}", class.meaning());
+    if others.is_empty() { first } else { format!("{first}; {} messages were refused in all", refusals.len()) }
 }
 
 impl Sender {
@@ -91,17 +104,25 @@ impl Sender {
         Ok(Self { session, clock, last, machine, destination, sent: 0, acknowledged: 0, has_failed: false })
     }
 
-    /// Sends a recoverable message and waits for its acknowledgment, which may take half a second.
+    /// Sends a recoverable message and waits for its acknowledgment, which may take half a second. `Ok` means that the
+    /// machine has stored or refused the message.
     ///
     /// The body is a string for COM and for .NET's `ActiveXMessageFormatter`.
     pub async fn send(&mut self, text: &str) -> Result<(), SenderError> {
-        let mut message = self.message();
-        message.properties.set_body(text.encode_utf16().flat_map(u16::to_le_bytes).collect(), STRING);
+        let message = self.text_message(text);
         self.send_all([message]).await
     }
 
+    /// Sends a text like [`Sender::send`], but as a transactional message. `Ok` means that it is in its queue.
+    ///
+    /// A queue that does not exist or is not transactional causes [`SenderError::Refused`].
+    pub async fn send_transactional(&mut self, text: &str) -> Result<(), SenderError> {
+        let message = self.text_message(text);
+        self.send_all_transactional([message]).await
+    }
+
     /// Returns an empty recoverable message for the queue, with the next id. Fill it in and pass it to
-    /// [`Sender::send_all`].
+    /// [`Sender::send_all`] or [`Sender::send_all_transactional`].
     pub fn message(&mut self) -> UserMessage {
         self.last.ordinal = self.last.ordinal.wrapping_add(1);
         let now = u32::try_from(self.clock.unix_now()).unwrap_or(u32::MAX);
@@ -112,18 +133,37 @@ impl Sender {
     /// Sends messages as fast as the session's window allows, and waits until all are acknowledged.
     pub async fn send_all(&mut self, messages: impl IntoIterator<Item = UserMessage>) -> Result<(), SenderError> {
         for message in messages {
-            let packet = message.to_packet()?;
-            while self.has_failed
-                || self.session.send(SendToken(self.sent), packet.clone(), message.is_recoverable()).is_err()
-            {
-                self.wait().await?;
-            }
-            self.sent += 1;
+            self.transmit(&message).await?;
         }
-        while self.acknowledged < self.sent {
-            self.wait().await?;
+        Ok(self.flush().await?)
+    }
+
+    /// Sends each message as a transaction of its own, and waits until the machine has put all into the queue, in order.
+    /// Their priority becomes 0, as MSMQ requires.
+    ///
+    /// What happens to a message in its queue is reported only if it asks for a journal copy or a dead letter
+    /// ([`asks_for_final`](crate::acks::asks_for_final)). The call then also waits until a program has read it.
+    ///
+    /// The machine must answer on this session. If it does not, the call fails when the session has been idle for five
+    /// minutes. After [`SenderError::Message`], the machine may have any of the messages before the invalid one.
+    pub async fn send_all_transactional(
+        &mut self,
+        messages: impl IntoIterator<Item = UserMessage>,
+    ) -> Result<(), SenderError> {
+        self.session.sequence.begin_batch();
+        for mut message in messages {
+            self.session.sequence.number(&mut message).map_err(DialError::Session)?;
+            self.transmit(&message).await?;
+            // Only now, so that an invalid message or a cancelled call leaves no gap.
+            self.session.sequence.on_sent(&message);
         }
-        Ok(())
+        self.flush().await?;
+        while !self.session.sequence.is_batch_complete() {
+            self.check_open()?;
+            self.session.turn().await.inspect_err(|_| self.has_failed = true)?;
+        }
+        let refusals = self.session.sequence.take_refusals();
+        if refusals.is_empty() { Ok(()) } else { Err(SenderError::Refused(refusals)) }
     }
 
     /// Returns the number of messages acknowledged since connecting.
@@ -141,14 +181,40 @@ impl Sender {
         self.session.close().await;
     }
 
-    async fn wait(&mut self) -> Result<(), DialError> {
-        // A closed session has no timers, so waiting on it might never end.
-        if self.has_failed {
-            return Err(DialError::Lost(io::ErrorKind::NotConnected.into()));
+    fn text_message(&mut self, text: &str) -> UserMessage {
+        let mut message = self.message();
+        message.properties.set_body(text.encode_utf16().flat_map(u16::to_le_bytes).collect(), STRING);
+        message
+    }
+
+    async fn transmit(&mut self, message: &UserMessage) -> Result<(), SenderError> {
+        let packet = message.to_packet()?;
+        while self.has_failed
+            || self.session.send(SendToken(self.sent), packet.clone(), message.is_recoverable()).is_err()
+        {
+            self.wait().await?;
         }
+        self.sent += 1;
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), DialError> {
+        while self.acknowledged < self.sent {
+            self.wait().await?;
+        }
+        Ok(())
+    }
+
+    async fn wait(&mut self) -> Result<(), DialError> {
+        self.check_open()?;
         let tokens = self.session.acknowledged().await.inspect_err(|_| self.has_failed = true)?;
         self.acknowledged += tokens.len() as u64;
         Ok(())
+    }
+
+    /// A closed session has no timers, so waiting on it might never end.
+    fn check_open(&self) -> Result<(), DialError> {
+        if self.has_failed { Err(DialError::Lost(io::ErrorKind::NotConnected.into())) } else { Ok(()) }
     }
 }
 
