@@ -14,6 +14,10 @@
 //! | [`daemon`] | the process: startup, signals and reload |
 //! | [`commands`] | the command line |
 
+// The harness names this crate as the integration tests do.
+#[cfg(test)]
+extern crate self as mqbridge;
+
 pub mod admin;
 pub mod bridge;
 pub mod commands;
@@ -21,6 +25,9 @@ mod compat;
 pub mod config;
 pub mod daemon;
 pub mod directory;
+#[cfg(test)]
+#[path = "../tests/harness/mod.rs"]
+mod harness;
 pub mod identity;
 pub mod security;
 pub mod store;

@@ -9,7 +9,6 @@ use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, 
 use lapin::types::FieldTable;
 use lapin::{BasicProperties, Confirmation};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::vectors::key;
 
 use super::daemon::Bridge;
 use super::figures::{Cells, Figures, Table, measure, own_cpu};
@@ -18,6 +17,7 @@ use super::program::Program;
 use super::publisher::publish;
 use super::queues::{Queue, channel};
 use super::{BODY, BURST, TIMEOUT, WINDOW_BYTES, text};
+use crate::harness::vectors::key;
 
 /// The relay has the default prefetch of the routes that it is compared with.
 const PREFETCH: u16 = 256;

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use mqbridge::bridge::StatusReport;
 use mqbridge::security::{PrivateKey, PublicKey};
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::setup::Builder;
 
 use super::program::Program;
 use super::queues::REFUSED;
 use super::{TIMEOUT, WINDOW, link};
+use crate::harness::setup::Builder;
 
 /// The file of a route from a private queue.
 pub(super) fn route(from: &str, to: &str, acknowledge: &str) -> String {

@@ -21,6 +21,8 @@ mod failed;
 mod figures;
 mod flood;
 mod flow;
+#[path = "../../tests/harness/mod.rs"]
+mod harness;
 mod instructions;
 mod latency;
 mod link;

@@ -7,7 +7,6 @@ use futures_util::future::BoxFuture;
 use msmq::net::{RemoteLogin, RemoteMachine, RemoteQueue};
 use msmq::remote::{Access, EndReceive, Ntlm, SecurityContext, SecurityError};
 use msmq::wire::{FormatName, Guid};
-use test_support::orders_route::message;
 use test_support::remote_read::{RemoteReadServer, loopback_round_trip};
 
 use super::daemon::{Bridge, route};
@@ -15,6 +14,7 @@ use super::figures::{Table, measure, own_cpu};
 use super::queues::Queue;
 use super::scale::name;
 use super::{BODY, SETTINGS, TIMEOUT};
+use crate::harness::orders_route::message;
 
 const ACCOUNT: &str = r"CORP\bench";
 const PASSWORD: &str = "bench";

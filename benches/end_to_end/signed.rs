@@ -5,13 +5,13 @@ use std::process::Command;
 
 use mqbridge::mqqb::wire::{SecurityHeader, UserMessage};
 use mqbridge::security::{HashAlgorithm, SignatureForm, SignatureVersion, Signer};
-use test_support::vectors::{certificate, key};
 
 use super::back;
 use super::figures::{Cells, Figures, Table};
 use super::program::Program;
 use super::queues::Queue;
 use super::trial::Trial;
+use crate::harness::vectors::{certificate, key};
 
 const USER: &str = "S-1-5-21-1-2-3-1104";
 const CERTIFICATE: &str = "user-a-2048-internal";

@@ -1,3 +1,6 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| test_support::oracles::frameworks::frameworks(input));
+#[path = "../../tests/harness/oracles/frameworks.rs"]
+mod oracle;
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| oracle::frameworks(input));

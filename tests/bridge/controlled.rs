@@ -8,9 +8,10 @@ use mqbridge::admin::socket::{ControlHandler, ControlSocket};
 use mqbridge::net::StopSwitch;
 use mqbridge::telemetry::log::{self, Record, Sink};
 use serde_json::Value;
-use test_support::bridge::settings;
-use test_support::process::mqbridge;
-use test_support::setup::{RunningBridge, Setup};
+
+use crate::harness::bridge::settings;
+use crate::harness::process::mqbridge;
+use crate::harness::setup::{RunningBridge, Setup};
 use tokio::task::JoinHandle;
 
 pub(crate) struct NullLogSink;

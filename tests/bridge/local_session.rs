@@ -7,8 +7,9 @@ use mqbridge::bridge::Bridge;
 use mqbridge::mqqb::session::Settled;
 use mqbridge::mqqb::wire::{Frame, Guid, UserMessage};
 use mqbridge::net::{LocalSession, LocalSessionError, Peer};
-use test_support::setup::Builder;
-use test_support::{bridge, orders_route};
+
+use crate::harness::setup::Builder;
+use crate::harness::{bridge, orders_route};
 
 async fn start(home: &Path, broker: &MemoryBroker, from: &str) -> (Bridge, LocalSession) {
     Builder::in_process().routes(&[orders_route::orders(from, "")]).write_to(home);

@@ -4,6 +4,8 @@
 
 mod controlled;
 mod encryption;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod local_session;
 mod management;
 mod metrics;

@@ -6,11 +6,12 @@ use connector_api::memory::PublishResponse;
 use serde_json::{Value, json};
 use test_support::machine::FakeQueueManager;
 use test_support::management::{Answer, FakeManagement};
-use test_support::orders_route::{ORDERS, arrived, message, orders, send, transactional, treat};
-use test_support::process::{NO_BROKER, mqbridge, return_route, route};
-use test_support::setup::{Builder, RunningBridge, Setup, incoming};
 use test_support::thread_log;
 use test_support::wait::{pass, until};
+
+use crate::harness::orders_route::{ORDERS, arrived, message, orders, send, transactional, treat};
+use crate::harness::process::{NO_BROKER, mqbridge, return_route, route};
+use crate::harness::setup::{Builder, RunningBridge, Setup, incoming};
 
 type Change<'a> = &'a dyn Fn(&FakeManagement);
 
@@ -201,7 +202,7 @@ async fn an_often_returned_delivery_is_taken_onto_the_disk_unless_its_queue_has_
         api.queues(&[("out", json!({ "x-queue-type": "quorum", "x-delivery-limit": limit }))]);
         let machine = FakeQueueManager::new("off");
         let section = format!("[connectors.memory.management]\nurl = '{}'", api.url());
-        let back = test_support::setup::route(&machine.queue("q"), "settle_after = '20m'", "");
+        let back = crate::harness::setup::route(&machine.queue("q"), "settle_after = '20m'", "");
         let setup = Builder::in_process().table(&section).routes(&[("back", back)]).build();
         setup.know(&[&machine]);
         setup.system.declare("out");

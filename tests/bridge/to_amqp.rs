@@ -10,9 +10,10 @@ use mqbridge::bridge::{Bridge, MoveRequest};
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::net::{Clock, dial};
-use test_support::bridge;
-use test_support::orders_route::orders;
-use test_support::setup::{Builder, Setup};
+
+use crate::harness::bridge;
+use crate::harness::orders_route::orders;
+use crate::harness::setup::{Builder, Setup};
 use test_support::wait::{TIMEOUT, pass, until};
 
 const NO_SKEW: &str = "clock_skew = '0s'";

@@ -17,17 +17,19 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::Clock;
 use mqbridge::store::StoredMessage;
 use sha2::{Digest, Sha256};
-use test_support::bridge::{message, send_as, store};
 use test_support::hex;
 use test_support::machine::FakeQueueManager;
-use test_support::memory_store::read_all;
-use test_support::orders_route::{ORDERS, ordinal};
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::RemoteReadServer;
-use test_support::setup::{RunningBridge, Setup};
+use test_support::thread_log;
 use test_support::upgrade_fixtures::{manifest, unpack};
 use test_support::wait::{eventually, until};
-use test_support::{sender, thread_log};
+
+use crate::harness::bridge::{message, send_as, store};
+use crate::harness::memory_store::read_all;
+use crate::harness::orders_route::{ORDERS, ordinal};
+use crate::harness::sender;
+use crate::harness::setup::{RunningBridge, Setup};
 
 const STATE: &str = "format-3-late";
 /// A minute after the kill.

@@ -2,4 +2,6 @@
 #![cfg(test)]
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
+#[path = "../harness/mod.rs"]
+mod harness;
 mod ldap;

@@ -5,14 +5,14 @@ use std::fs;
 use mqbridge::directory::registration::{first_certificate, render};
 use mqbridge::mqqb::wire::{SenderId, Sid};
 use mqbridge::security::Certificate;
-use test_support::process::BridgeProcess;
-use test_support::vectors::key;
 use testkit::Domain;
 
 use super::helpers::{base64, domain};
 use super::machine::value;
 use super::senders::{KEY, LOG, signed, verdict};
 use super::windows_checks::{installation, receive};
+use crate::harness::process::BridgeProcess;
+use crate::harness::vectors::key;
 
 const QUEUE: &str = r"private$\orders";
 

@@ -1,12 +1,12 @@
 //! Foreign computers in the domain: registered with their own keys, and served under the GUIDs that the domain chose.
 
 use mqbridge::directory::published::read_public_keys;
-use test_support::process::{BridgeProcess, mqbridge, until};
-use test_support::vectors::key;
 use testkit::Domain;
 
 use super::helpers::{domain, ensure_registered_certificate};
 use super::machine::{BridgeInstallation, object_guid, value};
+use crate::harness::process::{BridgeProcess, mqbridge, until};
+use crate::harness::vectors::key;
 
 /// A bridge `NAME` with the foreign computers `NAME-a` and `NAME-b`. All three have a public queue `orders`.
 fn bridge_with_two_computers(domain: &Domain, name: &str) -> BridgeInstallation {

@@ -7,14 +7,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use mqbridge::mqqb::wire::SenderId;
-use test_support::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
-use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, route};
-use test_support::setup::{Builder, Setup};
-use test_support::vectors::certificate;
 use testkit::NetworkNamespace;
 
 use super::machine::fixture;
 use super::senders::{LOG, signed, verdict};
+use crate::harness::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
+use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, route};
+use crate::harness::setup::{Builder, Setup};
+use crate::harness::vectors::certificate;
 
 const CAROL: &str = "S-1-5-21-1-1-1-1001";
 const ERIKA: &str = "S-1-5-21-2-2-2-1001";

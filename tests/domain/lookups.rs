@@ -14,7 +14,8 @@ use mqbridge::directory::{Directory, Host, MachineAddress, PrivacyLevel, digest}
 use mqbridge::mqqb::wire::{Guid, SenderId, Sid};
 use mqbridge::net::Clock;
 use mqbridge::security::Groups;
-use test_support::domain_objects::{certificate, descriptor, key, keys, path};
+
+use crate::harness::domain_objects::{certificate, descriptor, key, keys, path};
 use testkit::{Certificates, Domain, SharedDomain, require};
 
 /// An account with only the default rights.

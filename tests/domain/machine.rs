@@ -5,8 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mqbridge::mqqb::wire::Guid;
-use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, until};
-use test_support::setup::Builder;
+
+use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, until};
+use crate::harness::setup::Builder;
 use testkit::Domain;
 
 /// A bridge installation in a temporary folder.

@@ -5,6 +5,8 @@
 mod accounts;
 mod foreign;
 mod forest;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod helpers;
 mod lookups;
 mod machine;

@@ -423,7 +423,10 @@ fn a_key_that_the_running_bridge_has_not_loaded_is_reported() {
     assert_eq!(verified.code, Some(0), "{}", verified.out);
     assert_contains(&verified.out, &["ok  encrypt with AES: yes"]);
     let published = machine.run(&["directory", "public-key", "brrun"]).out;
-    assert_eq!(published, test_support::key_rotation::key(&machine.state().join("qm.pem")).public().to_pem().unwrap());
+    assert_eq!(
+        published,
+        crate::harness::key_rotation::key(&machine.state().join("qm.pem")).public().to_pem().unwrap()
+    );
     // A stopped bridge reads the new key at its next start, so no further step is suggested.
     assert_eq!(machine.run(&["key", "rotate"]).code, Some(0));
     drop(bridge);

@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use mqbridge::mqqb::wire::{Guid, SecurityHeader, SecurityItem, SenderId, UserMessage};
 use mqbridge::security::{Certificate, HashAlgorithm, SignatureForm, SignatureVersion, Signer};
-use test_support::bridge;
-use test_support::process::BridgeProcess;
-use test_support::vectors::key;
+
+use crate::harness::bridge;
+use crate::harness::process::BridgeProcess;
+use crate::harness::vectors::key;
 
 pub(crate) const LOG: &str = "[log]\nformat = 'json'\nlevel = 'debug'\nrepeat_limit = 100000";
 pub(crate) const KEY: &str = "user-a-2048";
@@ -27,7 +28,7 @@ pub(crate) fn signed(sender: &SenderId, certificate: &Certificate, queue: &str) 
     let mut message =
         bridge::message(source, &format!(r"TCP:127.0.0.1\{queue}"), NUMBER.fetch_add(1, Ordering::Relaxed));
     message.security = Some(security);
-    message.properties.label = test_support::vectors::message(b"").properties.label;
+    message.properties.label = crate::harness::vectors::message(b"").properties.label;
     let signer = Signer { key: &key(KEY), certificate, hash: HashAlgorithm::Sha512, form: SignatureForm::Property };
     signer.sign(&mut message, SignatureVersion::V1, &mut rand::rng()).unwrap();
     message

@@ -19,13 +19,13 @@ use mqbridge::net::{Clock, DialError};
 use mqbridge::security::{
     BodyEncryptionKey, Certificate, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer,
 };
-use test_support::bridge::{self, RunningBridge};
-use test_support::vectors::{key, message};
 use test_support::wait::{TIMEOUT, until};
 use testkit::{Domain, PrivateDomain, require};
 
 use super::helpers::{base64, domain};
 use super::machine::{BridgeInstallation, fixture, object_guid, value};
+use crate::harness::bridge::{self, RunningBridge};
+use crate::harness::vectors::{key, message};
 
 const SECRET: &[u8] = b"<order id=\"17\"/>";
 
@@ -69,7 +69,7 @@ impl DomainUser {
         let hash = HashAlgorithm::Sha256;
         let signer = Signer { key: &key, certificate: &self.certificate, hash, form: SignatureForm::Property };
         signer.sign(&mut message, SignatureVersion::V2, &mut rand::rng()).unwrap();
-        let receiver = test_support::vectors::key("qm-local-2048");
+        let receiver = crate::harness::vectors::key("qm-local-2048");
         let sealing =
             BodyEncryptionKey::generate(Provider::Aes, Cipher::Aes256, receiver.public(), &mut rand::rng()).unwrap();
         sealing.seal(&mut message).unwrap();
@@ -127,7 +127,7 @@ impl DomainBridge {
         let parts = BridgeParts {
             guid,
             connectors: BTreeMap::from([("rabbit".to_owned(), connector)]),
-            keyring: test_support::vectors::keyring(),
+            keyring: crate::harness::vectors::keyring(),
             directory: Some(Arc::new(directory)),
             clock,
             ..bridge::parts(&home, &system, bridge::store(&home).await)

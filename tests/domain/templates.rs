@@ -6,13 +6,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use mqbridge::directory::published::read_public_keys;
-use test_support::process::{BridgeProcess, eventually, mqbridge, until};
 use test_support::shell;
-use test_support::virtual_host::VirtualHost;
 use testkit::{Domain, PortBlock};
 
 use super::helpers::{domain, ensure_registered_certificate};
 use super::machine::{object_guid, value};
+use crate::harness::process::{BridgeProcess, eventually, mqbridge, until};
+use crate::harness::virtual_host::VirtualHost;
 
 const SECRET: &str = "the invoice";
 

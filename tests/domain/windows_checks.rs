@@ -10,13 +10,13 @@ use mqbridge::mqqb::wire::{Frame, Guid, SecurityHeader, SenderId, Sid, UserMessa
 use serde_json::{Value, json};
 use test_support::hex;
 use test_support::machine::FakeQueueManager;
-use test_support::process::{BridgeProcess, NO_BROKER, mqbridge};
-use test_support::vectors::key;
-use test_support::virtual_host::VirtualHost;
 use testkit::Domain;
 
 use super::helpers::{domain, ensure_registered_certificate};
 use super::machine::{BridgeInstallation, fixture, object_guid, value};
+use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge};
+use crate::harness::vectors::key;
+use crate::harness::virtual_host::VirtualHost;
 
 const BRIDGE_KEY: &str = "qm-local-2048";
 const WINDOWS_KEY: &str = "qm-other-1024";

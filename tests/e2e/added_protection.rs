@@ -1,12 +1,13 @@
 //! What a reload or a restart says about waiting messages when a route gets more protection, and whether its advice works.
 
 use lapin::BasicProperties;
-use test_support::broker::Publisher;
 use test_support::machine::FakeQueueManager;
-use test_support::process::{NO_BROKER, mqbridge, return_route, route, status, until};
-use test_support::setup::{Builder, Setup};
-use test_support::vectors::key;
-use test_support::virtual_host::VirtualHost;
+
+use crate::harness::broker::Publisher;
+use crate::harness::process::{NO_BROKER, mqbridge, return_route, route, status, until};
+use crate::harness::setup::{Builder, Setup};
+use crate::harness::vectors::key;
+use crate::harness::virtual_host::VirtualHost;
 
 fn run(setup: &Setup, command: &str) -> String {
     let arguments: Vec<_> = command.split(' ').map(|word| word.trim_matches('\'')).collect();

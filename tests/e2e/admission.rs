@@ -6,10 +6,11 @@ use mqbridge::mqqb::wire::{
     DeliveryMode, Guid, MessageClass, QueueField, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId,
     UserMessage,
 };
-use test_support::broker::{QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{BridgeProcess, eventually, route, status};
-use test_support::sender::{deliver, message, message_to, now, runtime};
-use test_support::setup::Setup;
+
+use crate::harness::broker::{QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{BridgeProcess, eventually, route, status};
+use crate::harness::sender::{deliver, message, message_to, now, runtime};
+use crate::harness::setup::Setup;
 use testkit::SharedBroker;
 
 #[test]

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldArray, FieldTable, LongString};
 use serde_json::Value;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, unique};
-use test_support::process::{RETURNING, eventually, return_route, status};
-use test_support::sender::runtime;
-use test_support::setup::Setup;
+
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{RETURNING, eventually, return_route, status};
+use crate::harness::sender::runtime;
+use crate::harness::setup::Setup;
 use testkit::SharedBroker;
 
 struct PublishCase {

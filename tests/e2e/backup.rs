@@ -9,13 +9,14 @@ use std::process::Command;
 
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
-use test_support::broker::{Publisher, ReceivedDelivery, unique};
-use test_support::process::{BridgeProcess, NO_BROKER, RETURNING, eventually, mqbridge, return_route, route, until};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
 use test_support::upgrade_fixtures;
 use testkit::SharedBroker;
+
+use crate::harness::broker::{Publisher, ReceivedDelivery, unique};
+use crate::harness::process::{BridgeProcess, NO_BROKER, RETURNING, eventually, mqbridge, return_route, route, until};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
 
 const WITH_DIRECTORY: &str = "[directory]\nkind = \"file\"";
 

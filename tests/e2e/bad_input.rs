@@ -6,11 +6,12 @@ use std::time::Duration;
 use bytes::BytesMut;
 use mqbridge::mqqb::wire::{EstablishConnection, Guid};
 use serde_json::Value;
-use test_support::broker::unique;
 use test_support::hex;
-use test_support::process::{BridgeProcess, eventually, route, status};
-use test_support::sender::{RawConnection, deliver, encoded, message, source};
-use test_support::setup::Setup;
+
+use crate::harness::broker::unique;
+use crate::harness::process::{BridgeProcess, eventually, route, status};
+use crate::harness::sender::{RawConnection, deliver, encoded, message, source};
+use crate::harness::setup::Setup;
 use testkit::SharedBroker;
 
 fn setup(process: &str) -> Setup {

@@ -6,13 +6,13 @@ use std::process::{Child, Command, Stdio};
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::Value;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, declare_durable, unique};
-use test_support::process::{RETURNING, mqbridge, return_route, route};
-use test_support::sender::{deliver, encoded, message, runtime};
-use test_support::setup::Setup;
 use testkit::{Mono, SharedBroker};
 
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, declare_durable, unique};
+use crate::harness::process::{RETURNING, mqbridge, return_route, route};
+use crate::harness::sender::{deliver, encoded, message, runtime};
+use crate::harness::setup::Setup;
 use crate::message_format::python;
 
 const WINDOWS: &str = r"DIRECT=OS:win01\private$\receipts";

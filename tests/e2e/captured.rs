@@ -1,11 +1,12 @@
 //! Replays a message captured from a Windows machine, byte for byte.
 
 use bytes::Bytes;
-use test_support::broker::{QueueConsumer, unique};
 use test_support::hex;
-use test_support::process::TIMEOUT;
-use test_support::sender::{connect, runtime, send_all};
-use test_support::setup::Setup;
+
+use crate::harness::broker::{QueueConsumer, unique};
+use crate::harness::process::TIMEOUT;
+use crate::harness::sender::{connect, runtime, send_all};
+use crate::harness::setup::Setup;
 use testkit::SharedBroker;
 
 fn captured() -> Bytes {

@@ -6,11 +6,12 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
-use test_support::broker::{QueueConsumer, unique};
 use test_support::json_docs;
-use test_support::process::{BridgeProcess, eventually, mqbridge, route, status};
-use test_support::sender::{encoded, message, runtime};
-use test_support::setup::Setup;
+
+use crate::harness::broker::{QueueConsumer, unique};
+use crate::harness::process::{BridgeProcess, eventually, mqbridge, route, status};
+use crate::harness::sender::{encoded, message, runtime};
+use crate::harness::setup::Setup;
 use testkit::SharedBroker;
 
 /// Returns a setup whose broker is unreachable, so that messages stay queued.

@@ -5,12 +5,13 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixListener;
 
 use serde_json::{Value, json};
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{NO_BROKER, TIMEOUT, eventually, mqbridge, return_route, route, status};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
-use test_support::terminal::words;
-use test_support::virtual_host::VirtualHost;
+
+use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{NO_BROKER, TIMEOUT, eventually, mqbridge, return_route, route, status};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
+use crate::harness::terminal::words;
+use crate::harness::virtual_host::VirtualHost;
 use testkit::{PrivateBroker, SharedBroker};
 
 fn run(arguments: &[&str]) -> (i32, String, String) {
@@ -217,9 +218,9 @@ fn a_state_directory_that_vanishes_is_noticed_and_nothing_more_is_acknowledged()
     let (code, why) = http(health["address"].as_str().unwrap(), "/readyz");
     assert!(code == 503 && why.contains("store.redb has been deleted, moved or replaced"), "{code} {why}");
     runtime().block_on(async {
-        let mut dialed = test_support::sender::connect(bridge.address).await.unwrap();
-        let packet = test_support::sender::encoded(&message("orders", 2));
-        let (acknowledged, _) = test_support::sender::send_all(&mut dialed, &[(packet, true)]).await.unwrap_err();
+        let mut dialed = crate::harness::sender::connect(bridge.address).await.unwrap();
+        let packet = crate::harness::sender::encoded(&message("orders", 2));
+        let (acknowledged, _) = crate::harness::sender::send_all(&mut dialed, &[(packet, true)]).await.unwrap_err();
         assert_eq!(acknowledged, 0);
     });
     std::fs::rename(&elsewhere, &state).unwrap();
@@ -336,9 +337,9 @@ fn a_full_queue_closes_sessions_or_refuses_as_configured() {
 
     deliver(bridge.address, &[large("hold", 3)]);
     runtime().block_on(async {
-        let mut dialed = test_support::sender::connect(bridge.address).await.unwrap();
-        let packet = test_support::sender::encoded(&large("hold", 4));
-        let (acknowledged, error) = test_support::sender::send_all(&mut dialed, &[(packet, true)]).await.unwrap_err();
+        let mut dialed = crate::harness::sender::connect(bridge.address).await.unwrap();
+        let packet = crate::harness::sender::encoded(&large("hold", 4));
+        let (acknowledged, error) = crate::harness::sender::send_all(&mut dialed, &[(packet, true)]).await.unwrap_err();
         assert_eq!(acknowledged, 0);
         assert!(matches!(error, mqbridge::net::DialError::PeerClosed | mqbridge::net::DialError::Lost(_)), "{error}");
     });

@@ -3,12 +3,13 @@
 pub(crate) mod tokens_on_rabbitmq4;
 
 use serde_json::Value;
-use test_support::broker::{Publisher, QueueConsumer, unique};
-use test_support::process::{BridgeProcess, route, status, until};
 use test_support::projected_volume::ProjectedVolume;
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
-use test_support::virtual_host::VirtualHost;
+
+use crate::harness::broker::{Publisher, QueueConsumer, unique};
+use crate::harness::process::{BridgeProcess, route, status, until};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
+use crate::harness::virtual_host::VirtualHost;
 use testkit::PrivateBroker;
 
 const URI_FILE: &str = "uri_file = 'secret/login'";

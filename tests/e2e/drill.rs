@@ -12,11 +12,11 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
-use test_support::process::{BridgeProcess, eventually, mqbridge, status};
-use test_support::sender::{deliver, message};
-use test_support::setup::Setup;
 
 use crate::commands::http;
+use crate::harness::process::{BridgeProcess, eventually, mqbridge, status};
+use crate::harness::sender::{deliver, message};
+use crate::harness::setup::Setup;
 
 const HTTP: &str = "[http]\nlisten = \"127.0.0.1:0\"\npage = true";
 const WAIT: &str = "messages of route orders wait, none is lost";

@@ -5,13 +5,13 @@ use std::process::Command;
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
-use test_support::broker::{QueueConsumer, unique};
 use test_support::hex;
-use test_support::process::{mqbridge, route};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
+use crate::harness::broker::{QueueConsumer, unique};
+use crate::harness::process::{mqbridge, route};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
 use crate::message_format::python;
 
 /// Private key of a machine behind the bridge, for which senders encrypt.

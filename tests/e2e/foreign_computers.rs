@@ -6,12 +6,12 @@ use lapin::BasicProperties;
 use mqbridge::mqqb::wire::{EstablishConnection, Guid, QueueField, UserMessage};
 use mqbridge::security::PrivateKey;
 use serde_json::Value;
-use test_support::broker::{Publisher, unique};
-use test_support::process::{BridgeProcess, NO_BROKER, RETURNING, mqbridge, return_route, status, until};
-use test_support::sender::{RawConnection, deliver, message_to, runtime, source};
-use test_support::setup::{Builder, Setup};
 use testkit::SharedBroker;
 
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{BridgeProcess, NO_BROKER, RETURNING, mqbridge, return_route, status, until};
+use crate::harness::sender::{RawConnection, deliver, message_to, runtime, source};
+use crate::harness::setup::{Builder, Setup};
 use crate::message_format::python;
 
 const WAREHOUSE: &str = "11111111-aaaa-4aaa-8aaa-111111111111";

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
-use test_support::broker::{QueueConsumer, ReceivedDelivery, unique};
-use test_support::duplicates::DuplicateTracker;
-use test_support::process::{BridgeProcess, eventually_within, mqbridge, route, status};
-use test_support::sender::runtime;
-use test_support::setup::{Builder, Setup};
 use testkit::{PortBlock, Proxy, SharedBroker};
 
+use crate::harness::broker::{QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::duplicates::DuplicateTracker;
+use crate::harness::process::{BridgeProcess, eventually_within, mqbridge, route, status};
+use crate::harness::sender::runtime;
+use crate::harness::setup::{Builder, Setup};
 use crate::simulated_sender::{SenderThread, SimulatedSender};
 use crate::volume::Volume;
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use lapin::options::{BasicGetOptions, QueueBindOptions};
 use lapin::types::{AMQPValue, FieldTable};
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, declare_durable, unique};
-use test_support::process::{route, status, until};
-use test_support::sender::runtime;
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
+use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, declare_durable, unique};
+use crate::harness::process::{route, status, until};
+use crate::harness::sender::runtime;
+use crate::harness::setup::Setup;
 use crate::simulated_sender::{SendMode, SenderThread, SimulatedSender};
 
 const MESSAGES: u32 = 200;

@@ -8,14 +8,15 @@ use lapin::BasicProperties;
 use mqbridge::mqqb::wire::{UserHeader, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use serde_json::{Value, json};
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{
-    BridgeProcess, NO_BROKER, RETURNING, TIMEOUT, eventually, mqbridge, program, return_route, route, status, until,
-};
-use test_support::sender::{deliver, message, message_to, runtime};
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 use tokio::runtime::Runtime;
+
+use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{
+    BridgeProcess, NO_BROKER, RETURNING, TIMEOUT, eventually, mqbridge, program, return_route, route, status, until,
+};
+use crate::harness::sender::{deliver, message, message_to, runtime};
+use crate::harness::setup::Setup;
 
 const HTTP: &str = "[http]\nlisten = \"127.0.0.1:0\"";
 
@@ -232,7 +233,7 @@ fn status_prints_the_command_for_messages_that_wait_for_a_former_destination() {
         return_route(&queue, &format!(r"DIRECT=OS:win01\private$\{name}"), "settle_after = '1s'\nprefetch = 1", "")
     };
     let setup = Setup::with_broker(&uri, RETURNING, &[("replies", &to("replys"))]);
-    setup.know_machine("win01", test_support::sender::source(), "127.0.0.1:1".parse().unwrap());
+    setup.know_machine("win01", crate::harness::sender::source(), "127.0.0.1:1".parse().unwrap());
     let command = || {
         let problems = status(&setup)["problems"].as_array().unwrap().clone();
         let failing = problems.into_iter().find(|problem| problem["kind"] == "destination-failing")?;
@@ -261,7 +262,7 @@ fn an_oversized_delivery_from_a_queue_without_a_dead_letter_exchange_still_exist
     });
     let route = return_route(&queue, r"DIRECT=OS:win01\private$\replies", "", "");
     let setup = Setup::with_broker(&uri, RETURNING, &[("replies", &route)]);
-    setup.know_machine("win01", test_support::sender::source(), "127.0.0.1:1".parse().unwrap());
+    setup.know_machine("win01", crate::harness::sender::source(), "127.0.0.1:1".parse().unwrap());
     let bridge = setup.spawn();
     let refused = bridge.wait_for_event("delivery_refused");
     wait_for_balance(&setup, "replies", [1, 0, 0, 1, 0]);

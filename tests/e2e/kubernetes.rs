@@ -9,11 +9,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use mqbridge::config::Settings;
-use test_support::pki::{AUTHORITY, Pki};
-use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, until};
 use test_support::projected_volume::{ProjectedVolume, create_public_dir};
 use testkit::{SharedBroker, skip};
 
+use crate::harness::pki::{AUTHORITY, Pki};
+use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, until};
 use crate::volume::Volume;
 
 const MANIFEST: &str = include_str!("../../packaging/kubernetes/mqbridge.yaml");

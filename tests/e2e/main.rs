@@ -22,6 +22,8 @@ mod foreign_computers;
 mod frameworks;
 mod full_disk;
 mod full_queue;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod kept_messages;
 mod kubernetes;
 mod management;

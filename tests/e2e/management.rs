@@ -10,14 +10,14 @@ mod topology;
 mod trial;
 
 use serde_json::{Value, json};
-use test_support::broker::{Publisher, QueueConsumer, unique};
 use test_support::management::FakeManagement;
-use test_support::process::{mqbridge, return_route, route, status, until};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
 use testkit::{Release, SharedBroker};
 
 use self::site::{Report, Site, Statistics, section};
+use crate::harness::broker::{Publisher, QueueConsumer, unique};
+use crate::harness::process::{mqbridge, return_route, route, status, until};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
 use crate::simulated_sender::SendMode;
 
 const WINDOWS: &str = r"DIRECT=OS:win01\private$\q";
@@ -161,7 +161,7 @@ fn a_route_sets_headers_type_and_priority() {
         let setup = Setup::with_broker(&uri, "", &[("orders", &route("orders", &name, "k", "", &to))]);
         let bridge = setup.spawn();
         deliver(bridge.address, &[message("orders", 1)]);
-        test_support::broker::assert_fixed_properties(&runtime.block_on(application.receive(1))[0], priority);
+        crate::harness::broker::assert_fixed_properties(&runtime.block_on(application.receive(1))[0], priority);
     }
 }
 

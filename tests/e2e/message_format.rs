@@ -8,10 +8,11 @@ use mqbridge::mqqb::wire::{
     WideText,
 };
 use serde_json::{Value, json};
-use test_support::broker::{QueueConsumer, unique};
-use test_support::process::route;
-use test_support::sender::{deliver, message, now, runtime, source};
-use test_support::setup::Setup;
+
+use crate::harness::broker::{QueueConsumer, unique};
+use crate::harness::process::route;
+use crate::harness::sender::{deliver, message, now, runtime, source};
+use crate::harness::setup::Setup;
 use testkit::SharedBroker;
 
 pub(crate) fn python() -> String {
@@ -234,7 +235,7 @@ fn an_oversized_extension_is_omitted_or_set_aside_as_configured() {
     let line = bridge.wait_for(|line| line["event"] == "message_dead_lettered");
     assert_eq!(line["message_id"], format!("{}\\2", source()));
     assert!(line["reason"].as_str().unwrap().contains("1025"));
-    let status = test_support::process::status(&setup);
+    let status = crate::harness::process::status(&setup);
     let dead = status["queues"].as_array().unwrap().iter().find(|queue| queue["kind"] == "dead-letter").unwrap();
     assert_eq!(dead["messages"], 1);
 }

@@ -12,12 +12,13 @@ use mqbridge::security::{
     SignatureForm, SignatureVersion, Signer,
 };
 use serde_json::Value;
-use test_support::broker::{QueueConsumer, unique};
 use test_support::hex;
-use test_support::process::{mqbridge, route};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
-use test_support::vectors::{ANY_HASH, sent};
+
+use crate::harness::broker::{QueueConsumer, unique};
+use crate::harness::process::{mqbridge, route};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
+use crate::harness::vectors::{ANY_HASH, sent};
 use testkit::{SharedBroker, Wine};
 
 const CIPHERS: [(Provider, Cipher); 7] = [

@@ -7,10 +7,11 @@ mod mock_server;
 mod pulling;
 
 use serde_json::Value;
-use test_support::process::eventually;
 use testkit::{Browser, Screen, require};
 
 use mock_server::{HOSTILE, MockStatusServer, StatusScenario};
+
+use crate::harness::process::eventually;
 
 const DESKTOP: Screen = Screen { width: 1280, height: 800, scale: 1.0, dark: false };
 const LAPTOP: Screen = Screen { width: 1000, height: 700, scale: 1.0, dark: false };

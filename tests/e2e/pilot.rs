@@ -23,14 +23,14 @@ use std::process::Command;
 
 use bytes::Bytes;
 use serde_json::Value;
-use test_support::broker::unique;
-use test_support::process::{BridgeProcess, mqbridge, until};
 use testkit::{PortBlock, SharedBroker};
 
 use self::fault::{ECHO, FAULTS, InjectedFault, SILENCE};
 use self::message::{BRIDGE_KEY, USER, USER_CERTIFICATE};
 use self::powershell::{PowerShell, value};
 use self::queue_manager::FakeQueueManager;
+use crate::harness::broker::unique;
+use crate::harness::process::{BridgeProcess, mqbridge, until};
 
 const PUBLIC_QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
 

@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 use lapin::BasicProperties;
 use lapin::options::BasicPublishOptions;
 use lapin::types::AMQPValue;
-use test_support::broker::{Publisher, declare_durable, unique};
-use test_support::process::{RETURNING, return_route, status, until};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::sender::runtime;
-use test_support::setup::Setup;
+
+use crate::harness::broker::{Publisher, declare_durable, unique};
+use crate::harness::process::{RETURNING, return_route, status, until};
+use crate::harness::sender::runtime;
+use crate::harness::setup::Setup;
 use testkit::SharedBroker;
 
 const MESSAGES: u32 = 256;

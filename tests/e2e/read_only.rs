@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::MessageClass;
 use serde_json::Value;
-use test_support::broker::{QueueConsumer, ReceivedDelivery, unique};
-use test_support::duplicates::DuplicateTracker;
-use test_support::process::{NO_BROKER, eventually, mqbridge, route};
-use test_support::sender::runtime;
-use test_support::setup::{Builder, Setup};
 use testkit::{PortBlock, SharedBroker};
 
+use crate::harness::broker::{QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::duplicates::DuplicateTracker;
+use crate::harness::process::{NO_BROKER, eventually, mqbridge, route};
+use crate::harness::sender::runtime;
+use crate::harness::setup::{Builder, Setup};
 use crate::simulated_sender::{ReceivedAcks, SenderThread, SimulatedSender};
 use crate::volume::Volume;
 

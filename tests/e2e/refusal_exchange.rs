@@ -6,10 +6,11 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
-use test_support::broker::{QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{TIMEOUT, mqbridge, route, status, until};
-use test_support::sender::{deliver, encoded, message, runtime};
-use test_support::setup::Setup;
+
+use crate::harness::broker::{QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{TIMEOUT, mqbridge, route, status, until};
+use crate::harness::sender::{deliver, encoded, message, runtime};
+use crate::harness::setup::Setup;
 use testkit::{BrokerOptions, PrivateBroker, SharedBroker};
 
 fn setup(uri: &str, exchange: &str, refused: &str) -> Setup {

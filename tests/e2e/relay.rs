@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::Guid;
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{BridgeProcess, RETURNING, return_route, route};
-use test_support::sender::runtime;
-use test_support::setup::Builder;
+
+use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{BridgeProcess, RETURNING, return_route, route};
+use crate::harness::sender::runtime;
+use crate::harness::setup::Builder;
 use testkit::{PortBlock, SharedBroker};
 
 const MESSAGES: u32 = 2_000;

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use lapin::BasicProperties;
 use mqbridge::mqqb::session::SendToken;
 use mqbridge::net::OutgoingSession;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{BridgeProcess, RETURNING, TIMEOUT, eventually, return_route, route, status};
-use test_support::sender::{self, connect, encoded, message, runtime};
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{BridgeProcess, RETURNING, TIMEOUT, eventually, return_route, route, status};
+use crate::harness::sender::{self, connect, encoded, message, runtime};
+use crate::harness::setup::Setup;
 use crate::simulated_sender::SimulatedSender;
 
 const RELOADS: usize = 15;

@@ -6,13 +6,13 @@ use std::collections::HashMap;
 use std::process::{Command, Stdio};
 
 use mqbridge::mqqb::wire::{DirectField, MessageId, QueueField, UserMessage, WideText};
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, QueueConsumer, unique};
-use test_support::process::{RETURNING, return_route, route};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, QueueConsumer, unique};
+use crate::harness::process::{RETURNING, return_route, route};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
 use crate::message_format::python;
 
 const REQUESTS: u32 = 1_000;

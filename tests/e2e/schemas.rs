@@ -7,15 +7,15 @@ use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, QueueConsumer, unique};
-use test_support::process::{RETURNING, return_route, route};
-use test_support::sender::{deliver, runtime};
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use crate::bodies::{stdout, with_body};
 use crate::dotnet::DotnetProgram;
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, QueueConsumer, unique};
+use crate::harness::process::{RETURNING, return_route, route};
+use crate::harness::sender::{deliver, runtime};
+use crate::harness::setup::Setup;
 
 /// One object, as the old program and the new service write it.
 #[derive(Deserialize)]

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use serde_json::Value;
-use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, route, status};
-use test_support::setup::Setup;
 
 use crate::commands::http;
+use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, route, status};
+use crate::harness::setup::Setup;
 
 const RC2_LINE: &str = r#"from.ciphers = ["aes128", "aes192", "aes256", "rc2""#;
 

@@ -3,12 +3,13 @@
 use std::fs;
 
 use serde_json::Value;
-use test_support::broker::{Publisher, unique};
-use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, return_route, until};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::sender::runtime;
-use test_support::setup::Setup;
-use test_support::terminal::finish;
+
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, return_route, until};
+use crate::harness::sender::runtime;
+use crate::harness::setup::Setup;
+use crate::harness::terminal::finish;
 use testkit::{PortBlock, SharedBroker};
 
 const TRANSACTIONAL: &str = "delivery = 'transactional'";

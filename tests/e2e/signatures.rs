@@ -9,15 +9,15 @@ use std::fs;
 
 use mqbridge::mqqb::wire::{AckRequest, DeliveryMode, Guid, QueueField, UserHeader, UserMessage};
 use serde_json::{Value, json};
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, unique};
-use test_support::process::{BridgeProcess, RETURNING, eventually, mqbridge};
-use test_support::sender::{deliver, message_to, runtime, source};
-use test_support::setup::{Builder, Setup};
 use testkit::{BrokerProfile, ProtonBroker, SharedBroker};
 
 use self::generate::{MessageGenerator, PRIVATE_ID, SignatureCase, direct, public_queue};
 use self::specification::{QueueHashForm, ReferenceSignatureVersion, ReferenceSigner};
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{BridgeProcess, RETURNING, eventually, mqbridge};
+use crate::harness::sender::{deliver, message_to, runtime, source};
+use crate::harness::setup::{Builder, Setup};
 
 /// The queue manager that senders address. The first bridge has its name and GUID, and the second one sends to it.
 const RECEIVER: &str = "win01";

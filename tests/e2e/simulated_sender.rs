@@ -19,7 +19,8 @@ use mqbridge::net::{
     SessionHandle, SessionHandler, SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle,
     StopSwitch,
 };
-use test_support::sender::now;
+
+use crate::harness::sender::now;
 use tokio::sync::mpsc;
 
 /// Time without an order acknowledgment after which all messages are resent. Windows waits 30 s.

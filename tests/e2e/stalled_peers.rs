@@ -4,11 +4,12 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use lapin::BasicProperties;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{RETURNING, eventually, eventually_within, return_route, route, status};
-use test_support::sender::{connect, deliver, encoded, message, runtime, send_all};
-use test_support::setup::Setup;
+
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{RETURNING, eventually, eventually_within, return_route, route, status};
+use crate::harness::sender::{connect, deliver, encoded, message, runtime, send_all};
+use crate::harness::setup::Setup;
 use testkit::{Proxy, SharedBroker};
 
 const MESSAGES: u32 = 4_000;

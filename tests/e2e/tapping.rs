@@ -3,12 +3,13 @@
 use base64ct::{Base64, Encoding};
 use lapin::BasicProperties;
 use serde_json::{Value, json};
-use test_support::broker::{Publisher, QueueConsumer, unique};
 use test_support::json_docs;
-use test_support::process::{NO_BROKER, RETURNING, return_route, route, status, until};
-use test_support::sender::{runtime, source};
-use test_support::setup::Setup;
-use test_support::streaming_command::{ORDERS, StreamingCommand, done, key_file, run, send, signer};
+
+use crate::harness::broker::{Publisher, QueueConsumer, unique};
+use crate::harness::process::{NO_BROKER, RETURNING, return_route, route, status, until};
+use crate::harness::sender::{runtime, source};
+use crate::harness::setup::Setup;
+use crate::harness::streaming_command::{ORDERS, StreamingCommand, done, key_file, run, send, signer};
 use testkit::SharedBroker;
 
 fn command(setup: &Setup, words: &[&str]) -> Vec<String> {

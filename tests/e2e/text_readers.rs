@@ -8,14 +8,14 @@ use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::MessageProperties;
 use tempfile::TempDir;
 use test_support::body_encoders::utf16;
-use test_support::bridge::{arrived, message, send_as};
 use test_support::machine::FakeQueueManager;
-use test_support::sender::source;
-use test_support::setup::{self, Setup, incoming, inward};
 use test_support::thread_log;
 use testkit::Mono;
 
 use crate::bodies::stdout;
+use crate::harness::bridge::{arrived, message, send_as};
+use crate::harness::sender::source;
+use crate::harness::setup::{self, Setup, incoming, inward};
 
 /// One text that windows-1252 has, and one that it lacks.
 const TEXTS: [&str; 2] = ["Käse für Zoë", "Чай №5"];

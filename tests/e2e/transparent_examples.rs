@@ -10,17 +10,18 @@ use lapin::BasicProperties;
 use mqbridge::mqqb::wire::{SenderId, UserMessage};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, unique};
-use test_support::process::{RETURNING, return_route};
-use test_support::sender::{encoded, runtime};
-use test_support::setup::Setup;
-use test_support::streaming_command::key_file;
-use test_support::{hex, vectors};
+use test_support::hex;
 use testkit::SharedBroker;
 
 use self::cases::{AmqpMessage, CASES, consumer_files};
 use self::csharp::Driver;
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{RETURNING, return_route};
+use crate::harness::sender::{encoded, runtime};
+use crate::harness::setup::Setup;
+use crate::harness::streaming_command::key_file;
+use crate::harness::vectors;
 use crate::message_format::python;
 
 const CONSUMER: &str = "examples/transparent/consumer.py";

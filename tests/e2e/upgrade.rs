@@ -4,13 +4,14 @@ use std::fs;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use test_support::broker::{Publisher, ReceivedDelivery, unique};
 use test_support::hex;
-use test_support::process::{mqbridge, route};
-use test_support::sender::runtime;
-use test_support::setup::Setup;
 use test_support::upgrade_fixtures;
 use testkit::SharedBroker;
+
+use crate::harness::broker::{Publisher, ReceivedDelivery, unique};
+use crate::harness::process::{mqbridge, route};
+use crate::harness::sender::runtime;
+use crate::harness::setup::Setup;
 
 /// Returns the ID, body hash and reason of each message in a queue, as recorded by the version that wrote it.
 fn manifest(state: &str, queue: &str) -> Vec<(String, String, String)> {

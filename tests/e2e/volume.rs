@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use test_support::process::eventually;
+use crate::harness::process::eventually;
 use testkit::skip;
 
 /// A mounted volume, unmounted when dropped.

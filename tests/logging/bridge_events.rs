@@ -12,15 +12,15 @@ use mqbridge::bridge::BridgeParts;
 use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
 use serde_json::Value;
 use test_support::event_log::{EventLog, assert_reason};
-use test_support::flaky_directory::{FlakyDirectory, Outage};
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{self, message, orders, send};
-use test_support::setup::{Setup, incoming, route};
 use test_support::wait::pass;
-use test_support::{bridge, vectors};
 use tokio::sync::watch;
 
 use super::TIMEOUT;
+use crate::harness::flaky_directory::{FlakyDirectory, Outage};
+use crate::harness::orders_route::{self, message, orders, send};
+use crate::harness::setup::{Setup, incoming, route};
+use crate::harness::{bridge, vectors};
 
 /// Advances the clock in steps until the event is logged, and returns its first line.
 pub(crate) async fn pass_until(log: &EventLog, event: &str, step: Duration) -> Value {

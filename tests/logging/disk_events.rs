@@ -8,18 +8,18 @@ use mqbridge::bridge::MessageIdAllocator;
 use mqbridge::mqqb::wire::{BaseHeader, DebugHeader, Guid, UserMessage, WideText};
 use mqbridge::store::{Medium, NewMessage, Store};
 use serde_json::Value;
-use test_support::bridge::send_packets;
-use test_support::capture;
 use test_support::event_docs::assert_documented;
 use test_support::event_log::{EventLog, assert_reason};
 use test_support::machine::FakeQueueManager;
-use test_support::memory_store::{self, MemoryDisk};
-use test_support::orders_route::{ORDERS, arrived, asking, message, orders, send, to, transactional};
-use test_support::setup::{RunningBridge, Setup, incoming, route};
 use test_support::wait::pass;
 
 use super::bridge_events::pass_until;
 use super::{eventually, until};
+use crate::harness::bridge::send_packets;
+use crate::harness::capture;
+use crate::harness::memory_store::{self, MemoryDisk};
+use crate::harness::orders_route::{ORDERS, arrived, asking, message, orders, send, to, transactional};
+use crate::harness::setup::{RunningBridge, Setup, incoming, route};
 
 const POWER_LOSS: &str = "the power has gone";
 

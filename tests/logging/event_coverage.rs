@@ -13,16 +13,16 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::{Clock, dial};
 use proc_macro2::{TokenStream, TokenTree};
 use serde_json::Value;
-use test_support::capture;
 use test_support::event_docs::{compare, events_of_document};
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{FAILED, ORDERS, message, orders, send, to, transactional, treat};
-use test_support::sender;
-use test_support::setup::{RunningBridge, Setup, incoming, route};
 
 use super::process::SystemdService;
 use super::pulling;
 use super::rare_events::{self, LoopbackProxy, send_as};
+use crate::harness::capture;
+use crate::harness::orders_route::{FAILED, ORDERS, message, orders, send, to, transactional, treat};
+use crate::harness::sender;
+use crate::harness::setup::{RunningBridge, Setup, incoming, route};
 
 /// Events that other tests trigger and check, with the test file.
 const TESTED_ELSEWHERE: &[(&str, &str)] = &[
@@ -166,7 +166,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
 
 /// Triggers all events that this test covers.
 async fn everything() {
-    test_support::log_examples::both_messages().await;
+    crate::harness::log_examples::both_messages().await;
     coming_in().await;
     in_sequence().await;
     going_out().await;
@@ -179,7 +179,7 @@ async fn coming_in() {
     let journaled = "journal = true\njournal_quota = \"1 MiB\"";
     let setup = Setup::new(
         "[store]\ndead_letter_quota = \"1 MiB\"",
-        &[orders(journaled, first), test_support::orders_route::route("letters", "", second)],
+        &[orders(journaled, first), crate::harness::orders_route::route("letters", "", second)],
     );
     let letters = connector_api::Address { exchange: "letters".to_owned(), routing_key: "x".to_owned() };
     setup.system.treat(letters, PublishResponse::Refuse);

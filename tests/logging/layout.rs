@@ -2,11 +2,10 @@
 
 use std::process::{Command, Stdio};
 
-use test_support::orders_route::orders;
-use test_support::process::{self, NO_BROKER};
-use test_support::setup::Setup;
-
 use super::thread_log::ThreadLog;
+use crate::harness::orders_route::orders;
+use crate::harness::process::{self, NO_BROKER};
+use crate::harness::setup::Setup;
 
 fn configured(log: &str) -> (Setup, ThreadLog) {
     let setup = Setup::new(&format!("[log]\n{log}"), &[orders("", "")]);

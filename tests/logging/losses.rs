@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 use test_support::event_docs::assert_documented;
-use test_support::setup::Setup;
 
 use super::thread_log::ThreadLog;
+use crate::harness::setup::Setup;
 
 fn alerts(keys: &str, warn: impl FnOnce()) -> Vec<String> {
     let setup = Setup::new(&format!("[log]\nformat = 'json'\n{keys}"), &[]);

@@ -3,8 +3,9 @@
 use std::fs;
 
 use test_support::event_docs::assert_documented;
-use test_support::process::{BridgeProcess, mqbridge, status};
-use test_support::setup::{Builder, Setup};
+
+use crate::harness::process::{BridgeProcess, mqbridge, status};
+use crate::harness::setup::{Builder, Setup};
 
 fn setup() -> Setup {
     let setup = Builder::new().any_port().table("[log]\nformat = 'json'").build();

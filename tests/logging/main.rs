@@ -6,6 +6,8 @@
 mod bridge_events;
 mod disk_events;
 mod event_coverage;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod layout;
 mod losses;
 mod lost_state;

@@ -1,8 +1,8 @@
 //! Reproduces the two example messages of `docs/log.md` and compares their log lines with the document,
 //! ignoring times, ports and durations.
 
-use test_support::capture;
-use test_support::log_examples::{DOCUMENT, INWARD, both_messages};
+use crate::harness::capture;
+use crate::harness::log_examples::{DOCUMENT, INWARD, both_messages};
 
 /// A parsed log line in text format.
 #[derive(Debug, PartialEq, Eq)]

@@ -4,10 +4,9 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::time::Instant;
 
-use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, route};
-use test_support::setup::Setup;
-
 use super::TIMEOUT;
+use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, route};
+use crate::harness::setup::Setup;
 
 /// A bridge that logs at debug level, and gets only those of systemd's variables that the test sets.
 pub(crate) struct SystemdService(Setup);

@@ -7,9 +7,9 @@ use std::os::unix::net::UnixStream;
 use serde_json::Value;
 use test_support::event_docs::assert_documented;
 use test_support::event_log::assert_reason;
-use test_support::process::BridgeProcess;
 
 use super::process::SystemdService;
+use crate::harness::process::BridgeProcess;
 
 fn documented(process: &BridgeProcess, event: &str) -> Value {
     let line = process.wait_for_event(event);
@@ -54,7 +54,7 @@ fn a_control_client_that_cannot_be_accepted_is_logged_as_a_warning() {
 }
 
 fn connect(setup: &SystemdService) -> UnixStream {
-    test_support::process::eventually("the control socket", || {
+    crate::harness::process::eventually("the control socket", || {
         UnixStream::connect(setup.path().join("admin.sock")).ok()
     })
 }

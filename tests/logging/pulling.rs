@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use test_support::capture;
-use test_support::orders_route::{ORDERS, arrived, orders, route};
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::{CallKind, Dialect, Fault, Refusal, RemoteReadServer};
-use test_support::setup::Setup;
 
 use super::until;
+use crate::harness::capture;
+use crate::harness::orders_route::{ORDERS, arrived, orders, route};
+use crate::harness::setup::Setup;
 
 pub(crate) async fn all() {
     let windows = RemoteReadServer::running();

@@ -9,14 +9,14 @@ use mqbridge::mqqb::wire::{AckRequest, DirectField, Guid, QueueField, UserMessag
 use mqbridge::net::{Clock, dial};
 use mqbridge::security::SignatureVersion;
 use mqbridge::store::Store;
-use test_support::capture;
 use test_support::machine::FakeQueueManager;
-use test_support::memory_store::{self, MemoryDisk};
-use test_support::orders_route::{message, orders, send, treat};
-use test_support::setup::{RunningBridge, Setup, incoming, route};
-use test_support::vectors;
 
 use super::TIMEOUT;
+use crate::harness::capture;
+use crate::harness::memory_store::{self, MemoryDisk};
+use crate::harness::orders_route::{message, orders, send, treat};
+use crate::harness::setup::{RunningBridge, Setup, incoming, route};
+use crate::harness::vectors;
 
 pub(crate) async fn all() {
     disk_that_fails().await;
@@ -56,7 +56,7 @@ async fn disk_that_fails() {
     disk.heal();
     disk.set_capacity(None);
     capture::wait_for("it goes on", |line| line["event"] == "store_reopened").await;
-    running.wait_for_depth(test_support::orders_route::ORDERS, 0).await;
+    running.wait_for_depth(crate::harness::orders_route::ORDERS, 0).await;
     running.bridge.stop().await.unwrap();
 }
 

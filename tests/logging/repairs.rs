@@ -1,9 +1,10 @@
 //! One mistake is one problem, and nothing is reported after its repair, or without a mistake.
 
 use mqbridge::mqqb::wire::UserHeader;
-use test_support::process::{NO_BROKER, mqbridge, route, status};
-use test_support::sender::{deliver, message, message_to};
-use test_support::setup::Setup;
+
+use crate::harness::process::{NO_BROKER, mqbridge, route, status};
+use crate::harness::sender::{deliver, message, message_to};
+use crate::harness::setup::Setup;
 use test_support::transactional_sender::TransactionalSender;
 
 /// The repair that the guide teaches.

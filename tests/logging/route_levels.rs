@@ -1,14 +1,14 @@
 //! One route can be watched while the others stay quiet.
 
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{self, orders, send, to};
-use test_support::process::{self, NO_BROKER, mqbridge};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::sender::{deliver, message};
-use test_support::setup::{Setup, incoming, route};
 
 use super::thread_log::ThreadLog;
 use super::until;
+use crate::harness::orders_route::{self, orders, send, to};
+use crate::harness::process::{self, NO_BROKER, mqbridge};
+use crate::harness::sender::{deliver, message};
+use crate::harness::setup::{Setup, incoming, route};
 
 const DEBUG: &str = "log_level = 'debug'\n";
 

@@ -1,7 +1,8 @@
 //! The log queries in the manual use only names that the log has.
 
 use test_support::event_docs::{events_of_document, glossary};
-use test_support::log_examples::blocks;
+
+use crate::harness::log_examples::blocks;
 
 const ALERT_FILES: [&str; 2] = ["config/journald/mqbridge-alerts.sh", "config/rsyslog/mqbridge.conf"];
 

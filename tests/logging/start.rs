@@ -3,8 +3,9 @@
 use std::fs;
 
 use test_support::event_docs::assert_documented;
-use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, route};
-use test_support::setup::Setup;
+
+use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, route};
+use crate::harness::setup::Setup;
 
 fn setup(keys: &str) -> Setup {
     let orders = format!("{keys}\n{}", route("orders", "orders", "x", "", ""));

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use mqbridge::telemetry::log::{self, Record, Sink};
-use test_support::bridge::settings;
-use test_support::capture;
-use test_support::setup::Setup;
 use test_support::wait::pass;
 use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::layer::SubscriberExt;
+
+use crate::harness::bridge::settings;
+use crate::harness::capture;
+use crate::harness::setup::Setup;
 
 pub(crate) struct ThreadLog {
     records: Records,

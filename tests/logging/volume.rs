@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use serde_json::Value;
 use test_support::event_docs::assert_documented;
-use test_support::orders_route::{self, send, to};
-use test_support::sender::{connect, encoded, message, send_all};
-use test_support::setup::{RunningBridge, Setup, inward};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::thread_log::ThreadLog;
 use super::until;
+use crate::harness::orders_route::{self, send, to};
+use crate::harness::sender::{connect, encoded, message, send_all};
+use crate::harness::setup::{RunningBridge, Setup, inward};
 
 const HEARTBEAT: &str = r#""event":"heartbeat""#;
 

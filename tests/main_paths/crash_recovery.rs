@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use test_support::broker::{QueueConsumer, ReceivedDelivery};
-use test_support::duplicates::DuplicateTracker;
-use test_support::process::{BridgeProcess, eventually_within, route};
-use test_support::sender::{connect, encoded, message, runtime, send_all};
-use test_support::setup::Setup;
+use crate::harness::broker::{QueueConsumer, ReceivedDelivery};
+use crate::harness::duplicates::DuplicateTracker;
+use crate::harness::process::{BridgeProcess, eventually_within, route};
+use crate::harness::sender::{connect, encoded, message, runtime, send_all};
+use crate::harness::setup::Setup;
 
 const MESSAGES: u32 = 10_000;
 /// Timeout for one phase. Generous, because a slow handshake also lengthens the session's acknowledgment timeout.

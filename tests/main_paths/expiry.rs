@@ -4,12 +4,13 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use lapin::BasicProperties;
-use test_support::broker::{Publisher, unique};
 use test_support::machine::FakeQueueManager;
-use test_support::metrics::ScrapedMetrics;
-use test_support::process::{BridgeProcess, RETURNING, return_route};
-use test_support::sender::runtime;
-use test_support::setup::Setup;
+
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::metrics::ScrapedMetrics;
+use crate::harness::process::{BridgeProcess, RETURNING, return_route};
+use crate::harness::sender::runtime;
+use crate::harness::setup::Setup;
 
 const COUNT: u32 = 300;
 

@@ -6,12 +6,13 @@ use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
 use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::{BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, PrivateKey, Provider};
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
-use test_support::key_rotation::{done, key, run, state};
-use test_support::process::{RETURNING, return_route, route, until};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
-use test_support::vectors::{self, any_cipher};
+
+use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::key_rotation::{done, key, run, state};
+use crate::harness::process::{RETURNING, return_route, route, until};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
+use crate::harness::vectors::{self, any_cipher};
 
 const RETIRE: [&str; 4] = ["key", "retire", "--former", "1"];
 const JOURNAL: &str = r"private$\copied;journal";

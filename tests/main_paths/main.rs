@@ -4,6 +4,8 @@
 
 mod crash_recovery;
 mod expiry;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod key_change;
 mod many_routes;
 mod readability;
@@ -14,8 +16,9 @@ mod transactions;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
 use mqbridge::security::PrivateKey;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::setup::Setup;
+
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::setup::Setup;
 use testkit::{BrokerOptions, PrivateBroker, TestkitError};
 
 /// Returns the running broker. The tests take turns, because one of them kills it.

@@ -1,8 +1,8 @@
 //! What an operator reads of a bridge with 30 routes.
 
-use test_support::process::{eventually, mqbridge, return_route, route, status};
-use test_support::setup::Setup;
-use test_support::terminal::{CapturedCommand, operate, send};
+use crate::harness::process::{eventually, mqbridge, return_route, route, status};
+use crate::harness::setup::Setup;
+use crate::harness::terminal::{CapturedCommand, operate, send};
 
 #[test]
 fn the_first_start_is_short_and_status_marks_the_one_route_that_cannot_deliver() {

@@ -8,17 +8,17 @@ use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, PrivateKey, Provider, ReceivedJwe,
     SignatureVersion,
 };
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, unique};
-use test_support::key_rotation::{self, done, state};
-use test_support::process::{BridgeProcess, RETURNING, return_route, route};
 use test_support::relay::relay;
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
-use test_support::vectors::{self, ANY_HASH, any_cipher, sign};
 
 use self::Encryption::{Jose, Msmq, Plain};
 use self::Recipient::{Bridge, Receiver};
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::key_rotation::{self, done, state};
+use crate::harness::process::{BridgeProcess, RETURNING, return_route, route};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
+use crate::harness::vectors::{self, ANY_HASH, any_cipher, sign};
 
 const TRANSPARENT: &str = "mode = \"transparent\"";
 const ROUTES_IN: [&str; 4] = ["", TRANSPARENT, "reseal_for = 'win01'", "reseal_for = 'win01'\nreseal_as = 'jwe'"];

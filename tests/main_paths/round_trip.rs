@@ -3,12 +3,13 @@
 use futures_util::StreamExt;
 use lapin::options::{BasicAckOptions, BasicConsumeOptions};
 use lapin::types::FieldTable;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, unique};
-use test_support::process::{RETURNING, TIMEOUT, return_route, route};
-use test_support::round_trip::{assert_same, assorted};
-use test_support::sender::{deliver, runtime};
-use test_support::setup::Setup;
+
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{RETURNING, TIMEOUT, return_route, route};
+use crate::harness::round_trip::{assert_same, assorted};
+use crate::harness::sender::{deliver, runtime};
+use crate::harness::setup::Setup;
 
 #[test]
 fn a_round_trip_preserves_a_message_byte_for_byte() {

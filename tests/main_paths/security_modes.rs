@@ -7,10 +7,11 @@ use lapin::types::AMQPValue;
 use mqbridge::mqqb::wire::UserMessage;
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use serde_json::Value;
-use test_support::broker::{QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{mqbridge, route};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
+
+use crate::harness::broker::{QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{mqbridge, route};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
 
 /// What has become of three messages that were encrypted for the bridge with one key.
 struct Outcome {

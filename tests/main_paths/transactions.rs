@@ -2,11 +2,12 @@
 
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::MessageClass;
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{RETURNING, return_route, route, until};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::sender::runtime;
-use test_support::setup::Setup;
+
+use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{RETURNING, return_route, route, until};
+use crate::harness::sender::runtime;
+use crate::harness::setup::Setup;
 use test_support::transactional_sender::TransactionalSender;
 
 #[test]

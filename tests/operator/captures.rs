@@ -12,7 +12,8 @@ use mqbridge::admin::describe::{Looking as DecodeOptions, Piece as DecodedRange,
 use mqbridge::security::{Keyring, PrivateKey};
 use proptest::prelude::*;
 use test_support::hex;
-use test_support::oracles::captures;
+
+use crate::harness::oracles::captures;
 
 const CLIENT: &str = "10.0.0.1:1050";
 const SERVER: &str = "10.0.0.2:1801";

@@ -1,8 +1,8 @@
 //! What `route explain`, `check` and `directory public-key` tell about routes with encrypted messages.
 
-use test_support::key_rotation::{done, run, setup, with_directory};
-use test_support::process::{return_route, route};
-use test_support::vectors::key;
+use crate::harness::key_rotation::{done, run, setup, with_directory};
+use crate::harness::process::{return_route, route};
+use crate::harness::vectors::key;
 
 const REQUIRED: &str = "privacy = 'required'";
 const TRANSPARENT: &str = "[security]\nmode = 'transparent'";

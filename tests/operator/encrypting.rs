@@ -3,9 +3,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use test_support::process::{NO_BROKER, route};
-use test_support::setup::Setup;
-use test_support::streaming_command::{ORDERS, StreamingCommand, done, key_file, run, send};
+use crate::harness::process::{NO_BROKER, route};
+use crate::harness::setup::Setup;
+use crate::harness::streaming_command::{ORDERS, StreamingCommand, done, key_file, run, send};
 
 /// Encodes text as the `>` operator of Windows PowerShell 5.1 does.
 fn as_powershell_saves(text: &str) -> Vec<u8> {

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use test_support::process::mqbridge;
-use test_support::setup::{Builder, Setup};
+use crate::harness::process::mqbridge;
+use crate::harness::setup::{Builder, Setup};
 
 struct Site {
     setup: Setup,

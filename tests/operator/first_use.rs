@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use test_support::process::{NO_BROKER, mqbridge, return_route, route};
-use test_support::setup::Setup;
+use crate::harness::process::{NO_BROKER, mqbridge, return_route, route};
+use crate::harness::setup::Setup;
 
 /// Runs a command without environment variables. Returns its exit code and combined output.
 fn run(setup: &Setup, words: &[&str]) -> (i32, String) {

@@ -15,7 +15,8 @@ use mqbridge::identity::{CreatedParts, Identity, IdentityError};
 use mqbridge::security::PrivateKey;
 use tempfile::TempDir;
 use test_support::hex;
-use test_support::setup::Builder;
+
+use crate::harness::setup::Builder;
 
 const NOW: Timestamp = Timestamp::constant(1_795_760_543, 123_000_000);
 

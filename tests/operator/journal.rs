@@ -76,7 +76,7 @@ fn run(folder: &Path, format: &str, stream: Option<&str>) -> String {
 /// Does nothing unless another test runs it in a process of its own.
 #[test]
 fn the_log_of_a_process() {
-    test_support::journal::log_and_exit_if_asked();
+    crate::harness::journal::log_and_exit_if_asked();
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use test_support::process::{mqbridge, route};
-use test_support::setup::Setup;
+use crate::harness::process::{mqbridge, route};
+use crate::harness::setup::Setup;
 
 /// The file of each setting, and the original that it is a copy of.
 const FILES: [(&str, &str); 9] = [

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
-use test_support::process::program;
-use test_support::setup::Builder;
+
+use crate::harness::process::program;
+use crate::harness::setup::Builder;
 
 /// Returns the program with 1.5 GB of address space, so that it can't read everything first.
 fn mqbridge(arguments: &[&str]) -> Command {

@@ -11,6 +11,8 @@ mod encrypted_routes;
 mod encrypting;
 mod first_start;
 mod first_use;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod identity;
 mod import;
 mod journal;

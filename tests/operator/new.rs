@@ -6,9 +6,10 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use mqbridge::commands::Invocation;
-use test_support::process::mqbridge;
 use test_support::shell;
-use test_support::terminal::finish;
+
+use crate::harness::process::mqbridge;
+use crate::harness::terminal::finish;
 use testkit::Certificates;
 
 const CONNECTION_STRING: &str = "Endpoint=sb://127.0.0.1:1/;SharedAccessKeyName=a;SharedAccessKey=s3cret";

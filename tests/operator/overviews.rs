@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::process::{NO_BROKER, mqbridge, program, return_route, route};
+
+use crate::harness::process::{NO_BROKER, mqbridge, program, return_route, route};
 
 fn assert_snapshot(name: &str, output: &str) {
     let path = Path::new("tests/operator/overviews").join(name);
@@ -180,7 +181,7 @@ fn status_with_30_routes_marks_the_one_with_failed_messages_and_not_the_standby(
     let output = status(&answer);
     assert_snapshot("status-30.txt", &output);
     assert_eq!(marked(&output), ["shop-17"]);
-    assert!(test_support::terminal::words(&output).contains(" receipts standby "));
+    assert!(crate::harness::terminal::words(&output).contains(" receipts standby "));
 }
 
 #[test]

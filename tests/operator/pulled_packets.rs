@@ -5,7 +5,8 @@ use std::process::Command;
 use serde_json::{Value, json};
 use test_support::packets::{encode, message, transactional};
 use test_support::queued_packet::{Placement, QueueForm, from_session, stored};
-use test_support::vectors::vector;
+
+use crate::harness::vectors::vector;
 
 /// Returns the exit code, and standard output followed by standard error.
 fn decode(content: &[u8], options: &[&str]) -> (i32, String) {

@@ -7,10 +7,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
-use test_support::process::{BridgeProcess, NO_BROKER, mqbridge, until};
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::{CallKind, Dialect, Fault, LoginRefusal, Refusal, RemoteReadServer, Request, Rights};
-use test_support::setup::Setup;
+
+use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, until};
+use crate::harness::setup::Setup;
 
 const ACCOUNT: &str = r"CORP\mqbridge";
 const ORDERS: &str = r"private$\orders";

@@ -9,9 +9,10 @@ use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, 
 use msmq::{Sender, SenderError};
 use serde_json::{Value, json};
 use test_support::json_docs;
-use test_support::process::until;
-use test_support::sender::{connect, deliver, encoded, message, runtime, send_all};
-use test_support::streaming_command::{ORDERS, StreamingCommand, key_file, run, send, signer};
+
+use crate::harness::process::until;
+use crate::harness::sender::{connect, deliver, encoded, message, runtime, send_all};
+use crate::harness::streaming_command::{ORDERS, StreamingCommand, key_file, run, send, signer};
 
 const MACHINE: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 

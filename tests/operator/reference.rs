@@ -8,9 +8,10 @@ use std::process::Command as Process;
 use clap::{ArgAction, Command};
 use mqbridge::cli::{self, CompletionsArgs, Exit, ManualArgs, Surroundings};
 use mqbridge::commands::Invocation;
-use test_support::process::mqbridge;
 use test_support::shell;
-use test_support::terminal::finish;
+
+use crate::harness::process::mqbridge;
+use crate::harness::terminal::finish;
 
 /// Returns all commands with their full names, including those that only group subcommands.
 fn commands() -> Vec<(String, Command)> {

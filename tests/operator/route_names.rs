@@ -1,8 +1,9 @@
 //! `route explain` with the name of a route.
 
 use serde_json::Value;
-use test_support::process::{NO_BROKER, mqbridge, return_route, route};
-use test_support::setup::Setup;
+
+use crate::harness::process::{NO_BROKER, mqbridge, return_route, route};
+use crate::harness::setup::Setup;
 
 fn setup() -> Setup {
     let routes = [

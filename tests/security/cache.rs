@@ -11,7 +11,8 @@ use mqbridge::mqqb::wire::{Guid, SecurityItem, UserMessage};
 use mqbridge::security::{
     BodyEncryptionKey, CacheLimits, Cipher, ClearBody, EncryptedBody, KeyCache, Keyring, Lookup, Provider, SendKeyCache,
 };
-use test_support::vectors::{any_cipher, key, message};
+
+use crate::harness::vectors::{any_cipher, key, message};
 
 const LIFETIME: Duration = Duration::from_secs(3600);
 

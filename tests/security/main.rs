@@ -4,6 +4,8 @@
 
 mod admission;
 mod cache;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod openssl;
 mod properties;
 mod published;

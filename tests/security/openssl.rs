@@ -11,7 +11,8 @@ use mqbridge::security::{
     PublicKey, SignatureForm, SignatureVersion, Signer,
 };
 use test_support::hex;
-use test_support::vectors::{key, message, sent};
+
+use crate::harness::vectors::{key, message, sent};
 
 /// Runs `openssl` in `folder`, which must succeed.
 fn openssl(folder: &Path, arguments: &[&str]) -> Output {
@@ -204,10 +205,10 @@ fn keys_of_odd_sizes_sign_and_decrypt() {
 
         let message = sent(&message);
         let mut body =
-            ClearBody::open(&message, &Keyring::new(&key), &test_support::vectors::any_cipher(), &mut rand::rng())
+            ClearBody::open(&message, &Keyring::new(&key), &crate::harness::vectors::any_cipher(), &mut rand::rng())
                 .unwrap();
         assert_eq!(body.plaintext(), &b"the body"[..], "{bits}");
-        let authenticity = Authenticity::of(&message, &mut body, &test_support::vectors::ANY_HASH).unwrap();
+        let authenticity = Authenticity::of(&message, &mut body, &crate::harness::vectors::ANY_HASH).unwrap();
         assert_eq!(authenticity.proof().unwrap().certificate().key(), public, "{bits}");
     }
 }

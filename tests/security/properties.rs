@@ -9,9 +9,10 @@ use mqbridge::security::{
 };
 use proptest::prelude::*;
 use test_support::corpus;
-use test_support::oracles::security;
 use test_support::strategies;
-use test_support::vectors::{ANY_HASH, any_cipher, certificate, key, sent};
+
+use crate::harness::oracles::security;
+use crate::harness::vectors::{ANY_HASH, any_cipher, certificate, key, sent};
 
 static USER: LazyLock<(PrivateKey, Certificate)> =
     LazyLock::new(|| (key("user-a-1024"), certificate("user-a-1024-internal")));

@@ -9,7 +9,8 @@ use mqbridge::security::{
     SignaturePolicy, SignatureVersion, Signer, Trustee, WrongOwner,
 };
 use rsa::pkcs8::DecodePublicKey;
-use test_support::vectors::{
+
+use crate::harness::vectors::{
     ANY_HASH, SeededRng, any_cipher, certificate, certificate_der, certificate_with_exponent, file, key, keyring,
     message, sent, sign, signed, tagged, vector,
 };
@@ -164,7 +165,7 @@ fn a_signature_does_not_pass_for_one_of_an_earlier_version() {
 fn the_replacement_attack_fails_the_owner_check() {
     let attack = vector("bad-owner-replacement").message;
     let authenticity = verify(&attack).unwrap();
-    let directory = test_support::vectors::VectorDirectory::read();
+    let directory = crate::harness::vectors::VectorDirectory::read();
     let owner = SenderIdentity::of(&attack, &authenticity, |sender| directory.ask(sender));
     assert_eq!(owner, Err(WrongOwner::OtherCertificate));
 }

@@ -5,7 +5,8 @@ use SignatureVersion::{V1, V2, V3};
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{QueueField, SecurityItem, UserMessage, WideText};
 use mqbridge::security::{Authenticity, BadSignature, ClearBody, SignaturePolicy, SignatureVersion};
-use test_support::vectors::{ANY_HASH, message, sent, sign, signed, vector};
+
+use crate::harness::vectors::{ANY_HASH, message, sent, sign, signed, vector};
 
 fn signature(version: SignatureVersion) -> Bytes {
     signed(b"body", version).security.unwrap().signature.data

@@ -3,7 +3,8 @@
 use std::fs;
 
 use mqbridge::security::{BadAuthority, ChainPosition, Trust, Untrusted};
-use test_support::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
+
+use crate::harness::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
 
 /// 2026-01-01.
 const NOW: u64 = 1_767_225_600;

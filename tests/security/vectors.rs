@@ -13,7 +13,8 @@ use rand::{TryCryptoRng, TryRng};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use test_support::hex;
-use test_support::vectors::{ANY_HASH, TestVector, VectorDirectory, any_cipher, certificate, key, keyring, vectors};
+
+use crate::harness::vectors::{ANY_HASH, TestVector, VectorDirectory, any_cipher, certificate, key, keyring, vectors};
 
 /// The result of the security checks on a message.
 #[derive(Debug)]
@@ -125,7 +126,7 @@ fn signature_is_as_stated(vector: &TestVector, authenticity: &Authenticity) {
     assert_eq!(stated["hash"]["number"], proof.hash().calg(), "{name}");
     assert_eq!(stated["hash"]["name"], proof.hash().to_string(), "{name}");
     if let Some(file) = stated["certificate"].as_str() {
-        assert_eq!(proof.certificate().der(), &test_support::vectors::file(file), "{name}");
+        assert_eq!(proof.certificate().der(), &crate::harness::vectors::file(file), "{name}");
     }
     assert!(forms(&stated["form"]).contains(&proof.reading()), "{name}: {}", proof.reading());
 }
@@ -186,7 +187,7 @@ fn signatures_are_reproduced() {
         }
         let (key, certificate) = (
             key(file.trim_start_matches("keys/").trim_end_matches(".pem")),
-            Certificate::from_der(test_support::vectors::file(certificate)).unwrap(),
+            Certificate::from_der(crate::harness::vectors::file(certificate)).unwrap(),
         );
         let version = match stated["version"].as_str().unwrap() {
             "1.0" => SignatureVersion::V1,
@@ -335,7 +336,7 @@ fn the_keys_of_the_vectors_are_read_in_both_forms() {
     for bits in [512, 1024, 2048, 4096] {
         let private = key(&format!("qm-local-{bits}"));
         let public = private.public();
-        let blob = test_support::vectors::file(&format!("keys/qm-local-{bits}.publickeyblob.hex"));
+        let blob = crate::harness::vectors::file(&format!("keys/qm-local-{bits}.publickeyblob.hex"));
         let blob = hex::decode(std::str::from_utf8(&blob).unwrap());
         assert_eq!(&PublicKey::from_blob(&blob).unwrap(), public);
         assert_eq!(&PublicKey::from_pem(&public.to_pem().unwrap()).unwrap(), public);
@@ -347,7 +348,7 @@ fn the_keys_of_the_vectors_are_read_in_both_forms() {
 #[test]
 fn the_certificates_of_a_user_are_read_and_written() {
     for user in ["user-a", "user-b"] {
-        let bytes = test_support::vectors::file(&format!("keys/{user}.mqusersigncerts.hex"));
+        let bytes = crate::harness::vectors::file(&format!("keys/{user}.mqusersigncerts.hex"));
         let bytes = hex::decode(std::str::from_utf8(&bytes).unwrap());
         let all = UserCertificate::decode_all(&bytes).unwrap();
         assert!(all.iter().any(|one| one.certificate == certificate(&format!("{user}-1024-internal")).der()));

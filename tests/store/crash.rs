@@ -12,7 +12,8 @@ use std::thread;
 use bytes::Bytes;
 use mqbridge::mqqb::wire::MessageId;
 use mqbridge::store::{Depth, Enqueued, NewMessage, Position, QueueId, SetAside, Store, StoreError, StoredMessage};
-use test_support::memory_store::{
+
+use crate::harness::memory_store::{
     MemoryDisk, NOW, SeededRng, TIMEOUT, answer, block_on, id, message, options, read_all, submit_together,
 };
 
@@ -218,7 +219,7 @@ impl ExpectedState {
         for (frame, id) in &self.ids {
             let mut again = message(a, 3, frame.clone());
             again.duplicate_key = Some(*id);
-            let outcome = test_support::memory_store::submit(store, again).unwrap();
+            let outcome = crate::harness::memory_store::submit(store, again).unwrap();
             match outcome {
                 Enqueued::Duplicate => assert!(
                     !self.maybe_stored.contains_key(frame) || before.contains(frame),
@@ -486,7 +487,7 @@ fn acknowledged_messages_survive_sigkill() {
         }
         let mut again = message(queue, 3, frame_of(1));
         again.duplicate_key = Some(id(1, 1));
-        assert_eq!(test_support::memory_store::submit(&store, again), Ok(Enqueued::Duplicate));
+        assert_eq!(crate::harness::memory_store::submit(&store, again), Ok(Enqueued::Duplicate));
     }
 }
 

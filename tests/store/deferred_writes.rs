@@ -28,7 +28,8 @@ use mqbridge::store::{
     Enqueued, InSequence, NewMessage, Offer, OfferCallback, Position, QueueId, Refusal, RetentionQueue, ReturnAddress,
     SequenceKey, Store, StoreError, StoreOptions, StoredMessage, Stream, WritePolicy,
 };
-use test_support::memory_store::{MemoryDisk, NOW, block_on, frames, id, memory, message, options, put, read_all};
+
+use crate::harness::memory_store::{MemoryDisk, NOW, block_on, frames, id, memory, message, options, put, read_all};
 
 const WITHOUT_ROWS: [WritePolicy; 2] = [WritePolicy::Late, WritePolicy::Never];
 
@@ -282,7 +283,7 @@ fn rule_7_acknowledgments_are_on_disk_before_a_sender_may_delete_its_message() {
         let position = read_all(&store, queue)[0].position;
         let stalled = disk.gate.write().unwrap();
         let removal = store.remove_with(queue, vec![position], vec![message(answers, 0, "received")]);
-        test_support::memory_store::wait_until("it is being written", || store.pulse().is_at_disk);
+        crate::harness::memory_store::wait_until("it is being written", || store.pulse().is_at_disk);
         assert!(session.acknowledged().is_empty());
         drop(stalled);
         block_on(removal).unwrap();

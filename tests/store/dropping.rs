@@ -1,7 +1,8 @@
 //! Dropping queues is atomic, applies only to empty queues and never causes a number to be reused.
 
 use mqbridge::store::{QueueId, Store, StoreError};
-use test_support::memory_store::{block_on, message, options, put, submit};
+
+use crate::harness::memory_store::{block_on, message, options, put, submit};
 
 fn drop_unused(store: &Store, queues: &[QueueId]) -> bool {
     block_on(store.drop_queues(queues.to_vec(), Box::new(|| true))).unwrap()

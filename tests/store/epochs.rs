@@ -1,7 +1,8 @@
 //! Position-preserving moves and store epochs, on which the numbering of transactional messages depends.
 
 use mqbridge::store::{Depth, NewMessage, Position, Store};
-use test_support::memory_store::{MemoryDisk, SeededRng, block_on, message, options, put, read_all};
+
+use crate::harness::memory_store::{MemoryDisk, SeededRng, block_on, message, options, put, read_all};
 
 #[test]
 fn a_message_that_keeps_its_position_is_found_by_it() {

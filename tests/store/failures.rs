@@ -5,7 +5,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use mqbridge::store::{Depth, Position, Store, StoreError};
-use test_support::memory_store::{
+
+use crate::harness::memory_store::{
     SeededRng, TIMEOUT, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
     submit_together, wait_until,
 };

@@ -5,7 +5,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use mqbridge::store::{Depth, Enqueued, NewMessage, SetAside, Store, StoreError, StoreOptions};
-use test_support::memory_store::{
+
+use crate::harness::memory_store::{
     LIFETIME, MemoryDisk, NOW, SeededRng, block_on, frames, id, memory, message, options, put, read_all, stored,
     submit, submit_all, submit_together,
 };

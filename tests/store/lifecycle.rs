@@ -7,7 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use mqbridge::store::{Depth, Enqueued, Store, StoreError};
-use test_support::memory_store::{
+
+use crate::harness::memory_store::{
     SeededRng, TIMEOUT, answer, block_on, frames, id, memory, message, options, put, read_all, run, stored, submit,
     submit_all, wait_until,
 };

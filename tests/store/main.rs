@@ -8,6 +8,8 @@ mod dropping;
 mod epochs;
 mod failures;
 mod guarantees;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod lifecycle;
 mod model;
 mod notes;

@@ -10,7 +10,8 @@ use mqbridge::store::{
     Depth, Enqueued, NewMessage, Position, QueueId, Reader, SetAside, Store, StoreError, StoreOptions,
 };
 use proptest::prelude::*;
-use test_support::memory_store::{LIFETIME, MemoryDisk, NOW, SeededRng, block_on, id, options, submit_together};
+
+use crate::harness::memory_store::{LIFETIME, MemoryDisk, NOW, SeededRng, block_on, id, options, submit_together};
 
 const QUEUES: usize = 3;
 const QUOTA: u64 = 60_000;
@@ -207,7 +208,7 @@ impl StoreModel {
         } else if in_queue + length > QUEUE_QUOTA {
             assert_eq!(outcome, &Err(StoreError::QueueFull { used: in_queue, quota: QUEUE_QUOTA }));
         } else {
-            let position = test_support::memory_store::stored(outcome);
+            let position = crate::harness::memory_store::stored(outcome);
             assert_eq!(position.priority(), message.priority);
             self.arrived(position);
             let stored = ModelMessage {
@@ -271,7 +272,7 @@ impl StoreModel {
     }
 
     fn last_of(&self, queue: QueueId, priority: u8) -> Position {
-        let read = test_support::memory_store::read_all(self.store(), queue);
+        let read = crate::harness::memory_store::read_all(self.store(), queue);
         read.iter().map(|message| message.position).rfind(|position| position.priority() == priority).unwrap()
     }
 

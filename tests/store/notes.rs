@@ -1,7 +1,8 @@
 //! Notes: key-value records that the store keeps for other modules.
 
 use mqbridge::store::{Note, NoteCategory, Store};
-use test_support::memory_store::{MemoryDisk, block_on, options};
+
+use crate::harness::memory_store::{MemoryDisk, block_on, options};
 
 #[test]
 fn notes_survive_and_the_last_one_of_a_key_counts() {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::{env, io};
 
 use mqbridge::store::{Medium, Store, StoreError};
-use test_support::memory_store::{SeededRng, memory, message, options, stored, submit, submit_together};
+
+use crate::harness::memory_store::{SeededRng, memory, message, options, stored, submit, submit_together};
 
 /// Set only in the child process.
 const FIRST_SEED: &str = "MQBRIDGE_TEST_ROT_SEED";

@@ -11,7 +11,8 @@ use mqbridge::store::{
     Enqueued, InSequence, NewMessage, OverflowAction, QueueId, Refusal, ReturnAddress, SequenceKey, Store, StoreError,
     Stream,
 };
-use test_support::memory_store::{MemoryDisk, NOW, SeededRng, answer, block_on, message, options, read_all, submit};
+
+use crate::harness::memory_store::{MemoryDisk, NOW, SeededRng, answer, block_on, message, options, read_all, submit};
 
 const SEQUENCE: TxSequenceId = TxSequenceId { timestamp: 77, ordinal: 3 };
 

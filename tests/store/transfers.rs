@@ -3,7 +3,8 @@
 use mqbridge::store::{
     Enqueued, IfFull, Position, QueueId, Reason, RetentionQueue, SetAside, Store, StoreError, Transfer, TransferItem,
 };
-use test_support::memory_store::{MemoryDisk, NOW, SeededRng, block_on, frames, message, options, put, read_all};
+
+use crate::harness::memory_store::{MemoryDisk, NOW, SeededRng, block_on, frames, message, options, put, read_all};
 
 fn why(reason: &str) -> SetAside {
     SetAside { origin: "a".to_owned(), class: 0xC004, reason: reason.to_owned(), at: NOW }

@@ -7,7 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use mqbridge::store::{Medium, Store, WriterLiveness};
-use test_support::memory_store::{MemoryDisk, TIMEOUT, answer, message, options};
+
+use crate::harness::memory_store::{MemoryDisk, TIMEOUT, answer, message, options};
 
 /// A disk whose syncs can be made to hang.
 #[derive(Debug)]

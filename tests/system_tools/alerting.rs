@@ -11,8 +11,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use test_support::process::{self, BridgeProcess, NO_BROKER, eventually, mqbridge, route, until};
-use test_support::setup::Setup;
+use crate::harness::process::{self, BridgeProcess, NO_BROKER, eventually, mqbridge, route, until};
+use crate::harness::setup::Setup;
 
 const DOCUMENTS: [&str; 2] = ["docs/operations.md", "docs/alerting.md"];
 const SCRIPT: &str = "config/journald/mqbridge-alerts.sh";

@@ -56,5 +56,5 @@ fn the_real_journal_parses_the_fields_correctly() {
 /// Does nothing unless another test runs it in a process of its own.
 #[test]
 fn the_log_of_a_process() {
-    test_support::journal::log_and_exit_if_asked();
+    crate::harness::journal::log_and_exit_if_asked();
 }

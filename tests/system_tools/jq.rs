@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use test_support::capture;
-use test_support::log_examples::{INWARD, blocks, both_messages};
+use crate::harness::capture;
+use crate::harness::log_examples::{INWARD, blocks, both_messages};
 
 /// Runs a shell command with `log` as its standard input.
 fn run(line: &str, log: &str) -> String {

@@ -5,8 +5,9 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use base64ct::{Base64, Encoding};
-use test_support::key_rotation::{done, setup, state};
-use test_support::process::BridgeProcess;
+
+use crate::harness::key_rotation::{done, setup, state};
+use crate::harness::process::BridgeProcess;
 
 /// Byte patterns that reveal a key in memory: part of the private exponent (little-endian) and some lines of the PEM
 /// file.

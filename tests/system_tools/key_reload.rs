@@ -4,7 +4,8 @@ use std::fs;
 
 use jiff::Timestamp;
 use mqbridge::identity::Identity;
-use test_support::key_rotation::{done, key, locked, state, with_directory};
+
+use crate::harness::key_rotation::{done, key, locked, state, with_directory};
 
 const SIGNING: &str = "[from]\nconnector = \"rabbit\"\nqueue = \"out\"\n[to]\nqueue = 'DIRECT=OS:win01\\private$\\in'\n\
                        [security]\nsign = true\n";
@@ -27,7 +28,7 @@ fn keys_are_not_read_in_the_middle_of_a_rotation() {
     bridge.signal("HUP");
     bridge.wait_for(|line| line["event"] == "reloading");
     // The bridge keeps the file open while it waits for the lock.
-    test_support::process::until("it waits for the lock", || {
+    crate::harness::process::until("it waits for the lock", || {
         let mut open = fs::read_dir(format!("/proc/{}/fd", bridge.pid())).unwrap().flatten();
         open.any(|file| fs::read_link(file.path()).is_ok_and(|path| path.ends_with("state/identity")))
     });

@@ -3,6 +3,8 @@
 #![allow(clippy::disallowed_methods, reason = "these tests run in real time")]
 
 mod alerting;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod journald;
 mod jq;
 mod key_memory;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use test_support::process::mqbridge;
+use crate::harness::process::mqbridge;
 
 #[test]
 fn every_command_has_a_manual_page_that_passes_the_linters() {

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::thread;
 
 use mqbridge::mqqb::wire::{FormatName, Guid, MessageClass, QueueField, UserMessage};
-use test_support::bridge::arrived;
-use test_support::setup::{Builder, RunningBridge, Setup, inward, route};
-use test_support::transactional_receiver::{depth, final_ack, order_ack, put};
 use test_support::transactional_sender::TransactionalSender;
 use test_support::wait::until;
 use testkit::NetworkNamespace;
 use tokio::runtime::Runtime;
+
+use crate::harness::bridge::arrived;
+use crate::harness::setup::{Builder, RunningBridge, Setup, inward, route};
+use crate::harness::transactional_receiver::{depth, final_ack, order_ack, put};
 
 const WINDOWS: &str = "10.1.0.5:1801";
 const PUBLISHED: &str = "10.1.0.4:1801";

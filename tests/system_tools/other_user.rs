@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use test_support::process::{NO_BROKER, program};
-use test_support::setup::Builder;
+use crate::harness::process::{NO_BROKER, program};
+use crate::harness::setup::Builder;
 
 const NOBODY: u32 = 65534;
 

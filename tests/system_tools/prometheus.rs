@@ -9,15 +9,16 @@ use connector_api::Address;
 use connector_api::memory::PublishResponse;
 use serde_json::Value;
 use test_support::machine::FakeQueueManager;
-use test_support::metrics::HttpEndpoint;
-use test_support::metrics::expressions_of_dashboard;
-use test_support::orders_route::ORDERS;
-use test_support::pulled_orders::{pulling, windows};
-use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
-use test_support::traffic::{express, message, send};
 use test_support::transactional_sender::TransactionalSender;
 use test_support::wait::TIMEOUT;
 use testkit::{PrivatePrometheus, require};
+
+use crate::harness::metrics::HttpEndpoint;
+use crate::harness::metrics::expressions_of_dashboard;
+use crate::harness::orders_route::ORDERS;
+use crate::harness::pulled_orders::{pulling, windows};
+use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};
+use crate::harness::traffic::{express, message, send};
 
 /// Returns whether Prometheus is installed, and records a skip if it is not.
 fn is_there() -> bool {

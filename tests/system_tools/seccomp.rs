@@ -4,8 +4,9 @@ use std::process::{Command, Stdio};
 
 use test_support::event_docs::assert_documented;
 use test_support::event_log::assert_reason;
-use test_support::process::{BridgeProcess, NO_BROKER, program, route};
-use test_support::setup::Setup;
+
+use crate::harness::process::{BridgeProcess, NO_BROKER, program, route};
+use crate::harness::setup::Setup;
 
 /// Runs its arguments with a filter that denies `prlimit64`, as `SystemCallFilter=` of systemd can.
 const WITHOUT_LIMITS: &str = r#"

@@ -180,7 +180,7 @@ impl Drop for PulledMessage {
 mod tests {
     use std::collections::BTreeSet;
 
-    use test_support::orders_route::{message, transactional};
+    use crate::harness::orders_route::{message, transactional};
 
     use super::*;
     use crate::mqqb::wire::{DeliveryMode, QueueField, UserMessage};

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use connector_api::{Body, Value};
-use test_support::vectors::key;
 
 use super::fixture::{ALL_KEYS, KeyedBridge};
 use super::reencryption::route;
+use crate::harness::vectors::key;
 
 fn send(setup: &KeyedBridge, more: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqbridge"));

@@ -8,13 +8,13 @@ use mqbridge::bridge::{BridgeParts, Credentials, ReloadInput};
 use mqbridge::directory::file::FileDirectory;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureVersion};
-use test_support::bridge;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Builder, Setup, incoming, inward, route};
-use test_support::vectors::{self, ANY_HASH, any_cipher, certificate, key, keyring};
 
 use super::until;
 use crate::controlled::ControlledBridge;
+use crate::harness::bridge;
+use crate::harness::setup::{Builder, Setup, incoming, inward, route};
+use crate::harness::vectors::{self, ANY_HASH, any_cipher, certificate, key, keyring};
 
 const BODY: &str = "the order";
 const LOCAL: &str = r"private$\in";

@@ -10,13 +10,13 @@ use connector_api::{Address, IncomingMessage, Message};
 use mqbridge::bridge::{Bridge, BridgeParts, Credentials};
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::Certificate;
-use test_support::bridge::{self, RunningBridge};
-use test_support::flaky_directory::FlakyDirectory;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Builder, Setup};
-use test_support::vectors::{key, keyring};
 
 use super::until;
+use crate::harness::bridge::{self, RunningBridge};
+use crate::harness::flaky_directory::FlakyDirectory;
+use crate::harness::setup::{Builder, Setup};
+use crate::harness::vectors::{key, keyring};
 
 pub(crate) const QUEUE: &str = "a0c5c6a0-3c1e-4b53-9f4e-2f3c0d6f1b7a";
 

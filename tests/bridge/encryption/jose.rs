@@ -6,10 +6,10 @@ use bytes::Bytes;
 use connector_api::{Address, IncomingMessage, Value};
 use mqbridge::security::{BadJwe, DecryptedJwe, Jwe, Keyring, PrivateKey, PublicKey, ReceivedJwe};
 use proptest::prelude::*;
-use test_support::vectors::{any_cipher, key, keyring};
 use test_support::wait::rejections;
 
 use super::fixture::{ALL_KEYS, KeyedBridge, route_out};
+use crate::harness::vectors::{any_cipher, key, keyring};
 
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";
 const SECRET: &str = "CANARY-77ab: nobody but the receiver reads this";

@@ -7,14 +7,14 @@ use mqbridge::security::{
     Authenticity, Certificate, Cipher, ClearBody, DirectoryAnswer, HashAlgorithm, Keyring, Provider, SenderIdentity,
     SignatureVersion,
 };
-use test_support::flaky_directory::Outage;
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::replay;
 use test_support::thread_log;
-use test_support::vectors::{ANY_HASH, any_cipher, key, keyring};
 
 use super::fixture::{ALL_KEYS, KeyedBridge, QUEUE, route_out};
 use super::{eventually, pass, until};
+use crate::harness::flaky_directory::Outage;
+use crate::harness::orders_route::replay;
+use crate::harness::vectors::{ANY_HASH, any_cipher, key, keyring};
 
 const SECRET: &str = "CANARY-91c4: nobody but the receiver reads this";
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";

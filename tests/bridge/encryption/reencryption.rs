@@ -7,12 +7,12 @@ use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{
     Authenticity, BodyEncryptionKey, Cipher, ClearBody, Jwe, Keyring, Provider, SignatureVersion,
 };
-use test_support::flaky_directory::Outage;
 use test_support::thread_log;
-use test_support::vectors::{ANY_HASH, any_cipher, key, keyring, message, sign};
 
 use super::fixture::{ALL_KEYS, KeyedBridge};
 use super::{eventually, until};
+use crate::harness::flaky_directory::Outage;
+use crate::harness::vectors::{ANY_HASH, any_cipher, key, keyring, message, sign};
 
 const SECRET: &[u8] = b"CANARY-5d20: nobody but the receiver reads this";
 

@@ -3,10 +3,10 @@
 use connector_api::Value;
 use mqbridge::mqqb::wire::{Guid, SecurityItem, SenderId, UserMessage};
 use mqbridge::security::{Authenticity, BadSignature, ClearBody, SignatureVersion, VerifiedSignature};
-use test_support::vectors::{ANY_HASH, message, sign, vector};
 
 use super::fixture::{KeyedBridge, QUEUE, route_out};
 use super::reencryption::route;
+use crate::harness::vectors::{ANY_HASH, message, sign, vector};
 
 const HERE: &str = r"DIRECT=OS:win-a\private$\q";
 

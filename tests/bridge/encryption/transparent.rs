@@ -5,10 +5,10 @@ use connector_api::{Headers, IncomingMessage, Value};
 use mqbridge::mqqb::wire::{DeliveryMode, FormatName, Guid, QueueField, SecurityItem, UserMessage};
 use mqbridge::security::{Authenticity, BodyEncryptionKey, Cipher, ClearBody, Keyring, Provider, SignatureVersion};
 use test_support::thread_log;
-use test_support::vectors::{ANY_HASH, any_cipher, key, message, sign};
 
 use super::fixture::{ALL_KEYS, KeyedBridge, route_out};
 use super::{eventually, reencryption};
+use crate::harness::vectors::{ANY_HASH, any_cipher, key, message, sign};
 
 /// SID of the user who sent the test vector messages.
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";

@@ -6,10 +6,11 @@ use std::path::Path;
 
 use mqbridge::bridge::RefusalCode;
 use test_support::machine::FakeQueueManager;
-use test_support::metrics::expressions_of_dashboard;
-use test_support::metrics::{HttpEndpoint, ScrapedMetrics};
-use test_support::pulled_orders::{pulling, windows};
-use test_support::setup::{Setup, inward, route};
+
+use crate::harness::metrics::expressions_of_dashboard;
+use crate::harness::metrics::{HttpEndpoint, ScrapedMetrics};
+use crate::harness::pulled_orders::{pulling, windows};
+use crate::harness::setup::{Setup, inward, route};
 
 /// Returns the metrics of a newly started bridge with a directory, a route in each direction and a pulling route.
 async fn fresh() -> ScrapedMetrics {

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use test_support::metrics::HttpEndpoint;
-use test_support::orders_route::{ORDERS, arrived};
-use test_support::pulled_orders::{pulling, windows};
 use test_support::queued_packet::QueueForm;
-use test_support::setup::Setup;
-use test_support::traffic::now;
+
+use crate::harness::metrics::HttpEndpoint;
+use crate::harness::orders_route::{ORDERS, arrived};
+use crate::harness::pulled_orders::{pulling, windows};
+use crate::harness::setup::Setup;
+use crate::harness::traffic::now;
 use test_support::wait::{pass, until};
 
 #[tokio::test]

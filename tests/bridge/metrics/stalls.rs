@@ -20,16 +20,16 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::{Clock, StopSwitch};
 use mqbridge::telemetry::log;
 use serde_json::{Value, json};
-use test_support::bridge::{send_as, settings};
 use test_support::machine::FakeQueueManager;
-use test_support::metrics::HttpEndpoint;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
-use test_support::terminal::words;
-use test_support::traffic::{message, send};
 use test_support::wait::{TIMEOUT, pass, until};
 
 use crate::controlled::NullLogSink;
+use crate::harness::bridge::{send_as, settings};
+use crate::harness::metrics::HttpEndpoint;
+use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};
+use crate::harness::terminal::words;
+use crate::harness::traffic::{message, send};
 
 const TRANSACTIONAL: &str = "delivery = \"transactional\"";
 /// Long enough for the bridge to sample its queues.

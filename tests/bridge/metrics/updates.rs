@@ -8,11 +8,12 @@ use mqbridge::mqqb::wire::{Guid, SecurityItem};
 use mqbridge::net::Clock;
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
 use test_support::machine::FakeQueueManager;
-use test_support::metrics::HttpEndpoint;
-use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
-use test_support::traffic::{SOURCE, express, message, now, open_from, send};
 use test_support::transactional_sender::TransactionalSender;
 use tokio::io::AsyncWriteExt;
+
+use crate::harness::metrics::HttpEndpoint;
+use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};
+use crate::harness::traffic::{SOURCE, express, message, now, open_from, send};
 
 const ORDERS: &str = r"OS:bridge01\private$\payments";
 

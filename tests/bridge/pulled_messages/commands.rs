@@ -2,11 +2,11 @@
 
 use base64ct::{Base64, Encoding};
 use serde_json::{Value, json};
-use test_support::process::{NO_BROKER, mqbridge, route, until};
 use test_support::queued_packet::QueueForm;
-use test_support::setup::Setup;
 
 use super::fixture::{ORIGIN, PULL, SilentMachine, frame, order, truncated};
+use crate::harness::process::{NO_BROKER, mqbridge, route, until};
+use crate::harness::setup::Setup;
 
 /// Returns the standard output of a `queue` command, or its standard error if it fails.
 fn queue(setup: &Setup, arguments: &[&str]) -> Result<String, String> {

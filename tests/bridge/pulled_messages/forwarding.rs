@@ -4,16 +4,16 @@ use connector_api::memory::PublishResponse;
 use connector_api::{Address, IncomingMessage, Value};
 use mqbridge::mqqb::wire::{MAX_PACKET_SIZE, MessageId};
 use mqbridge::security::Jwe;
-use test_support::bridge::arrived as published;
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{arrived, route};
 use test_support::packets::guid;
 use test_support::queued_packet::{Placement, QueueForm};
-use test_support::setup::{self, incoming};
-use test_support::vectors::key;
 use test_support::wait::until;
 
 use super::fixture::{ARRIVED, DEAD_LETTERS, ORIGIN, PLAIN, PULL, PullSetup, flag, frame, now, order, put};
+use crate::harness::bridge::arrived as published;
+use crate::harness::orders_route::{arrived, route};
+use crate::harness::setup::{self, incoming};
+use crate::harness::vectors::key;
 
 fn text(text: &str) -> Value {
     Value::Text(text.to_owned())

@@ -1,11 +1,11 @@
 //! Moving, exporting and importing pulled messages.
 
 use mqbridge::bridge::{OperationCounts, Record};
-use test_support::bridge::arrived as published;
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{arrived, route, send, to};
 
 use super::fixture::{DEAD_LETTERS, PLAIN, PULL, PULL_FAILED, PullSetup, flag, order, put, record, truncated};
+use crate::harness::bridge::arrived as published;
+use crate::harness::orders_route::{arrived, route, send, to};
 
 #[tokio::test]
 async fn a_message_keeps_its_kind_between_pulling_and_ordinary_routes() {

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use connector_api::{Address, Value};
 use mqbridge::bridge::Disclosure;
-use test_support::orders_route::{arrived, route};
 use test_support::queued_packet::QueueForm;
 use test_support::thread_log;
 use test_support::wait::until;
@@ -11,6 +10,7 @@ use test_support::wait::until;
 use super::fixture::{
     DEAD_LETTERS, PLAIN, PULL, PULL_FAILED, PullSetup, frame, order, put, reasons, refusals, truncated,
 };
+use crate::harness::orders_route::{arrived, route};
 
 const LIMIT: &str = "max_message = '64 KiB'";
 

@@ -7,16 +7,16 @@ use connector_api::Message;
 use mqbridge::bridge::BridgeParts;
 use mqbridge::mqqb::wire::Sid;
 use mqbridge::security::{Authenticity, ClearBody, SignatureVersion};
-use test_support::bridge::{self, RunningBridge};
-use test_support::flaky_directory::{FlakyDirectory, Outage};
-use test_support::orders_route::{arrived, ordinal};
-use test_support::pki::{AUTHORITY, Pki};
 use test_support::queued_packet::{QueueForm, Security, from_session};
-use test_support::vectors::{self, ANY_HASH, any_cipher, keyring};
 use test_support::wait::until;
 use test_support::{root, thread_log};
 
 use super::fixture::{PLAIN, PULL, PULL_FAILED, PullSetup, flag, order, put, reasons, refusals};
+use crate::harness::bridge::{self, RunningBridge};
+use crate::harness::flaky_directory::{FlakyDirectory, Outage};
+use crate::harness::orders_route::{arrived, ordinal};
+use crate::harness::pki::{AUTHORITY, Pki};
+use crate::harness::vectors::{self, ANY_HASH, any_cipher, keyring};
 
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
 

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use connector_api::memory::PublishResponse;
 use mqbridge::bridge::Record;
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::treat;
 use test_support::queued_packet::QueueForm;
-use test_support::setup::RunningBridge;
 
 use super::fixture::{
     DEAD_LETTERS, PLAIN, PULL, PULL_FAILED, PullSetup, TRANSACTIONAL_DEAD_LETTERS, now, order, put, record,
 };
+use crate::harness::orders_route::treat;
+use crate::harness::setup::RunningBridge;
 
 /// Returns a plain and a transactional message that ask for everything and expire in an hour.
 fn forms() -> [QueueForm; 2] {

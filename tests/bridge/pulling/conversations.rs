@@ -2,14 +2,14 @@
 
 use connector_api::{IncomingMessage, Message};
 use mqbridge::mqqb::wire::{MessageId, QueueField, UserMessage};
-use test_support::bridge::arrived;
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{ORDERS, message};
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::RemoteReadServer;
-use test_support::setup::{Setup, incoming, route};
 
 use super::fixture::{machine, pulling, setup_with, windows};
+use crate::harness::bridge::arrived;
+use crate::harness::orders_route::{ORDERS, message};
+use crate::harness::setup::{Setup, incoming, route};
 
 const REPLIES: &str = r"private$\replies";
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use test_support::orders_route::{ORDERS, arrived, message};
 use test_support::remote_read::{CallKind, Dialect, Fault, Refusal, RemoteReadServer, Rights};
 use test_support::thread_log;
 use test_support::wait::{eventually, pass, until};
@@ -11,6 +10,7 @@ use test_support::wait::{eventually, pass, until};
 use super::fixture::{
     ACCOUNT, LOCAL_QUEUE, drained, failure, machine, pulling, push, ready, setup, setup_with, windows,
 };
+use crate::harness::orders_route::{ORDERS, arrived, message};
 
 fn count(windows: &RemoteReadServer, kind: CallKind) -> usize {
     windows.calls().iter().filter(|call| call.request.kind() == kind).count()

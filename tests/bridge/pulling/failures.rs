@@ -4,12 +4,12 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use mqbridge::bridge::Readiness;
-use test_support::orders_route::{ORDERS, arrived, route};
 use test_support::remote_read::{CallKind, Fault, Rights};
 use test_support::thread_log;
 use test_support::wait::{pass, until};
 
 use super::fixture::{ACCOUNT, drained, failure, machine, pulling, push, ready, setup, setup_with, windows};
+use crate::harness::orders_route::{ORDERS, arrived, route};
 
 #[tokio::test]
 async fn a_cut_before_or_after_any_call_loses_and_repeats_nothing() {

@@ -5,10 +5,11 @@ use std::ops::RangeInclusive;
 use std::os::unix::fs::PermissionsExt;
 
 use mqbridge::bridge::{Readiness, ReloadInput};
-use test_support::bridge::settings;
-use test_support::orders_route::{ORDERS, arrived, message, route};
 use test_support::remote_read::RemoteReadServer;
-use test_support::setup::{RunningBridge, Setup};
+
+use crate::harness::bridge::settings;
+use crate::harness::orders_route::{ORDERS, arrived, message, route};
+use crate::harness::setup::{RunningBridge, Setup};
 use test_support::wait::{eventually, until};
 
 pub(super) const ACCOUNT: &str = r"CORP\bridge";

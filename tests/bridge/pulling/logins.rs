@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use test_support::remote_read::{LoginRefusal, RemoteReadServer};
-use test_support::setup::{RunningBridge, Setup};
 use test_support::wait::{pass, until};
 
 use super::fixture::{ACCOUNT, PASSWORD, machine, pulling, ready, reload, set_password, setup_with, windows};
+use crate::harness::setup::{RunningBridge, Setup};
 
 const QUEUES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 

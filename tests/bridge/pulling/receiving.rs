@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use connector_api::memory::PublishResponse;
 use mqbridge::store::{Store, StoreOptions};
-use test_support::bridge::OPTIONS;
-use test_support::orders_route::{ORDERS, arrived, marked, message, route, send, to, treat};
 use test_support::remote_read::{Ack, Request};
 use test_support::thread_log;
 use test_support::wait::{pass, until};
 
 use super::fixture::{LOCAL_QUEUE, drained, failure, machine, pulling, push, ready, setup, setup_with, windows};
+use crate::harness::bridge::OPTIONS;
+use crate::harness::orders_route::{ORDERS, arrived, marked, message, route, send, to, treat};
 
 const NEVER: Duration = Duration::from_hours(1);
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use test_support::orders_route::{ORDERS, arrived, marked};
 use test_support::remote_read::{Ack, Call, CallKind, Fault, Request};
 use test_support::thread_log;
 use test_support::wait::{eventually, pass, until};
 
 use super::fixture::{LOCAL_QUEUE, drained, pulling, push, ready, reload, setup, windows};
+use crate::harness::orders_route::{ORDERS, arrived, marked};
 
 const fn is_long_poll(call: &Call) -> bool {
     matches!(call.request, Request::Start { timeout_ms: 1.., .. })

@@ -2,13 +2,13 @@
 
 use connector_api::Value;
 use mqbridge::net::Clock;
-use test_support::bridge::arrived;
-use test_support::orders_route::ORDERS;
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::Dialect;
 use test_support::wait::until;
 
 use super::fixture::{machine, push, setup_with, windows};
+use crate::harness::bridge::arrived;
+use crate::harness::orders_route::ORDERS;
 
 fn route(queue: &str, from: &str) -> String {
     format!(

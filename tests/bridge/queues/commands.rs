@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use test_support::process::{self, NO_BROKER, mqbridge, route, until};
-use test_support::setup::Setup;
+
+use crate::harness::process::{self, NO_BROKER, mqbridge, route, until};
+use crate::harness::setup::Setup;
 
 pub(super) struct QueueCommandFixture {
     pub(super) process: process::BridgeProcess,
@@ -107,7 +108,7 @@ fn queue_commands_list_move_export_purge_and_import() {
     assert!(shown.contains(&format!("from {ORDERS} at {set_aside}: moved by an operator\n")), "{shown}");
     let status = bridge.json(&["status", "--json"]);
     assert_eq!(status["routes"][0]["set_aside_messages"], 2);
-    assert!(test_support::terminal::words(&bridge.ok(&["status"])).contains(" 302 - 300 2 - "));
+    assert!(crate::harness::terminal::words(&bridge.ok(&["status"])).contains(" 302 - 300 2 - "));
 
     let file = bridge.path("orders.jsonl");
     let file = file.to_str().unwrap();

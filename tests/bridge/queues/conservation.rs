@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use mqbridge::bridge::{MoveRequest, Record};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
-use test_support::orders_route::{FAILED, ORDERS, between, message, orders, send};
-use test_support::setup::{RunningBridge, Setup};
+
+use crate::harness::orders_route::{FAILED, ORDERS, between, message, orders, send};
+use crate::harness::setup::{RunningBridge, Setup};
 
 const QUEUES: [&str; 4] = [ORDERS, FAILED, r"private$\orders;later", r"system$;deadletter"];
 

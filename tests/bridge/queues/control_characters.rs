@@ -2,8 +2,9 @@
 
 use mqbridge::mqqb::wire::{QueueField, WideText};
 use serde_json::Value;
-use test_support::process::{NO_BROKER, mqbridge, route, until};
-use test_support::setup::Setup;
+
+use crate::harness::process::{NO_BROKER, mqbridge, route, until};
+use crate::harness::setup::Setup;
 
 /// An escape sequence, line breaks, a C1 control and direction marks.
 const HOSTILE: &str = "a\u{1b}[2J\r\nforged\u{9b}1m\u{202e}\u{61c}\u{2028}z";
@@ -37,7 +38,7 @@ fn no_command_prints_control_characters_or_lines_from_a_message() {
 
     let (outgoing, unknown) = (format!("outgoing:{admin}"), format!(r"DIRECT=TCP:127.0.0.1\private$\{HOSTILE}"));
     let (packet, export) = (setup.path().join("packet"), setup.path().join("export"));
-    let mut message = test_support::vectors::message(HOSTILE.as_bytes());
+    let mut message = crate::harness::vectors::message(HOSTILE.as_bytes());
     message.properties.label = Some(WideText::from_text(HOSTILE));
     message.user.admin = QueueField::naming(&admin.parse().unwrap(), message.id().source).unwrap();
     std::fs::write(&packet, message.to_packet().unwrap()).unwrap();

@@ -4,10 +4,10 @@ use connector_api::Address;
 use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{ORDERS, arrived, asking, classes, marked, message, orders, send, treat};
-use test_support::setup::Setup;
 
 use super::{pass, until};
+use crate::harness::orders_route::{ORDERS, arrived, asking, classes, marked, message, orders, send, treat};
+use crate::harness::setup::Setup;
 
 const DEAD_LETTERS: &str = "system$;deadletter";
 

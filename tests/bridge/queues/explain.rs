@@ -15,11 +15,11 @@ use mqbridge::mqqb::wire::{
 use mqbridge::net::Clock;
 use mqbridge::store::queues_in;
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route;
-use test_support::orders_route::send;
-use test_support::setup::Setup;
 
 use super::{eventually, until};
+use crate::harness::orders_route;
+use crate::harness::orders_route::send;
+use crate::harness::setup::Setup;
 
 const PROCESS: &str = "accept_as = [\"bridge01.corp.example\", \"10.1.2.3\"]\ninsecure_nacks = true\n";
 const INVOICES: &str = "e88196fa-168b-4561-b643-cdb98d806033";
@@ -330,10 +330,10 @@ fn check_and_explain_warn_of_bodies_that_are_not_converted_back() {
         ("", "exchange = ''\nrouting_key = 'out'", "", 0),
     ] {
         let there = format!("{top}\n[from]\nqueue = 'private$\\in'\n[to]\nconnector = 'memory'\n{there}");
-        let routes = [("out", there), ("back", test_support::setup::route(QUEUE, "", back))];
+        let routes = [("out", there), ("back", crate::harness::setup::route(QUEUE, "", back))];
         let setup = Setup::new("", &routes);
         let is_it = |text: &str| text.starts_with("route out converts bodies and route back does not");
-        let (config, _) = test_support::bridge::settings(setup.path());
+        let (config, _) = crate::harness::bridge::settings(setup.path());
         assert_eq!(config.warnings.iter().filter(|warning| is_it(&warning.text)).count(), expected, "{routes:?}");
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_mqbridge"));
         let output =

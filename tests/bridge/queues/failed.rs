@@ -5,12 +5,12 @@ use std::process::Stdio;
 use mqbridge::mqqb::wire::{UserHeader, UserMessage};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use test_support::process::{NO_BROKER, mqbridge, route, until};
-use test_support::sender::{deliver, message, message_to};
-use test_support::setup::Setup;
-use test_support::terminal::words;
 
 use super::commands::QueueCommandFixture;
+use crate::harness::process::{NO_BROKER, mqbridge, route, until};
+use crate::harness::sender::{deliver, message, message_to};
+use crate::harness::setup::Setup;
+use crate::harness::terminal::words;
 
 const ORDERS: &str = r"private$\orders";
 const REFUSED: &str = "system$;refused";
@@ -36,7 +36,7 @@ fn with_failures() -> QueueCommandFixture {
 
 fn ordinals(bridge: &QueueCommandFixture, selection: &[&str]) -> Vec<u32> {
     let rows = bridge.json(&[&["queue", "peek", "--json"], selection].concat());
-    let ordinal = |row: &Value| test_support::orders_route::ordinal(row["message_id"].as_str().unwrap());
+    let ordinal = |row: &Value| crate::harness::orders_route::ordinal(row["message_id"].as_str().unwrap());
     let mut ordinals: Vec<_> = rows.as_array().unwrap().iter().map(ordinal).collect();
     ordinals.sort_unstable();
     ordinals
@@ -229,7 +229,7 @@ fn status_and_log_no_longer_count_messages_that_have_been_replayed() {
         deliver(bridge.process.address, &ordinals.map(|ordinal| message(queue, ordinal)).collect::<Vec<_>>());
     };
     let kept = || {
-        let status = test_support::process::status(&bridge.setup);
+        let status = crate::harness::process::status(&bridge.setup);
         status["balances"].as_array().unwrap().iter().map(|it| it["kept"].as_u64().unwrap()).sum::<u64>()
     };
     let status = || words(&bridge.run(&["status"]).1);

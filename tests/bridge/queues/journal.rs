@@ -6,11 +6,11 @@ use mqbridge::mqqb::wire::{Guid, MessageClass, QueueField, UserMessage, WideText
 use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
 use test_support::body_encoders;
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{ORDERS, arrived, asking, between, classes, marked, message, orders, send, treat};
-use test_support::setup::{Setup, inward, route};
-use test_support::vectors::{key, keyring};
 
 use super::{eventually, until};
+use crate::harness::orders_route::{ORDERS, arrived, asking, between, classes, marked, message, orders, send, treat};
+use crate::harness::setup::{Setup, inward, route};
+use crate::harness::vectors::{key, keyring};
 
 const JOURNAL: &str = r"private$\orders;journal";
 
@@ -96,7 +96,7 @@ async fn the_journal_of_a_converting_route_gives_windows_the_original_bytes() {
         let back = route(&machine.queue("orders"), "", &format!("delivery = '{delivery}'\nbody = 'xml-string'"));
         let setup =
             Setup::new(&format!("[addresses]\nwin01 = '{}'", machine.address), &[("orders", there), ("back", back)]);
-        let running = test_support::bridge::start(BridgeParts { keyring: keyring(), ..setup.parts().await }).await;
+        let running = crate::harness::bridge::start(BridgeParts { keyring: keyring(), ..setup.parts().await }).await;
         let bodies = [body_encoders::orders(300), body_encoders::orders(100_000)].concat();
         let originals = bodies.into_iter().zip(1..).map(|((form, body_type, body), ordinal)| {
             let mut original = message(ordinal);

@@ -8,10 +8,10 @@ use connector_api::memory::PublishResponse;
 use mqbridge::bridge::{MoveRequest, QueueError};
 use mqbridge::mqqb::wire::{Frame, UserMessage};
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{FAILED, ORDERS, arrived, between, marked, message, orders, route, send, to, treat};
-use test_support::setup::{Setup, incoming};
 
 use super::until;
+use crate::harness::orders_route::{FAILED, ORDERS, arrived, between, marked, message, orders, route, send, to, treat};
+use crate::harness::setup::{Setup, incoming};
 
 const LATER: &str = r"private$\orders;later";
 
@@ -213,7 +213,7 @@ async fn imported_dead_letters_can_be_replayed() {
 async fn invalid_moves_are_refused_with_a_clear_error() {
     let setup = Setup::new(
         "",
-        &[orders("", ""), ("back", test_support::setup::route(r"DIRECT=OS:gone.invalid\private$\q", "", ""))],
+        &[orders("", ""), ("back", crate::harness::setup::route(r"DIRECT=OS:gone.invalid\private$\q", "", ""))],
     );
     setup.system.disconnect("away");
     let running = setup.start().await;
@@ -257,7 +257,7 @@ async fn invalid_moves_are_refused_with_a_clear_error() {
 async fn outgoing_messages_can_be_redirected_dead_lettered_and_replayed() {
     let mut machine = FakeQueueManager::new("win01");
     let gone = r"DIRECT=OS:gone.invalid\private$\q";
-    let setup = Setup::new("", &[("back", test_support::setup::route(gone, "", ""))]);
+    let setup = Setup::new("", &[("back", crate::harness::setup::route(gone, "", ""))]);
     setup.know(&[&machine]);
     let running = setup.start().await;
     for number in 0..3 {
@@ -288,7 +288,7 @@ async fn moving_during_sending_neither_loses_nor_duplicates_messages() {
     const DEAD: &str = r"system$;deadletter";
     let mut machine = FakeQueueManager::new("win01");
     machine.switch_on().await;
-    let setup = Setup::new("", &[("back", test_support::setup::route(&machine.queue("q"), "", ""))]);
+    let setup = Setup::new("", &[("back", crate::harness::setup::route(&machine.queue("q"), "", ""))]);
     setup.know(&[&machine]);
     let running = setup.start().await;
     let from = format!("outgoing:{}", machine.queue("q"));

@@ -5,12 +5,12 @@ use connector_api::memory::PublishResponse;
 use mqbridge::bridge::Readiness;
 use mqbridge::mqqb::wire::{Guid, MessageClass, UserMessage};
 use mqbridge::store::{Store, StoreOptions};
-use test_support::bridge::{OPTIONS, send_packets};
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{FAILED, ORDERS, arrived, asking, classes, message, orders, route, send, to, treat};
-use test_support::setup::{self, RunningBridge, Setup, incoming};
 
 use super::{eventually, until};
+use crate::harness::bridge::{OPTIONS, send_packets};
+use crate::harness::orders_route::{FAILED, ORDERS, arrived, asking, classes, message, orders, route, send, to, treat};
+use crate::harness::setup::{self, RunningBridge, Setup, incoming};
 
 const REFUSED: &str = "system$;refused";
 

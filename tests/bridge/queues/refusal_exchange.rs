@@ -6,13 +6,13 @@ use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
 use mqbridge::mqqb::wire::{MessageClass, WideText};
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{
-    FAILED, ORDERS, address, arrived, asking, classes, message, orders, ordinal, send, treat,
-};
-use test_support::setup::Setup;
 use test_support::transactional_sender::TransactionalSender;
 
 use super::until;
+use crate::harness::orders_route::{
+    FAILED, ORDERS, address, arrived, asking, classes, message, orders, ordinal, send, treat,
+};
+use crate::harness::setup::Setup;
 
 const SETTINGS: [&str; 3] = ["stored", "safe", "confirmed"];
 

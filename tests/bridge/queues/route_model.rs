@@ -10,14 +10,14 @@ use mqbridge::bridge::RouteBalance;
 use mqbridge::mqqb::wire::MessageClass;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use test_support::bridge::send_as;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{RunningBridge, Setup, incoming, route};
-use test_support::transactional_receiver::{final_ack, order_ack};
 use test_support::{seeds, thread_log};
 
 use super::until;
 use crate::controlled::ControlledBridge;
+use crate::harness::bridge::send_as;
+use crate::harness::setup::{RunningBridge, Setup, incoming, route};
+use crate::harness::transactional_receiver::{final_ack, order_ack};
 
 const NAMES: [&str; 5] = ["orders", "tests", "quotes", "notices", "replies"];
 const QUEUES: [&str; 3] = ["a", "b", "c"];

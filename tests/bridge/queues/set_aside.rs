@@ -9,13 +9,13 @@ use mqbridge::bridge::MoveRequest;
 use mqbridge::mqqb::wire::{DirectField, MessageClass, QueueField, UserHeader, UserMessage, WideText};
 use mqbridge::net::Clock;
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{
-    FAILED, ORDERS, arrived, asking, between, classes, message, orders, ordinal, route, send, to, transactional, treat,
-};
-use test_support::setup::{RunningBridge, Setup};
 use test_support::transactional_sender::TransactionalSender;
 
 use super::{eventually, pass, until};
+use crate::harness::orders_route::{
+    FAILED, ORDERS, arrived, asking, between, classes, message, orders, ordinal, route, send, to, transactional, treat,
+};
+use crate::harness::setup::{RunningBridge, Setup};
 
 const DEAD_LETTERS: &str = r"system$;deadletter";
 

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use mqbridge::bridge::{BodyForm, Disclosure};
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, UserMessage};
 use mqbridge::net::{PeerLocation, SendRequest, SessionHandle};
-use test_support::orders_route::{ORDERS, arrived, message, orders};
-use test_support::setup::{RunningBridge, Setup};
 use test_support::transactional_sender::TransactionalSender;
 use tokio::sync::mpsc;
 
 use super::until;
+use crate::harness::orders_route::{ORDERS, arrived, message, orders};
+use crate::harness::setup::{RunningBridge, Setup};
 
 const UNREADABLE: &str = r"system$;unreadable";
 

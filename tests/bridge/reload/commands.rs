@@ -6,8 +6,9 @@ use std::net::TcpStream;
 use std::process::Output;
 
 use serde_json::Value;
-use test_support::process::{BridgeProcess, NO_BROKER, TIMEOUT, mqbridge, route, status};
-use test_support::setup::Setup;
+
+use crate::harness::process::{BridgeProcess, NO_BROKER, TIMEOUT, mqbridge, route, status};
+use crate::harness::setup::Setup;
 
 pub(crate) fn setup(process: &str) -> Setup {
     let setup = Setup::with_broker(NO_BROKER, process, &[("orders", &route("orders", "orders", "orders", "", ""))]);

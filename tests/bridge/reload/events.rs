@@ -12,12 +12,12 @@ use std::time::Instant;
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId, UserMessage};
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::pki::{AUTHORITY, CertificateRequest, Pki};
-use test_support::process::{TIMEOUT, eventually, mqbridge, route, status};
-use test_support::sender::{deliver, message, message_to};
-use test_support::setup::Setup;
 
 use super::commands::{count, reload, setup, write};
+use crate::harness::pki::{AUTHORITY, CertificateRequest, Pki};
+use crate::harness::process::{TIMEOUT, eventually, mqbridge, route, status};
+use crate::harness::sender::{deliver, message, message_to};
+use crate::harness::setup::Setup;
 
 #[test]
 fn each_change_is_logged() {

@@ -12,12 +12,12 @@ use mqbridge::config::{ActiveConfig, FileFingerprints, Problem};
 use mqbridge::mqqb::session::SendToken;
 use mqbridge::net::OutgoingSession;
 use mqbridge::store::Store;
-use test_support::bridge;
-use test_support::sender;
-use test_support::setup::{Builder, Setup};
 use test_support::wait::TIMEOUT;
 
 use super::gate::{ConnectorGate, GatedConnector};
+use crate::harness::bridge;
+use crate::harness::sender;
+use crate::harness::setup::{Builder, Setup};
 
 /// A setup whose connectors pass through a gate that the test controls.
 pub(crate) struct ReloadRig {

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use mqbridge::mqqb::session::SendToken;
 use mqbridge::mqqb::wire::Ping;
-use test_support::process;
 use test_support::remote_read::RemoteReadServer;
-use test_support::sender;
-use test_support::setup::Setup;
 use test_support::wait::{TIMEOUT, pass, until};
 use testkit::PortBlock;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use super::fixture::{ReloadRig, RunningBridge, send};
+use crate::harness::process;
+use crate::harness::sender;
+use crate::harness::setup::Setup;
 
 const CONFIRMED: &str = "acknowledge = \"confirmed\"";
 const REFUSAL_EXCHANGE: &str = "[on_failure]\nrefused = \"exchange:refused\"";

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use mqbridge::mqqb::session::SendToken;
-use test_support::sender;
 use test_support::wait::{TIMEOUT, eventually, until};
 use tokio::sync::Barrier;
 
 use super::fixture::{ReloadRig, send};
+use crate::harness::sender;
 
 /// A queue keeps its messages when its route is removed or replaced.
 #[tokio::test]

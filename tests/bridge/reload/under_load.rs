@@ -9,13 +9,13 @@ use std::time::Duration;
 use connector_api::memory::PublishResponse;
 use connector_api::{Address, Value};
 use mqbridge::store::Store;
-use test_support::bridge::OPTIONS;
-use test_support::memory_store::MemoryDisk;
-use test_support::sender;
 use test_support::wait::{TIMEOUT, eventually, pass, until};
 use tokio::sync::oneshot;
 
 use super::fixture::{ReloadRig, RunningBridge, ordinal, send};
+use crate::harness::bridge::OPTIONS;
+use crate::harness::memory_store::MemoryDisk;
+use crate::harness::sender;
 
 /// Waits until at least `count` messages have arrived at the exchange.
 async fn wait_for(setup: &ReloadRig, exchange: &str, count: usize) {

@@ -10,15 +10,15 @@ use mqbridge::mqqb::wire::{
 };
 use test_support::machine::FakeQueueManager;
 use test_support::relay::relay;
-use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 
 use super::{body, eventually, until};
+use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};
 
 const EVERYTHING: u8 = 0x0F;
 
 /// Returns a message from another machine to a direct format name.
 pub(crate) fn message(direct: &str, ordinal: u32) -> UserMessage {
-    let mut message = test_support::bridge::message(Guid::from_random([9; 16]), direct, ordinal);
+    let mut message = crate::harness::bridge::message(Guid::from_random([9; 16]), direct, ordinal);
     message.properties.label = Some(WideText::from_text("label"));
     message.properties.app_specific = 77;
     message.properties.set_body(Bytes::from(format!("body {ordinal}")), 8);
@@ -38,7 +38,7 @@ pub(crate) async fn send(address: SocketAddr, messages: &[UserMessage]) {
 }
 
 pub(crate) async fn send_as(sender: Guid, address: SocketAddr, messages: &[UserMessage]) {
-    test_support::bridge::send_as(sender, address, messages.iter().cloned()).await;
+    crate::harness::bridge::send_as(sender, address, messages.iter().cloned()).await;
 }
 
 fn classes(messages: &[UserMessage]) -> Vec<MessageClass> {

@@ -4,13 +4,13 @@ use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::relay::relay;
-use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 use test_support::thread_log;
-use test_support::transactional_receiver::{final_ack, order_ack, put};
 
 use super::acknowledgments::{message, send_as};
 use super::transactional::setup;
 use super::{body, until};
+use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};
+use crate::harness::transactional_receiver::{final_ack, order_ack, put};
 
 /// The default MSMQ port, used when no other is known for a machine.
 const PORT: u16 = 1801;

@@ -9,12 +9,12 @@ use std::time::Duration;
 use connector_api::{Body, IncomingMessage, Message, Value};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use test_support::setup::{Builder, RunningBridge, Setup, incoming, inward, route};
 use testkit::PortBlock;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::{eventually, until};
+use crate::harness::setup::{Builder, RunningBridge, Setup, incoming, inward, route};
 
 /// A TCP proxy whose connections the test can cut.
 struct BreakableProxy {

@@ -3,12 +3,12 @@
 use connector_api::{IncomingMessage, Value};
 use mqbridge::mqqb::wire::UserMessage;
 use test_support::body_encoders::utf16;
-use test_support::bridge::{arrived, message};
-use test_support::setup::{Setup, incoming, inward};
 use test_support::thread_log;
 
 use super::acknowledgments::send_as;
 use super::{bridge_to_online_machine, until};
+use crate::harness::bridge::{arrived, message};
+use crate::harness::setup::{Setup, incoming, inward};
 
 fn published(body: &[u8], content_type: &str, encoding: Option<&str>) -> IncomingMessage {
     let (content_type, content_encoding) = (Some(content_type.to_owned()), encoding.map(str::to_owned));
@@ -42,7 +42,7 @@ async fn assert_sent(to: &str, cases: Vec<(IncomingMessage, &[u8], u32)>) {
 pub(super) async fn received(to: &str, body: &[u8], body_type: u32) -> connector_api::Message {
     let setup = Setup::new("", &[("in", inward("in", "x", "") + to)]);
     let bridge = setup.start().await;
-    let sender = test_support::sender::source();
+    let sender = crate::harness::sender::source();
     let mut message = message(sender, r"OS:bridge01\private$\in", 1);
     message.properties.set_body(body.to_vec().into(), body_type);
     send_as(sender, bridge.address, &[message]).await;

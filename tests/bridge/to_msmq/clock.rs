@@ -7,13 +7,13 @@ use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::MessageClass;
 use mqbridge::net::Clock;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{RunningBridge, Setup, incoming, route};
-use test_support::transactional_receiver::{final_ack, header, order_ack, put};
 use tokio::time::Instant;
 
 use super::acknowledgments::send_as;
 use super::transactional::setup;
 use super::{body, eventually, pass, until};
+use crate::harness::setup::{RunningBridge, Setup, incoming, route};
+use crate::harness::transactional_receiver::{final_ack, header, order_ack, put};
 
 const DAY: i64 = 86_400;
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use mqbridge::mqqb::wire::MessageClass;
-use test_support::setup::RunningBridge;
-use test_support::transactional_receiver::{final_ack, order_ack, put};
 
 use super::acknowledgments::send_as;
 use super::{bridge_to_offline_machine, bridge_to_online_machine, pass, until};
+use crate::harness::setup::RunningBridge;
+use crate::harness::transactional_receiver::{final_ack, order_ack, put};
 
 const CONFIRMED: &str = "acknowledge = \"confirmed\"\nsettle_after = \"1s\"";
 

@@ -1,11 +1,11 @@
 //! Messages that expire together leave their outgoing queue together.
 
 use connector_api::IncomingMessage;
-use test_support::bridge;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Setup, incoming, route};
 
 use super::until;
+use crate::harness::bridge;
+use crate::harness::setup::{Setup, incoming, route};
 
 const COUNT: u64 = 300;
 

@@ -4,9 +4,9 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Setup, incoming, route};
 
 use super::TIMEOUT;
+use crate::harness::setup::{Setup, incoming, route};
 
 /// The backlog is within the prefetch and the limit of uncommitted bytes, so that nothing else makes the route wait.
 #[tokio::test]

@@ -5,9 +5,9 @@ use std::time::Duration;
 use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Setup, incoming, route};
 
 use super::{TIMEOUT, body, bridge_to_offline_machine, bridge_to_online_machine, eventually, until};
+use crate::harness::setup::{Setup, incoming, route};
 
 /// Returns the message bodies in order of first arrival.
 fn first_arrivals(messages: &[UserMessage]) -> Vec<u32> {

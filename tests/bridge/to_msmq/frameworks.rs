@@ -6,7 +6,8 @@ mod round_trip;
 
 use proptest::prelude::*;
 use test_support::corpus;
-use test_support::oracles::frameworks::frameworks;
+
+use crate::harness::oracles::frameworks::frameworks;
 
 #[test]
 fn the_fuzz_corpus_does_not_panic() {

@@ -2,14 +2,14 @@
 
 use connector_api::{IncomingMessage, Message, Value};
 use mqbridge::mqqb::wire::{Guid, MessageId, UserMessage};
-use test_support::bridge::{arrived, message, send_as};
 use test_support::machine::FakeQueueManager;
-use test_support::sender::source;
-use test_support::setup::{self, Setup, incoming, inward};
 use test_support::thread_log;
 
 use super::bodies::sent;
 use super::until;
+use crate::harness::bridge::{arrived, message, send_as};
+use crate::harness::sender::source;
+use crate::harness::setup::{self, Setup, incoming, inward};
 
 const GUID: &str = "message_id = 'guid'";
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserMessage};
 use mqbridge::store::{Medium, Store, StoreOptions};
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{RunningBridge, Setup, incoming, inward, route};
 
 use super::acknowledgments::{message, send};
 use super::{body, eventually, pass, until};
+use crate::harness::setup::{RunningBridge, Setup, incoming, inward, route};
 
 const ORDERS: &str = r"OS:bridge01\private$\orders";
 

@@ -30,8 +30,9 @@ mod unsendable;
 mod windows_ids;
 
 use test_support::machine::FakeQueueManager;
-use test_support::setup;
-use test_support::setup::{RunningBridge, Setup};
+
+use crate::harness::setup;
+use crate::harness::setup::{RunningBridge, Setup};
 use test_support::wait::{TIMEOUT, eventually, pass, until};
 
 fn body(message: &mqbridge::mqqb::wire::UserMessage) -> String {

@@ -5,11 +5,11 @@ use std::collections::HashSet;
 use connector_api::{IncomingMessage, Value};
 use mqbridge::mqqb::wire::{MessageClass, UserHeader, UserMessage};
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Setup, incoming, route};
-use test_support::transactional_receiver::{depth, final_ack, order_ack, put};
 
 use super::acknowledgments::send_as;
 use super::{body, bridge_to_offline_machine, bridge_to_online_machine, until};
+use crate::harness::setup::{Setup, incoming, route};
+use crate::harness::transactional_receiver::{depth, final_ack, order_ack, put};
 
 const SENDER: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 

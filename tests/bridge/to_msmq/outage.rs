@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use connector_api::IncomingMessage;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Setup, incoming, route};
 use test_support::thread_log;
 
 use super::{body, bridge_to_offline_machine, eventually, pass, until};
+use crate::harness::setup::{Setup, incoming, route};
 
 /// A RabbitMQ quorum queue drops a message after 20 requeues. The bridge therefore requeues excess messages once and
 /// stops consuming until it has free space.

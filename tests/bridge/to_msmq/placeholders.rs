@@ -2,12 +2,12 @@
 
 use connector_api::{IncomingMessage, MESSAGE_TYPE, Value};
 use mqbridge::mqqb::wire::WideText;
-use test_support::bridge::{arrived, message, send_as};
-use test_support::sender::source;
-use test_support::setup::{Setup, incoming, inward};
 
 use super::bodies::sent;
 use super::{bridge_to_online_machine, until};
+use crate::harness::bridge::{arrived, message, send_as};
+use crate::harness::sender::source;
+use crate::harness::setup::{Setup, incoming, inward};
 
 #[tokio::test]
 async fn the_label_becomes_the_type_and_part_of_a_header() {

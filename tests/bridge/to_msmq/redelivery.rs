@@ -7,13 +7,13 @@ use std::time::Duration;
 use connector_api::IncomingMessage;
 use test_support::machine::FakeQueueManager;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::setup::{Setup, incoming, route};
 use test_support::thread_log;
-use test_support::transactional_receiver::{depth, header, order_ack};
 
 use super::acknowledgments::send_as;
 use super::transactional::setup;
 use super::{body, bridge_to_online_machine, pass, until};
+use crate::harness::setup::{Setup, incoming, route};
+use crate::harness::transactional_receiver::{depth, header, order_ack};
 
 fn put(setup: &Setup, numbers: Range<u32>) {
     numbers.for_each(|number| setup.system.put("out", incoming(&number.to_string())));

@@ -2,12 +2,12 @@
 
 use mqbridge::bridge::{MoveRequest, OperationCounts};
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
-use test_support::setup::RunningBridge;
-use test_support::transactional_receiver::{depth, final_ack, header, order_ack, put};
 
 use super::acknowledgments::send_as;
 use super::transactional::setup;
 use super::{body, bridge_to_offline_machine, until};
+use crate::harness::setup::RunningBridge;
+use crate::harness::transactional_receiver::{depth, final_ack, header, order_ack, put};
 
 const DEADXACT: &str = "system$;deadxact";
 

@@ -4,14 +4,14 @@ use connector_api::memory::PublishResponse;
 use connector_api::{Address, IncomingMessage, Message, Value};
 use futures_util::FutureExt;
 use mqbridge::mqqb::wire::{Guid, MessageClass, MessageId, QueueField, UserMessage};
-use test_support::bridge::{arrived, message};
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Builder, RunningBridge, Setup, incoming, inward, route};
 use test_support::thread_log;
-use test_support::transactional_receiver::depth;
 
 use super::acknowledgments::send_as;
 use super::until;
+use crate::harness::bridge::{arrived, message};
+use crate::harness::setup::{Builder, RunningBridge, Setup, incoming, inward, route};
+use crate::harness::transactional_receiver::depth;
 
 const UUID: &str = "0f8fad5b-d9cb-469f-a165-70867728950e";
 const REPLIES: (&str, &str, &str) = ("replies", "", "{reply_to}");

@@ -6,11 +6,11 @@ use std::ops::Range;
 
 use connector_api::IncomingMessage;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::setup::{RunningBridge, Setup, incoming, route};
 use test_support::thread_log;
-use test_support::transactional_receiver::{depth, header, order_ack, put};
 
 use super::until;
+use crate::harness::setup::{RunningBridge, Setup, incoming, route};
+use crate::harness::transactional_receiver::{depth, header, order_ack, put};
 
 const STORE: &str = "store.redb";
 const STATE: [&str; 2] = [STORE, "store.watermark"];
@@ -208,7 +208,7 @@ async fn a_gap_in_time_skips_ids_and_begins_another_sequence() {
 async fn messages_of_a_copy_are_marked_as_redelivered_and_those_of_the_original_are_not() {
     for is_restored in [false, true] {
         let mut rig = RestoreFixture::new("recoverable", "20m");
-        fs::write(rig.setup.path().join("routes/in.toml"), test_support::setup::inward("orders", "orders", ""))
+        fs::write(rig.setup.path().join("routes/in.toml"), crate::harness::setup::inward("orders", "orders", ""))
             .unwrap();
         rig.setup.system.disconnect("away");
         let bridge = rig.setup.start().await;
@@ -222,7 +222,7 @@ async fn messages_of_a_copy_are_marked_as_redelivered_and_those_of_the_original_
         }
         rig.setup.system.reconnect();
         let bridge = rig.setup.start().await;
-        let arrived = test_support::bridge::arrived(&rig.setup.system, 1).await;
+        let arrived = crate::harness::bridge::arrived(&rig.setup.system, 1).await;
         assert_eq!(arrived[0].headers.get("msmq-redelivered") == Some(&connector_api::Value::Bool(true)), is_restored);
         bridge.bridge.stop().await.unwrap();
     }

@@ -1,14 +1,14 @@
 //! `to.schema` in a running bridge. The conversion itself is tested in `msmq-bodies`, and judged by .NET in `e2e`.
 
 use connector_api::{IncomingMessage, MESSAGE_TYPE, Value};
-use test_support::bridge::{arrived, message, send_as};
 use test_support::machine::FakeQueueManager;
-use test_support::process::mqbridge;
-use test_support::sender::source;
-use test_support::setup::{self, Setup, incoming, inward};
 
 use super::until;
 use crate::controlled::ControlledBridge;
+use crate::harness::bridge::{arrived, message, send_as};
+use crate::harness::process::mqbridge;
+use crate::harness::sender::source;
+use crate::harness::setup::{self, Setup, incoming, inward};
 
 const SCHEMA: &str = r#"<xs:schema xmlns:xs="http://www.w3.org/2001/XMLSchema">
   <xs:element name="Order"><xs:complexType><xs:sequence>

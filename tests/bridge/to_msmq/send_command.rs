@@ -3,9 +3,9 @@
 use mqbridge::admin::commands::run_send;
 use mqbridge::cli::{self, Command, Exit};
 use mqbridge::commands::CommandContext;
-use test_support::setup::{RunningBridge, Setup, inward};
 
 use super::until;
+use crate::harness::setup::{RunningBridge, Setup, inward};
 
 /// Runs `mqbridge send` with these arguments. Returns its exit status and output.
 async fn send(bridge: &RunningBridge, queue: &str, arguments: &str) -> (Exit, String) {

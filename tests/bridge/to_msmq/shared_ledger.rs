@@ -8,13 +8,13 @@ use futures_util::FutureExt;
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
 use test_support::machine::FakeQueueManager;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::setup::{Builder, RunningBridge, Setup, route};
 use test_support::thread_log;
-use test_support::transactional_receiver::{depth, final_ack, header, order_ack};
 
 use super::acknowledgments::send_as;
 use super::redelivery::{identified, wait_for_arrivals};
 use super::{eventually, pass, until};
+use crate::harness::setup::{Builder, RunningBridge, Setup, route};
+use crate::harness::transactional_receiver::{depth, final_ack, header, order_ack};
 
 const LEDGER: &str = "out.ledger";
 

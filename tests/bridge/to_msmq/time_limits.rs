@@ -2,10 +2,10 @@
 
 use connector_api::IncomingMessage;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Setup, incoming, route};
 
 use super::body;
 use super::eventually;
+use crate::harness::setup::{Setup, incoming, route};
 
 const EXPIRATION: u64 = 90_000;
 

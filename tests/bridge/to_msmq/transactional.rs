@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use connector_api::IncomingMessage;
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, TransactionHeader, UserHeader, UserMessage};
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{RunningBridge, Setup, incoming, route};
-use test_support::transactional_receiver::{depth, final_ack, header, order_ack, put};
 
 use super::acknowledgments::send_as;
 use super::{body, eventually, pass, until};
+use crate::harness::setup::{RunningBridge, Setup, incoming, route};
+use crate::harness::transactional_receiver::{depth, final_ack, header, order_ack, put};
 
 const POSITIVE: MessageClass = MessageClass::ACK_RECEIVE;
 const NEGATIVE: MessageClass = MessageClass::NACK_ACCESS_DENIED;

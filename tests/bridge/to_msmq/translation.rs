@@ -4,10 +4,10 @@ use bytes::Bytes;
 use connector_api::{Headers, IncomingMessage, Value};
 use mqbridge::mqqb::wire::{DeliveryMode, FormatName, MessageId};
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Setup, incoming, inward, route};
 use test_support::wait::rejections;
 
 use super::{body, bridge_to_online_machine, eventually, until};
+use crate::harness::setup::{Setup, incoming, inward, route};
 
 fn with_headers(headers: impl IntoIterator<Item = (&'static str, Value)>) -> IncomingMessage {
     let mut message = incoming("x");

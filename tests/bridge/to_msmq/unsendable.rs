@@ -3,8 +3,9 @@
 use connector_api::{IncomingMessage, Value};
 use mqbridge::bridge::ReplayRequest;
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::replay;
-use test_support::setup::{Builder, RunningBridge, Setup, incoming, route};
+
+use crate::harness::orders_route::replay;
+use crate::harness::setup::{Builder, RunningBridge, Setup, incoming, route};
 use test_support::wait::{rejections, until};
 
 const UNSENDABLE: &str = "system$;unsendable";

@@ -2,10 +2,10 @@
 
 use connector_api::{IncomingMessage, Value};
 use mqbridge::mqqb::wire::{MessageId, UserMessage};
-use test_support::setup::{Setup, incoming, inward};
 
 use super::acknowledgments::{message, send};
 use super::{body, bridge_to_online_machine, eventually};
+use crate::harness::setup::{Setup, incoming, inward};
 
 const SOURCE: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 

@@ -9,14 +9,14 @@ use connector_api::memory::PublishResponse;
 use mqbridge::bridge::{MoveRequest, ReloadInput};
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, MessageClass, QueueField, UserKind};
 use mqbridge::store::Store;
-use test_support::bridge;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{RunningBridge, Setup, inward};
 use test_support::transactional_sender::TransactionalSender;
 use test_support::wait::pass;
 
 use super::sequencing::{arrived, numbers, read};
 use super::until;
+use crate::harness::bridge;
+use crate::harness::setup::{RunningBridge, Setup, inward};
 
 struct AckModeFixture {
     setup: Setup,

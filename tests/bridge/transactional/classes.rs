@@ -10,11 +10,11 @@ use mqbridge::mqqb::wire::{
     AckRequest, BaseHeader, DebugHeader, DeliveryMode, FormatName, Guid, MessageClass, MessageId, QueueField, UserKind,
     UserMessage,
 };
-use test_support::setup::{RunningBridge, Setup, inward};
 use test_support::transactional_sender::{TransactionalSender, final_body};
 
 use super::sequencing::QUEUE;
 use super::{eventually, until};
+use crate::harness::setup::{RunningBridge, Setup, inward};
 
 /// A scenario that triggers one message class.
 struct AckClassScenario {

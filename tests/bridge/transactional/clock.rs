@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, UserMessage};
 use mqbridge::net::Clock;
-use test_support::setup::{Setup, inward};
 use test_support::transactional_sender::TransactionalSender;
 
 use super::sequencing::{QUEUE, arrived, numbers, read};
 use super::until;
+use crate::harness::setup::{Setup, inward};
 
 const DAY: i64 = 86_400;
 const HOUR: u32 = 3600;

@@ -2,11 +2,11 @@
 //! later one. The order acknowledgment of that one must not delete them.
 
 use mqbridge::mqqb::wire::{DeliveryMode, MessageClass, TxSequenceId};
-use test_support::setup::{RunningBridge, Setup, inward};
 use test_support::transactional_sender::{SEQUENCE, TransactionalSender, order_body};
 
 use super::sequencing::{QUEUE, arrived, called, numbers};
 use super::until;
+use crate::harness::setup::{RunningBridge, Setup, inward};
 
 const MODES: [&str; 3] = ["stored", "safe", "confirmed"];
 const ALIAS: &str = r"OS:shop\private$\orders";

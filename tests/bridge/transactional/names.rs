@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use mqbridge::bridge::ReloadInput;
 use mqbridge::mqqb::wire::Guid;
-use test_support::setup::{RunningBridge, Setup};
 use test_support::transactional_sender::TransactionalSender;
 
 use super::sequencing::{QUEUE, arrived, called, numbers, read, setup};
 use super::until;
+use crate::harness::setup::{RunningBridge, Setup};
 
 /// Changes `accept_as` and reloads the configuration the way the daemon does.
 async fn rename(setup: &Setup, bridge: &RunningBridge, accept_as: &str) {

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use mqbridge::mqqb::wire::{DeliveryMode, UserMessage};
 use test_support::relay::relay;
-use test_support::setup::{RunningBridge, Setup};
 use test_support::transactional_sender::TransactionalSender;
 
 use super::sequencing::{QUEUE, called, read, setup};
 use super::until;
+use crate::harness::setup::{RunningBridge, Setup};
 
 /// The sender's address in the directory is unreachable.
 #[tokio::test]

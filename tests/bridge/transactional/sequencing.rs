@@ -6,10 +6,10 @@ use mqbridge::mqqb::wire::{
     UserMessage,
 };
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{RunningBridge, Setup, inward};
 use test_support::transactional_sender::{SEQUENCE, TransactionalSender, final_body, order_body};
 
 use super::until;
+use crate::harness::setup::{RunningBridge, Setup, inward};
 
 pub(crate) const QUEUE: &str = r"OS:bridge01\private$\orders";
 

@@ -1,13 +1,13 @@
 //! Version 0.4.0 has left the dead letters of two routes to one queue, without recording which are whose.
 
 use serde_json::json;
-use test_support::bridge::store;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Setup, incoming, route};
 use test_support::upgrade_fixtures::{manifest, unpack};
 
 use super::{DEAD_LETTERS, contents, make_original, set_clock};
 use crate::controlled::ControlledBridge;
+use crate::harness::bridge::store;
+use crate::harness::setup::{Setup, incoming, route};
 
 const STATE: &str = "format-3-routes";
 /// A minute after the bridge stopped.

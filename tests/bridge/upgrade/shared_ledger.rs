@@ -2,14 +2,14 @@
 
 use connector_api::{Address, IncomingMessage};
 use mqbridge::mqqb::wire::{MessageClass, UserMessage};
-use test_support::bridge::store;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Builder, RunningBridge, Setup};
 use test_support::thread_log;
 use test_support::upgrade_fixtures::{manifest, unpack};
 use test_support::wait::{eventually, until};
 
 use super::{acknowledge, contents, make_original, ordinals, published, received, set_clock};
+use crate::harness::bridge::store;
+use crate::harness::setup::{Builder, RunningBridge, Setup};
 
 const STATE: &str = "format-3-ledger";
 /// A minute after the kill.

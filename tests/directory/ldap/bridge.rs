@@ -15,13 +15,13 @@ use mqbridge::mqqb::wire::{
 };
 use mqbridge::net::{Clock, DialError};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
-use test_support::bridge::{self, RunningBridge};
-use test_support::setup::{Builder, Setup};
 use test_support::wait::until;
 
 use super::ber::entry;
 use super::fake_domain::{alice, but, domain, senders};
 use super::server::{FakeServer, ScriptedResponse};
+use crate::harness::bridge::{self, RunningBridge};
+use crate::harness::setup::{Builder, Setup};
 
 pub(crate) struct LdapBridge {
     pub(crate) system: MemoryBroker,
@@ -191,7 +191,7 @@ async fn senders_are_authorized_by_the_domain_and_wait_while_it_is_down() {
     setup.send_all(&both).await.unwrap();
     assert_eq!((setup.taken().await, server.searches()), (21, searches));
     // A changed access list takes effect once it is read again.
-    let other = test_support::domain_objects::descriptor(&stranger);
+    let other = crate::harness::domain_objects::descriptor(&stranger);
     server.say(but(move |search| {
         search.is_about("mSMQQueue").then(|| ScriptedResponse::Entries(vec![super::fake_domain::queue(&other)]))
     }));

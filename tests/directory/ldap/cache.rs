@@ -13,10 +13,10 @@ use mqbridge::directory::{
 };
 use mqbridge::mqqb::wire::{Guid, Sid};
 use mqbridge::net::Clock;
-use test_support::domain_objects::path;
 use tokio::time::{advance, sleep};
 
 use super::fake_domain::{alice, senders, win01};
+use crate::harness::domain_objects::path;
 
 const LIFETIME: Duration = Duration::from_mins(20);
 

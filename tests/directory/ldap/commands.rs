@@ -5,11 +5,11 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output};
 
 use test_support::json_docs;
-use test_support::process::{BridgeProcess, NO_BROKER, mqbridge};
-use test_support::setup::{Builder, Setup};
 
 use super::fake_domain::{BASE, BIND_DN, PASSWORD, but, domain, pki, search_of_domain};
 use super::server::{FakeServer, ScriptedResponse};
+use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge};
+use crate::harness::setup::{Builder, Setup};
 
 /// A bridge's folder whose directory is a fake LDAP server.
 pub(crate) struct LdapInstallation(pub(crate) Setup);

@@ -7,11 +7,11 @@ use std::time::Duration;
 use mqbridge::config::{LdapConfig, LdapUri, Password, PasswordSource};
 use mqbridge::directory::published::write_sign_certificates;
 use mqbridge::mqqb::wire::{Guid, Sid};
-use test_support::domain_objects::{certificate, descriptor, keys};
-use test_support::pki::Pki;
 
 use super::ber::entry;
 use super::server::{LdapRequest, ScriptedResponse, SearchRequest, issue};
+use crate::harness::domain_objects::{certificate, descriptor, keys};
+use crate::harness::pki::Pki;
 
 pub(crate) const BASE: &str = "DC=corp,DC=example";
 pub(crate) const BIND_DN: &str = "mqbridge@corp.example";

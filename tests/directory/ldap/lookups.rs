@@ -9,7 +9,6 @@ use mqbridge::directory::{Directory as _, Host, MachineAddress, PrivacyLevel, Pu
 use mqbridge::mqqb::wire::{Guid, SenderId};
 use mqbridge::net::Clock;
 use mqbridge::security::Groups;
-use test_support::domain_objects::{certificate, descriptor, key, keys, path};
 use test_support::event_log::{EventLog, assert_reason};
 use test_support::wait::{pass, until};
 
@@ -19,6 +18,7 @@ use super::fake_domain::{
     queue_that_takes, search_of_domain, senders, user, win01,
 };
 use super::server::{FakeServer, ScriptedResponse};
+use crate::harness::domain_objects::{certificate, descriptor, key, keys, path};
 
 #[tokio::test]
 async fn a_user_is_found_by_sid_and_by_certificate_with_groups_and_certificates() {

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 
 use mqbridge::directory::ldap::Account;
 use mqbridge::mqqb::wire::Guid;
-use test_support::domain_objects::descriptor;
-use test_support::process::{BridgeProcess, mqbridge, until};
 
 use super::ber::entry;
 use super::commands::{LdapInstallation, counted};
 use super::fake_domain::{BASE, PASSWORD, WIN01_DN, alice, but, orders, queue_that_takes, senders, win01};
 use super::server::{FakeServer, ScriptedResponse, SearchRequest};
+use crate::harness::domain_objects::descriptor;
+use crate::harness::process::{BridgeProcess, mqbridge, until};
 
 impl LdapInstallation {
     fn route(&self, name: &str, from: &str) {

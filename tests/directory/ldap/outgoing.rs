@@ -8,7 +8,6 @@ use connector_api::{Address, IncomingMessage};
 use mqbridge::directory::PublicKeys;
 use mqbridge::directory::published::write_public_keys;
 use mqbridge::mqqb::wire::Guid;
-use test_support::domain_objects::{descriptor, key};
 use test_support::machine::FakeQueueManager;
 use testkit::skip;
 
@@ -16,6 +15,7 @@ use super::ber::entry;
 use super::bridge::LdapBridge;
 use super::fake_domain::{BASE, but, senders};
 use super::server::{FakeServer, ScriptedResponse, SearchRequest};
+use crate::harness::domain_objects::{descriptor, key};
 
 /// Returns a loopback address unique to this process. Machines in a domain always use port 1801.
 fn address() -> SocketAddr {

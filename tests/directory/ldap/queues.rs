@@ -8,11 +8,11 @@ use connector_api::Value;
 use mqbridge::directory::published::write_sign_certificates;
 use mqbridge::mqqb::wire::{Guid, Sid, UserMessage};
 use mqbridge::security::{Certificate, HashAlgorithm, PrivateKey, SignatureForm, SignatureVersion, Signer};
-use test_support::domain_objects::descriptor;
 
 use super::bridge::{LdapBridge, message, message_to, route};
 use super::fake_domain::{ALICE_DN, alice, but, domain, orders, queue_that_takes, senders, user};
 use super::server::{FakeServer, LdapRequest, ScriptedResponse};
+use crate::harness::domain_objects::descriptor;
 
 fn public(guid: Guid, number: u32) -> UserMessage {
     message_to(&format!("PUBLIC={guid}"), number, &alice())

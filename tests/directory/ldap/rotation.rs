@@ -7,12 +7,12 @@ use mqbridge::config::PasswordSource;
 use mqbridge::directory::Directory as _;
 use mqbridge::directory::ldap::LdapDirectory;
 use mqbridge::net::Clock;
-use test_support::process::{mqbridge, until};
 use test_support::projected_volume::ProjectedVolume;
 
 use super::commands::{LdapInstallation, counted};
 use super::fake_domain::{PASSWORD, alice, config, domain, pki};
 use super::server::FakeServer;
+use crate::harness::process::{mqbridge, until};
 
 #[tokio::test]
 async fn the_previous_password_is_used_while_the_file_is_unusable() {

@@ -12,9 +12,9 @@ use mqbridge::net::Clock;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use test_support::pki::Pki;
 
 use super::ber;
+use crate::harness::pki::Pki;
 
 /// A request received by the fake server.
 #[derive(Clone, Debug)]
@@ -297,7 +297,8 @@ fn read(message: &[u8]) -> Option<(Vec<u8>, LdapRequest)> {
 fn tls(certificate: &str) -> Arc<ServerConfig> {
     let pki = super::fake_domain::pki();
     let certificate = CertificateDer::from_pem_slice(&pki.pem(certificate)).unwrap();
-    let key = format!("{}/tests/fixtures/vectors/keys/{}.pem", env!("CARGO_MANIFEST_DIR"), test_support::pki::LEAF.key);
+    let key =
+        format!("{}/tests/fixtures/vectors/keys/{}.pem", env!("CARGO_MANIFEST_DIR"), crate::harness::pki::LEAF.key);
     let key = PrivateKeyDer::from_pem_slice(&std::fs::read(key).unwrap()).unwrap();
     let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
@@ -306,7 +307,7 @@ fn tls(certificate: &str) -> Arc<ServerConfig> {
 
 /// Issues the test CA and server certificates.
 pub(crate) fn issue(pki: &Pki) {
-    use test_support::pki::{AUTHORITY, CertificateRequest, LEAF};
+    use crate::harness::pki::{AUTHORITY, CertificateRequest, LEAF};
     let server = CertificateRequest {
         subject: "127.0.0.1",
         extensions: "basicConstraints=CA:FALSE\nkeyUsage=digitalSignature\nextendedKeyUsage=serverAuth\n\

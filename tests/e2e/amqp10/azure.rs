@@ -34,11 +34,11 @@ fn check_reads_the_files_of_the_login_and_opens_no_connection() {
 mod on_proton {
     use std::time::Duration;
 
+    use crate::harness::process::{BridgeProcess, until};
+    use crate::harness::sender::{deliver, message};
+    use crate::harness::terminal::words;
     use mqbridge::mqqb::wire::UserMessage;
     use serde_json::{Map, Value, json};
-    use test_support::process::{BridgeProcess, until};
-    use test_support::sender::{deliver, message};
-    use test_support::terminal::words;
     use testkit::{BrokerProfile, Outage, ProtonBroker, TokenServer};
 
     use super::*;

@@ -2,13 +2,13 @@
 
 use mqbridge::mqqb::wire::{DeliveryMode, UserMessage};
 use serde_json::{Value, json};
-use test_support::blocking_machine::BlockingMachine;
-use test_support::process::{eventually, return_route};
-use test_support::round_trip::{assert_same, full};
-use test_support::sender::deliver;
 use testkit::{BrokerProfile, ProtonBroker};
 
 use super::{WINDOWS_QUEUE, route_to, setup};
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::process::{eventually, return_route};
+use crate::harness::round_trip::{assert_same, full};
+use crate::harness::sender::deliver;
 use crate::replies::calls::reply;
 
 const JMS: &str = "jms_property_names = true\njms_text_messages = true";

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use mqbridge::mqqb::wire::DeliveryMode;
 use serde_json::{Value, json};
-use test_support::blocking_machine::BlockingMachine;
-use test_support::process::{eventually, return_route, until};
-use test_support::round_trip::{assert_same, assorted, full};
-use test_support::sender::{deliver, message, source};
 use testkit::{ProtonBroker, Proxy};
 
 use super::{WINDOWS_QUEUE, assert_command, route_to, setup};
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::process::{eventually, return_route, until};
+use crate::harness::round_trip::{assert_same, assorted, full};
+use crate::harness::sender::{deliver, message, source};
 
 fn broker_with(queue: &Value) -> ProtonBroker {
     let broker = ProtonBroker::running().unwrap();

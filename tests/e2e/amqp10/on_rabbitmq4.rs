@@ -1,15 +1,15 @@
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
 use mqbridge::mqqb::wire::{DeliveryMode, WideText};
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{return_route, route};
-use test_support::round_trip::{assert_same, assorted, full};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::{WINDOWS_QUEUE, assert_command, route_to, setup};
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{return_route, route};
+use crate::harness::round_trip::{assert_same, assorted, full};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
 use crate::replies::calls::{IDS, assert_replied, call, reply};
 
 #[test]
@@ -39,7 +39,7 @@ fn a_route_sets_headers_and_type_and_omits_the_priority() {
     let setup = setup(&uri, "", &[("orders", &route_to("orders", &name, "", to))]);
     let bridge = setup.spawn();
     deliver(bridge.address, &[message("orders", 1)]);
-    test_support::broker::assert_fixed_properties(&runtime.block_on(application.receive(1))[0], None);
+    crate::harness::broker::assert_fixed_properties(&runtime.block_on(application.receive(1))[0], None);
 }
 
 /// Normalizes a delivery for comparison: RabbitMQ converts AMQP 1.0 binary values to long strings.

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use mqbridge::bridge::RouteBalance;
 use serde_json::Value;
-use test_support::process::TIMEOUT;
+
+use crate::harness::process::TIMEOUT;
 
 /// Asserts that every route's balance adds up, and that nothing was discarded: no run asks for that. The figures are
 /// exact only at rest, so this asks again until the last message has been counted.

@@ -7,15 +7,15 @@ use std::process::{Command, Stdio};
 
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
-use test_support::broker::unique;
-use test_support::process::{BridgeProcess, RETURNING, route, until};
-use test_support::setup::{Builder, Setup};
 use testkit::PortBlock;
 
 use super::balance::assert_balanced;
 use super::program;
 use super::senders::SenderGroup;
 use super::sink::SinkQueue;
+use crate::harness::broker::unique;
+use crate::harness::process::{BridgeProcess, RETURNING, route, until};
+use crate::harness::setup::{Builder, Setup};
 
 /// The machine name that senders use for all hosts.
 pub(super) const SHARED_NAME: &str = "orders";

@@ -4,7 +4,7 @@
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 
-use test_support::process::TIMEOUT;
+use crate::harness::process::TIMEOUT;
 
 /// The class ID and method ID of an AMQP 0-9-1 method.
 type AmqpMethodId = [u8; 4];

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mqbridge::net::Listener;
-use test_support::process::TIMEOUT;
 use testkit::PortBlock;
 use tokio::runtime::Runtime;
 
 use super::host::SHARED_NAME;
+use crate::harness::process::TIMEOUT;
 use crate::simulated_sender::{ReceivedAcks, SendMode, SimulatedSender};
 
 /// Delivery mode and dead-letter option of each sender. Each half of the list covers every mode.

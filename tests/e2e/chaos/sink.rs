@@ -3,11 +3,11 @@
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, ExchangeKind};
-use test_support::broker::{Publisher, unique};
-use test_support::sender::runtime;
 use testkit::{PrivateBroker, Release};
 
 use super::reader::{Delivery, RawAmqpConsumer};
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::sender::runtime;
 
 /// Body of the end marker message, which is needed because the broker's counts lag.
 const END: &[u8] = b"end";

@@ -7,12 +7,12 @@ use base64ct::{Base64UrlUnpadded, Encoding};
 use hmac::{Hmac, KeyInit, Mac};
 use serde_json::json;
 use sha2::Sha256;
-use test_support::broker::QueueConsumer;
-use test_support::process::{route, until};
-use test_support::sender::{deliver, message, now, runtime};
 use testkit::{BrokerOptions, PrivateBroker, Release};
 
 use super::{URI_FILE, assert_rotated_once, start};
+use crate::harness::broker::QueueConsumer;
+use crate::harness::process::{route, until};
+use crate::harness::sender::{deliver, message, now, runtime};
 
 const KEY: &[u8] = b"the key that signs the tokens of this test";
 /// Long enough to start the bridge on a busy machine.

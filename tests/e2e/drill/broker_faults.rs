@@ -5,12 +5,12 @@ use std::time::Duration;
 use lapin::ExchangeKind;
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueuePurgeOptions};
 use lapin::types::{AMQPValue, FieldTable};
-use test_support::broker::{Publisher, QueueConsumer, declare_durable, unique};
-use test_support::process::{return_route, route, status, until};
-use test_support::sender::{deliver, message, runtime};
 use testkit::{PrivateBroker, SharedBroker};
 
 use super::{Drill, WAIT};
+use crate::harness::broker::{Publisher, QueueConsumer, declare_durable, unique};
+use crate::harness::process::{return_route, route, status, until};
+use crate::harness::sender::{deliver, message, runtime};
 use crate::pulling::fixture::proxy_to;
 
 /// No test sends a message there.

@@ -3,14 +3,14 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use test_support::broker::{Publisher, QueueConsumer, unique};
-use test_support::process::{return_route, route, until};
-use test_support::sender::{now, runtime};
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::{Drill, HTTP, WAIT};
 use crate::credentials::tokens_on_rabbitmq4::{BROKER, LIFETIME, uri_with_token};
+use crate::harness::broker::{Publisher, QueueConsumer, unique};
+use crate::harness::process::{return_route, route, until};
+use crate::harness::sender::{now, runtime};
+use crate::harness::setup::Setup;
 
 const EXPIRED: &str = "the OAuth 2 token has expired";
 const RENEW: &str = "put a new token into";

@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use test_support::process::{BridgeProcess, route};
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::{Drill, HTTP};
+use crate::harness::process::{BridgeProcess, route};
+use crate::harness::setup::Setup;
 use crate::volume::Volume;
 
 fn setup() -> Setup {

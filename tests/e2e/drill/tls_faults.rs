@@ -6,11 +6,11 @@ use std::path::Path;
 use std::process::Command;
 
 use test_support::management::Administrator;
-use test_support::process::{mqbridge, route};
-use test_support::setup::Setup;
 use testkit::{BrokerOptions, PrivateBroker, Tls};
 
 use super::{Drill, HTTP, WAIT};
+use crate::harness::process::{mqbridge, route};
+use crate::harness::setup::Setup;
 
 const CLIENT: &str = "tls.cert_file = 'client.pem'\ntls.key_file = 'client.key'\n";
 const SLOWER: &str = "messages flow";

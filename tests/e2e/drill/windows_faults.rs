@@ -5,14 +5,14 @@ use std::path::Path;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable};
 use serde_json::Value;
-use test_support::broker::{Publisher, QueueConsumer, unique};
 use test_support::machine::FakeQueueManager;
-use test_support::process::{RETURNING, return_route, route, status, until};
-use test_support::sender::{deliver, message, message_to, now, runtime};
-use test_support::setup::Setup;
 use testkit::{ScapyServer, SharedBroker};
 
 use super::{Drill, HTTP, http};
+use crate::harness::broker::{Publisher, QueueConsumer, unique};
+use crate::harness::process::{RETURNING, return_route, route, status, until};
+use crate::harness::sender::{deliver, message, message_to, now, runtime};
+use crate::harness::setup::Setup;
 use crate::pulling::fixture::{Application, PullSetup, WRONG_PASSWORD, pulling, windows};
 
 const KEPT: &str = "1 message from 127.0.0.1 failed (can be replayed)";

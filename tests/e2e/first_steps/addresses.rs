@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use test_support::process::{NO_BROKER, mqbridge, return_route, route};
-use test_support::setup::Setup;
-use test_support::terminal::{CapturedCommand, finish, operate, receiver, send};
 use testkit::{PortBlock, SharedBroker};
 
 use super::declare::declaring;
+use crate::harness::process::{NO_BROKER, mqbridge, return_route, route};
+use crate::harness::setup::Setup;
+use crate::harness::terminal::{CapturedCommand, finish, operate, receiver, send};
 
 const GUID: &str = "c778ca24-7c5a-4060-80c0-aeee428d53ae";
 /// Makes timer-driven retries too slow to affect the test.

@@ -4,8 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use mqbridge::commands::Invocation;
-use test_support::process::mqbridge;
-use test_support::terminal::finish;
+
+use crate::harness::process::mqbridge;
+use crate::harness::terminal::finish;
 
 #[test]
 fn the_config_flag_overrides_the_variable_which_overrides_the_current_folder() {

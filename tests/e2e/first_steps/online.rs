@@ -1,10 +1,10 @@
 //! What `check --online` finds missing in a real RabbitMQ, and what it advises.
 
-use test_support::broker::unique;
-use test_support::process::{mqbridge, route};
-use test_support::setup::Setup;
-use test_support::terminal::finish;
-use test_support::virtual_host::VirtualHost;
+use crate::harness::broker::unique;
+use crate::harness::process::{mqbridge, route};
+use crate::harness::setup::Setup;
+use crate::harness::terminal::finish;
+use crate::harness::virtual_host::VirtualHost;
 use testkit::SharedBroker;
 
 #[test]

@@ -31,8 +31,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
-use test_support::process::TIMEOUT;
-use test_support::terminal::{CapturedCommand, finish};
+
+use crate::harness::process::TIMEOUT;
+use crate::harness::terminal::{CapturedCommand, finish};
 use testkit::{BrokerOptions, PortBlock, PrivateBroker};
 
 /// Read-only commands whose output may lag, and which can therefore be retried.

@@ -1,15 +1,15 @@
 //! The warnings for addresses without a route, and for headers that did not survive forwarding.
 
 use lapin::BasicProperties;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, unique};
-use test_support::process::{RETURNING, return_route, route};
-use test_support::sender::{deliver, runtime};
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::example::{headers, table};
 use super::{list, take, with_extension};
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{RETURNING, return_route, route};
+use crate::harness::sender::{deliver, runtime};
+use crate::harness::setup::Setup;
 
 #[test]
 fn a_message_passes_with_a_warning_that_names_what_is_missing() {

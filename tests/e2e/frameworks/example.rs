@@ -11,12 +11,13 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Confirmation, ExchangeKind};
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, TransactionHeader, TxSequenceId, UserMessage};
 use serde_json::Value;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, ReceivedDelivery};
-use test_support::process::{BridgeProcess, RETURNING, eventually};
-use test_support::setup::Setup;
-use test_support::virtual_host::VirtualHost;
-use test_support::{bridge, sender};
+
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, ReceivedDelivery};
+use crate::harness::process::{BridgeProcess, RETURNING, eventually};
+use crate::harness::setup::Setup;
+use crate::harness::virtual_host::VirtualHost;
+use crate::harness::{bridge, sender};
 use tokio::runtime::Runtime;
 
 pub(super) const TRACEPARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";

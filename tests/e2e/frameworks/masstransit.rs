@@ -4,10 +4,10 @@
 use lapin::types::AMQPValue;
 use lapin::{BasicProperties, ExchangeKind};
 use serde_json::{Value, json};
-use test_support::broker::ReceivedDelivery;
 
 use super::REQUEST;
 use super::example::{Headers, Rabbit, TRACEPARENT, Windows, headers, table};
+use crate::harness::broker::ReceivedDelivery;
 
 const ENVELOPE: &str = "application/vnd.masstransit+json";
 /// `SetUriHostToLocalMachineName` in `MsmqEndpointAddress.cs`.

@@ -5,14 +5,14 @@ use std::net::{TcpListener, TcpStream};
 
 use serde_json::json;
 use test_support::management::Administrator;
-use test_support::process::{return_route, route};
-use test_support::setup::Setup;
 use testkit::Release;
 
 use super::WINDOWS;
 use super::comparison::{Cause, compare};
 use super::site::{Report, Site, Statistics, section};
 use super::topology::{RouteKind, TTL_MILLIS, Topology};
+use crate::harness::process::{return_route, route};
+use crate::harness::setup::Setup;
 
 #[track_caller]
 fn assert_losses(topology: &Topology, statistics: Statistics, expected: &[(&str, Cause)]) {

@@ -8,13 +8,13 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use lapin::{Connection, ConnectionProperties};
-use test_support::process::until;
-use test_support::sender::runtime;
 
 use super::site::{Report, Site, Statistics};
 use super::topology::{RouteKind, Topology};
 use super::trial::{Laboratory, Name, Outcome, Sighting, Trial};
 use crate::chaos::number;
+use crate::harness::process::until;
+use crate::harness::sender::runtime;
 
 /// Each waits much more than it computes.
 const WORKERS: usize = 12;

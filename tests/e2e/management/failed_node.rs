@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use mqbridge::mqqb::wire::WideText;
 use serde_json::json;
-use test_support::broker::{Publisher, ReceivedDelivery};
 use test_support::management::Administrator;
-use test_support::process::{route, until};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
 use testkit::PrivateCluster;
 
 use super::site::{Report, options, section};
+use crate::harness::broker::{Publisher, ReceivedDelivery};
+use crate::harness::process::{route, until};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
 
 /// A channel waits for a quorum queue's majority five seconds longer than this setting says.
 const SHORT_WAIT: &str = "application:set_env(kernel, net_ticktime, 1).";

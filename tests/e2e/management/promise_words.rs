@@ -4,14 +4,14 @@
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::UserHeader;
 use serde_json::json;
-use test_support::broker::{Publisher, ReceivedDelivery};
 use test_support::event_docs::assert_documented;
-use test_support::process::{RETURNING, return_route, route, status, until};
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
 
 use super::site::{Report, Site, Statistics, section};
+use crate::harness::broker::{Publisher, ReceivedDelivery};
+use crate::harness::process::{RETURNING, return_route, route, status, until};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
 
 const EXPIRY: &str = "its time limit ends in a queue of the broker";
 
@@ -98,7 +98,7 @@ fn a_backlog_from_msmq_keeps_only_the_order_that_the_headline_promises() {
     site.admin.queue("q", &json!({}));
     let setup = site.setup(&[("orders", &route("orders", "", "q", "", "strict_order = true"))]);
     let promise = promise(&site, &setup);
-    setup.edit(&site.uri, test_support::process::NO_BROKER);
+    setup.edit(&site.uri, crate::harness::process::NO_BROKER);
     let bridge = setup.spawn();
     let messages = [1, 2, 3, 4, 5, 6].map(|ordinal| {
         let mut message = message("orders", ordinal);
@@ -109,7 +109,7 @@ fn a_backlog_from_msmq_keeps_only_the_order_that_the_headline_promises() {
     deliver(bridge.address, &messages);
     deliver(bridge.address, &messages);
     bridge.kill();
-    setup.edit(test_support::process::NO_BROKER, &site.uri);
+    setup.edit(crate::harness::process::NO_BROKER, &site.uri);
     let _bridge = setup.spawn();
     let arrived = runtime().block_on(async { Publisher::connect(&site.uri).await.take("q", 6).await });
     assert_eq!(arrived.iter().map(ReceivedDelivery::ordinal).collect::<Vec<_>>(), [3, 6, 1, 2, 4, 5]);

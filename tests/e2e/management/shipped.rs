@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use test_support::process::{BridgeProcess, mqbridge, until};
 use testkit::PortBlock;
 
 use super::site::{Report, Site, Statistics};
+use crate::harness::process::{BridgeProcess, mqbridge, until};
 
 /// Any finding about a queue or a binding.
 const FINDINGS: [&str; 3] = ["warning: queue", "no binding", "can't be read"];

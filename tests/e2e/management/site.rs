@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use serde_json::{Value, json};
-use test_support::broker::unique;
 use test_support::management::Administrator;
-use test_support::process::mqbridge;
-use test_support::setup::Setup;
+
+use crate::harness::broker::unique;
+use crate::harness::process::mqbridge;
+use crate::harness::setup::Setup;
 use testkit::{BrokerOptions, PrivateBroker};
 
 /// Statistics follow a change within a fraction of a second, instead of five.

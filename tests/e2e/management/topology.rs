@@ -7,7 +7,8 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use test_support::management::Administrator;
-use test_support::process::{return_route, route};
+
+use crate::harness::process::{return_route, route};
 
 pub(super) const TTL_MILLIS: u64 = 100;
 pub(super) const BODY_BYTES: usize = 100;

@@ -11,11 +11,11 @@ use lapin::options::{
 };
 use lapin::types::{AMQPValue, FieldArray, FieldTable};
 use lapin::{BasicProperties, Channel, Connection, ConnectionProperties, Consumer};
-use test_support::process::TIMEOUT;
 use tokio::time::{sleep, timeout};
 
 use super::site::Site;
 use super::topology::{BODY_BYTES, ENTRY, Queue, TTL_MILLIS, Topology};
+use crate::harness::process::TIMEOUT;
 
 /// More than the default limit of RabbitMQ 4.
 const RETURNS: usize = 23;

@@ -6,9 +6,10 @@ use std::net::{SocketAddr, TcpStream};
 
 use mqbridge::mqqb::wire::{UserMessage, WideText};
 use serde_json::json;
-use test_support::process::{TIMEOUT, mqbridge, route, until};
-use test_support::sender::{deliver, message};
-use test_support::setup::Setup;
+
+use crate::harness::process::{TIMEOUT, mqbridge, route, until};
+use crate::harness::sender::{deliver, message};
+use crate::harness::setup::Setup;
 use testkit::{PortBlock, ProtonBroker, SharedBroker};
 
 const SECRET: &str = "Salary";

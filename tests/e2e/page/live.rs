@@ -5,15 +5,15 @@ use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
 use serde_json::Value;
-use test_support::broker::{QueueConsumer, unique};
-use test_support::process::{BridgeProcess, TIMEOUT, eventually, mqbridge, route};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
-use test_support::terminal::words;
 use testkit::{PortBlock, SharedBroker};
 
 use super::mock_server::HOSTILE;
 use super::{DESKTOP, browser, names, text, wait};
+use crate::harness::broker::{QueueConsumer, unique};
+use crate::harness::process::{BridgeProcess, TIMEOUT, eventually, mqbridge, route};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
+use crate::harness::terminal::words;
 
 /// A bridge with two routes: `orders`, which has a bound broker queue, and `aside`, which has none.
 struct StatusPageFixture {

@@ -2,11 +2,11 @@
 
 use mqbridge::config::{self, Accepts, Authenticate, Privacy, Senders};
 use serde_json::json;
-use test_support::process::{NO_BROKER, RETURNING, mqbridge};
-use test_support::setup::Setup;
 
 use super::message::USER;
 use super::powershell::{PowerShell, error, value};
+use crate::harness::process::{NO_BROKER, RETURNING, mqbridge};
+use crate::harness::setup::Setup;
 
 #[test]
 fn the_inventory_becomes_routes_with_the_settings_of_the_queues() {

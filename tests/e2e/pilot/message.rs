@@ -12,7 +12,8 @@ use mqbridge::security::{
     SignatureForm, SignatureVersion, Signer,
 };
 use serde_json::{Value, json};
-use test_support::vectors::{self, ANY_HASH, any_cipher};
+
+use crate::harness::vectors::{self, ANY_HASH, any_cipher};
 
 pub(super) const USER: &str = "S-1-5-21-1-2-3-1104";
 pub(super) const USER_CERTIFICATE: &str = "tests/fixtures/vectors/keys/user-a-1024-internal.der";

@@ -14,9 +14,10 @@ use mqbridge::net::{
     Clock, LinkSettings, Listener, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SendRequest,
     SessionHandler, SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch,
 };
-use test_support::process::TIMEOUT;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
+
+use crate::harness::process::TIMEOUT;
 
 const RETRY: Duration = Duration::from_millis(50);
 

@@ -10,7 +10,8 @@ use std::sync::Once;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use test_support::process::{TIMEOUT, eventually};
+
+use crate::harness::process::{TIMEOUT, eventually};
 
 #[derive(Clone)]
 pub(super) struct PowerShell {

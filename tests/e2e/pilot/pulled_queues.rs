@@ -7,12 +7,12 @@ use bytes::Bytes;
 use mqbridge::mqqb::remote::QueuedPacket;
 use mqbridge::mqqb::wire::{Guid, MessageClass, QueueField, UserMessage};
 use serde_json::{Value, json};
-use test_support::process::until;
 use test_support::queued_packet::from_session;
 use test_support::remote_read::{ANONYMOUS, Access, Ack, CallKind, Handle, RemoteReadServer, Rights, Share};
 
 use super::message::to_answer;
 use super::powershell::{error, value};
+use crate::harness::process::until;
 
 /// The account of the pilot's bridge, and that of the workflow.
 pub(super) const ACCOUNTS: [&str; 2] = [r"CORP\mqbridge", r"WIN01\mqbridge-test"];

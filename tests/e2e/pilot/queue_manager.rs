@@ -11,7 +11,6 @@ use mqbridge::mqqb::wire::{
     UserMessage,
 };
 use serde_json::{Value, json};
-use test_support::process::TIMEOUT;
 use test_support::remote_read::Rights;
 
 use super::fault::InjectedFault;
@@ -19,6 +18,7 @@ use super::message;
 use super::network::StandInSessions;
 use super::powershell::{error, value};
 use super::pulled_queues::PulledQueues;
+use crate::harness::process::TIMEOUT;
 
 const JOURNAL: &str = "SYSTEM$;JOURNAL";
 const DEAD_LETTERS: &str = "SYSTEM$;DEADXACT";

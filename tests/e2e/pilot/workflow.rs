@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use test_support::process::mqbridge;
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::{Access, Handle, Share};
 
@@ -14,6 +13,7 @@ use super::powershell::{PowerShell, error, value};
 use super::probe;
 use super::pulled_queues::{ACCOUNTS, path};
 use super::queue_manager::FakeQueueManager;
+use crate::harness::process::mqbridge;
 
 const PLAIN: &str = r"private$\mqbridge-test-plain";
 

@@ -8,16 +8,16 @@ use lapin::types::{AMQPValue, FieldTable};
 use mqbridge::bridge::translate::frameworks::read;
 use mqbridge::config::Framework;
 use serde_json::{Value, json};
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, ReceivedDelivery, declare_durable, unique};
-use test_support::process::{return_route, route, until};
 use test_support::queued_packet::QueueForm;
-use test_support::sender::runtime;
 use testkit::SharedBroker;
 
 use super::fixture::{
     Application, ORDERS, PullSetup, first_arrivals, machine, order, pulling, stop, wait_until_empty, windows,
 };
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, ReceivedDelivery, declare_durable, unique};
+use crate::harness::process::{return_route, route, until};
+use crate::harness::sender::runtime;
 use crate::message_format::python;
 
 const RESPONSE_QUEUE: &str = r"DIRECT=OS:win01\private$\shop";

@@ -4,14 +4,14 @@ use std::fs;
 
 use base64ct::{Base64, Encoding};
 use serde_json::{Value, json};
-use test_support::process::until;
-use test_support::streaming_command::StreamingCommand;
 use testkit::{ScapyServer, SharedBroker};
 
 use super::fixture::{
     Application, LOCAL_QUEUE, ORDERS, ORIGIN, PullSetup, assert_no_password, machine, order, pulling, push, stop,
     wait_until_empty, windows,
 };
+use crate::harness::process::until;
+use crate::harness::streaming_command::StreamingCommand;
 
 #[test]
 fn unreadable_and_refused_packets_are_tapped_kept_and_exported_unchanged() {

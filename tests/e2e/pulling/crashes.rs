@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use test_support::duplicates::DuplicateTracker;
-use test_support::process::until;
 use test_support::remote_read::RemoteReadServer;
 use testkit::SharedBroker;
 
 use super::fixture::{
     Application, ORDERS, PullSetup, acknowledging, first_arrivals, proxy_to, push, stop, wait_until_empty, windows,
 };
+use crate::harness::duplicates::DuplicateTracker;
+use crate::harness::process::until;
 
 /// A queue on Windows that gets a further backlog before each fault.
 struct Backlog {

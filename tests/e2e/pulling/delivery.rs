@@ -1,11 +1,8 @@
 //! A backlog and later messages arrive in order and in their documented form, from both servers and over both protocols.
 
 use lapin::types::AMQPValue;
-use test_support::broker::ReceivedDelivery;
-use test_support::process::until;
 use test_support::queued_packet::{Placement, QueueForm};
 use test_support::remote_read::RemoteReadServer;
-use test_support::sender::now;
 use testkit::{ScapyServer, SharedBroker};
 
 /// A server with the queue [`ORDERS`].
@@ -16,6 +13,9 @@ trait Source {
 }
 
 use super::fixture::{Application, ORDERS, ORIGIN, PullSetup, order, pulling, stop, windows};
+use crate::harness::broker::ReceivedDelivery;
+use crate::harness::process::until;
+use crate::harness::sender::now;
 
 impl Source for RemoteReadServer {
     fn mapper(&self) -> u16 {

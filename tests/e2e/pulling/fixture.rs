@@ -9,14 +9,15 @@ use std::os::unix::fs::PermissionsExt;
 
 use lapin::uri::AMQPUri;
 use serde_json::Value;
-use test_support::broker::{QueueConsumer, ReceivedDelivery, unique};
-use test_support::process::{BridgeProcess, RETURNING, TIMEOUT, eventually, mqbridge, route, until};
 use test_support::queued_packet::QueueForm;
 use test_support::remote_read::RemoteReadServer;
-use test_support::sender::runtime;
-use test_support::setup::Setup;
 use testkit::{PortBlock, Proxy, ScapyServer};
 use tokio::runtime::Runtime;
+
+use crate::harness::broker::{QueueConsumer, ReceivedDelivery, unique};
+use crate::harness::process::{BridgeProcess, RETURNING, TIMEOUT, eventually, mqbridge, route, until};
+use crate::harness::sender::runtime;
+use crate::harness::setup::Setup;
 
 pub(crate) const ORDERS: &str = r"private$\orders";
 pub(crate) const ORIGIN: &str = r"win01\private$\orders";

@@ -1,15 +1,15 @@
 //! Each state of a pulling route in `status`, `/readyz`, `/metrics` and the log.
 
 use serde_json::{Value, json};
-use test_support::process::{route, until};
 use test_support::remote_read::{CallKind, Fault};
-use test_support::terminal::words;
 use testkit::{ScapyServer, SharedBroker};
 
 use super::fixture::{
     Application, ORDERS, ORIGIN, PullSetup, WRONG_PASSWORD, machine, proxy_to, pulling, push, stop, wait_until_empty,
     windows,
 };
+use crate::harness::process::{route, until};
+use crate::harness::terminal::words;
 
 #[track_caller]
 fn assert_contains(text: &str, parts: &[&str]) {

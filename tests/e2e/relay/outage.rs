@@ -2,14 +2,14 @@
 
 use lapin::BasicProperties;
 use lapin::types::AMQPValue;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, unique};
-use test_support::process::{RETURNING, eventually, return_route};
-use test_support::sender::runtime;
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::standby::declare;
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{RETURNING, eventually, return_route};
+use crate::harness::sender::runtime;
+use crate::harness::setup::Setup;
 
 #[test]
 fn a_full_route_stops_consuming_so_that_no_delivery_can_time_out() {

@@ -6,11 +6,12 @@ use lapin::options::QueueDeclareOptions;
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Connection, ConnectionProperties};
 use serde_json::json;
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, unique};
-use test_support::process::{BridgeProcess, RETURNING, eventually, return_route, status};
-use test_support::sender::runtime;
-use test_support::setup::{Builder, Setup};
+
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{BridgeProcess, RETURNING, eventually, return_route, status};
+use crate::harness::sender::runtime;
+use crate::harness::setup::{Builder, Setup};
 use testkit::SharedBroker;
 
 const MESSAGES: u32 = 300;

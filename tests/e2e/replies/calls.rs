@@ -5,13 +5,13 @@ use std::process::{Child, Command, Stdio};
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::UserMessage;
 use serde_json::{Value, json};
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::{Publisher, unique};
-use test_support::process::{RETURNING, return_route, route};
-use test_support::sender::{deliver, message_to, runtime};
-use test_support::setup::Setup;
 use testkit::{Proxy, SharedBroker};
 
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{RETURNING, return_route, route};
+use crate::harness::sender::{deliver, message_to, runtime};
+use crate::harness::setup::Setup;
 use crate::message_format::python;
 
 pub(crate) const IDS: [&str; 3] = ["0F8FAD5B-D9CB-469F-A165-70867728950E", "1", "Käse 7/\\"];

@@ -6,9 +6,9 @@ use mqbridge::mqqb::wire::{
     QueueField, UserMessage, WideText,
 };
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
-use test_support::sender::{now, source};
 
 use super::specification::{QueueHashForm, ReferenceSignatureVersion, ReferenceSigner, fixture};
+use crate::harness::sender::{now, source};
 
 pub(super) const PRIVATE_ID: u32 = 0x2A;
 

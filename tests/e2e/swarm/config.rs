@@ -4,10 +4,9 @@ use std::fmt::Write as _;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use test_support::setup::{Builder, Setup};
-use test_support::vectors;
-
 use super::case::{Direction, Security, Settings, Target};
+use crate::harness::setup::{Builder, Setup};
+use crate::harness::vectors;
 
 /// The machine name that senders use for all bridges.
 pub(super) const SHARED_NAME: &str = "orders";

@@ -9,8 +9,6 @@ use std::time::{Duration, Instant};
 
 use mqbridge::mqqb::wire::Guid;
 use serde_json::Value;
-use test_support::process::BridgeProcess;
-use test_support::setup::Setup;
 use testkit::{PortBlock, PrivateBroker, Proxy};
 
 use super::preload::Preload;
@@ -18,6 +16,8 @@ use super::rabbit::Brokers;
 use super::relay::{HEARTBEAT_SECONDS, Relay};
 use super::{config, scheduler};
 use crate::chaos::program;
+use crate::harness::process::BridgeProcess;
+use crate::harness::setup::Setup;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -108,7 +108,7 @@ impl Host {
         let started = process.wait_for(|line| line["guid"].is_string() || line["not_json"].is_string());
         self.guid = started["guid"].as_str().unwrap_or_else(|| panic!("{:?}", process.log())).parse().unwrap();
         self.process = Some(process);
-        test_support::process::until("the bridge answers", || self.get("/livez").is_some());
+        crate::harness::process::until("the bridge answers", || self.get("/livez").is_some());
     }
 
     /// Waits for the end of the process, and returns whether it has succeeded.
@@ -132,7 +132,9 @@ impl Host {
         if let Ok(text) = fs::read_to_string(to.join("store.watermark")) {
             let file: Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
             let stamp = file["watermark"]["life"].as_u64().unwrap();
-            test_support::process::until("the time stamp is past", || u64::from(test_support::sender::now()) > stamp);
+            crate::harness::process::until("the time stamp is past", || {
+                u64::from(crate::harness::sender::now()) > stamp
+            });
         }
         if to.exists() {
             fs::remove_dir_all(&to).unwrap();
@@ -156,7 +158,7 @@ impl Host {
     }
 
     pub(super) fn status(&self) -> Value {
-        let text = test_support::process::eventually("the bridge shows its status", || self.get("/status.json"));
+        let text = crate::harness::process::eventually("the bridge shows its status", || self.get("/status.json"));
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
     }
 

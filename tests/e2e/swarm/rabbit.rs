@@ -14,14 +14,14 @@ use lapin::options::{
 };
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, Consumer, ExchangeKind};
-use test_support::broker::unique;
-use test_support::process::TIMEOUT;
 use testkit::{PrivateBroker, PrivateCluster};
 use tokio::runtime::Runtime;
 
 use super::case::{Direction, Ids, RouteCase, Target};
 use super::config::Names;
 use super::message::{Kind, Message, TIME_LIMIT_SECONDS, number_of};
+use crate::harness::broker::unique;
+use crate::harness::process::TIMEOUT;
 
 /// In real time, like all of RabbitMQ's timers.
 pub(super) const SHORT_CONSUMER_TIMEOUT: Duration = Duration::from_secs(6);

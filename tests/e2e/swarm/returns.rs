@@ -139,9 +139,9 @@ fn a_return_at_the_delivery_limit_stays_a_problem_until_a_reload() {
         world.send_small(1);
         for _ in 0..20 {
             let other = world.client.consume_without_settling(&world.routes[0].queue());
-            test_support::process::until("it has the message", || world.ready() == 0);
+            crate::harness::process::until("it has the message", || world.ready() == 0);
             world.client.disconnect(&other);
-            test_support::process::until("the message is back", || world.ready() == 1);
+            crate::harness::process::until("the message is back", || world.ready() == 1);
         }
         world.windows.state().order_acks = OrderAckMode::Withheld;
         world.start();
@@ -150,7 +150,7 @@ fn a_return_at_the_delivery_limit_stays_a_problem_until_a_reload() {
         world.kill(0);
         // To the bridge, this looks like the delivery limit.
         let other = world.start_other_program();
-        test_support::process::until("the message is gone", || !world.routes[0].taken.lock().unwrap().is_empty());
+        crate::harness::process::until("the message is gone", || !world.routes[0].taken.lock().unwrap().is_empty());
         world.stop_other_program(&other);
         world.windows.state().order_acks = OrderAckMode::AtOnce;
         let is_reported = |world: &World<'_>| world.hosts[0].status()["problems"].to_string().contains("21 times");

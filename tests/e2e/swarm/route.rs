@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use test_support::broker::unique;
-
 use super::case::{Action, Case, Direction, Fault, Queue, RouteCase};
 use super::config::Names;
 use super::message::{Kind, Lane, Machine, Message};
 use super::promise::Promise;
 use super::sender::Sender;
+use crate::harness::broker::unique;
 
 pub(super) struct Route {
     pub(super) case: RouteCase,

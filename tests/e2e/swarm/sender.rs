@@ -16,13 +16,13 @@ use mqbridge::mqqb::wire::{
     UserHeader, UserKind, UserMessage, WideText,
 };
 use mqbridge::security::{BodyEncryptionKey, Cipher, Provider};
-use test_support::sender::message_to;
-use test_support::vectors;
 use testkit::PortBlock;
 
 use super::case::{RouteCase, Security};
 use super::config::{KEY, SHARED_NAME};
 use super::message::{Kind, Message, TIME_LIMIT_SECONDS};
+use crate::harness::sender::message_to;
+use crate::harness::vectors;
 
 const POLL: Duration = Duration::from_millis(10);
 /// Windows resends transactional messages after 30 s, which would hide a stall of the bridge.

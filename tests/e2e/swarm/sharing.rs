@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use serde_json::{Value, json};
-use test_support::process::until;
 use test_support::receiver::OrderAckMode;
 use testkit::{PrivateCluster, Proxy};
 
@@ -12,6 +11,7 @@ use super::message::Kind;
 use super::rabbit::Brokers;
 use super::scenario::{SAFE, case, check, check_on};
 use super::world::World;
+use crate::harness::process::until;
 
 pub(super) const ROUTE: &str = "route0-0";
 pub(super) const ROUTE_FILE: &str = "routes/route0-0.toml";

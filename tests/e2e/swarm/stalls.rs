@@ -222,7 +222,7 @@ fn a_ledger_route_sends_its_first_messages_while_it_signs_a_backlog() {
         world.tick_until("the route has them", |world| world.ready() == 0);
         world.pass(2);
         world.hosts[0].preload.set_disk(Disk::Working);
-        test_support::process::until("the first one arrives", || world.arrived() > 1);
+        crate::harness::process::until("the first one arrives", || world.arrived() > 1);
         assert!(world.hosts[0].status()["balances"][0]["accepted"].as_u64().unwrap() < BACKLOG.into());
         world.end(fault);
         Ok(())

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
-use test_support::process::TIMEOUT;
 use test_support::receiver::{OrderAckMode, ReferenceReceiver};
 
 use super::case::{Case, Direction, RouteCase, Scope};
@@ -20,6 +19,7 @@ use super::relay::DETECTION_SECONDS;
 use super::route::Route;
 use super::sender::Sender;
 use super::{config, scheduler};
+use crate::harness::process::TIMEOUT;
 
 /// The most seconds of one skip. A route's shorter timers would otherwise run out together.
 const MAX_SKIP: u32 = 3;
@@ -292,7 +292,7 @@ impl<'a> World<'a> {
         self.tick_until(&arguments.join(" "), |_| {
             // The command's own start is no time of the bridge.
             sleep(TICK);
-            test_support::process::until("the command waits or ends", || scheduler::falls_asleep(child.id()));
+            crate::harness::process::until("the command waits or ends", || scheduler::falls_asleep(child.id()));
             child.try_wait().unwrap().is_some()
         });
         let (status, output) = (child.wait().unwrap(), self.hosts[host].read("output"));

@@ -8,17 +8,17 @@ use mqbridge::mqqb::wire::{Guid, MultiQueueHeader, QueueField, SecurityItem, Use
 use mqbridge::security::SignatureVersion::{self, V1, V2, V3};
 use mqbridge::security::{BodyEncryptionKey, Cipher, Provider, SignatureForm};
 use serde_json::{Value, json};
-use test_support::blocking_machine::BlockingMachine;
-use test_support::broker::Publisher;
 use test_support::hex;
-use test_support::process::{BridgeProcess, RETURNING, mqbridge};
-use test_support::sender::{RawConnection, encoded, now, runtime};
-use test_support::setup::{Builder, Setup};
-use test_support::streaming_command::{ORDERS, key_file, send, signer};
-use test_support::vectors::{self, TestVector};
 use testkit::SharedBroker;
 
 use super::{TRANSPARENT, declared, output_of};
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::broker::Publisher;
+use crate::harness::process::{BridgeProcess, RETURNING, mqbridge};
+use crate::harness::sender::{RawConnection, encoded, now, runtime};
+use crate::harness::setup::{Builder, Setup};
+use crate::harness::streaming_command::{ORDERS, key_file, send, signer};
+use crate::harness::vectors::{self, TestVector};
 
 const CONSUMER_KEY: &str = "qm-local-2048";
 const BODY: &[u8] = b"an order that fills more than two blocks of AES";

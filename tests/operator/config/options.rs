@@ -214,7 +214,7 @@ fn declared_queues_that_share_messages_get_a_warning() {
         (["{queue}.{label}", "{queue}.{label}"], 0),
         (["{queue}", "{queue}"], 0),
     ] {
-        let route = |name, key| format!("declare = true{}", test_support::process::route(name, "shop", key, "", ""));
+        let route = |name, key| format!("declare = true{}", crate::harness::process::route(name, "shop", key, "", ""));
         let files = ConfigFiles::new(MAIN)
             .with("routes/a.toml", &route("a", keys[0]))
             .with("routes/b.toml", &route("b", keys[1]));

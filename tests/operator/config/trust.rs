@@ -3,9 +3,9 @@
 use std::fs;
 
 use mqbridge::config::Summary;
-use test_support::pki::{AUTHORITY, CertificateRequest, Pki};
 
 use super::{ConfigFiles, MAIN, NOTHING, route_from, wrong_in_route};
+use crate::harness::pki::{AUTHORITY, CertificateRequest, Pki};
 
 #[test]
 fn trust_files_must_contain_valid_authorities() {

@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use test_support::setup::Builder;
 
 use super::{ALICE, DirectoryFolder, ORDERS, WIN01};
+use crate::harness::setup::Builder;
 
 pub(crate) fn configured(directory: &str) -> DirectoryFolder {
     let setup = DirectoryFolder::new(directory);

@@ -5,10 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 
 use mqbridge::security::Certificate;
 use serde_json::Value;
-use test_support::key_rotation::{done, key, run, setup, state};
-use test_support::process::mqbridge;
 
 use super::mode;
+use crate::harness::key_rotation::{done, key, run, setup, state};
+use crate::harness::process::mqbridge;
 
 #[test]
 fn a_new_key_is_private_to_its_owner_and_overwrites_nothing() {

@@ -4,10 +4,11 @@ use bytes::Bytes;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, PrivateKey, Provider};
 use serde_json::Value;
-use test_support::key_rotation::{done, key, run, setup, state};
-use test_support::process::{BridgeProcess, status};
-use test_support::sender::{deliver, message};
-use test_support::setup::Setup;
+
+use crate::harness::key_rotation::{done, key, run, setup, state};
+use crate::harness::process::{BridgeProcess, status};
+use crate::harness::sender::{deliver, message};
+use crate::harness::setup::Setup;
 
 fn sealing(receiver: &PrivateKey, provider: Provider, cipher: Cipher) -> BodyEncryptionKey {
     BodyEncryptionKey::generate(provider, cipher, receiver.public(), &mut rand::rng()).unwrap()

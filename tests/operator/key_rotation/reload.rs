@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use test_support::key_rotation::{locked, with_directory};
+use crate::harness::key_rotation::{locked, with_directory};
 use test_support::wait::median;
 
 /// A reload waits up to ten seconds for a locked file. A shutdown must not wait for that.

@@ -125,7 +125,7 @@ fn a_rehearsal_follows_a_queue_that_its_reader_empties_and_ends_at_ctrl_c() {
     });
     let so_far = peeks();
     until("further peeks", || peeks() >= so_far + 3);
-    test_support::process::signal("INT", child.id());
+    crate::harness::process::signal("INT", child.id());
     let output = child.wait_with_output().unwrap();
     let found: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((output.status.code(), &found["end"]), (Some(1), &json!("interrupted")));

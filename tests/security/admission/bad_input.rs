@@ -5,11 +5,11 @@ use bytes::{Bytes, BytesMut};
 use connector_api::{Body, Value};
 use mqbridge::mqqb::wire::{Guid, SecurityHeader, SecurityItem, Sid, UserMessage};
 use mqbridge::security::{Certificate, Cipher, SignatureForm, SignatureVersion};
-use test_support::vectors::{certificate_der, file, key, message, sign, sign_with, tagged};
 
 use super::fixture::{GuardedBridge, asking};
 use super::{SID_A, log, numbered, sealed, sealing_key, without_sender};
 use super::{eventually, until};
+use crate::harness::vectors::{certificate_der, file, key, message, sign, sign_with, tagged};
 
 /// Returns the source GUID that identifies these tests' lines in the shared log.
 fn source() -> Guid {

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use connector_api::Value;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer};
-use test_support::setup::{Builder, inward};
-use test_support::vectors::{certificate, key, message, signed};
+use test_support::packets;
 use test_support::wait::eventually;
-use test_support::{bridge, packets};
 
 use super::fixture::GuardedBridge;
 use super::{SID_A, log, numbered, sealed, sealing_key};
+use crate::harness::bridge;
+use crate::harness::setup::{Builder, inward};
+use crate::harness::vectors::{certificate, key, message, signed};
 
 /// Sends a message with this ordinal, and returns the log line of its refusal.
 async fn refusal(setup: &GuardedBridge, message: UserMessage, ordinal: u32) -> String {

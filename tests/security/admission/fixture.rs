@@ -11,10 +11,11 @@ use connector_api::{Message, Value};
 use mqbridge::bridge::{BridgeParts, BridgeSnapshot, ReloadInput};
 use mqbridge::mqqb::wire::{AckRequest, FormatName, Guid, QueueField, UserMessage};
 use mqbridge::net::DialError;
-use test_support::bridge::{self, RunningBridge};
-use test_support::flaky_directory::FlakyDirectory;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{Builder, Setup};
+
+use crate::harness::bridge::{self, RunningBridge};
+use crate::harness::flaky_directory::FlakyDirectory;
+use crate::harness::setup::{Builder, Setup};
 
 pub(crate) struct GuardedBridge {
     setup: Setup,
@@ -154,7 +155,7 @@ pub(crate) fn asking(mut message: UserMessage) -> UserMessage {
 async fn start(setup: &Setup, directory: &FlakyDirectory) -> RunningBridge {
     let parts = BridgeParts {
         guid: "c778ca24-7c5a-4060-80c0-aeee428d53ae".parse().unwrap(),
-        keyring: test_support::vectors::keyring(),
+        keyring: crate::harness::vectors::keyring(),
         directory: Some(Arc::new(directory.clone())),
         ..setup.parts().await
     };

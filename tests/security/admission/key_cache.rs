@@ -2,10 +2,10 @@
 
 use mqbridge::mqqb::wire::Guid;
 use mqbridge::security::{Cipher, KeyCacheStats};
-use test_support::vectors::message;
 
 use super::fixture::GuardedBridge;
 use super::{log, numbered, sealed, sealing_key};
+use crate::harness::vectors::message;
 
 /// Sends `each` messages with each of five keys, and waits until they are published.
 async fn send(setup: &GuardedBridge, each: u32, is_broker_down: bool) -> KeyCacheStats {

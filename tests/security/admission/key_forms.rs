@@ -7,11 +7,11 @@ use cbc::cipher::{Array, BlockModeEncrypt, InnerIvInit, KeyInit, StreamCipher};
 use mqbridge::mqqb::wire::{MessageClass, SecurityHeader, UserMessage};
 use mqbridge::security::{Authenticity, ClearBody, EncryptedBody, KeyForm, SignaturePolicy, SignatureVersion};
 use test_support::hex;
-use test_support::vectors::{self, TestVector, any_cipher, keyring, message};
 use test_support::wait::{eventually, until};
 
 use super::fixture::{GuardedBridge, asking};
 use super::{log, numbered};
+use crate::harness::vectors::{self, TestVector, any_cipher, keyring, message};
 
 const CIPHERS: &str = r#"ciphers = ["rc2", "rc4", "rsa512"]"#;
 const RC4_SALTED: &str = "enc-alt-rc4-40-zero-salt";

@@ -16,12 +16,13 @@ use bytes::Bytes;
 use connector_api::{Body, Value};
 use mqbridge::mqqb::wire::{MessageClass, QueueField, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer};
-use test_support::flaky_directory::Outage;
-use test_support::vectors;
-use test_support::vectors::{certificate, key, message, sign, sign_with, signed};
 use test_support::wait::{eventually, until};
 
 use fixture::{GuardedBridge, asking, text};
+
+use crate::harness::flaky_directory::Outage;
+use crate::harness::vectors;
+use crate::harness::vectors::{certificate, key, message, sign, sign_with, signed};
 
 const SID_A: &str = "S-1-5-21-1552933431-374529340-4150820168-1104";
 

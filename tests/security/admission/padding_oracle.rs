@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{Guid, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, SignatureForm, SignatureVersion};
-use test_support::vectors::{certificate, key, message, sign, sign_with};
 
 use super::fixture::GuardedBridge;
 use super::{log, numbered, sealed, sealing_key, without_sender};
+use crate::harness::vectors::{certificate, key, message, sign, sign_with};
 
 /// Returns an encrypted message that decrypts successfully only if `opens` is set.
 fn probe(source: Guid, sealing: &BodyEncryptionKey, opens: bool, sign: impl FnOnce(&mut UserMessage)) -> UserMessage {

@@ -3,11 +3,11 @@
 use connector_api::{Message, Value};
 use mqbridge::mqqb::wire::{MessageClass, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{Certificate, SignatureForm};
-use test_support::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
-use test_support::vectors::{certificate, key, message, sign_with};
 
 use super::fixture::{GuardedBridge, asking};
 use super::{numbered, without_sender};
+use crate::harness::pki::{AUTHORITY, CertificateRequest, LEAF, Pki};
+use crate::harness::vectors::{certificate, key, message, sign_with};
 
 const ROOT: Option<(&str, &str)> = Some(("root", "qm-local-2048"));
 

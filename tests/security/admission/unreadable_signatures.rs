@@ -3,10 +3,10 @@
 use connector_api::{Message, Value};
 use mqbridge::mqqb::wire::{MessageClass, SecurityItem, UserMessage};
 use mqbridge::security::SignatureVersion;
-use test_support::vectors::{certificate, sign, signed};
 
 use super::fixture::{GuardedBridge, asking, text};
 use super::{log, numbered};
+use crate::harness::vectors::{certificate, sign, signed};
 
 fn with_signature(ordinal: u32, value: Vec<u8>) -> UserMessage {
     let mut message = numbered(signed(b"body", SignatureVersion::V2), ordinal);

@@ -12,7 +12,8 @@ use mqbridge::security::{Groups, PublicKey};
 use proptest::prelude::*;
 use test_support::corpus;
 use test_support::hex;
-use test_support::oracles::published;
+
+use crate::harness::oracles::published;
 
 const SIDS: [&str; 3] = ["S-1-5-21-1-2-3-1104", "S-1-5-21-1-2-3-513", "S-1-1-0"];
 

@@ -5,9 +5,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use mqbridge::store::{Position, QueueId, Reader, Store, WritePolicy};
-use test_support::memory_store::{MemoryDisk, NOW, SeededRng, block_on, memory, options};
 
 use super::{SenderSession, TRANSACTIONAL, catch_up, number};
+use crate::harness::memory_store::{MemoryDisk, NOW, SeededRng, block_on, memory, options};
 
 const MESSAGES: u32 = 30;
 const WRITE_POLICIES: [WritePolicy; 3] = [WritePolicy::AtOnce, WritePolicy::Late, WritePolicy::Never];

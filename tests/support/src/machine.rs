@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use mqbridge::mqqb::session::SessionSettings;
-use mqbridge::mqqb::wire::{Guid, UserMessage};
-use mqbridge::net::{
+use msmq::net::{
     Clock, LinkSettings, Listener, MessageHandler, PeerLocation, ReceivedMessage, RetrySchedule, SessionHandler,
     SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle, StopSwitch,
 };
+use msmq::session::SessionSettings;
+use msmq::wire::{Guid, UserMessage};
 use testkit::PortBlock;
 use tokio::task::JoinHandle;
 

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use mqbridge::mqqb::wire::{
+use msmq::net::{PeerLocation, SendRequest, SessionHandle, SessionPool, StopSwitch};
+use msmq::wire::{
     DeliveryMode, DirectField, FinalAckBody, Guid, MessageClass, MessageId, OrderAckBody, QueueField,
     TransactionHeader, TxSequenceId, UserKind, UserMessage, WideText,
 };
-use mqbridge::net::{PeerLocation, SendRequest, SessionHandle, SessionPool, StopSwitch};
 use tokio::sync::mpsc;
 
 use crate::machine::FakeQueueManager;

@@ -4,13 +4,13 @@ use std::fs;
 use std::net::SocketAddr;
 
 use mqbridge::mqqb::wire::{MessageClass, UserHeader};
-use test_support::broker::{Publisher, unique};
-use test_support::process::{route, until};
-use test_support::sender::{deliver, message, runtime};
-use test_support::setup::Setup;
 use testkit::SharedBroker;
 
 use super::{Mailbox, PrivateJournal, Scene, start_rsyslog};
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::{route, until};
+use crate::harness::sender::{deliver, message, runtime};
+use crate::harness::setup::Setup;
 
 #[test]
 fn the_released_alerts_report_each_loss_and_no_silence_after_a_start() {

@@ -2,8 +2,6 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use test_support::setup::{Builder, inward};
-
 use super::*;
 use crate::bridge::amqp_out::dry_run::{DryOutcome, DryRun};
 use crate::bridge::encryption::decryptor::SenderTrustLevel;
@@ -14,6 +12,7 @@ use crate::bridge::routes::replies::OwnQueues;
 use crate::bridge::routes::{RouteServices, RouteTable};
 use crate::bridge::security_checks::{NotAdmitted, SecurityChecker, SessionLiveness};
 use crate::config::Options;
+use crate::harness::setup::{Builder, inward};
 use crate::mqqb::wire::{Guid, QueueField};
 use crate::security::{BodyEncryptionKey, Cipher, Keyring, PrivateKey, Provider, SendKeyCache};
 use crate::store::{Store, StoreOptions};

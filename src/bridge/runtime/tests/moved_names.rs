@@ -3,29 +3,20 @@
 use std::net::SocketAddr;
 
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::ORDERS;
-use test_support::pulled_orders::{pulling, windows};
-use test_support::setup::{Setup, route};
-use test_support::transactional_receiver::{header, put};
 use test_support::wait::until;
 
 use super::*;
 use crate::bridge::peers::fake_dns::{self, Answer};
 use crate::config::Options;
+use crate::harness::orders_route::ORDERS;
+use crate::harness::pulled_orders::{pulling, windows};
+use crate::harness::setup::{Setup, route};
+use crate::harness::transactional_receiver::{header, put};
 
 const QUEUE: &str = r"DIRECT=OS:win01\private$\q";
 
 fn settings(setup: &Setup) -> (Config, Options) {
     Settings::load(&setup.config(), |_| None).unwrap().split()
-}
-
-/// `Setup::start` would run another copy of this crate, without the fake resolver.
-async fn start(setup: &Setup) -> Bridge {
-    let (config, options) = settings(setup);
-    let connector: Arc<dyn Connector> = Arc::new(setup.system.connector("memory"));
-    let connectors = BTreeMap::from([("memory".to_owned(), connector)]);
-    let parts = BridgeParts { config, connectors, ..parts(&setup.path().join("parts"), LISTENING) };
-    Bridge::start_with(parts, &options).await.unwrap()
 }
 
 async fn reload(bridge: &Bridge, setup: &Setup) {
@@ -53,7 +44,7 @@ async fn messages_follow_a_name_there_and_back() {
     let new = machine("new").await;
     let setup = Setup::new("", &[("back", route(QUEUE, "", ""))]);
     fake_dns::set("win01", Answer::At(vec![old.address]));
-    let bridge = start(&setup).await;
+    let bridge = setup.start().await.bridge;
     for (first, machine, expected) in [(0, &old, "01"), (2, &new, "23"), (4, &old, "0145")] {
         fake_dns::set("win01", Answer::At(vec![machine.address]));
         reload(&bridge, &setup).await;
@@ -68,7 +59,7 @@ async fn the_new_machine_gets_a_sequence_from_its_first_unacknowledged_message()
     let new = machine("new").await;
     let setup = Setup::new("", &[("back", route(QUEUE, "", "delivery = 'transactional'"))]);
     fake_dns::set("win01", Answer::At(vec![old.address]));
-    let bridge = start(&setup).await;
+    let bridge = setup.start().await.bridge;
     put(&setup, 0..2);
     old.wait_for(2).await;
 
@@ -88,7 +79,7 @@ async fn round_robin_and_a_failed_or_slow_lookup_keep_the_session() {
     let addresses = format!("[addresses]\nwin01 = ['first', '{}']", other.address);
     let setup = Setup::new(&addresses, &[("back", route(QUEUE, "", ""))]);
     fake_dns::set("first", Answer::At(vec![used.address]));
-    let bridge = start(&setup).await;
+    let bridge = setup.start().await.bridge;
     put(&setup, 0..1);
     used.wait_for(1).await;
 
@@ -109,7 +100,7 @@ async fn a_pulling_route_reconnects_when_its_host_has_moved() {
     let (windows, section) = windows();
     let setup = Setup::new(&section, &[pulling()]);
     fake_dns::set("127.0.0.1", at(2));
-    let bridge = start(&setup).await;
+    let bridge = setup.start().await.bridge;
     until("the queue is open", || windows.open_handles(ORDERS) == 1).await;
 
     fake_dns::set("127.0.0.1", at(1));

@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use mqbridge::bridge::QueueStatus;
 use test_support::machine::FakeQueueManager;
-use test_support::orders_route::{ORDERS, orders, route};
-use test_support::setup::{Builder, RunningBridge, Setup};
 use test_support::wait::TIMEOUT;
 
 use super::audit::{Model, number_in};
 use super::steps::Step;
+use crate::harness::orders_route::{ORDERS, orders, route};
+use crate::harness::setup::{Builder, RunningBridge, Setup};
 
 pub(super) const MISTYPED_QUEUE: &str = "odrers";
 pub(super) const UNKNOWN_HOST: &str = "linuxbox";

@@ -12,12 +12,12 @@ use mqbridge::store::StoreError;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use test_support::orders_route::{FAILED, ORDERS, between, replay, treat};
-use test_support::sender::{connect, encoded, message_to, send_all};
-use test_support::setup::incoming;
 
 use super::audit::{body, number_in, place};
 use super::site::{LARGE, MISTYPED_QUEUE, OUTWARD, Outward, Site, TOO_LARGE, UNKNOWN_HOST};
+use crate::harness::orders_route::{FAILED, ORDERS, between, replay, treat};
+use crate::harness::sender::{connect, encoded, message_to, send_all};
+use crate::harness::setup::incoming;
 
 const REFUSED: &str = "system$;refused";
 const UNSENDABLE: &str = "system$;unsendable";
@@ -225,7 +225,7 @@ impl Site {
             }
         }
         if !acks.is_empty() {
-            test_support::bridge::send_as(self.machine.guid, self.running.address, acks).await;
+            crate::harness::bridge::send_as(self.machine.guid, self.running.address, acks).await;
         }
     }
 

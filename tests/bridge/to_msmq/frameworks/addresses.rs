@@ -4,9 +4,9 @@ use connector_api::IncomingMessage;
 use mqbridge::config::Framework::{NServiceBus, Rebus};
 use mqbridge::mqqb::wire::{SecurityHeader, SecurityItem, UserMessage};
 use test_support::remote_read::RemoteReadServer;
-use test_support::setup::{incoming, route};
 
 use super::round_trip::{RoundTrip, extension, inward, packed, republished, text, with};
+use crate::harness::setup::{incoming, route};
 
 const REPLY_TO: &str = "NServiceBus.ReplyToAddress";
 const THERE: &str = "unpack = 'auto'\ntranslate_addresses = true";

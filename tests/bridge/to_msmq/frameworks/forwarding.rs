@@ -4,9 +4,9 @@ use bytes::Bytes;
 use connector_api::{IncomingMessage, Value};
 use mqbridge::config::Framework::{NServiceBus, Rebus};
 use mqbridge::mqqb::wire::{Guid, QueueField, UserMessage};
-use test_support::setup::incoming;
 
 use super::round_trip::{NSERVICEBUS, RoundTrip, TRACEPARENT, extension, packed, republished, text, with};
+use crate::harness::setup::incoming;
 
 const TRANSPARENT: &str = "[security]\nmode = 'transparent'";
 const BINARY: &str = "RabbitMQ.Client.BinaryTableValue";

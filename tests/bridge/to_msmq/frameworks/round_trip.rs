@@ -4,9 +4,10 @@ use connector_api::{IncomingMessage, Message, Value};
 use mqbridge::bridge::translate::frameworks::{FrameworkHeaders, read, write};
 use mqbridge::config::Framework;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
-use test_support::bridge;
 use test_support::machine::FakeQueueManager;
-use test_support::setup::{RunningBridge, Setup, incoming, route};
+
+use crate::harness::bridge;
+use crate::harness::setup::{RunningBridge, Setup, incoming, route};
 use test_support::wait::until;
 
 pub(super) const NSERVICEBUS: [&str; 2] = ["unpack = 'nservicebus'", "pack = 'nservicebus'"];

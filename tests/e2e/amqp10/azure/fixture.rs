@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use test_support::blocking_machine::BlockingMachine;
-use test_support::process::{BridgeProcess, mqbridge, return_route};
 use test_support::projected_volume::ProjectedVolume;
-use test_support::setup::Setup;
 use testkit::TokenServer;
 
 use crate::amqp10::{WINDOWS_QUEUE, route_to, setup};
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::process::{BridgeProcess, mqbridge, return_route};
+use crate::harness::setup::Setup;
 
 /// Every secret of these tests contains "s3cret".
 pub(super) const SECRET: &str = "old-s3cret+/=";

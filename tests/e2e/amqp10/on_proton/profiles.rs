@@ -2,13 +2,13 @@
 
 use mqbridge::mqqb::wire::WideText;
 use serde_json::{Value, json};
-use test_support::blocking_machine::BlockingMachine;
-use test_support::process::{eventually, return_route, until};
-use test_support::sender::{deliver, message};
-use test_support::setup::Setup;
 use testkit::{BrokerProfile, ProtonBroker};
 
 use super::super::{WINDOWS_QUEUE, assert_command, route_to, setup};
+use crate::harness::blocking_machine::BlockingMachine;
+use crate::harness::process::{eventually, return_route, until};
+use crate::harness::sender::{deliver, message};
+use crate::harness::setup::Setup;
 
 /// A message with only a body.
 const BARE: &str = "005375a00161";

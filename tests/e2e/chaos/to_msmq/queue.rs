@@ -5,9 +5,10 @@ use futures_util::stream::FuturesOrdered;
 use lapin::options::{BasicPublishOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation};
-use test_support::broker::{Publisher, unique};
-use test_support::process::TIMEOUT;
-use test_support::sender::runtime;
+
+use crate::harness::broker::{Publisher, unique};
+use crate::harness::process::TIMEOUT;
+use crate::harness::sender::runtime;
 
 pub(super) struct SourceQueue {
     pub(super) name: String,

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
-use test_support::process::{TIMEOUT, eventually, until};
 use test_support::receiver::OrderAckMode;
 use test_support::receiver::state::ReceiverState;
 
@@ -15,6 +14,7 @@ use super::audit::{DeliveryAudit, ranges};
 use super::topology::{ChaosTopology, InjectedFault};
 use crate::chaos::host::BridgeHost;
 use crate::chaos::report;
+use crate::harness::process::{TIMEOUT, eventually, until};
 
 pub(super) struct ChaosRun<'a> {
     title: String,

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::StdRng;
-use test_support::process::return_route;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
 use testkit::{PrivateCluster, Proxy};
 
 use super::queue::{Ids, SourceQueue};
 use crate::chaos::host::BridgeHost;
 use crate::chaos::pause;
+use crate::harness::process::return_route;
 
 /// A fault to inject. Bridge faults hit the bridge that is the active consumer.
 #[derive(Clone, Copy, Debug)]

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use mqbridge::mqqb::Moment;
-use mqbridge::mqqb::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
-use mqbridge::mqqb::wire::{FrameSplitter, Guid, MAX_PACKET_SIZE};
+use msmq::Moment;
+use msmq::session::{Event, Outgoing, SendToken, Session, SessionSettings, Settled};
+use msmq::wire::{FrameSplitter, Guid, MAX_PACKET_SIZE};
 
 use super::state::{ReceiverState, SequenceKey};
 use super::{OrderAckMode, POLL};

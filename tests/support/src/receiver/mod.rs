@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use mqbridge::mqqb::wire::Guid;
+use msmq::wire::Guid;
 use testkit::PortBlock;
 
 use self::connection::Connection;

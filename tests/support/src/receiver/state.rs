@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use mqbridge::mqqb::session::{Outgoing, SendToken};
-use mqbridge::mqqb::wire::{
+use msmq::session::{Outgoing, SendToken};
+use msmq::wire::{
     DeliveryMode, FinalAckBody, FormatName, Guid, MessageClass, MessageId, OrderAckBody, QueueField, TransactionHeader,
     TxSequenceId, UserHeader, UserMessage, WideText,
 };

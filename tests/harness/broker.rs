@@ -12,7 +12,7 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, ExchangeKind};
 use testkit::Release;
 
-use crate::process::TIMEOUT;
+use crate::harness::process::TIMEOUT;
 
 pub struct QueueConsumer {
     _connection: Connection,

@@ -12,7 +12,7 @@ use mqbridge::security::{
 };
 use rand::{TryCryptoRng, TryRng};
 
-const KEY: &str = include_str!("../../../fixtures/vectors/keys/qm-local-512.pem");
+const KEY: &str = include_str!("../../fixtures/vectors/keys/qm-local-512.pem");
 
 static KEYRING: LazyLock<Keyring> = LazyLock::new(|| match PrivateKey::from_pem(KEY) {
     Ok(key) => Keyring::new(&key),
@@ -21,10 +21,10 @@ static KEYRING: LazyLock<Keyring> = LazyLock::new(|| match PrivateKey::from_pem(
 
 /// A certificate authority, all signing certificates that it has issued, and a time at which they were valid
 /// (2026-01-01).
-const AUTHORITY: &[u8] = include_bytes!("../../../fixtures/vectors/keys/ca-2048.der");
+const AUTHORITY: &[u8] = include_bytes!("../../fixtures/vectors/keys/ca-2048.der");
 const ISSUED: [&[u8]; 2] = [
-    include_bytes!("../../../fixtures/vectors/keys/user-a-2048-external.der"),
-    include_bytes!("../../../fixtures/vectors/keys/partner-2048-external.der"),
+    include_bytes!("../../fixtures/vectors/keys/user-a-2048-external.der"),
+    include_bytes!("../../fixtures/vectors/keys/partner-2048-external.der"),
 ];
 const TIME: u64 = 1_767_225_600;
 

@@ -12,7 +12,7 @@ use mqbridge::mqqb::wire::{
 };
 use mqbridge::net::{Clock, DialError, OutgoingSession, dial};
 
-use crate::process::TIMEOUT;
+use crate::harness::process::TIMEOUT;
 
 /// The GUID of the sending queue manager.
 pub const SOURCE: [u8; 16] = *b"a test's machine";
@@ -137,7 +137,7 @@ impl RawConnection {
     pub fn wait_for_close(&mut self) {
         let mut rest = [0; 1024];
         loop {
-            match crate::wait::retry_interrupted(|| self.0.read(&mut rest)) {
+            match test_support::wait::retry_interrupted(|| self.0.read(&mut rest)) {
                 Ok(0) => return,
                 Ok(_) => {}
                 Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return,

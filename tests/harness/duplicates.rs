@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use crate::broker::ReceivedDelivery;
+use crate::harness::broker::ReceivedDelivery;
 
 /// The copies that have arrived, keyed by message ID.
 #[derive(Default)]

@@ -9,8 +9,8 @@ use mqbridge::telemetry::log::{self, Record, Sink};
 use serde_json::Value;
 use tracing_subscriber::layer::SubscriberExt;
 
-use crate::bridge::settings;
-use crate::setup::Setup;
+use crate::harness::bridge::settings;
+use crate::harness::setup::Setup;
 
 #[derive(Clone, Default)]
 struct MemoryLogSink(Arc<Mutex<Vec<String>>>);
@@ -67,5 +67,5 @@ pub fn text() -> Vec<String> {
 
 /// Waits for a matching log line and returns it.
 pub async fn wait_for(what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-    crate::wait::eventually(what, || json().into_iter().find(|line| wanted(line))).await
+    test_support::wait::eventually(what, || json().into_iter().find(|line| wanted(line))).await
 }

@@ -13,7 +13,7 @@ use mqbridge::store::{
     Enqueued, Medium, NewMessage, Position, QueueId, Store, StoreError, StoreOptions, StoredMessage,
 };
 
-pub use crate::wait::TIMEOUT;
+pub use test_support::wait::TIMEOUT;
 
 /// The unit in which a write is torn.
 const SECTOR: usize = 512;

@@ -2,13 +2,13 @@
 
 use connector_api::memory::PublishResponse;
 use mqbridge::mqqb::wire::{FormatName, Guid, MessageClass, QueueField};
+use test_support::machine::FakeQueueManager;
+use test_support::wait::until;
 use tokio::sync::OnceCell;
 
-use crate::capture;
-use crate::machine::FakeQueueManager;
-use crate::orders_route::{message, orders, send, to, treat};
-use crate::setup::{Builder, Setup, incoming, route};
-use crate::wait::until;
+use crate::harness::capture;
+use crate::harness::orders_route::{message, orders, send, to, treat};
+use crate::harness::setup::{Builder, Setup, incoming, route};
 
 pub const DOCUMENT: &str = "docs/log.md";
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use mqbridge::security::PrivateKey;
 
-use crate::process::{NO_BROKER, mqbridge, route};
-use crate::setup::Setup;
+use crate::harness::process::{NO_BROKER, mqbridge, route};
+use crate::harness::setup::Setup;
 
 const DIRECTORY: &str = "[directory]\nkind = \"file\"";
 

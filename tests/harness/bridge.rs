@@ -16,9 +16,8 @@ use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{DeliveryMode, DirectField, Guid, MessageId, QueueField, UserMessage, WideText};
 use mqbridge::net::{Clock, DialError, SessionLimits, dial};
 use mqbridge::store::{Store, StoreError, StoreOptions};
+use test_support::wait::{TIMEOUT, eventually};
 use tokio::time::timeout;
-
-use crate::wait::{TIMEOUT, eventually};
 
 pub const OPTIONS: StoreOptions =
     StoreOptions { quota: 1 << 30, history_lifetime: Duration::from_mins(30), history_rows: 1000 };

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use tempfile::NamedTempFile;
 
-use crate::process::{TIMEOUT, mqbridge};
-use crate::setup::Setup;
+use crate::harness::process::{TIMEOUT, mqbridge};
+use crate::harness::setup::Setup;
 
 /// A running command with captured output. It is killed on drop.
 pub struct CapturedCommand {
@@ -50,7 +50,7 @@ impl CapturedCommand {
     /// Sends SIGINT, like Ctrl-C, and waits for the command to exit.
     pub fn interrupt(&mut self) -> ExitStatus {
         if self.status().is_none() {
-            crate::process::signal("INT", self.child.id());
+            crate::harness::process::signal("INT", self.child.id());
         }
         self.wait()
     }

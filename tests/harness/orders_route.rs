@@ -12,9 +12,9 @@ use mqbridge::mqqb::wire::{
     AckRequest, DeliveryMode, FormatName, Guid, MessageClass, QueueField, TransactionHeader, TxSequenceId, UserMessage,
     WideText,
 };
+use test_support::machine::FakeQueueManager;
 
-use crate::machine::FakeQueueManager;
-use crate::setup::{RunningBridge, Setup};
+use crate::harness::setup::{RunningBridge, Setup};
 
 pub const ORDERS: &str = r"private$\orders";
 pub const FAILED: &str = r"private$\orders;failed";
@@ -41,7 +41,7 @@ pub fn treat(setup: &Setup, treatment: PublishResponse) {
 
 pub fn to(queue: &str, ordinal: u32) -> UserMessage {
     let mut message =
-        crate::bridge::message(Guid::from_random([9; 16]), &format!(r"OS:bridge01\private$\{queue}"), ordinal);
+        crate::harness::bridge::message(Guid::from_random([9; 16]), &format!(r"OS:bridge01\private$\{queue}"), ordinal);
     message.properties.label = Some(WideText::from_text(if ordinal.is_multiple_of(2) { "even" } else { "odd" }));
     message.properties.set_body(Bytes::from(format!("body {ordinal}")), 8);
     message
@@ -73,7 +73,7 @@ pub fn transactional(number: u32) -> UserMessage {
 }
 
 pub async fn send(running: &RunningBridge, messages: impl IntoIterator<Item = UserMessage>) {
-    crate::bridge::send_as(Guid::from_random([9; 16]), running.address, messages).await;
+    crate::harness::bridge::send_as(Guid::from_random([9; 16]), running.address, messages).await;
 }
 
 pub fn classes(machine: &FakeQueueManager) -> Vec<MessageClass> {
@@ -102,7 +102,7 @@ impl RunningBridge {
     }
 
     pub async fn wait_for_depth(&self, queue: &str, messages: u64) {
-        crate::wait::until(&format!("{messages} messages in {queue}"), || self.depth(queue) == messages).await;
+        test_support::wait::until(&format!("{messages} messages in {queue}"), || self.depth(queue) == messages).await;
     }
 
     pub fn peek(&self, queue: &str) -> Vec<PeekRow> {
@@ -183,7 +183,7 @@ pub async fn replay(bridge: &Bridge, request: ReplayRequest) -> Result<ReplayCou
 
 /// Waits until a route's balance is accepted, delivered, waiting, kept, discarded.
 pub async fn wait_for_balance(bridge: &Bridge, route: &str, wanted: [u64; 5]) {
-    let (view, deadline) = (bridge.view(), Instant::now() + crate::wait::TIMEOUT);
+    let (view, deadline) = (bridge.view(), Instant::now() + test_support::wait::TIMEOUT);
     loop {
         let balance = view.balances().into_iter().find(|balance| balance.route == route).unwrap();
         if [balance.accepted, balance.delivered, balance.waiting, balance.kept, balance.discarded] == wanted {

@@ -7,7 +7,7 @@ use mqbridge::mqqb::wire::{
     UserMessage, WideText,
 };
 
-use crate::setup::{RunningBridge, Setup, incoming};
+use crate::harness::setup::{RunningBridge, Setup, incoming};
 
 pub fn put(setup: &Setup, bodies: std::ops::Range<u32>) {
     for number in bodies {

@@ -1,7 +1,8 @@
 //! A machine with a queue of orders, and the route that pulls from it.
 
-use crate::orders_route::{ORDERS, orders};
-use crate::remote_read::RemoteReadServer;
+use test_support::remote_read::RemoteReadServer;
+
+use crate::harness::orders_route::{ORDERS, orders};
 
 /// Starts a machine with the queue `private$\orders`, and returns it with its section, `win01`.
 pub fn windows() -> (RemoteReadServer, String) {

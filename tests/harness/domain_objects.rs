@@ -20,7 +20,7 @@ pub fn certificate(name: &str) -> Bytes {
 }
 
 pub fn key() -> PublicKey {
-    let file = crate::root().join("tests/fixtures/vectors/keys/qm-local-2048.pem");
+    let file = test_support::root().join("tests/fixtures/vectors/keys/qm-local-2048.pem");
     mqbridge::security::PrivateKey::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap().public().clone()
 }
 

@@ -17,12 +17,12 @@ use mqbridge::directory::file::FileDirectory;
 use mqbridge::mqqb::wire::Guid;
 use mqbridge::net::Clock;
 use mqbridge::store::Store;
+use test_support::machine::FakeQueueManager;
 
 pub use self::builder::Builder;
-use crate::bridge;
-pub use crate::bridge::RunningBridge;
-use crate::machine::FakeQueueManager;
-use crate::process::BridgeProcess;
+use crate::harness::bridge;
+pub use crate::harness::bridge::RunningBridge;
+use crate::harness::process::BridgeProcess;
 
 const MAIN_FILE: &str = "mqbridge.toml";
 const DIRECTORY_FILE: &str = "directory.toml";

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::setup::Setup;
+pub use test_support::wait::TIMEOUT;
 
-pub use crate::wait::TIMEOUT;
+use crate::harness::setup::Setup;
 
 /// A broker URI at which nothing listens.
 pub const NO_BROKER: &str = "amqp://guest:guest@127.0.0.1:1/%2f";

@@ -113,7 +113,7 @@ impl Pki {
 }
 
 fn keys() -> PathBuf {
-    crate::root().join("tests/fixtures/vectors/keys")
+    test_support::root().join("tests/fixtures/vectors/keys")
 }
 
 fn key_file(name: &str) -> String {

@@ -4,10 +4,10 @@
 use std::sync::LazyLock;
 
 use serde_json::json;
+use test_support::management::Administrator;
 use testkit::{BrokerOptions, PrivateBroker};
 
-use crate::broker::unique;
-use crate::management::Administrator;
+use crate::harness::broker::unique;
 
 static BROKER: LazyLock<PrivateBroker> = LazyLock::new(|| {
     // A request to the API takes milliseconds, and `rabbitmqctl` a second.

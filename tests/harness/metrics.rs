@@ -11,12 +11,12 @@ use mqbridge::admin::http::Endpoint;
 use mqbridge::admin::page::Page;
 use mqbridge::net::StopSwitch;
 use serde_json::Value;
+use test_support::wait::TIMEOUT;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::setup::RunningBridge;
-use crate::wait::TIMEOUT;
+use crate::harness::setup::RunningBridge;
 
 pub struct HttpEndpoint {
     pub address: SocketAddr,
@@ -125,7 +125,7 @@ impl ScrapedMetrics {
 
 /// Returns the query expressions of the Grafana dashboard.
 pub fn expressions_of_dashboard() -> Vec<String> {
-    let text = fs::read_to_string(crate::root().join("config/grafana/mqbridge.json")).unwrap();
+    let text = fs::read_to_string(test_support::root().join("config/grafana/mqbridge.json")).unwrap();
     let dashboard: Value = serde_json::from_str(&text).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
     let mut ids = BTreeSet::new();

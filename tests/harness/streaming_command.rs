@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 
 use serde_json::Value;
 
-use crate::process::{TIMEOUT, eventually, mqbridge};
+use crate::harness::process::{TIMEOUT, eventually, mqbridge};
 
 pub struct StreamingCommand {
     child: Child,
@@ -74,7 +74,7 @@ impl StreamingCommand {
     }
 
     pub fn interrupt(self) -> FinishedCommand {
-        crate::process::signal("INT", self.child.id());
+        crate::harness::process::signal("INT", self.child.id());
         self.wait()
     }
 
@@ -128,7 +128,7 @@ pub fn send(address: SocketAddr, to: &str, more: &[&str]) -> String {
 
 /// Returns the path of a key file from the test vectors.
 pub fn key_file(name: &str) -> String {
-    format!("{}/tests/fixtures/vectors/keys/{name}", crate::root().display())
+    format!("{}/tests/fixtures/vectors/keys/{name}", test_support::root().display())
 }
 
 /// Returns the argument for `send --sign`.

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use mqbridge::mqqb::wire::UserMessage;
+use test_support::machine;
 use tokio::runtime::Runtime;
 
-use crate::machine;
-use crate::setup::Setup;
+use crate::harness::setup::Setup;
 
 pub struct BlockingMachine {
     runtime: Runtime,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, MessageClass, MessageId, UserMessage, WideText};
 
-use crate::sender::message;
+use crate::harness::sender::message;
 
 const SIZES: [usize; 4] = [0, 1, 64 << 10, (39 << 20) / 10];
 

@@ -36,7 +36,7 @@ pub fn vectors() -> Vec<TestVector> {
             if !["accept", "reject", "either"].contains(&json["expect"]["verdict"].as_str().unwrap()) {
                 return None;
             }
-            let frame = Frame::new(crate::hex::decode(json["packet"].as_str().unwrap())).ok()?;
+            let frame = Frame::new(test_support::hex::decode(json["packet"].as_str().unwrap())).ok()?;
             let Ok(Packet::User(message)) = Packet::decode(&frame) else { return None };
             let needs = json["needs"].as_array().into_iter().flatten();
             Some(TestVector {
@@ -56,7 +56,7 @@ pub fn vector(name: &str) -> TestVector {
 }
 
 fn folder() -> PathBuf {
-    crate::root().join("tests/fixtures/vectors")
+    test_support::root().join("tests/fixtures/vectors")
 }
 
 /// Reads a file that the vectors refer to, such as `keys/user-a-1024.pem`.

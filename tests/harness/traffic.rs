@@ -7,10 +7,9 @@ use bytes::{Bytes, BytesMut};
 use mqbridge::mqqb::session::{Event, SendToken, Session, SessionSettings};
 use mqbridge::mqqb::wire::{DeliveryMode, FrameSplitter, Guid, UserMessage};
 use mqbridge::net::{Clock, dial};
+use test_support::wait::TIMEOUT;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
-
-use crate::wait::TIMEOUT;
 
 pub const SOURCE: Guid = Guid::from_wire([9; 16]);
 
@@ -19,7 +18,7 @@ pub fn now() -> u32 {
 }
 
 pub fn message(queue: &str, ordinal: u32) -> UserMessage {
-    let mut message = crate::bridge::message(SOURCE, &format!(r"OS:bridge01\private$\{queue}"), ordinal);
+    let mut message = crate::harness::bridge::message(SOURCE, &format!(r"OS:bridge01\private$\{queue}"), ordinal);
     message.properties.set_body(Bytes::from(ordinal.to_string()), 8);
     message
 }
