@@ -5,7 +5,8 @@
 //! 1. A message is sent only after its record is committed.
 //! 2. A delivery is settled only after the disk shows that it may be: its record is `OWNED`, or it has an id and its
 //!    row is gone. So after a crash, the broker has certainly received no settlement for any other record.
-//! 3. When a channel ends, rows that were never sent are discarded: another bridge may get their deliveries.
+//! 3. When a channel ends, rows that were never sent are discarded: another bridge may get their deliveries. A
+//!    [withheld](settling) one stays, because the bridge has already decided to own it.
 //! 4. A row that may have been sent, which is every row after a restart, is sent again with its id and sequence number, so
 //!    that the destination drops the duplicate. Its record waits for the redelivery, however late that comes.
 //!
@@ -411,6 +412,11 @@ impl DeliveryTracker {
             let Some(entry) = self.entries.get_mut(&number) else { continue };
             channel.to_requeue.append(&mut entry.receipts);
             entry.changed_at = now;
+            if let (RowState::Unsent(row), true) = (entry.row, channel.withheld == Some(number)) {
+                // Its record is the proof for the earlier settlements, so it stays, as it would after a restart.
+                entry.row = RowState::Sent(row);
+                entry.channel = None;
+            }
             if entry.row.is_recorded() && !entry.is_discardable() {
                 self.returned.insert(entry.key());
             } else {
@@ -420,6 +426,7 @@ impl DeliveryTracker {
         self.actions.extend(channel.to_requeue.into_iter().map(Action::Requeue));
         let source = self.touch(channel.options.source, now);
         source.channels = source.channels.saturating_sub(1);
+        self.wake();
     }
 
     /// Requeues a draining channel's deliveries at once. Their entries stay, as they do when its connection is lost.

@@ -58,17 +58,21 @@ impl DeliveryTracker {
         }
         let has_row = entry.row.key().is_some();
         if !entry.has_id() && channel.options.has_round_trips {
-            // A later delivery can serve as the proof once its record is on disk.
-            let next = channel
-                .open
-                .range(entry.order + 1..)
-                .map(|(_, next)| next)
-                .find(|next| !channel.settling.contains(next));
-            let is_last = next.and_then(|next| self.entries.get(next)).is_none_or(|next| !next.row.is_recorded());
-            let is_alone = channel.withheld.is_none_or(|withheld| withheld == number);
-            if is_last && is_alone && !entry.is_settled && channel.round_trip != RoundTrip::NotNeeded {
+            // A later delivery can serve as the proof if its record is on disk, and stays there when the channel ends.
+            let mut later = channel.open.range(entry.order + 1..).map(|(_, next)| next);
+            let next = later.find(|next| !channel.settling.contains(next)).and_then(|next| self.entries.get(next));
+            let is_last = next.is_none_or(|next| !next.row.is_recorded() || next.is_discardable());
+            let other = channel.withheld.filter(|withheld| *withheld != number);
+            let is_latest =
+                other.and_then(|other| self.entries.get(&other)).is_none_or(|other| other.order < entry.order);
+            if is_last && is_latest && !entry.is_settled && channel.round_trip != RoundTrip::NotNeeded {
                 channel.withheld = Some(number);
-                return self.actions.push_back(Action::WakeConsumer(id));
+                self.actions.push_back(Action::WakeConsumer(id));
+                // This delivery is now the proof for the one that was withheld.
+                if let Some(other) = other {
+                    self.settle(other, now);
+                }
+                return;
             }
             channel.round_trip = RoundTrip::Needed;
         }

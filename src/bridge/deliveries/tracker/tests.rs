@@ -176,6 +176,27 @@ fn the_last_delivery_without_an_id_waits_for_a_round_trip_and_then_for_the_disk(
 }
 
 #[test]
+fn the_proof_for_lost_settlements_survives_a_lost_connection_and_then_a_crash() {
+    for is_due in [false, true] {
+        let tracker = &mut DeliveryTracker::default();
+        let channel = open_for(tracker, SOURCE, true);
+        let sent = [0, 1].map(|content| send(tracker, channel, first(content)).unwrap().1);
+        store(tracker, channel, first(2));
+        tracker.on_removed(QUEUE, &sent, SendOutcome::Delivered, START);
+        if is_due {
+            tracker.settle(2, START);
+        }
+        commit(tracker);
+        close(tracker, channel);
+        commit(tracker);
+        let restarted = &mut restart(tracker);
+        let channel = open(restarted);
+        let proof = if is_due { 2 } else { 1 };
+        assert_eq!(restarted.evidence(channel, &again(proof.into())), Evidence::Repeat(proof));
+    }
+}
+
+#[test]
 fn the_withheld_delivery_is_the_one_that_came_last() {
     let tracker = &mut DeliveryTracker::default();
     let channel = open(tracker);
