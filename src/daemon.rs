@@ -2,7 +2,6 @@
 
 pub(crate) mod configuration;
 pub(crate) mod connectors;
-mod entra;
 mod keys;
 mod reload;
 pub(crate) mod state;

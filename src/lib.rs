@@ -25,6 +25,7 @@ mod compat;
 pub mod config;
 pub mod daemon;
 pub mod directory;
+mod features;
 #[cfg(test)]
 #[path = "../tests/harness/mod.rs"]
 mod harness;

@@ -1,16 +1,20 @@
 //! Builds connectors from their configuration.
 
+#[cfg(feature = "amqp10")]
+mod amqp10;
+#[cfg(feature = "entra")]
+mod entra;
+
 use std::sync::Arc;
 
-use connector_amqp10::{Amqp10Connector, BrokerKind, ConfigError, Login, Settings};
 use connector_api::{BrokerUri, Connector, CredentialSource, Credentials, Secret};
 
 use super::MakeConnector;
-use super::entra::{self, EntraError};
 use crate::config::connection_string::is_connection_string;
 use crate::config::connector::amqp10::options::ConnectorOptions;
 use crate::config::login::{LoginError, MISPLACED_CONNECTION_STRING};
-use crate::config::{Amqp10Config, AmqpUri, AnyConnector, ConnectorConfig, Options, PasswordSource, UriSource};
+use crate::config::{AmqpUri, AnyConnector, ConnectorConfig, Options, PasswordSource, UriSource};
+use crate::features::MissingFeature;
 
 /// Why a connector could not be built. The texts come from public functions that report their errors as text.
 #[derive(Debug, thiserror::Error)]
@@ -23,12 +27,16 @@ pub(crate) enum MakeConnectorError {
     ConnectionStringAsPassword,
     #[error(transparent)]
     Login(#[from] LoginError),
+    #[cfg(feature = "entra")]
     #[error(transparent)]
-    Entra(#[from] EntraError),
+    Entra(#[from] entra::EntraError),
     #[error("{0}")]
     Amqp091(String),
+    #[cfg(feature = "amqp10")]
     #[error(transparent)]
-    Amqp10(#[from] ConfigError),
+    Amqp10(#[from] connector_amqp10::ConfigError),
+    #[error(transparent)]
+    Feature(#[from] MissingFeature),
 }
 
 /// Builds a connector. AMQP 0-9-1 connectors come from the factory that the binary supplies.
@@ -39,44 +47,24 @@ pub(crate) fn make(
     amqp091: MakeConnector,
 ) -> Result<Arc<dyn Connector>, MakeConnectorError> {
     let options = options.connector(name);
+    #[cfg_attr(not(feature = "amqp10"), expect(unused_variables, reason = "reading them also validates them"))]
     let uris = read_uris(&config, &options)?;
     let source = credential_source(config.clone(), options.clone());
     let connector = match config {
         AnyConnector::Amqp091(config) => {
             amqp091(name, &ConnectorConfig::Amqp091(config)).map_err(MakeConnectorError::Amqp091)?
         }
-        AnyConnector::Amqp10(config) => amqp10(name, config, &uris, options)?,
+        #[cfg(feature = "amqp10")]
+        AnyConnector::Amqp10(config) => amqp10::make(name, config, &uris, options)?,
+        #[cfg(not(feature = "amqp10"))]
+        AnyConnector::Amqp10(_) => {
+            return Err(MissingFeature(if options.entra.is_some() { "entra" } else { "amqp10" }).into());
+        }
     };
     if let Some(source) = source {
         connector.set_credential_source(source);
     }
     Ok(connector)
-}
-
-fn amqp10(
-    name: &str,
-    Amqp10Config { broker, login }: Amqp10Config,
-    uris: &[AmqpUri],
-    configured: ConnectorOptions,
-) -> Result<Arc<dyn Connector>, MakeConnectorError> {
-    let login = match login {
-        Some((user, password)) => Some(Login { user, password: read_password(&password)? }),
-        None => None,
-    };
-    let broker = broker.with_uris(|_| Ok::<_, MakeConnectorError>(brokers(uris)))?;
-    let clock = || jiff::Timestamp::now().as_millisecond();
-    let mut options = connector_amqp10::Options::default();
-    let named = BrokerKind::NAMES.iter().find(|(name, _)| Some(*name) == configured.dialect).map(|(_, kind)| *kind);
-    // Only Service Bus has these logins, and its `open` frame does not name it.
-    let is_service_bus = configured.entra.is_some() || uris.iter().any(AmqpUri::is_connection_string);
-    options.dialect = named.or(is_service_bus.then_some(BrokerKind::ServiceBus));
-    options.jms_property_names = configured.jms_property_names;
-    options.jms_text_messages = configured.jms_text_messages;
-    options.backout_queue = configured.backout_queue;
-    if let Some(config) = configured.entra {
-        options.tokens = Some(Arc::new(entra::tokens(name, config, clock)?));
-    }
-    Ok(Arc::new(Amqp10Connector::with_options(Settings { name: name.to_owned(), broker, login, clock }, options)?))
 }
 
 /// Returns a callback that rereads the files of URIs and password; `None` if the connector has neither.
@@ -114,15 +102,4 @@ fn read_password(source: &PasswordSource) -> Result<Secret, MakeConnectorError> 
         return Err(MakeConnectorError::ConnectionStringAsPassword);
     }
     Ok(Secret::new(password.expose()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::connector::amqp10::options::DIALECTS;
-
-    #[test]
-    fn the_configuration_offers_the_dialects_of_the_connector() {
-        assert_eq!(BrokerKind::NAMES.iter().map(|(name, _)| *name).collect::<Vec<_>>(), DIALECTS);
-    }
 }

@@ -6,7 +6,7 @@ use crate::source;
 
 /// The modules of the crate, lowest layer first. `compat` is above all of them.
 const CRATE: &[&[&str]] = &[
-    &["mqqb", "net", "version"],
+    &["mqqb", "net", "version", "features"],
     &["security"],
     &["config", "store"],
     &["telemetry"],

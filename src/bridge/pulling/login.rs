@@ -8,6 +8,7 @@ use std::time::Duration;
 use connector_api::{Fault, FaultKind};
 
 use crate::config::files::{MAX_FILE_SIZE, read_any};
+use crate::features::kerberos;
 use crate::mqqb::remote::{Access, Ntlm, SecurityContext, SecurityError};
 use crate::net::{Anonymous, RemoteError, RemoteErrorKind, RemoteLogin, RemoteMachine, RemoteQueue};
 use futures_util::future::BoxFuture;
@@ -274,7 +275,7 @@ impl Login {
             }
             Secret::Keytab(keytab) => {
                 let (user, keytab, host) = (self.user.clone(), keytab.clone(), self.host.clone());
-                blocking(move || mqbridge_kerberos::login(&user, &keytab, &host)).await
+                blocking(move || kerberos::login(&user, &keytab, &host)).await
             }
         }
     }

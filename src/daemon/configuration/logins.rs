@@ -11,6 +11,7 @@ use crate::config::entra::EntraConfig;
 use crate::config::files::{MAX_FILE_SIZE, read_bytes};
 use crate::config::machines::MachineLogin;
 use crate::config::{Problem, Problems, Secret, Settings, Severity};
+use crate::features::kerberos;
 
 /// Omits the sections that already have an error in `known`, because their files may be missing, or may be pipes.
 pub(super) fn inspect(config: &Settings, secrets: &[Secret<'_>], known: &Problems) -> Problems {
@@ -22,7 +23,7 @@ pub(super) fn inspect(config: &Settings, secrets: &[Secret<'_>], known: &Problem
         let key = format!("machines.{name}.keytab");
         if let MachineLogin::Kerberos { account, keytab } = login
             && !has_error(&key)
-            && let Err(error) = mqbridge_kerberos::check_keytab(&account.0, keytab)
+            && let Err(error) = kerberos::check_keytab(&account.0, keytab)
         {
             found.push(problem(config, key, error.to_string()));
         }

@@ -48,6 +48,8 @@ pub(super) fn run(scope: Scope) -> Report {
         let mut clippy = cargo_command(&["clippy", "--workspace", targets, "--keep-going", "--", "-Dwarnings"]);
         check(&mut report, name, &mut clippy);
     }
+    let lean = ["clippy", "--package", "mqbridge", "--no-default-features", "--", "-Dwarnings"];
+    check(&mut report, "clippy for the lean build", &mut cargo_command(&lean));
     report.check("rustdoc and the public API", api::check());
     match python::linters() {
         Ok(folder) => {

@@ -1,0 +1,58 @@
+//! Builds an AMQP 1.0 connector.
+
+use std::sync::Arc;
+
+use connector_amqp10::{Amqp10Connector, BrokerKind, Login, Settings, TokenSource};
+use connector_api::Connector;
+
+use super::{MakeConnectorError, brokers, read_password};
+use crate::config::connector::amqp10::options::ConnectorOptions;
+use crate::config::entra::EntraConfig;
+use crate::config::{Amqp10Config, AmqpUri};
+
+pub(super) fn make(
+    name: &str,
+    Amqp10Config { broker, login }: Amqp10Config,
+    uris: &[AmqpUri],
+    configured: ConnectorOptions,
+) -> Result<Arc<dyn Connector>, MakeConnectorError> {
+    let login = match login {
+        Some((user, password)) => Some(Login { user, password: read_password(&password)? }),
+        None => None,
+    };
+    let broker = broker.with_uris(|_| Ok::<_, MakeConnectorError>(brokers(uris)))?;
+    let clock = || jiff::Timestamp::now().as_millisecond();
+    let mut options = connector_amqp10::Options::default();
+    let named = BrokerKind::NAMES.iter().find(|(name, _)| Some(*name) == configured.dialect).map(|(_, kind)| *kind);
+    // Only Service Bus has these logins, and its `open` frame does not name it.
+    let is_service_bus = configured.entra.is_some() || uris.iter().any(AmqpUri::is_connection_string);
+    options.dialect = named.or(is_service_bus.then_some(BrokerKind::ServiceBus));
+    options.jms_property_names = configured.jms_property_names;
+    options.jms_text_messages = configured.jms_text_messages;
+    options.backout_queue = configured.backout_queue;
+    if let Some(config) = configured.entra {
+        options.tokens = Some(tokens(name, config, clock)?);
+    }
+    Ok(Arc::new(Amqp10Connector::with_options(Settings { name: name.to_owned(), broker, login, clock }, options)?))
+}
+
+#[cfg(feature = "entra")]
+fn tokens(name: &str, config: EntraConfig, clock: fn() -> i64) -> Result<Arc<dyn TokenSource>, MakeConnectorError> {
+    Ok(Arc::new(super::entra::tokens(name, config, clock)?))
+}
+
+#[cfg(not(feature = "entra"))]
+fn tokens(_: &str, _: EntraConfig, _: fn() -> i64) -> Result<Arc<dyn TokenSource>, MakeConnectorError> {
+    Err(crate::features::MissingFeature("entra").into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::connector::amqp10::options::DIALECTS;
+
+    #[test]
+    fn the_configuration_offers_the_dialects_of_the_connector() {
+        assert_eq!(BrokerKind::NAMES.iter().map(|(name, _)| *name).collect::<Vec<_>>(), DIALECTS);
+    }
+}
