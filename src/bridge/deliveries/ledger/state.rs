@@ -17,6 +17,8 @@ pub(crate) struct ListedMessage {
     pub(crate) sent: SentMessage,
     pub(crate) outcome: Option<SendOutcome>,
     pub(crate) is_settled: bool,
+    /// Increases with each settlement. After a takeover, the sequences of two bridges can end in either order.
+    pub(crate) settled_order: u64,
     pub(crate) is_void: bool,
     /// The class of its final acknowledgment, if a bridge has relayed that.
     pub(crate) final_ack: Option<MessageClass>,
@@ -57,6 +59,7 @@ pub(crate) struct Ledger {
     consumer: u64,
     /// The number of records since a note has named the prefetch.
     records_since_prefetch: usize,
+    settlements: u64,
 }
 
 impl Ledger {
@@ -217,7 +220,11 @@ impl Ledger {
             // A former active bridge still learns what has become of its messages.
             Change::Finished(outcome) if record.is_open() && (is_in_term || is_own) => record.outcome = Some(outcome),
             Change::Void if record.is_open() && (is_in_term || is_own) => record.is_void = true,
-            Change::Settled if record.outcome.is_some() && is_in_term => record.is_settled = true,
+            Change::Settled if record.outcome.is_some() && is_in_term => {
+                self.settlements += 1;
+                record.is_settled = true;
+                record.settled_order = self.settlements;
+            }
             _ => return false,
         }
         self.open.remove(&position(&record.sent));
@@ -228,8 +235,10 @@ impl Ledger {
         if self.records.contains_key(&sent.id) {
             return;
         }
-        self.records
-            .insert(sent.id, ListedMessage { sent, outcome: None, is_settled: false, is_void: false, final_ack: None });
+        self.records.insert(
+            sent.id,
+            ListedMessage { sent, outcome: None, is_settled: false, settled_order: 0, is_void: false, final_ack: None },
+        );
         self.open.insert(position(&sent), sent.id);
         self.by_age.push_back(sent.id);
         if self.by_age.len() > MAX_RECORDS

@@ -174,7 +174,7 @@ impl DeliveryTracker {
     /// Adds an entry for each record of the shared ledger that has none. Called after [`Self::reconcile`], when a term begins.
     pub(crate) fn import(&mut self, id: ChannelId, ledger: &Ledger, now: Moment) {
         let Some(options) = self.channels.get(&id).map(|channel| channel.options) else { return };
-        let mut settled = VecDeque::new();
+        let mut settled = BTreeMap::new();
         for listed in ledger.records() {
             let SentMessage { id, fingerprint, flags, .. } = listed.sent;
             if self.by_listed_id.contains_key(&id) {
@@ -193,7 +193,7 @@ impl DeliveryTracker {
                 TrackerEntry::new(record, if listed.is_open() { RowState::Elsewhere } else { RowState::Gone }, now);
             (entry.outcome, entry.is_settled) = (listed.outcome.unwrap_or(SendOutcome::Delivered), listed.is_settled);
             if listed.is_settled {
-                settled.push_back(number);
+                settled.insert(listed.settled_order, number);
             } else {
                 entry.listed_id = Some(id);
                 self.by_listed_id.insert(id, number);
@@ -202,7 +202,8 @@ impl DeliveryTracker {
             self.insert(entry);
         }
         let source = self.sources.entry(options.source).or_default();
-        (source.unconfirmed, source.has_used_ledger) = (settled, true);
+        source.unconfirmed = settled.into_values().collect();
+        source.has_used_ledger = true;
         self.await_unconfirmed(options.source, options.prefetch);
     }
 

@@ -206,8 +206,11 @@ impl Bridge {
             Fault::Restore | Fault::Snapshot => {
                 self.exit(world);
                 self.disk = self.backup.clone();
-                // Restored rows may since have been requeued at the broker and sent with other ids.
-                for ((queue, _), row) in self.disk.rows.iter().filter(|_| !world.scenario.transactional) {
+                // Restored rows may since have been requeued at the broker and sent with other ids. Only the
+                // bridge's own sequence or a shared ledger can show that.
+                let Scenario { transactional, bridges, has_shared_ledger, .. } = world.scenario;
+                let is_detected = transactional && (bridges == 1 || has_shared_ledger);
+                for ((queue, _), row) in self.disk.rows.iter().filter(|_| !is_detected) {
                     world.audit.in_doubt[queue.0 as usize].insert(body(row));
                 }
                 if fault == Fault::Restore {
