@@ -28,6 +28,7 @@ mod kept_messages;
 mod kubernetes;
 mod management;
 mod message_format;
+mod msmq_crate;
 mod on_scapy;
 mod on_wine;
 mod page;

@@ -33,6 +33,8 @@ pub struct Sender {
     sent: u64,
     acknowledged: u64,
     has_failed: bool,
+    /// How long a transactional send waits for its answers: as long as an idle session stays open.
+    answer_timeout: Duration,
 }
 
 /// An error of a [`Sender`].
@@ -101,7 +103,17 @@ impl Sender {
         let session = dial(clock, addresses, server, settings, CONNECT_TIMEOUT).await?;
         let machine = if matches!(queue, FormatName::Direct(_)) { Guid::NULL } else { session.remote() };
         let last = MessageId { source: settings.local, ordinal: 0 };
-        Ok(Self { session, clock, last, machine, destination, sent: 0, acknowledged: 0, has_failed: false })
+        Ok(Self {
+            session,
+            clock,
+            last,
+            machine,
+            destination,
+            sent: 0,
+            acknowledged: 0,
+            has_failed: false,
+            answer_timeout: settings.cleanup_timeout,
+        })
     }
 
     /// Sends a recoverable message and waits for its acknowledgment, which may take half a second. `Ok` means that the
@@ -144,8 +156,8 @@ impl Sender {
     /// What happens to a message in its queue is reported only if it asks for a journal copy or a dead letter
     /// ([`asks_for_final`](crate::acks::asks_for_final)). The call then also waits until a program has read it.
     ///
-    /// The machine must answer on this session. If it does not, the call fails when the session has been idle for five
-    /// minutes. After [`SenderError::Message`], the machine may have any of the messages before the invalid one.
+    /// The machine must answer on this session, and the call fails if it has not done so after five minutes. After
+    /// [`SenderError::Message`], the machine may have any of the messages before the invalid one.
     pub async fn send_all_transactional(
         &mut self,
         messages: impl IntoIterator<Item = UserMessage>,
@@ -158,10 +170,13 @@ impl Sender {
             self.session.sequence.on_sent(&message);
         }
         self.flush().await?;
-        while !self.session.sequence.is_batch_complete() {
-            self.check_open()?;
-            self.session.turn().await.inspect_err(|_| self.has_failed = true)?;
-        }
+        let timeout = self.answer_timeout;
+        let silence = || {
+            let text = format!("not all order and final acknowledgments arrived on it within {timeout:?}");
+            Err(DialError::Lost(io::Error::new(io::ErrorKind::TimedOut, text)))
+        };
+        let answers = tokio::time::timeout(timeout, self.wait_for_batch()).await;
+        answers.unwrap_or_else(|_| silence()).inspect_err(|_| self.has_failed = true)?;
         let refusals = self.session.sequence.take_refusals();
         if refusals.is_empty() { Ok(()) } else { Err(SenderError::Refused(refusals)) }
     }
@@ -201,6 +216,14 @@ impl Sender {
     async fn flush(&mut self) -> Result<(), DialError> {
         while self.acknowledged < self.sent {
             self.wait().await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_batch(&mut self) -> Result<(), DialError> {
+        self.check_open()?;
+        while !self.session.sequence.is_batch_complete() {
+            self.session.turn().await?;
         }
         Ok(())
     }

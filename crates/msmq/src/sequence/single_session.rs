@@ -60,26 +60,25 @@ impl SingleSessionSequence {
         }
     }
 
-    /// Returns whether the message is an acknowledgment for this sequence. Any other must stay with its sender.
+    /// Returns whether the message is an order or final acknowledgment that needs no further handling. That includes
+    /// those for an earlier sender at this address, which would otherwise come again on every session.
     pub(crate) fn take_acknowledgment(&mut self, message: &UserMessage) -> bool {
         let properties = &message.properties;
         match message.kind() {
+            _ if self.sent == 0 => return false,
+            UserKind::Message => return false,
             UserKind::OrderAck => {
-                let Ok(body) = OrderAckBody::decode(&properties.body) else { return false };
-                if body.sequence_id == self.id {
+                if let Some(body) = OrderAckBody::decode(&properties.body).ok().filter(|it| it.sequence_id == self.id) {
                     self.ordered = self.ordered.max(body.sequence_number.min(self.sent));
                 }
-                body.sequence_id == self.id
             }
             UserKind::FinalAck => {
-                let Ok(body) = FinalAckBody::decode(&properties.body) else { return false };
-                if body.sequence_id == self.id {
+                if let Some(body) = FinalAckBody::decode(&properties.body).ok().filter(|it| it.sequence_id == self.id) {
                     self.on_final_ack(&body, properties.class);
                 }
-                body.sequence_id == self.id
             }
-            UserKind::Message => false,
         }
+        true
     }
 
     fn on_final_ack(&mut self, body: &FinalAckBody, class: MessageClass) {

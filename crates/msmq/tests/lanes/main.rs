@@ -8,7 +8,9 @@ mod connecting;
 mod listening;
 mod peer;
 mod ping;
+mod receiver;
 mod sending;
+mod transactional_sender;
 mod waiting;
 
 use std::net::SocketAddr;

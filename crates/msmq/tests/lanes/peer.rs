@@ -115,10 +115,10 @@ impl ScriptedPeer {
         self.say(self.header(number, 1, (1 << stored) - 1)).await;
     }
 
-    /// Acknowledges one recoverable message and reports one as sent.
-    pub(crate) async fn acknowledge_one_having_sent_one(&mut self) {
-        self.say(SessionHeader { user_sequence_number: 1, recoverable_sequence_number: 1, ..self.header(1, 1, 1) })
-            .await;
+    /// Acknowledges the recoverable message `number`, and reports how many messages and recoverable ones it has sent.
+    pub(crate) async fn acknowledge_having_sent(&mut self, number: u16, all: u16, recoverable: u16) {
+        let header = self.header(number, number, 1);
+        self.say(SessionHeader { user_sequence_number: all, recoverable_sequence_number: recoverable, ..header }).await;
     }
 
     const fn header(&self, number: u16, base: u16, bits: u32) -> SessionHeader {

@@ -161,7 +161,7 @@ async fn messages_and_acknowledgments_go_both_ways_on_one_session() {
     let Some(msmq::wire::Packet::SessionAck(ack)) = peer.packet().await else { panic!("no SessionAck") };
     assert_eq!((ack.header.ack_sequence_number, ack.header.recoverable_ack_bits), (1, 1));
     assert_eq!((ack.header.user_sequence_number, ack.header.recoverable_sequence_number), (1, 1), "what we sent");
-    peer.acknowledge_one_having_sent_one().await;
+    peer.acknowledge_having_sent(1, 1, 1).await;
     assert_eq!(sender.token().await, 1);
     assert_eq!(caller.sessions.report()[0].received, 1);
     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -73,6 +73,6 @@ async fn the_messages_of_other_sessions_do_not_keep_one_from_reading_its_acknowl
     let ((lane, mut peer), mut sender) = (sessions.pop().unwrap(), TestSender::new());
     sender.send(&lane, 1).await;
     while !matches!(peer.packet().await.unwrap(), Packet::User(_)) {}
-    peer.acknowledge_one_having_sent_one().await;
+    peer.acknowledge_having_sent(1, 1, 1).await;
     assert_eq!(sender.token().await, 1);
 }

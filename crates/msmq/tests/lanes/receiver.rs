@@ -1,0 +1,135 @@
+//! `Receiver` acknowledges a message only when the program has.
+
+use std::time::Duration;
+
+use msmq::net::{Clock, OutgoingSession, dial};
+use msmq::session::{SendToken, SessionSettings};
+use msmq::wire::{DeliveryMode, Frame, Guid, OrderAckBody, Packet, TransactionHeader, TxSequenceId, UserMessage};
+use msmq::{Receiver, Sender};
+use tokio::time::timeout;
+
+use crate::{OURS, packet, packet_with};
+
+/// Longer than any acknowledgment is delayed.
+const WHILE: Duration = Duration::from_secs(15);
+
+async fn receiver() -> Receiver {
+    Receiver::bind("127.0.0.1:0".parse().unwrap()).await.unwrap()
+}
+
+async fn session(receiver: &Receiver) -> OutgoingSession {
+    dial(Clock::start(), &[receiver.address()], Guid::NULL, SessionSettings::new(OURS), WHILE).await.unwrap()
+}
+
+fn message(ordinal: u32) -> UserMessage {
+    let Packet::User(message) = Packet::decode(&Frame::new(packet(ordinal)).unwrap()).unwrap() else { panic!() };
+    *message
+}
+
+fn transactional(number: u32) -> UserMessage {
+    let header = TransactionHeader {
+        flags: TransactionHeader::FIRST | TransactionHeader::LAST,
+        sequence_id: TxSequenceId { timestamp: 1, ordinal: 1 },
+        sequence_number: number,
+        previous_sequence_number: number - 1,
+        connector_queue_manager: None,
+    };
+    let mut message = UserMessage { delivery: DeliveryMode::Transactional(header), ..message(number) };
+    message.base.set_priority(0);
+    message
+}
+
+fn queue(session: &mut OutgoingSession, messages: &[UserMessage]) {
+    for message in messages {
+        session.send(SendToken(message.id().ordinal.into()), message.to_packet().unwrap(), true).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_message_is_acknowledged_only_after_the_program_has_done_so() {
+    let mut receiver = receiver().await;
+    let mut session = session(&receiver).await;
+    queue(&mut session, &[message(1)]);
+    let delivery = tokio::select! {
+        delivery = receiver.receive() => delivery,
+        early = session.acknowledged() => panic!("{early:?}"),
+    };
+    tokio::time::pause();
+    assert!(timeout(WHILE, session.acknowledged()).await.is_err());
+    tokio::time::resume();
+    delivery.acknowledge().await;
+    assert_eq!(session.acknowledged().await.unwrap(), [SendToken(1)]);
+}
+
+#[tokio::test]
+async fn a_dropped_message_comes_again_and_is_not_overtaken() {
+    let mut receiver = receiver().await;
+    let messages = [5, 6, 7].map(transactional);
+    let mut first = session(&receiver).await;
+    queue(&mut first, &messages);
+    let (_, ended) = tokio::join!(async { drop(receiver.receive().await) }, first.acknowledged());
+    assert!(ended.is_err(), "{ended:?}");
+
+    let mut second = session(&receiver).await;
+    queue(&mut second, &messages);
+    let receiving = async {
+        for number in 5..=7 {
+            let delivery = receiver.receive().await;
+            assert_eq!(delivery.message().id().ordinal, number);
+            delivery.acknowledge().await;
+        }
+    };
+    let answers = async {
+        let mut numbers = Vec::new();
+        while numbers.len() < 3 {
+            let acks = second.received().await.unwrap();
+            numbers.extend(acks.iter().map(|ack| OrderAckBody::decode(&ack.properties.body).unwrap().sequence_number));
+        }
+        numbers
+    };
+    assert_eq!(tokio::join!(receiving, answers).1, [5, 6, 7]);
+}
+
+#[tokio::test]
+async fn the_text_of_a_body_depends_on_its_type() {
+    let mut receiver = receiver().await;
+    let mut sender = Sender::connect_at(r"DIRECT=OS:there\private$\orders", receiver.address()).await.unwrap();
+    let cases: [(&[u8], u32, Option<&str>); 5] = [
+        (b"\xe4\0b\0", 8, Some("äb")),
+        (b"<int>\xc3\xa4</int>", 0, Some("<int>ä</int>")),
+        (b"a\0b", 8, None),
+        (b"\0\xd8", 31, None),
+        (b"\xff", 0, None),
+    ];
+    let messages = cases.map(|(body, body_type, _)| {
+        let mut message = sender.message();
+        message.properties.set_body(body.into(), body_type);
+        message
+    });
+    let receiving = async {
+        for (_, _, text) in cases {
+            let delivery = receiver.receive().await;
+            assert_eq!(delivery.text().as_deref(), text);
+            delivery.acknowledge().await;
+        }
+        receiver.close().await;
+    };
+    tokio::join!(sender.send_all(messages), receiving).0.unwrap();
+}
+
+#[tokio::test]
+async fn senders_that_reconnect_cannot_fill_the_memory_of_a_program_that_does_not_receive() {
+    let receiver = receiver().await;
+    let large = packet_with(1, vec![0; 3 << 20].into());
+    for _ in 0..100 {
+        let settings = SessionSettings::new(OURS);
+        let addresses = [receiver.address()];
+        let dialing = dial(Clock::start(), &addresses, Guid::NULL, settings, WHILE);
+        let Ok(Ok(mut session)) = timeout(Duration::from_secs(1), dialing).await else { return };
+        session.send(SendToken(1), large.clone(), true).unwrap();
+        if timeout(Duration::from_secs(1), session.close()).await.is_err() {
+            return;
+        }
+    }
+    panic!("the receiver has read 300 MiB");
+}
