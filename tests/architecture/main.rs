@@ -11,7 +11,7 @@ use std::fs;
 
 #[test]
 fn nothing_is_left_unfinished() {
-    for root in ["src", "crates", "connectors", "tests/support", "tests/testkit"] {
+    for root in ["src", "crates", "connectors", "tests/harness", "tests/support", "tests/testkit"] {
         for file in source::files(root) {
             let text = fs::read_to_string(&file).unwrap();
             for word in ["todo!(", "unimplemented!(", "dbg!(", "#[ignore", "FIXME", "XXX"] {

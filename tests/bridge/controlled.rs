@@ -8,11 +8,11 @@ use mqbridge::admin::socket::{ControlHandler, ControlSocket};
 use mqbridge::net::StopSwitch;
 use mqbridge::telemetry::log::{self, Record, Sink};
 use serde_json::Value;
+use tokio::task::JoinHandle;
 
 use crate::harness::bridge::settings;
 use crate::harness::process::mqbridge;
 use crate::harness::setup::{RunningBridge, Setup};
-use tokio::task::JoinHandle;
 
 pub(crate) struct NullLogSink;
 

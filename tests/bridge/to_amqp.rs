@@ -10,11 +10,11 @@ use mqbridge::bridge::{Bridge, MoveRequest};
 use mqbridge::mqqb::session::{SendToken, SessionSettings};
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use mqbridge::net::{Clock, dial};
+use test_support::wait::{TIMEOUT, pass, until};
 
 use crate::harness::bridge;
 use crate::harness::orders_route::orders;
 use crate::harness::setup::{Builder, Setup};
-use test_support::wait::{TIMEOUT, pass, until};
 
 const NO_SKEW: &str = "clock_skew = '0s'";
 

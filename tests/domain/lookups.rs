@@ -14,9 +14,9 @@ use mqbridge::directory::{Directory, Host, MachineAddress, PrivacyLevel, digest}
 use mqbridge::mqqb::wire::{Guid, SenderId, Sid};
 use mqbridge::net::Clock;
 use mqbridge::security::Groups;
+use testkit::{Certificates, Domain, SharedDomain, require};
 
 use crate::harness::domain_objects::{certificate, descriptor, key, keys, path};
-use testkit::{Certificates, Domain, SharedDomain, require};
 
 /// An account with only the default rights.
 const READER: &str = "ldapreader";

@@ -5,10 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mqbridge::mqqb::wire::Guid;
+use testkit::Domain;
 
 use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, until};
 use crate::harness::setup::Builder;
-use testkit::Domain;
 
 /// A bridge installation in a temporary folder.
 pub(crate) struct BridgeInstallation {

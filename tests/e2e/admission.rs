@@ -6,12 +6,12 @@ use mqbridge::mqqb::wire::{
     DeliveryMode, Guid, MessageClass, QueueField, SecurityHeader, SecurityItem, TransactionHeader, TxSequenceId,
     UserMessage,
 };
+use testkit::SharedBroker;
 
 use crate::harness::broker::{QueueConsumer, ReceivedDelivery, unique};
 use crate::harness::process::{BridgeProcess, eventually, route, status};
 use crate::harness::sender::{deliver, message, message_to, now, runtime};
 use crate::harness::setup::Setup;
-use testkit::SharedBroker;
 
 #[test]
 fn a_queue_is_known_by_every_name_of_this_machine() {

@@ -6,10 +6,10 @@ mod on_proton;
 mod on_rabbitmq4;
 
 use serde_json::{Value, json};
+use testkit::{Release, SharedBroker};
 
 use crate::harness::process::{RETURNING, mqbridge};
 use crate::harness::setup::Setup;
-use testkit::{Release, SharedBroker};
 
 const WINDOWS_QUEUE: &str = r"DIRECT=OS:win01\private$\orders";
 

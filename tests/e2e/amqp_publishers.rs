@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldArray, FieldTable, LongString};
 use serde_json::Value;
+use testkit::SharedBroker;
 
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::broker::{Publisher, unique};
 use crate::harness::process::{RETURNING, eventually, return_route, status};
 use crate::harness::sender::runtime;
 use crate::harness::setup::Setup;
-use testkit::SharedBroker;
 
 struct PublishCase {
     name: &'static str,

@@ -7,12 +7,12 @@ use bytes::BytesMut;
 use mqbridge::mqqb::wire::{EstablishConnection, Guid};
 use serde_json::Value;
 use test_support::hex;
+use testkit::SharedBroker;
 
 use crate::harness::broker::unique;
 use crate::harness::process::{BridgeProcess, eventually, route, status};
 use crate::harness::sender::{RawConnection, deliver, encoded, message, source};
 use crate::harness::setup::Setup;
-use testkit::SharedBroker;
 
 fn setup(process: &str) -> Setup {
     // The broker is irrelevant here, because messages are acknowledged once they are stored.

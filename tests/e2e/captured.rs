@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use test_support::hex;
+use testkit::SharedBroker;
 
 use crate::harness::broker::{QueueConsumer, unique};
 use crate::harness::process::TIMEOUT;
 use crate::harness::sender::{connect, runtime, send_all};
 use crate::harness::setup::Setup;
-use testkit::SharedBroker;
 
 fn captured() -> Bytes {
     let text = std::fs::read_to_string("crates/msmq/tests/fixtures/golden/frame7_completed.hex").unwrap();

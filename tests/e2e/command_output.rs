@@ -7,12 +7,12 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 use test_support::json_docs;
+use testkit::SharedBroker;
 
 use crate::harness::broker::{QueueConsumer, unique};
 use crate::harness::process::{BridgeProcess, eventually, mqbridge, route, status};
 use crate::harness::sender::{encoded, message, runtime};
 use crate::harness::setup::Setup;
-use testkit::SharedBroker;
 
 /// Returns a setup whose broker is unreachable, so that messages stay queued.
 fn setup() -> Setup {

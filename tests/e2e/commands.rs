@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixListener;
 
 use serde_json::{Value, json};
+use testkit::{PrivateBroker, SharedBroker};
 
 use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use crate::harness::process::{NO_BROKER, TIMEOUT, eventually, mqbridge, return_route, route, status};
@@ -12,7 +13,6 @@ use crate::harness::sender::{deliver, message, runtime};
 use crate::harness::setup::Setup;
 use crate::harness::terminal::words;
 use crate::harness::virtual_host::VirtualHost;
-use testkit::{PrivateBroker, SharedBroker};
 
 fn run(arguments: &[&str]) -> (i32, String, String) {
     let output = mqbridge(arguments).output().unwrap();

@@ -4,13 +4,13 @@ pub(crate) mod tokens_on_rabbitmq4;
 
 use serde_json::Value;
 use test_support::projected_volume::ProjectedVolume;
+use testkit::PrivateBroker;
 
 use crate::harness::broker::{Publisher, QueueConsumer, unique};
 use crate::harness::process::{BridgeProcess, route, status, until};
 use crate::harness::sender::{deliver, message, runtime};
 use crate::harness::setup::Setup;
 use crate::harness::virtual_host::VirtualHost;
-use testkit::PrivateBroker;
 
 const URI_FILE: &str = "uri_file = 'secret/login'";
 const OLD: &str = "old-s3cret";

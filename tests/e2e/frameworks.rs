@@ -12,13 +12,13 @@ use lapin::types::{AMQPValue, FieldTable, LongString};
 use mqbridge::bridge::translate::frameworks::{OMITTED, UNPARSED, read};
 use mqbridge::config::Framework;
 use mqbridge::mqqb::wire::{Guid, MessageId, SecurityHeader, SecurityItem, UserMessage};
+use testkit::SharedBroker;
 
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::broker::{Publisher, ReceivedDelivery, unique};
 use crate::harness::process::{RETURNING, return_route, route};
 use crate::harness::sender::{deliver, message, runtime};
 use crate::harness::setup::Setup;
-use testkit::SharedBroker;
 
 const REQUEST: &str = "6ab1a4bd-3d3c-4d3c-9b1a-ac1600d7c2bd";
 

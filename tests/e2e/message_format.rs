@@ -8,12 +8,12 @@ use mqbridge::mqqb::wire::{
     WideText,
 };
 use serde_json::{Value, json};
+use testkit::SharedBroker;
 
 use crate::harness::broker::{QueueConsumer, unique};
 use crate::harness::process::route;
 use crate::harness::sender::{deliver, message, now, runtime, source};
 use crate::harness::setup::Setup;
-use testkit::SharedBroker;
 
 pub(crate) fn python() -> String {
     std::env::var("MQBRIDGE_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned())

@@ -13,13 +13,13 @@ use mqbridge::security::{
 };
 use serde_json::Value;
 use test_support::hex;
+use testkit::{SharedBroker, Wine};
 
 use crate::harness::broker::{QueueConsumer, unique};
 use crate::harness::process::{mqbridge, route};
 use crate::harness::sender::{deliver, message, runtime};
 use crate::harness::setup::Setup;
 use crate::harness::vectors::{ANY_HASH, sent};
-use testkit::{SharedBroker, Wine};
 
 const CIPHERS: [(Provider, Cipher); 7] = [
     (Provider::Aes, Cipher::Aes128),

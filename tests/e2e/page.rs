@@ -6,10 +6,9 @@ mod many_routes;
 mod mock_server;
 mod pulling;
 
+use mock_server::{HOSTILE, MockStatusServer, StatusScenario};
 use serde_json::Value;
 use testkit::{Browser, Screen, require};
-
-use mock_server::{HOSTILE, MockStatusServer, StatusScenario};
 
 use crate::harness::process::eventually;
 

@@ -6,12 +6,12 @@ use lapin::BasicProperties;
 use lapin::options::BasicPublishOptions;
 use lapin::types::AMQPValue;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
+use testkit::SharedBroker;
 
 use crate::harness::broker::{Publisher, declare_durable, unique};
 use crate::harness::process::{RETURNING, return_route, status, until};
 use crate::harness::sender::runtime;
 use crate::harness::setup::Setup;
-use testkit::SharedBroker;
 
 const MESSAGES: u32 = 256;
 const BODY: usize = 1_500_000;

@@ -6,12 +6,12 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use mqbridge::mqqb::wire::WideText;
+use testkit::{BrokerOptions, PrivateBroker, SharedBroker};
 
 use crate::harness::broker::{QueueConsumer, ReceivedDelivery, unique};
 use crate::harness::process::{TIMEOUT, mqbridge, route, status, until};
 use crate::harness::sender::{deliver, encoded, message, runtime};
 use crate::harness::setup::Setup;
-use testkit::{BrokerOptions, PrivateBroker, SharedBroker};
 
 fn setup(uri: &str, exchange: &str, refused: &str) -> Setup {
     let on_failure = format!("[on_failure]\nrefused = \"exchange:{refused}\"");

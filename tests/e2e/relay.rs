@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::Guid;
+use testkit::{PortBlock, SharedBroker};
 
 use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use crate::harness::process::{BridgeProcess, RETURNING, return_route, route};
 use crate::harness::sender::runtime;
 use crate::harness::setup::Builder;
-use testkit::{PortBlock, SharedBroker};
 
 const MESSAGES: u32 = 2_000;
 const KILLS: usize = 20;

@@ -4,13 +4,13 @@ use std::fs;
 
 use serde_json::Value;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
+use testkit::{PortBlock, SharedBroker};
 
 use crate::harness::broker::{Publisher, unique};
 use crate::harness::process::{BridgeProcess, NO_BROKER, mqbridge, return_route, until};
 use crate::harness::sender::runtime;
 use crate::harness::setup::Setup;
 use crate::harness::terminal::finish;
-use testkit::{PortBlock, SharedBroker};
 
 const TRANSACTIONAL: &str = "delivery = 'transactional'";
 

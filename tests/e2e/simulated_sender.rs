@@ -19,9 +19,9 @@ use mqbridge::net::{
     SessionHandle, SessionHandler, SessionLimits, SessionPool, SessionPoolConfig, Sessions, SettlementHandle,
     StopSwitch,
 };
+use tokio::sync::mpsc;
 
 use crate::harness::sender::now;
-use tokio::sync::mpsc;
 
 /// Time without an order acknowledgment after which all messages are resent. Windows waits 30 s.
 const RESEND: Duration = Duration::from_secs(4);

@@ -4,13 +4,13 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use lapin::BasicProperties;
+use testkit::{Proxy, SharedBroker};
 
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use crate::harness::process::{RETURNING, eventually, eventually_within, return_route, route, status};
 use crate::harness::sender::{connect, deliver, encoded, message, runtime, send_all};
 use crate::harness::setup::Setup;
-use testkit::{Proxy, SharedBroker};
 
 const MESSAGES: u32 = 4_000;
 const BODY: usize = 16 << 10;

@@ -4,13 +4,13 @@ use base64ct::{Base64, Encoding};
 use lapin::BasicProperties;
 use serde_json::{Value, json};
 use test_support::json_docs;
+use testkit::SharedBroker;
 
 use crate::harness::broker::{Publisher, QueueConsumer, unique};
 use crate::harness::process::{NO_BROKER, RETURNING, return_route, route, status, until};
 use crate::harness::sender::{runtime, source};
 use crate::harness::setup::Setup;
 use crate::harness::streaming_command::{ORDERS, StreamingCommand, done, key_file, run, send, signer};
-use testkit::SharedBroker;
 
 fn command(setup: &Setup, words: &[&str]) -> Vec<String> {
     let config = ["--config", setup.config().to_str().unwrap()].map(str::to_owned);

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::harness::process::eventually;
 use testkit::skip;
+
+use crate::harness::process::eventually;
 
 /// A mounted volume, unmounted when dropped.
 pub(crate) struct Volume {

@@ -9,7 +9,6 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-
 pub use test_support::wait::TIMEOUT;
 
 use crate::harness::setup::Setup;

@@ -1,11 +1,11 @@
 //! One mistake is one problem, and nothing is reported after its repair, or without a mistake.
 
 use mqbridge::mqqb::wire::UserHeader;
+use test_support::transactional_sender::TransactionalSender;
 
 use crate::harness::process::{NO_BROKER, mqbridge, route, status};
 use crate::harness::sender::{deliver, message, message_to};
 use crate::harness::setup::Setup;
-use test_support::transactional_sender::TransactionalSender;
 
 /// The repair that the guide teaches.
 const MOVE: &[&str] = &["queue", "move", "failed", "orders", "--where", r"origin=private$\ordrs"];

@@ -7,6 +7,8 @@ mod expiry;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod key_change;
+#[cfg(not(any(feature = "amqp10", feature = "kerberos")))]
+mod lean_build;
 mod many_routes;
 mod readability;
 mod round_trip;
@@ -16,10 +18,10 @@ mod transactions;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
 use mqbridge::security::PrivateKey;
+use testkit::{BrokerOptions, PrivateBroker, TestkitError};
 
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::setup::Setup;
-use testkit::{BrokerOptions, PrivateBroker, TestkitError};
 
 /// Returns the running broker. The tests take turns, because one of them kills it.
 fn broker() -> MutexGuard<'static, PrivateBroker> {

@@ -3,12 +3,12 @@
 use lapin::BasicProperties;
 use mqbridge::mqqb::wire::MessageClass;
 use test_support::receiver::{DESTINATION, OrderAckMode, ReferenceReceiver};
+use test_support::transactional_sender::TransactionalSender;
 
 use crate::harness::broker::{Publisher, QueueConsumer, ReceivedDelivery, unique};
 use crate::harness::process::{RETURNING, return_route, route, until};
 use crate::harness::sender::runtime;
 use crate::harness::setup::Setup;
-use test_support::transactional_sender::TransactionalSender;
 
 #[test]
 fn messages_that_windows_repeats_reach_rabbitmq_once() {

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use mqbridge::commands::Invocation;
 use test_support::shell;
+use testkit::Certificates;
 
 use crate::harness::process::mqbridge;
 use crate::harness::terminal::finish;
-use testkit::Certificates;
 
 const CONNECTION_STRING: &str = "Endpoint=sb://127.0.0.1:1/;SharedAccessKeyName=a;SharedAccessKey=s3cret";
 

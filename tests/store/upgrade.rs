@@ -9,9 +9,9 @@ use mqbridge::mqqb::wire::{DeliveryMode, Frame, Guid, MessageId, Packet, UserMes
 use mqbridge::store::{BrokerMessageKey, Enqueued, NewMessage, SequenceKey, Store, StoreOptions, StoredMessage};
 use sha2::{Digest, Sha256};
 use test_support::hex;
+use test_support::upgrade_fixtures::{STATES, manifest, unpack};
 
 use crate::harness::memory_store::{MemoryDisk, SeededRng, block_on, message, options, read_all, submit};
-use test_support::upgrade_fixtures::{STATES, manifest, unpack};
 
 /// Unpacks the named fixture and returns its folder and the store's path.
 fn unpacked(name: &str) -> (tempfile::TempDir, PathBuf) {

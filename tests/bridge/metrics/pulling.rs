@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use test_support::queued_packet::QueueForm;
+use test_support::wait::{pass, until};
 
 use crate::harness::metrics::HttpEndpoint;
 use crate::harness::orders_route::{ORDERS, arrived};
 use crate::harness::pulled_orders::{pulling, windows};
 use crate::harness::setup::Setup;
 use crate::harness::traffic::now;
-use test_support::wait::{pass, until};
 
 #[tokio::test]
 async fn pulled_messages_are_counted_when_they_arrive_go_back_and_repeat() {

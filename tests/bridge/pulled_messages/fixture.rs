@@ -8,10 +8,10 @@ use connector_api::{Message, Value};
 use mqbridge::bridge::Record;
 use mqbridge::net::Clock;
 use test_support::queued_packet::{QueueForm, stored};
+use test_support::wait::eventually;
 
 use crate::harness::orders_route::{orders, route};
 use crate::harness::setup::{RunningBridge, Setup};
-use test_support::wait::eventually;
 
 pub(super) const ORIGIN: &str = r"win01\private$\orders";
 pub(super) const PULL: &str = r"pull:win01\private$\orders";

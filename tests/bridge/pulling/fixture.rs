@@ -6,11 +6,11 @@ use std::os::unix::fs::PermissionsExt;
 
 use mqbridge::bridge::{Readiness, ReloadInput};
 use test_support::remote_read::RemoteReadServer;
+use test_support::wait::{eventually, until};
 
 use crate::harness::bridge::settings;
 use crate::harness::orders_route::{ORDERS, arrived, message, route};
 use crate::harness::setup::{RunningBridge, Setup};
-use test_support::wait::{eventually, until};
 
 pub(super) const ACCOUNT: &str = r"CORP\bridge";
 pub(super) const PASSWORD: &str = "correct horse";

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use mqbridge::bridge::ReplayRequest;
 use mqbridge::mqqb::wire::{MessageClass, UserHeader, UserMessage};
 use test_support::machine::FakeQueueManager;
+use test_support::transactional_sender::TransactionalSender;
 
 use crate::harness::orders_route::{ORDERS, arrived, asking, classes, message, orders, replay, route, send, to};
 use crate::harness::sender;
 use crate::harness::setup::{Builder, RunningBridge, Setup};
-use test_support::transactional_sender::TransactionalSender;
 
 const REFUSED: &str = "system$;refused";
 const DEAD_LETTERS: &str = "system$;deadletter";

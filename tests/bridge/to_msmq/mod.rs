@@ -30,10 +30,10 @@ mod unsendable;
 mod windows_ids;
 
 use test_support::machine::FakeQueueManager;
+use test_support::wait::{TIMEOUT, eventually, pass, until};
 
 use crate::harness::setup;
 use crate::harness::setup::{RunningBridge, Setup};
-use test_support::wait::{TIMEOUT, eventually, pass, until};
 
 fn body(message: &mqbridge::mqqb::wire::UserMessage) -> String {
     String::from_utf8(message.properties.body.to_vec()).unwrap()

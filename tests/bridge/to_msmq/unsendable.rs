@@ -3,10 +3,10 @@
 use connector_api::{IncomingMessage, Value};
 use mqbridge::bridge::ReplayRequest;
 use test_support::machine::FakeQueueManager;
+use test_support::wait::{rejections, until};
 
 use crate::harness::orders_route::replay;
 use crate::harness::setup::{Builder, RunningBridge, Setup, incoming, route};
-use test_support::wait::{rejections, until};
 
 const UNSENDABLE: &str = "system$;unsendable";
 

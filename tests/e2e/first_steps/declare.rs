@@ -5,12 +5,12 @@ use std::fs;
 use lapin::options::{BasicGetOptions, BasicRejectOptions, ExchangeDeclareOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
+use testkit::{BrokerOptions, PrivateBroker, Release};
 
 use crate::harness::process::{NO_BROKER, eventually, mqbridge, return_route, route, status, until};
 use crate::harness::setup::Setup;
 use crate::harness::terminal::{finish, operate, send, words};
 use crate::harness::virtual_host::VirtualHost;
-use testkit::{BrokerOptions, PrivateBroker, Release};
 
 /// A placeholder destination; no message is sent to it.
 const MACHINE: &str = r"DIRECT=OS:win01\private$\q";

@@ -1,11 +1,12 @@
 //! What `check --online` finds missing in a real RabbitMQ, and what it advises.
 
+use testkit::SharedBroker;
+
 use crate::harness::broker::unique;
 use crate::harness::process::{mqbridge, route};
 use crate::harness::setup::Setup;
 use crate::harness::terminal::finish;
 use crate::harness::virtual_host::VirtualHost;
-use testkit::SharedBroker;
 
 #[test]
 fn the_queue_that_the_routing_key_names_must_exist() {

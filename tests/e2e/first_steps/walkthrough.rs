@@ -31,10 +31,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+use testkit::{BrokerOptions, PortBlock, PrivateBroker};
 
 use crate::harness::process::TIMEOUT;
 use crate::harness::terminal::{CapturedCommand, finish};
-use testkit::{BrokerOptions, PortBlock, PrivateBroker};
 
 /// Read-only commands whose output may lag, and which can therefore be retried.
 const REPEATABLE: [&str; 4] = ["mqbridge status", "mqbridge queue peek", "mqbridge queue list", "jq '{messages}'"];

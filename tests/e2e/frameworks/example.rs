@@ -11,6 +11,7 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Confirmation, ExchangeKind};
 use mqbridge::mqqb::wire::{DeliveryMode, Guid, TransactionHeader, TxSequenceId, UserMessage};
 use serde_json::Value;
+use tokio::runtime::Runtime;
 
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::broker::{Publisher, ReceivedDelivery};
@@ -18,7 +19,6 @@ use crate::harness::process::{BridgeProcess, RETURNING, eventually};
 use crate::harness::setup::Setup;
 use crate::harness::virtual_host::VirtualHost;
 use crate::harness::{bridge, sender};
-use tokio::runtime::Runtime;
 
 pub(super) const TRACEPARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 

@@ -5,11 +5,11 @@ use std::sync::LazyLock;
 
 use serde_json::{Value, json};
 use test_support::management::Administrator;
+use testkit::{BrokerOptions, PrivateBroker};
 
 use crate::harness::broker::unique;
 use crate::harness::process::mqbridge;
 use crate::harness::setup::Setup;
-use testkit::{BrokerOptions, PrivateBroker};
 
 /// Statistics follow a change within a fraction of a second, instead of five.
 const QUICK_TICKS: &str = "[{rabbit, [{quorum_tick_interval, 400}, {stream_tick_interval, 400}]}].\n";

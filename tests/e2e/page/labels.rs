@@ -6,11 +6,11 @@ use std::net::{SocketAddr, TcpStream};
 
 use mqbridge::mqqb::wire::{UserMessage, WideText};
 use serde_json::json;
+use testkit::{PortBlock, ProtonBroker, SharedBroker};
 
 use crate::harness::process::{TIMEOUT, mqbridge, route, until};
 use crate::harness::sender::{deliver, message};
 use crate::harness::setup::Setup;
-use testkit::{PortBlock, ProtonBroker, SharedBroker};
 
 const SECRET: &str = "Salary";
 const PATHS: [&str; 6] = ["/status.json", "/set-aside.json", "/history.json", "/metrics", "/readyz", "/livez"];

@@ -6,13 +6,13 @@ use lapin::options::QueueDeclareOptions;
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Connection, ConnectionProperties};
 use serde_json::json;
+use testkit::SharedBroker;
 
 use crate::harness::blocking_machine::BlockingMachine;
 use crate::harness::broker::{Publisher, unique};
 use crate::harness::process::{BridgeProcess, RETURNING, eventually, return_route, status};
 use crate::harness::sender::runtime;
 use crate::harness::setup::{Builder, Setup};
-use testkit::SharedBroker;
 
 const MESSAGES: u32 = 300;
 

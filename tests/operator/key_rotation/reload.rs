@@ -5,8 +5,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::harness::key_rotation::{locked, with_directory};
 use test_support::wait::median;
+
+use crate::harness::key_rotation::{locked, with_directory};
 
 /// A reload waits up to ten seconds for a locked file. A shutdown must not wait for that.
 #[test]

@@ -14,11 +14,10 @@ mod unreadable_signatures;
 
 use bytes::Bytes;
 use connector_api::{Body, Value};
+use fixture::{GuardedBridge, asking, text};
 use mqbridge::mqqb::wire::{MessageClass, QueueField, SecurityHeader, SecurityItem, UserMessage};
 use mqbridge::security::{BodyEncryptionKey, Cipher, HashAlgorithm, Provider, SignatureForm, SignatureVersion, Signer};
 use test_support::wait::{eventually, until};
-
-use fixture::{GuardedBridge, asking, text};
 
 use crate::harness::flaky_directory::Outage;
 use crate::harness::vectors;

@@ -11,6 +11,7 @@ pub fn all() -> Vec<MarkdownPage> {
         "ARCHITECTURE.md",
         "CHANGELOG.md",
         "CONTRIBUTING.md",
+        "SECURITY.md",
         "connectors/README.md",
         "crates/msmq/README.md",
     ]

@@ -5,10 +5,10 @@ use mqbridge::bridge::translate::frameworks::{FrameworkHeaders, read, write};
 use mqbridge::config::Framework;
 use mqbridge::mqqb::wire::{Guid, UserMessage};
 use test_support::machine::FakeQueueManager;
+use test_support::wait::until;
 
 use crate::harness::bridge;
 use crate::harness::setup::{RunningBridge, Setup, incoming, route};
-use test_support::wait::until;
 
 pub(super) const NSERVICEBUS: [&str; 2] = ["unpack = 'nservicebus'", "pack = 'nservicebus'"];
 pub(super) const TRACEPARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
