@@ -19,6 +19,15 @@ fn the_guide_can_be_read_in_an_hour() {
 }
 
 #[test]
+fn the_latest_section_of_the_changelog_is_short_and_begins_with_what_users_must_do() {
+    let changelog = fs::read_to_string("CHANGELOG.md").unwrap();
+    let (_, section) = changelog.split_once(concat!("\n## ", env!("CARGO_PKG_VERSION"), "\n")).unwrap();
+    let (section, _) = section.split_once("\n## ").unwrap();
+    assert!(section.starts_with("\n### Before you upgrade\n"));
+    assert!(section.split_whitespace().count() < 400, "{} words", section.split_whitespace().count());
+}
+
+#[test]
 fn the_first_screen_of_the_readme_has_the_commands_and_the_route_of_getting_started() {
     let readme = fs::read_to_string("README.md").unwrap();
     let screen = readme.lines().take(LINES_OF_A_SCREEN).collect::<Vec<_>>().join("\n");

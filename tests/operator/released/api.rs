@@ -22,11 +22,16 @@ released! {
         [BoxError Request Response StatusCode exchange header]
     }
     msmq {
-        [Moment Sender SenderError net remote sequence session timers wire]
+        [Delivery Moment Receiver Sender SenderError acks net remote sequence session timers wire]
+        Delivery: impl { message peer text acknowledge }
         Moment: impl { ZERO from_start since_start as_timestamp saturating_since }
-        Sender: generic { send_all }
-        Sender: impl { connect connect_at connect_with send message acknowledged session close }
-        SenderError: enum { Name{0} Unsupported{0} NoHost{0} Resolve{0} Message{0} Session{0}; _ }
+        Receiver: impl { bind bind_as address receive close }
+        Sender: generic { send_all send_all_transactional }
+        Sender: impl { connect connect_at connect_with send send_transactional message acknowledged session close }
+        SenderError: enum { Name{0} Unsupported{0} NoHost{0} Resolve{0} Message{0} Session{0} Refused{0}; _ }
+    }
+    msmq::acks {
+        [administration_ack asks_for_final final_ack is_requested order_ack]
     }
     msmq::net {
         [Anonymous Arrival Clock Consignment DialError Dialed Intake LabelCounters Lane Lanes LanesParts LinkSettings
@@ -287,9 +292,9 @@ released! {
     }
     msmq_bodies {
         [BodyDecodeError BodyEncodeError BodyFormat Charset CharsetError CodePage DecodedBody DecodedMessage EncodedBody
-            Form JsonShape ListError Lists OutputFormat Read ReadOptions Target TargetFormat UnknownCodePage Unread
-            Unwritten Wanted WcfOptions WriteFormat WriteOptions Written read read_with transcode write write_declared
-            write_with]
+            Form InvalidSchema JsonShape ListError Lists OriginalText OutputFormat Read ReadOptions Schema SchemaBody
+            SchemaMismatch Target TargetFormat UnknownCodePage Unread Unwritten Wanted WcfOptions WriteFormat
+            WriteOptions Written read read_with transcode write write_declared write_with]
         BodyDecodeError: enum { Malformed{0} Excessive{0} Unsupported{0}; _ }
         BodyEncodeError: impl { may_quote_body }
         BodyFormat: enum { ActiveX Xml DotnetBinary Wcf Text; _ }
@@ -298,15 +303,19 @@ released! {
         CharsetError: enum { Compressed{0} Unknown{0}; _ }
         CodePage: impl { name }
         DecodedBody: struct { body content_type form }
-        DecodedMessage: struct { decoded soap_action; .. }
+        DecodedMessage: struct { decoded soap_action original; .. }
         EncodedBody: struct { body body_type content_type }
         Form: same { msmq_bodies::BodyFormat }
         JsonShape: enum { Literal Stable; _ }
         ListError: enum { Syntax{0} Repeated{0}; _ }
         Lists: impl { add is_empty }
+        OriginalText: impl { parse is_trimmed restore }
         OutputFormat: enum { Text Json }
         Read: same { msmq_bodies::DecodedBody }
         ReadOptions: struct { shape lists code_page; .. }
+        Schema: impl { parse files classes to_json to_xml }
+        SchemaBody: struct { body class; .. }
+        SchemaMismatch: impl { redacted }
         Target: same { msmq_bodies::TargetFormat }
         TargetFormat: enum { ActiveXString XmlString Xml }
         Unread: same { msmq_bodies::BodyDecodeError }
@@ -476,9 +485,9 @@ released! {
         Keys: enum { One{0} Like{0} }
         Keys: impl { may_match }
         Login: impl { new }
-        Queue: impl { name is_quorum is_durable is_temporary may_reject drops_head message_ttl expires delivery_limit
-            retention dead_letters consumer_timeout has_single_active_consumer has_known_settings delays_returns
-            has_default_disconnected_timeout has_max_priority consumer_tags retries_dead_letters }
+        Queue: impl { name is_quorum is_stream is_durable is_temporary may_reject drops_head message_ttl expires
+            delivery_limit retention dead_letters consumer_timeout has_single_active_consumer has_known_settings
+            delays_returns has_default_disconnected_timeout has_max_priority consumer_tags retries_dead_letters }
         Reach: impl { why_may_reject }
         Reach: struct { queues is_complete is_always_routed; .. }
         ReadError: enum { Network{0} Tls{0} Timeout{0} Refused{0} Status{status resource} Malformed{resource line
@@ -973,14 +982,14 @@ released! {
         Process: impl { begin run run_with }
     }
     mqbridge::directory {
-        [Answer CertificateDigest Condition Directory DirectoryHealth Host Machine MachineAddress NoKey
+        [AccountState Answer CertificateDigest Condition Directory DirectoryHealth Host Machine MachineAddress NoKey
             NotAMachineAddress NotAPathName ParseMachineAddressError PathName PrivacyLevel PublicKeys Queue Reach
             Reachability RegistrationStatus Standing Unavailable User cached digest file ldap published registration]
         CertificateDigest: struct { 0 }
         Condition: same { mqbridge::directory::DirectoryHealth }
         Directory: trait { is_kept_elsewhere name condition advice user_by_sid user_by_certificate machine_by_guid
             machine_by_name queue_by_guid queue_by_path user_by_sid_anew machine_by_guid_anew queue_by_path_anew
-            names_of_groups }
+            account_state names_of_groups }
         DirectoryHealth: struct { kind reach cache }
         Host: enum { Ip{0} Name{0} }
         Machine: impl { key_for key_for_jwe }
@@ -1535,7 +1544,7 @@ released! {
         PrivatePrometheus: impl { install_if_missing promtool running ask }
         ProtonBroker: impl { install_if_missing running with_profile port uri order state restart accepted }
         Proxy: impl { to refusing refusing_for port uri bytes_forwarded cut refuse_new_connections drop_connections heal
-            stall }
+            limit_rate stall }
         Release: enum { Packaged Newest }
         Release: impl { VARIABLE word of_this_run install_if_missing }
         ScapyServer: impl { USER PASSWORD install_if_missing running anonymous mapper_port rpc_port create_queue push
