@@ -1,5 +1,15 @@
 //! What a build does in place of a Cargo feature that it lacks.
 
+/// Returns the Cargo features that this build lacks.
+pub(crate) fn missing() -> Vec<&'static str> {
+    let features = [
+        ("amqp10", cfg!(feature = "amqp10")),
+        ("entra", cfg!(feature = "entra")),
+        ("kerberos", cfg!(feature = "kerberos")),
+    ];
+    features.into_iter().filter(|(_, is_built)| !is_built).map(|(name, _)| name).collect()
+}
+
 /// The configuration needs the Cargo feature of this name.
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -17,14 +27,14 @@ pub(crate) mod kerberos {
     use msmq::remote::{SecurityContext, SecurityError};
 
     pub(crate) fn check_keytab(_user: &str, _keytab: &Path) -> Result<(), SecurityError> {
-        Err(missing())
+        Err(unavailable())
     }
 
     pub(crate) fn login(_user: &str, _keytab: &Path, _host: &str) -> Result<Box<dyn SecurityContext>, SecurityError> {
-        Err(missing())
+        Err(unavailable())
     }
 
-    fn missing() -> SecurityError {
+    fn unavailable() -> SecurityError {
         SecurityError::Unavailable(super::MissingFeature("kerberos").to_string())
     }
 }

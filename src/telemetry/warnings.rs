@@ -147,6 +147,8 @@ const WARNINGS: &[(&str, Loss, &str)] = &[
          the sender's queue name"),
     ("message_not_delivered", Loss::Message, IN_SENTENCE),
     ("message_not_sent", Loss::Nothing, IN_SENTENCE),
+    ("message_out_of_order", Loss::Nothing,
+        "the sender sends it again; if this recurs, check that no other machine receives under this name"),
     ("message_refused", Loss::Nothing, IN_SENTENCE),
     ("message_set_aside", Loss::Nothing, REPLAY),
     ("messages_not_written", Loss::Nothing, CHECK_DISK),

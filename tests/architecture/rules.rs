@@ -54,7 +54,7 @@ const RULES: &[Rule] = &[
     ban("src", &["redb"], &["src/store"]),
     ban("src", &["lapin", "fe2o3_amqp", "rustls", "azure_core", "azure_identity", "rskrb5", "rasn_kerberos"], &[]),
     ban("src", &["connector_amqp091"], &["src/main.rs"]),
-    ban("src", &["connector_amqp10"], &["src/daemon/connectors"]),
+    ban("src", &["connector_amqp10"], &["src/daemon/connectors.rs", "src/daemon/connectors/amqp10.rs"]),
     ban("src", &["connector_entra"], &["src/daemon/connectors/entra.rs"]),
     ban("src", &["mqbridge_kerberos"], &["src/features.rs"]),
     ban("src", &["ldap3"], &["src/directory/ldap"]),

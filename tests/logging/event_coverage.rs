@@ -157,6 +157,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("store_stalled", "src/daemon/systemd.rs"),
     ("store_answers", "src/daemon/systemd.rs"),
     ("bridge_stuck", "src/daemon/systemd.rs"),
+    ("message_out_of_order", "tests/operator/receiving.rs"),
     ("no_ipv6", "crates/msmq/src/net/ports.rs"),
     ("ping_failed", "crates/msmq/src/net/ping.rs"),
     ("route_added", "tests/bridge/reload/events.rs"),

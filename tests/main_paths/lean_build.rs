@@ -22,3 +22,9 @@ fn check_and_run_name_the_missing_feature() {
         }
     }
 }
+
+#[test]
+fn version_names_the_missing_features() {
+    let text = String::from_utf8(mqbridge(&["version"]).output().unwrap().stdout).unwrap();
+    assert!(text.ends_with("\nfeatures: amqp091\nbuilt without: amqp10, entra, kerberos\n"), "{text}");
+}

@@ -102,8 +102,11 @@ impl Receiver {
                     self.acknowledge_order(&arrival).await;
                 }
                 // The sender keeps a transactional message until an order acknowledgment covers it.
-                turn @ (OrderCheck::NotYet | OrderCheck::Stale) => {
-                    self.log_out_of_order(&arrival, turn);
+                OrderCheck::NotYet | OrderCheck::Stale => {
+                    tracing::warn!(
+                        event = "message_out_of_order", message_id = %arrival.message.id(), peer = %arrival.peer,
+                        "a transactional message is out of order and stays with its sender"
+                    );
                     verdict.rejected();
                 }
             }
@@ -117,26 +120,6 @@ impl Receiver {
         self.switch.stop();
         // It fails only if the runtime is shutting down.
         let _ = self.listening.await;
-    }
-
-    fn log_out_of_order(&self, ReceivedMessage { message, peer, .. }: &ReceivedMessage, turn: OrderCheck) {
-        let Some(header) = message.transaction() else { return };
-        let queue = message.destination_text().unwrap_or_default();
-        let last = self.history.sequence(message).unwrap_or_default();
-        if turn == OrderCheck::Stale {
-            tracing::warn!(
-                event = "sequence_stale", queue = ?queue, peer = %peer, source_machine = %message.id().source,
-                message_id = %message.id(), sequence_number = header.sequence_number, last_number = last.number,
-                "a message of an older sequence is out of order and stays with its sender"
-            );
-        } else {
-            tracing::warn!(
-                event = "sequence_gap", queue = ?queue, peer = %peer, source_machine = %message.id().source,
-                message_id = %message.id(), sequence_number = header.sequence_number,
-                previous_number = header.previous_sequence_number, last_number = last.number,
-                "a message is out of order and stays with its sender"
-            );
-        }
     }
 
     async fn acknowledge_order(&mut self, arrival: &ReceivedMessage) {

@@ -67,7 +67,7 @@ async fn a_dropped_message_comes_again_and_is_not_overtaken() {
     let messages = [5, 6, 7].map(transactional);
     let mut first = session(&receiver).await;
     queue(&mut first, &messages);
-    let (_, ended) = tokio::join!(async { drop(receiver.receive().await) }, first.acknowledged());
+    let ((), ended) = tokio::join!(async { drop(receiver.receive().await) }, first.acknowledged());
     assert!(ended.is_err(), "{ended:?}");
 
     let mut second = session(&receiver).await;
