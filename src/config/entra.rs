@@ -151,13 +151,13 @@ fn read_token_file(entra: &Section<'_>) -> Option<PathBuf> {
 }
 
 /// Reads a client secret. Quotes and spaces around it are not part of it.
-#[cfg(feature = "entra")]
+#[cfg_attr(not(feature = "entra"), expect(dead_code))]
 pub(crate) fn client_secret(source: &PasswordSource) -> Result<Password, String> {
     Password::new(unquote(source.read()?.expose())).map_err(|why| format!("entra.client_secret_file {why}"))
 }
 
 /// Reads the federated token of a workload identity.
-#[cfg(feature = "entra")]
+#[cfg_attr(not(feature = "entra"), expect(dead_code))]
 pub(crate) fn federated_token(path: &Path) -> Result<Password, String> {
     let text = Zeroizing::new(files::read(path).map_err(|why| format!("{} {why}", path.display()))?);
     Password::new(text.trim()).map_err(|_| format!("{} is empty", path.display()))

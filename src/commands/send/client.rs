@@ -200,7 +200,6 @@ async fn converse(request: &SendRequest, clock: Clock, slot: &mut Option<Sender>
     let failed = |error| match error {
         SenderError::Session(error) => SendError::Dial(error),
         SenderError::Message(error) => SendError::Message(error),
-        SenderError::Refused(refusals) if let Some(&(id, class)) = refusals.first() => SendError::Refused { id, class },
         _ => SendError::Destination {
             name: request.to.to_string(),
             expected: "only names without a suffix are supported",
@@ -216,7 +215,13 @@ async fn converse(request: &SendRequest, clock: Clock, slot: &mut Option<Sender>
         copy
     });
     let have_arrived = if let Mode::Transactional { .. } = request.delivery {
-        sender.send_all_transactional(copies).await.map_err(failed)?;
+        sender.send_all_transactional(copies).await.map_err(|error| match error {
+            SenderError::Refused(refusals) if let Some(&(position, class)) = refusals.first() => {
+                let id = MessageId { ordinal: first.ordinal.wrapping_add(position as u32), ..first };
+                SendError::Refused { id, class }
+            }
+            error => failed(error),
+        })?;
         true
     } else if request.admin_queue == Some(own_queue(request.source)) {
         sender.session().take_messages();

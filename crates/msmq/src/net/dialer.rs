@@ -142,6 +142,9 @@ impl OutgoingSession {
         settings: SessionSettings,
     ) -> Result<Self, DialError> {
         stream.set_nodelay(true)?;
+        // A receiver ignores a sequence with a lower id than the machine's previous one. Seconds fit until 2106.
+        let now = clock.since_epoch();
+        let sequence_id = TxSequenceId { timestamp: now.as_secs() as u32, ordinal: now.subsec_nanos() };
         let mut dialed = Self {
             clock,
             stream,
@@ -150,11 +153,7 @@ impl OutgoingSession {
             output: Output::default(),
             acknowledged: Vec::new(),
             received: None,
-            // Seconds fit until 2106.
-            sequence: SingleSessionSequence::new(TxSequenceId {
-                timestamp: clock.unix_now() as u32,
-                ordinal: rand::random(),
-            }),
+            sequence: SingleSessionSequence::new(sequence_id),
             remote: None,
         };
         while dialed.remote.is_none() {

@@ -3,7 +3,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Clock, DialError, OutgoingSession, dial, resolve};
-use crate::session::{SendToken, SessionSettings};
+use crate::session::{CloseCause, SendToken, SessionSettings};
 use crate::wire::{
     DeliveryMode, FormatName, FormatNameError, Guid, Malformed, MessageClass, MessageId, Protocol, QueueField,
     UserMessage,
@@ -59,16 +59,20 @@ pub enum SenderError {
     /// The session could not be opened, or has ended.
     #[error(transparent)]
     Session(#[from] DialError),
-    /// The machine has refused these transactional messages, each for the reason in its class. It has accepted the
-    /// call's other messages, and the session stays open.
+    /// The machine has refused these transactional messages: the position of each in the call, from 0, and the reason.
+    /// It has accepted the call's other messages, and the session stays open.
     #[error("{}", describe(.0))]
-    Refused(Vec<(MessageId, MessageClass)>),
+    Refused(Vec<(usize, MessageClass)>),
 }
 
-fn describe(refusals: &[(MessageId, MessageClass)]) -> String {
-    let [(id, class), others @ ..] = refusals else { return "no message was refused".to_owned() };
-    let first = format!("{id} was refused: {class}, {}", class.meaning());
-    if others.is_empty() { first } else { format!("{first}; {} messages were refused in all", refusals.len()) }
+fn describe(refusals: &[(usize, MessageClass)]) -> String {
+    match refusals {
+        [] => "the machine has refused no message".to_owned(),
+        [(_, class)] => format!("the machine has refused a message: {class}, {}", class.meaning()),
+        [(_, class), ..] => {
+            format!("the machine has refused {} messages; the first: {class}, {}", refusals.len(), class.meaning())
+        }
+    }
 }
 
 impl Sender {
@@ -134,7 +138,7 @@ impl Sender {
     }
 
     /// Returns an empty recoverable message for the queue, with the next id. Fill it in and pass it to
-    /// [`Sender::send_all`] or [`Sender::send_all_transactional`].
+    /// [`Sender::send_all`] or [`Sender::send_all_transactional`]. A clone has the same id, and can be dropped as a repeat.
     pub fn message(&mut self) -> UserMessage {
         self.last.ordinal = self.last.ordinal.wrapping_add(1);
         let now = u32::try_from(self.clock.unix_now()).unwrap_or(u32::MAX);
@@ -151,19 +155,20 @@ impl Sender {
     }
 
     /// Sends each message as a transaction of its own, and waits until the machine has put all into the queue, in order.
-    /// Their priority becomes 0, as MSMQ requires.
+    /// All go to this sender's queue with the priority 0, and one that another `Sender` has made gets a new id.
     ///
     /// What happens to a message in its queue is reported only if it asks for a journal copy or a dead letter
     /// ([`asks_for_final`](crate::acks::asks_for_final)). The call then also waits until a program has read it.
     ///
-    /// The machine must answer on this session, and the call fails if it has not done so after five minutes. After
-    /// [`SenderError::Message`], the machine may have any of the messages before the invalid one.
+    /// The machine must answer on this session, and the call fails if it has not done so after five minutes. If the call
+    /// is cancelled, or fails with another error than [`SenderError::Refused`], any of its messages may have arrived.
     pub async fn send_all_transactional(
         &mut self,
         messages: impl IntoIterator<Item = UserMessage>,
     ) -> Result<(), SenderError> {
         self.session.sequence.begin_batch();
         for mut message in messages {
+            self.adopt(&mut message);
             self.session.sequence.number(&mut message).map_err(DialError::Session)?;
             self.transmit(&message).await?;
             // Only now, so that an invalid message or a cancelled call leaves no gap.
@@ -172,8 +177,11 @@ impl Sender {
         self.flush().await?;
         let timeout = self.answer_timeout;
         let silence = || {
-            let text = format!("not all order and final acknowledgments arrived on it within {timeout:?}");
-            Err(DialError::Lost(io::Error::new(io::ErrorKind::TimedOut, text)))
+            let text = format!(
+                "the machine has not confirmed the transactional messages within {timeout:?}; check that it knows the \
+                 host in the queue's name as its own"
+            );
+            Err(DialError::Session(CloseCause::Local(text)))
         };
         let answers = tokio::time::timeout(timeout, self.wait_for_batch()).await;
         answers.unwrap_or_else(|_| silence()).inspect_err(|_| self.has_failed = true)?;
@@ -200,6 +208,18 @@ impl Sender {
         let mut message = self.message();
         message.properties.set_body(text.encode_utf16().flat_map(u16::to_le_bytes).collect(), STRING);
         message
+    }
+
+    /// The machine keeps a sequence for each source and destination, so all messages of ours must have the same.
+    fn adopt(&mut self, message: &mut UserMessage) {
+        let user = &mut message.user;
+        if user.source_queue_manager != self.last.source {
+            self.last.ordinal = self.last.ordinal.wrapping_add(1);
+            user.source_queue_manager = self.last.source;
+            user.message_id = self.last.ordinal;
+        }
+        user.queue_manager_address = self.machine;
+        user.destination.clone_from(&self.destination);
     }
 
     async fn transmit(&mut self, message: &UserMessage) -> Result<(), SenderError> {

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::acks::asks_for_final;
 use crate::session::CloseCause;
 use crate::wire::{
-    DeliveryMode, FinalAckBody, MessageClass, MessageId, OrderAckBody, TransactionHeader, TxSequenceId, UserKind,
-    UserMessage,
+    DeliveryMode, FinalAckBody, MessageClass, OrderAckBody, TransactionHeader, TxSequenceId, UserKind, UserMessage,
 };
 
 #[derive(Debug)]
@@ -21,7 +20,8 @@ pub(crate) struct SingleSessionSequence {
     before_batch: u32,
     /// The numbers of the batch's messages that wait for their final acknowledgment.
     awaiting_final: BTreeSet<u32>,
-    refusals: BTreeMap<u32, (MessageId, MessageClass)>,
+    /// By position in the batch.
+    refusals: BTreeMap<usize, MessageClass>,
 }
 
 impl SingleSessionSequence {
@@ -85,7 +85,7 @@ impl SingleSessionSequence {
         let number = body.sequence_number;
         self.awaiting_final.remove(&number);
         if class != MessageClass::ACK_RECEIVE && self.before_batch < number && number <= self.sent {
-            self.refusals.insert(number, (body.message, class));
+            self.refusals.insert((number - self.before_batch - 1) as usize, class);
         }
     }
 
@@ -95,8 +95,8 @@ impl SingleSessionSequence {
         self.ordered == self.sent && (self.awaiting_final.is_empty() || !self.refusals.is_empty())
     }
 
-    /// Returns the batch's refused messages, in the order in which they were sent.
-    pub(crate) fn take_refusals(&mut self) -> Vec<(MessageId, MessageClass)> {
-        std::mem::take(&mut self.refusals).into_values().collect()
+    /// Returns the positions of the batch's refused messages, in order.
+    pub(crate) fn take_refusals(&mut self) -> Vec<(usize, MessageClass)> {
+        std::mem::take(&mut self.refusals).into_iter().collect()
     }
 }

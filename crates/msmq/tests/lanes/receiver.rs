@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use msmq::net::{Clock, OutgoingSession, dial};
 use msmq::session::{SendToken, SessionSettings};
-use msmq::wire::{DeliveryMode, Frame, Guid, OrderAckBody, Packet, TransactionHeader, TxSequenceId, UserMessage};
+use msmq::wire::{
+    DeliveryMode, Frame, Guid, MessageId, OrderAckBody, Packet, TransactionHeader, TxSequenceId, UserMessage,
+};
 use msmq::{Receiver, Sender};
 use tokio::time::timeout;
 
@@ -88,6 +90,43 @@ async fn a_dropped_message_comes_again_and_is_not_overtaken() {
         numbers
     };
     assert_eq!(tokio::join!(receiving, answers).1, [5, 6, 7]);
+}
+
+#[tokio::test]
+async fn a_new_sender_repeats_the_messages_of_a_failed_one_in_a_single_sequence() {
+    let mut receiver = receiver().await;
+    let mut failed = Sender::connect_at(r"DIRECT=OS:there\private$\other", receiver.address()).await.unwrap();
+    let mut sender = Sender::connect_at(r"DIRECT=OS:there\private$\orders", receiver.address()).await.unwrap();
+    let new = sender.message();
+    let messages = [failed.message(), failed.message(), new.clone()];
+    let receiving = async {
+        for ordinal in [2, 3, 1] {
+            let delivery = receiver.receive().await;
+            assert_eq!(delivery.message().id(), MessageId { ordinal, ..new.id() });
+            assert_eq!(delivery.message().destination(), new.destination());
+            delivery.acknowledge().await;
+        }
+    };
+    tokio::join!(sender.send_all_transactional(messages), receiving).0.unwrap();
+}
+
+#[tokio::test]
+async fn the_sequence_of_a_later_session_of_the_same_machine_is_accepted() {
+    let mut receiver = receiver().await;
+    let queue = r"DIRECT=OS:there\private$\orders".parse().unwrap();
+    let addresses = [receiver.address()];
+    let sending = async {
+        for _ in 0..8 {
+            let connecting = Sender::connect_with(Clock::start(), &queue, &addresses, SessionSettings::new(OURS));
+            connecting.await.unwrap().send_transactional("order").await.unwrap();
+        }
+    };
+    let receiving = async {
+        for _ in 0..8 {
+            receiver.receive().await.acknowledge().await;
+        }
+    };
+    timeout(WHILE * 4, async { tokio::join!(sending, receiving) }).await.unwrap();
 }
 
 #[tokio::test]

@@ -71,9 +71,8 @@ async fn each_refused_message_is_reported_and_the_sequence_continues() {
     };
     let (outcome, arrived) = tokio::join!(sender.send_all_transactional(messages), answering);
     let Err(SenderError::Refused(refusals)) = &outcome else { panic!("{outcome:?}") };
-    let denied = (arrived[0].id(), MessageClass::NACK_ACCESS_DENIED);
-    assert_eq!(*refusals, [denied, (arrived[2].id(), MessageClass::NACK_Q_EXCEED_QUOTA)]);
-    assert!(outcome.unwrap_err().to_string().ends_with("; 2 messages were refused in all"));
+    assert_eq!(*refusals, [(0, MessageClass::NACK_ACCESS_DENIED), (2, MessageClass::NACK_Q_EXCEED_QUOTA)]);
+    assert!(outcome.unwrap_err().to_string().contains("refused 2 messages; the first: NACK_ACCESS_DENIED"));
     assert!(arrived.iter().all(|message| message.base.priority() == 0));
 
     let too_large = sender.send_transactional(&"x".repeat(3 << 20)).await;
@@ -101,7 +100,8 @@ async fn the_call_fails_without_its_own_order_acknowledgment() {
     };
     let sending = tokio::time::timeout(Duration::from_mins(11), sender.send_transactional("order"));
     let outcome = tokio::join!(sending, answering).0.unwrap();
-    assert!(matches!(outcome, Err(SenderError::Session(_))), "{outcome:?}");
+    let reason = outcome.unwrap_err().to_string();
+    assert!(reason.starts_with("the machine has not confirmed the transactional messages within 300s"), "{reason}");
     assert!(matches!(sender.send_all_transactional([]).await, Err(SenderError::Session(_))));
 }
 
