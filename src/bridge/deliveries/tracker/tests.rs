@@ -366,3 +366,20 @@ fn a_delivery_that_returns_while_it_is_being_settled_stays_in_doubt_after_a_cras
     let channel = open(tracker);
     assert_eq!(tracker.evidence(channel, &again(0)), Evidence::Candidate(0));
 }
+
+#[test]
+fn a_takeover_awaits_the_message_that_was_settled_last_and_not_the_one_that_was_sent_last() {
+    let mut ledger = Ledger::default();
+    let mut recorded = LedgerEntry { kind: EntryKind::Join, ..sends(1, 1) };
+    recorded.sent.extend(sends(1, 2).sent);
+    recorded.sent[0].fingerprint = first(1).fingerprint;
+    for id in [recorded.sent[1].id, recorded.sent[0].id] {
+        recorded.changes.extend([(id, Change::Finished(SendOutcome::Delivered)), (id, Change::Settled)]);
+    }
+    ledger.apply(&recorded);
+    let tracker = &mut DeliveryTracker::default();
+    let options = ChannelOptions { source: SOURCE, prefetch: 1, is_shared: true, ..ChannelOptions::default() };
+    let channel = tracker.open_channel(options, START);
+    tracker.import(channel, &ledger, START);
+    assert_eq!(tracker.evidence(channel, &again(1)), Evidence::Candidate(0));
+}
