@@ -25,7 +25,7 @@ impl DuplicateTracker {
         self.note(&message.id(), message.redelivered()).unwrap_or_else(|wrong| panic!("{wrong}"));
     }
 
-    fn note(&mut self, id: &str, is_marked: bool) -> Result<(), String> {
+    pub fn note(&mut self, id: &str, is_marked: bool) -> Result<(), String> {
         let arrived = self.0.entry(id.to_owned()).or_default();
         arrived.is_late |= !is_marked && arrived.copies > 0;
         arrived.copies += 1;
@@ -44,27 +44,5 @@ impl DuplicateTracker {
     /// Returns the number of messages whose unmarked copy arrived after a marked one.
     pub fn late(&self) -> usize {
         self.0.values().filter(|arrived| arrived.is_late).count()
-    }
-}
-
-#[test]
-fn one_copy_of_a_message_may_be_unmarked_in_any_arrival_order() {
-    // Each case lists the marks of the arriving copies, then the expected numbers of duplicates and late originals.
-    for (arriving, expected) in [
-        (vec![false], Some((0, 0))),
-        // The unmarked original was lost in a crash.
-        (vec![true], Some((0, 0))),
-        (vec![false, true, true], Some((2, 0))),
-        (vec![true, false, true], Some((2, 1))),
-        (vec![true, true], Some((1, 0))),
-        (vec![false, false], None),
-        (vec![false, true, false], None),
-        (vec![true, false, false], None),
-    ] {
-        let mut copies = DuplicateTracker::default();
-        copies.note("another", false).unwrap();
-        let noted = arriving.iter().try_for_each(|is_marked| copies.note("one", *is_marked));
-        let found = noted.ok().map(|()| (copies.repeats(), copies.late()));
-        assert_eq!(found, expected, "{arriving:?}");
     }
 }

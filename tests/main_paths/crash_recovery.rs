@@ -115,3 +115,25 @@ fn send_until_done(address: &Mutex<SocketAddr>, progress: &Mutex<u32>) {
         }
     });
 }
+
+#[test]
+fn one_copy_of_a_message_may_be_unmarked_in_any_arrival_order() {
+    // Each case lists the marks of the arriving copies, then the expected numbers of duplicates and late originals.
+    for (arriving, expected) in [
+        (vec![false], Some((0, 0))),
+        // The unmarked original was lost in a crash.
+        (vec![true], Some((0, 0))),
+        (vec![false, true, true], Some((2, 0))),
+        (vec![true, false, true], Some((2, 1))),
+        (vec![true, true], Some((1, 0))),
+        (vec![false, false], None),
+        (vec![false, true, false], None),
+        (vec![true, false, false], None),
+    ] {
+        let mut copies = DuplicateTracker::default();
+        copies.note("another", false).unwrap();
+        let noted = arriving.iter().try_for_each(|is_marked| copies.note("one", *is_marked));
+        let found = noted.ok().map(|()| (copies.repeats(), copies.late()));
+        assert_eq!(found, expected, "{arriving:?}");
+    }
+}

@@ -1,5 +1,8 @@
 //! A program without the optional features names the one that a configuration needs.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
 use crate::harness::process::mqbridge;
 use crate::harness::setup::Builder;
 
@@ -12,9 +15,10 @@ fn check_and_run_name_the_missing_feature() {
     for (feature, builder) in [
         ("amqp10", Builder::in_process().table(amqp10)),
         ("entra", Builder::in_process().table(&entra)),
-        ("kerberos", Builder::in_process().table(machine).file("keytab", "keys").route("pulling", pulling)),
+        ("kerberos", Builder::in_process().table(machine).route("pulling", pulling)),
     ] {
-        let setup = builder.build();
+        let setup = builder.file("keytab", "keys").build();
+        fs::set_permissions(setup.path().join("keytab"), Permissions::from_mode(0o600)).unwrap();
         for command in ["check", "run"] {
             let output = mqbridge(&[command, "--config", setup.config().to_str().unwrap()]).output().unwrap();
             let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
