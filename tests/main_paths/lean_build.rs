@@ -17,7 +17,7 @@ fn check_and_run_name_the_missing_feature() {
         ("entra", Builder::in_process().table(&entra)),
         ("kerberos", Builder::in_process().table(machine).route("pulling", pulling)),
     ] {
-        let setup = builder.file("keytab", "keys").build();
+        let setup = builder.file("keytab", "\x05\x02").build();
         fs::set_permissions(setup.path().join("keytab"), Permissions::from_mode(0o600)).unwrap();
         for command in ["check", "run"] {
             let output = mqbridge(&[command, "--config", setup.config().to_str().unwrap()]).output().unwrap();

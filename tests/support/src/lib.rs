@@ -31,6 +31,7 @@ pub mod management;
 pub mod oracles;
 pub mod packets;
 pub mod pages;
+#[cfg(unix)]
 pub mod projected_volume;
 pub mod queued_packet;
 #[cfg(feature = "connector")]

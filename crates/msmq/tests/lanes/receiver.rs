@@ -126,7 +126,7 @@ async fn the_sequence_of_a_later_session_of_the_same_machine_is_accepted() {
             receiver.receive().await.acknowledge().await;
         }
     };
-    timeout(WHILE * 4, async { tokio::join!(sending, receiving) }).await.unwrap();
+    timeout(WHILE * 4, Box::pin(async { tokio::join!(sending, receiving) })).await.unwrap();
 }
 
 #[tokio::test]
