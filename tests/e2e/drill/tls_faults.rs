@@ -114,6 +114,8 @@ fn a_renewed_key_in_another_format(site: &Site) {
         shell(folder, &format!("echo {connections} >> client.key"));
         drill.command(&["reload", "--config", "mqbridge.toml"]);
         drill.bridge.wait_for_count(connections + 1, |line| line.to_string().contains("event=connector_up"));
+        // The former connection closes in the background.
+        drill.bridge.wait_for_count(connections, |line| line.to_string().contains("event=connector_closed"));
     }
 }
 
