@@ -92,25 +92,39 @@ fn why_reserved(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Replaces each `{name}` for which `value` has one. Other braces are text, because a header may hold JSON.
+/// Replaces each `{name}` for which `value` has one, and `{{name}}` with `{name}`. Other braces are text, because a header
+/// may hold JSON.
 pub(crate) fn fill(text: &str, mut value: impl FnMut(&str) -> Option<String>) -> String {
+    fill_with(text, |name, _| value(name))
+}
+
+/// Like [`fill`], but also tells `value` whether the name is in double braces.
+fn fill_with(text: &str, mut value: impl FnMut(&str, bool) -> Option<String>) -> String {
     let mut pieces = text.split('{');
     let mut filled = pieces.next().unwrap_or_default().to_owned();
+    let mut follows_brace = false;
     for piece in pieces {
-        match piece.split_once('}').and_then(|(name, rest)| Some((value(name)?, rest))) {
+        let placeholder = piece.split_once('}').and_then(|(name, rest)| {
+            let is_escaped = follows_brace && rest.starts_with('}');
+            let value = value(name, is_escaped)?;
+            // The outer braces are text already.
+            Some((if is_escaped { name.to_owned() } else { value }, rest))
+        });
+        match placeholder {
             Some((value, rest)) => filled.extend([&value, rest]),
             None => filled.extend(["{", piece]),
         }
+        follows_brace = piece.is_empty();
     }
     filled
 }
 
 fn check_placeholders(to: &Section<'_>, key: &'static str, text: &str, known: &[&str]) {
-    fill(text, |name| {
+    fill_with(text, |name, is_escaped| {
         let is_word = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_');
-        if name == BODY_CLASS {
+        if name == BODY_CLASS && !is_escaped {
             require_schema(to, key);
-        } else if is_word && !known.contains(&name) {
+        } else if is_word && !is_escaped && !known.contains(&name) {
             let known = known.join("}, {");
             to.key_warning(key, format!("{{{name}}} is used as it is, because the placeholders here are {{{known}}}"));
         }
@@ -133,4 +147,25 @@ pub(super) fn read_label(to: &Section<'_>) -> Option<String> {
     }
     check_placeholders(to, "label", &label.value, &OF_DELIVERY);
     Some(label.value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_braces_of_a_placeholder_are_special() {
+        for (text, filled) in [
+            ("{queue}", "orders"),
+            ("{{queue}}", "{queue}"),
+            ("{{queue}} {queue}{{queue}}", "{queue} orders{queue}"),
+            ("{{{queue}}}", "{{queue}}"),
+            ("{{queue}", "{orders"),
+            ("{{other}} {} {{}} }{", "{{other}} {} {{}} }{"),
+            (r#"{"a":{"b":{queue}}}"#, r#"{"a":{"b":orders}}"#),
+            (r#"{"a":{"b":"{{queue}}"}}"#, r#"{"a":{"b":"{queue}"}}"#),
+        ] {
+            assert_eq!(fill(text, |name| (name == "queue").then(|| "orders".to_owned())), filled);
+        }
+    }
 }
