@@ -110,18 +110,37 @@ fn a_sender_finds_the_host_and_the_key_of_a_new_registration() {
     assert_eq!(found["host"], "judged.test.lan", "{found}");
 }
 
-#[test]
-fn one_import_registers_a_computer_that_was_created_beforehand() {
-    let Some(domain) = domain() else { return };
+fn site_guid(domain: &Domain) -> String {
     let sites = format!("CN=Sites,CN=Configuration,{}", Domain::BASE_DN);
     let site = domain.ldapsearch_below(&sites, "(objectClass=site)", &["objectGUID"]).unwrap();
     let site = Base64::decode_vec(site.lines().find_map(|line| line.strip_prefix("objectGUID:: ")).unwrap()).unwrap();
-    let site = Guid::from_wire(site.try_into().unwrap()).to_string();
-    for (name, has_host_name, is_online) in
+    Guid::from_wire(site.try_into().unwrap()).to_string()
+}
+
+#[test]
+fn an_ldif_that_is_printed_without_a_login_is_accepted_and_keeps_the_names_of_a_joined_machine() {
+    const HOST: &str = "joined.linux.test.lan";
+    let Some(domain) = domain() else { return };
+    let machine = installation(&domain, "joined", BRIDGE_KEY, "");
+    let dn = machine.computer_dn();
+    let names = format!("dNSHostName: {HOST}\nservicePrincipalName: HOST/{HOST}");
+    domain.ldapmodify(&format!("dn: {dn}\nobjectClass: computer\nsAMAccountName: joined$\n{names}\n")).unwrap();
+    edit(&machine, &domain.uri(), &format!("{}:1", domain.uri()));
+    domain.ldapmodify(&machine.run(&["directory", "register", "--ldif", "--site", &site_guid(&domain)]).out).unwrap();
+    assert_eq!(value(&domain, &machine.manager_dn(), "cn"), [b"msmq"]);
+    assert_eq!(value(&domain, &dn, "dNSHostName"), [HOST.as_bytes()]);
+}
+
+#[test]
+fn one_import_registers_a_computer_that_was_created_beforehand() {
+    let Some(domain) = domain() else { return };
+    let site = site_guid(&domain);
+    for (name, has_names, is_online) in
         [("bare", false, true), ("named", true, true), ("bare-offline", false, false), ("named-offline", true, false)]
     {
         let machine = installation(&domain, name, BRIDGE_KEY, "");
-        let host = if has_host_name { format!("dNSHostName: {name}.test.lan\n") } else { String::new() };
+        let names = format!("dNSHostName: {name}.test.lan\nservicePrincipalName: HOST/{name}.test.lan\n");
+        let host = if has_names { &names } else { "" };
         let dn = machine.computer_dn();
         domain
             .ldapmodify(&format!(
@@ -130,9 +149,13 @@ fn one_import_registers_a_computer_that_was_created_beforehand() {
             .unwrap();
         let uri = if is_online { domain.uri() } else { format!("{}:1", domain.uri()) };
         edit(&machine, &domain.uri(), &uri);
-        let imported = domain.ldapmodify(&machine.run(&["directory", "register", "--ldif", "--site", &site]).out);
-        // Without a login, the last change adds a name that may exist.
-        assert_eq!(imported.is_ok(), is_online || !has_host_name, "{name}: {imported:?}");
+        let printed = machine.run(&["directory", "register", "--ldif", "--site", &site]);
+        let ldif = match printed.out.split_once("remove the first # of its lines.\n") {
+            Some((changes, names)) if !has_names => format!("{changes}{}", names.replace("\n#", "\n")),
+            _ => printed.out.clone(),
+        };
+        domain.ldapmodify(&ldif).unwrap();
+        assert_eq!(printed.err.contains("enable those that the computer lacks"), !is_online, "{}", printed.err);
         edit(&machine, &uri, &domain.uri());
         machine.run(&["init", "--id", &object_guid(&domain, &machine.manager_dn()).to_string()]);
         let verified = machine.verify();

@@ -6,14 +6,17 @@ use super::error::RegistrationError;
 use super::registration::ObjectArgs;
 use crate::config::Settings;
 use crate::directory::ldap::Registrar;
-use crate::directory::registration::{Change, ExistingObjects, Object, Registration, changes};
+use crate::directory::registration::{
+    Change, ExistingObjects, Object, Registration, changes, render, render_as_comments,
+};
 
 #[derive(Default)]
 pub(super) struct InitialChanges {
     /// The computers that the directory has shown, by name.
     computers: BTreeMap<String, Object>,
     changes: Vec<Change>,
-    /// Changes that the server may refuse. An import ends at its first error, so they come last.
+    /// The names of computers that have not been read. To add one that exists is an error, and to replace it would break
+    /// the Kerberos logins of a machine that has joined the domain.
     uncertain: Vec<Change>,
 }
 
@@ -46,7 +49,14 @@ impl InitialChanges {
         Ok(())
     }
 
-    pub(super) fn finish(self) -> Vec<Change> {
-        [self.changes, self.uncertain].concat()
+    /// Returns the LDIF, and a warning if it leaves changes to the administrator.
+    pub(super) fn finish(self) -> (String, Option<String>) {
+        const HEAD: &str = "\n# Senders need the following names. For each that the computer lacks, remove the first # of its lines.\n";
+        const WARNING: &str = "the command has not read the computer, so the end of the LDIF has its dNSHostName and \
+                               servicePrincipalName as comments; enable those that the computer lacks";
+        if self.uncertain.is_empty() {
+            return (render(&self.changes), None);
+        }
+        (render(&self.changes) + HEAD + &render_as_comments(&self.uncertain), Some(WARNING.to_owned()))
     }
 }

@@ -156,7 +156,9 @@ fn ldif(
             "# If the computer already has certificates, the server refuses the change of mSMQSignCertificates. --apply adds to them."
         );
     }
-    Ok((text + &render(&changes.finish()), notes))
+    let (changes, warning) = changes.finish();
+    notes.extend(warning);
+    Ok((text + &changes, notes))
 }
 
 /// Runs `mqbridge directory register`.

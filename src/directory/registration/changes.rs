@@ -192,14 +192,11 @@ pub fn changes(wanted: &Registration, found: &ExistingObjects) -> Result<Vec<Cha
 
 impl Registration {
     /// Returns the changes that add the names of a computer that has not been read. The server refuses a name that the
-    /// computer has, so each is a change of its own, and they belong at the end of a file.
+    /// computer has, so each is a change of its own.
     pub(crate) fn name_changes(&self) -> impl Iterator<Item = Change> {
         let names = self.computer.attributes.iter().filter(|it| REQUIRED_OF_COMPUTER.contains(&it.name));
         names.map(|name| Change::Modify {
-            what: format!(
-                "{} of computer {}. If it has one, the server refuses this change, which does no harm",
-                name.name, self.name
-            ),
+            what: format!("{} of computer {}", name.name, self.name),
             dn: self.computer.dn.clone(),
             removed: Vec::new(),
             replaced: Vec::new(),

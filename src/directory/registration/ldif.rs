@@ -36,6 +36,11 @@ pub fn render(changes: &[Change]) -> String {
     text
 }
 
+/// Like [`render`], but as comments that an administrator can turn into changes.
+pub(crate) fn render_as_comments(changes: &[Change]) -> String {
+    render(changes).lines().map(|line| if line.is_empty() { "\n".to_owned() } else { format!("#{line}\n") }).collect()
+}
+
 /// Formats an LDIF comment. Replaces control characters, so that a line break in a name cannot end the comment.
 fn comment(text: &str) -> String {
     let shown: String = text.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).collect();

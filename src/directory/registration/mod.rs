@@ -25,6 +25,7 @@ use crate::security::Provider;
 
 pub use changes::{Attribute, Change, ExistingObjects, Object, UnreadableCertificates, changes, first_certificate};
 pub use ldif::render;
+pub(crate) use ldif::render_as_comments;
 pub(super) use names::queue_names;
 pub use names::{MAX_COMPUTER_NAME, child, computer_account, computer_name, has_too_long_a_name};
 pub use report::{Finding, as_foreign, report, signing, too_long_a_name};
