@@ -7,6 +7,7 @@ use std::process::Command;
 
 use crate::harness::process::{NO_BROKER, program};
 use crate::harness::setup::Builder;
+use crate::harness::vectors::key;
 
 const NOBODY: u32 = 65534;
 
@@ -38,4 +39,40 @@ fn another_user_can_load_what_root_has_added_from_its_own_folder() {
     let checked =
         check.args(["directory", "check", "-c"]).arg(setup.config()).uid(NOBODY).gid(NOBODY).output().unwrap();
     assert!(String::from_utf8_lossy(&checked.stdout).contains("1 user, 1 machine"), "{checked:?}");
+}
+
+#[test]
+fn only_a_file_that_the_bridges_user_cannot_read_is_copied() {
+    let Some(_) = testkit::require("network-namespaces", testkit::NetworkNamespace::new()) else { return };
+    // The owner of the bridge's state if it has any, and the owner and mode of the key file.
+    for (bridge, owner, mode, is_copied) in [
+        ("65534:65534", "0:65534", "640", false),
+        ("65534:65534", "65534:0", "600", false),
+        ("65534:65534", "0:0", "640", true),
+        ("65534:65534", "0:65534", "600", true),
+        ("0:0", "0:0", "600", false),
+        ("", "0:65534", "640", false),
+        ("", "0:0", "600", true),
+    ] {
+        let setup = Builder::with_broker(NO_BROKER).table("[directory]\nkind = 'file'").build();
+        fs::set_permissions(setup.path(), Permissions::from_mode(0o755)).unwrap();
+        let script = r#"
+            install -m 755 "$PROGRAM" mqbridge
+            if [ -n "$1" ]; then ./mqbridge init -c mqbridge.toml; chown -R "$1" state; fi
+            install -o "${2%:*}" -g "${2#*:}" -m "$3" "$KEY" win01.pem
+            ./mqbridge directory add-machine -c mqbridge.toml c778ca24-7c5a-4060-80c0-aeee428d53ae --name win01 --key-file win01.pem
+        "#;
+        setup.write("key.pem", key("qm-local-2048").public().to_pem().unwrap());
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", script, "sh", bridge, owner, mode]).env("PROGRAM", program()).env("KEY", "key.pem");
+        let added = shell.current_dir(setup.path()).output().unwrap();
+        assert!(added.status.success(), "{added:?}");
+        let entry = fs::read_to_string(setup.path().join("directory.toml")).unwrap();
+        assert_eq!(!entry.contains("\"win01.pem\""), is_copied, "{bridge} {owner} {mode}: {entry}");
+        let user = if bridge == "0:0" { 0 } else { NOBODY };
+        let mut check = Command::new(setup.path().join("mqbridge"));
+        let checked =
+            check.args(["directory", "check", "-c"]).arg(setup.config()).uid(user).gid(user).output().unwrap();
+        assert!(checked.status.success(), "{checked:?}");
+    }
 }

@@ -1,5 +1,7 @@
 //! `directory check`, `show`, `add-cert` and `add-machine` for a directory file.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -11,8 +13,9 @@ use crate::commands::context::{CommandContext, Exit, report_failure};
 use crate::commands::files;
 use crate::commands::output::CommandOutput;
 use crate::config::{self, DirectoryConfig};
-use crate::directory::file::{self, EditError, NewCertificate, NewMachine, NewUser, Snapshot};
+use crate::directory::file::{self, BridgeUser, EditError, NewCertificate, NewMachine, NewUser, Snapshot};
 use crate::directory::registration::{first_certificate, render as render_ldif};
+use crate::identity::IDENTITY_FILE;
 use crate::mqqb::wire::Guid;
 use crate::security::Provider;
 use crate::telemetry::text::counted;
@@ -29,7 +32,7 @@ pub enum DirectoryFileCommand {
     /// Add the certificate of a user or a machine to the directory file
     ///
     /// The command creates the directory file if there is none. The entry refers to the certificate's file, so keep
-    /// that file. If the bridge's user might be unable to read it, as in a home folder, the entry refers to a copy
+    /// that file. If the bridge's user cannot read it, as in root's home folder, the entry refers to a copy
     /// beside the directory file. If the directory file has errors before or after the change, nothing is written.
     #[command(after_help = "Examples:\n  \
         mqbridge directory add-cert 'CORP\\alice' certs/alice.der\n  \
@@ -39,7 +42,7 @@ pub enum DirectoryFileCommand {
     /// Add a machine with its addresses, public key and certificates to the directory file
     ///
     /// The command creates the directory file if there is none. The entry refers to the other files, so keep them. Those
-    /// that the bridge's user might be unable to read, as in a home folder, are copied beside the directory file.
+    /// that the bridge's user cannot read, as in root's home folder, are copied beside the directory file.
     /// If the directory file has errors before or after the change, nothing is written.
     #[command(
         after_help = "Example:\n  mqbridge directory add-machine c778ca24-7c5a-4060-80c0-aeee428d53ae --name win01 \
@@ -137,10 +140,10 @@ fn counts(snapshot: &Snapshot, path: &Path) -> CommandOutput {
 }
 
 fn add_certificate(args: &AddCertArgs, context: &mut CommandContext<'_>) -> Result<CommandOutput, Exit> {
-    let path = file_of(&args.config.config, context)?;
+    let (path, user) = file_of(&args.config.config, context)?;
     let new_user = args.name.clone().map(|name| NewUser { name, groups: args.groups.clone() });
     let new = NewCertificate { owner: args.owner.clone(), file: args.certificate.clone(), new_user };
-    let added = file::add_certificate(&path, &new, context.environment);
+    let added = file::add_certificate_for(user, &path, &new, context.environment);
     let (owner, warnings) = added.map_err(|error| refuse(&error, &path, context))?;
     show(&warnings, context.err);
     let what = if args.name.is_some() { "user and certificate" } else { "certificate" };
@@ -164,10 +167,10 @@ fn certificate_as_ldif(user_dn: &str, file: &Path) -> Result<String, String> {
 }
 
 fn add_machine(args: &AddMachineArgs, context: &mut CommandContext<'_>) -> Result<CommandOutput, Exit> {
-    let path = file_of(&args.config.config, context)?;
+    let (path, user) = file_of(&args.config.config, context)?;
     let AddMachineArgs { guid, name, addresses, key_files, certificates, .. } = args.clone();
     let new = NewMachine { guid, name, addresses, key_files, certificates };
-    let added = file::add_machine(&path, &new, context.environment);
+    let added = file::add_machine_for(user, &path, &new, context.environment);
     let warnings = added.map_err(|error| refuse(&error, &path, context))?;
     show(&warnings, context.err);
     let json = json!({ "file": path, "added": "machine", "name": new.name, "guid": guid.to_string() });
@@ -209,7 +212,7 @@ pub(super) fn key_file(text: &str) -> Result<(Option<Provider>, PathBuf), NoFile
 /// Reads the directory file and prints its problems, or those of the configuration. Does not check other files that the
 /// configuration refers to.
 fn read(config: &Path, context: &mut CommandContext<'_>) -> Result<(Snapshot, PathBuf), Exit> {
-    let path = file_of(config, context)?;
+    let (path, _) = file_of(config, context)?;
     match file::read(&path, context.environment) {
         Ok((snapshot, warnings)) => {
             show(&warnings, context.err);
@@ -222,15 +225,15 @@ fn read(config: &Path, context: &mut CommandContext<'_>) -> Result<(Snapshot, Pa
     }
 }
 
-/// Returns the path of the directory file.
-fn file_of(config_file: &Path, context: &mut CommandContext<'_>) -> Result<PathBuf, Exit> {
+/// Returns the path of the directory file, and the user who must be able to read what it refers to.
+fn file_of(config_file: &Path, context: &mut CommandContext<'_>) -> Result<(PathBuf, BridgeUser), Exit> {
     let config =
         config::load_for(config_file, context.environment, &[config::Secret::Directory]).map_err(|problems| {
             show(&problems, context.err);
             Exit::Configuration
         })?;
     let why = match &config.directory {
-        Some(DirectoryConfig::File(path)) => return Ok(path.clone()),
+        Some(DirectoryConfig::File(path)) => return Ok((path.clone(), bridge_user(&config.queue_manager.state_dir))),
         Some(DirectoryConfig::Ldap(_)) => {
             "has [directory] kind = \"ldap\", but this command needs kind = \"file\"; make the change in Active \
              Directory"
@@ -239,4 +242,10 @@ fn file_of(config_file: &Path, context: &mut CommandContext<'_>) -> Result<PathB
     };
     let _ = writeln!(context.err, "mqbridge: {} {why}", config_file.display());
     Err(Exit::Configuration)
+}
+
+/// A state directory of root says nothing, because it may be a volume that a group can write to.
+fn bridge_user(state_dir: &Path) -> BridgeUser {
+    let identity = fs::metadata(state_dir.join(IDENTITY_FILE)).ok();
+    BridgeUser::of(identity.or_else(|| fs::metadata(state_dir).ok().filter(|folder| folder.uid() != 0)).as_ref())
 }

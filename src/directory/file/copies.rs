@@ -1,33 +1,31 @@
-//! Copies a certificate or a public key beside the directory file if the bridge's user might be unable to read it.
+//! Copies a certificate or a public key beside the directory file if the bridge's user cannot read it.
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
+use super::BridgeUser;
 use crate::config::{Problem, Severity, public_file};
 use crate::security::Hex;
-
-/// The service cannot see these folders (`ProtectHome` and `PrivateTmp` of systemd).
-const HIDDEN: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"];
 
 /// The copies of one edit. Dropping it removes them, unless they are [kept](Self::keep).
 #[derive(Default)]
 pub(super) struct Copies(Vec<PathBuf>);
 
 impl Copies {
-    /// Returns a path under which whoever can open `folder` can read what `file` has. A copy has only `contents`,
+    /// Returns a path under which the bridge can read what `file` has. A copy has only `contents`,
     /// because the file may also hold a private key.
     pub(super) fn readable(
         &mut self,
+        user: &BridgeUser,
         file: &Path,
         folder: &Path,
         contents: &[u8],
         extension: &str,
     ) -> io::Result<PathBuf> {
-        if is_public(file, folder)? && is_public(&fs::canonicalize(file)?, &fs::canonicalize(folder)?)? {
+        if user.can_read(file, folder)? {
             return Ok(file.to_owned());
         }
         let stem = file.file_stem().unwrap_or_default().to_string_lossy();
@@ -38,7 +36,7 @@ impl Copies {
             Err(error)
                 if error.kind() == ErrorKind::AlreadyExists
                     && fs::read(&copy)? == contents
-                    && is_public(&copy, folder)? => {}
+                    && user.can_read(&copy, folder)? => {}
             Err(error) => return Err(error),
         }
         Ok(copy)
@@ -61,13 +59,4 @@ impl Drop for Copies {
             let _ = fs::remove_file(copy);
         }
     }
-}
-
-fn is_public(file: &Path, folder: &Path) -> io::Result<bool> {
-    let mut is_public = file.starts_with(folder) || !HIDDEN.iter().any(|hidden| file.starts_with(hidden));
-    for path in file.ancestors().take_while(|path| *path != folder) {
-        let needed = if path == file { 0o044 } else { 0o011 };
-        is_public &= fs::metadata(path)?.mode() & needed == needed;
-    }
-    Ok(is_public)
 }

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item, Table, TableLike, Value};
 
 use super::super::digest;
+use super::BridgeUser;
 use super::copies::Copies;
 use super::{Snapshot, material, reading};
 use crate::config::file_error;
@@ -84,7 +85,16 @@ pub fn add_certificate(
     new: &NewCertificate,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<(String, Problems), EditError> {
-    let mut edit = FileEdit::begin(path, environment)?;
+    add_certificate_for(BridgeUser::of(None), path, new, environment)
+}
+
+pub(crate) fn add_certificate_for(
+    user: BridgeUser,
+    path: &Path,
+    new: &NewCertificate,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<(String, Problems), EditError> {
+    let mut edit = FileEdit::begin(user, path, environment)?;
     let certificate = read_certificate(&new.file)?;
     if let Some(owner) = edit.owner_of(&certificate) {
         return Err(EditError::Refused(format!("{} is already registered for {owner}", new.file.display())));
@@ -139,7 +149,16 @@ pub fn add_machine(
     new: &NewMachine,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Problems, EditError> {
-    let mut edit = FileEdit::begin(path, environment)?;
+    add_machine_for(BridgeUser::of(None), path, new, environment)
+}
+
+pub(crate) fn add_machine_for(
+    user: BridgeUser,
+    path: &Path,
+    new: &NewMachine,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<Problems, EditError> {
+    let mut edit = FileEdit::begin(user, path, environment)?;
     let there = edit.before.machine_by_guid(new.guid).or_else(|| edit.before.machine_by_name(&new.name));
     if let Some(there) = there {
         let why = format!("machine {} ({}) already exists; edit it in {}", there.name, there.guid, path.display());
@@ -189,13 +208,14 @@ struct FileEdit {
     target: PathBuf,
     text: String,
     before: Snapshot,
+    user: BridgeUser,
     copies: Copies,
     /// Lock on the parent directory, so that concurrent commands do not overwrite each other's changes.
     _alone: File,
 }
 
 impl FileEdit {
-    fn begin(path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Result<Self, EditError> {
+    fn begin(user: BridgeUser, path: &Path, environment: &dyn Fn(&str) -> Option<String>) -> Result<Self, EditError> {
         let unreadable = |why: &str| match reading::read(path, environment) {
             Err(problems) => EditError::Faulty(problems),
             Ok(_) => EditError::Refused(format!("{} {why}", path.display())),
@@ -218,7 +238,7 @@ impl FileEdit {
             files::read(&target).map_err(|why| unreadable(&why.to_string()))?
         };
         let (before, _) = reading::check(path, &text, environment).map_err(EditError::Faulty)?;
-        Ok(Self { path: path.to_owned(), target, text, before, copies: Copies::default(), _alone: alone })
+        Ok(Self { path: path.to_owned(), target, text, before, user, copies: Copies::default(), _alone: alone })
     }
 
     /// Describes the existing owner of a certificate, if any.
@@ -265,7 +285,7 @@ impl FileEdit {
         let (Ok(whole), Ok(base)) = (std::path::absolute(named), std::path::absolute(base)) else {
             return Err(refused("is not a valid path"));
         };
-        let whole = self.copies.readable(&whole, &base, contents, extension);
+        let whole = self.copies.readable(&self.user, &whole, &base, contents, extension);
         let whole = whole.map_err(|why| refused(&format!("can't be copied to {}: {why}", base.display())))?;
         let path = whole.strip_prefix(base).unwrap_or(&whole);
         path.to_str().map(str::to_owned).ok_or_else(|| refused("has a name that is not UTF-8"))

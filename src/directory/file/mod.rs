@@ -3,6 +3,7 @@
 //! The file is loaded and validated in full, like the configuration, so lookups never fail. A snapshot is immutable: a
 //! valid reload replaces it, and results already returned remain usable.
 
+mod bridge_user;
 mod copies;
 mod editing;
 pub(crate) mod material;
@@ -20,7 +21,9 @@ use super::{Answer, CertificateDigest, Directory, Machine, PathName, Queue, User
 use crate::config::{Config, Problem, Problems, Severity};
 use crate::mqqb::wire::{Guid, Sid};
 
+pub(crate) use bridge_user::BridgeUser;
 pub use editing::{EditError, NewCertificate, NewMachine, NewUser, add_certificate, add_machine};
+pub(crate) use editing::{add_certificate_for, add_machine_for};
 pub use names::{NameMatch, groups, whose_name};
 pub(crate) use reading::named_files;
 pub use reading::{read, read_for};
